@@ -86,7 +86,7 @@ chaos: setup-python ## Send records over a bad network to a node that is killed 
 	$(CARGO) build $(SAME) --bins
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/chaos
 
-churn: setup-python ## Let the members of a group come and go while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 KILL_EVERY=10 SEED=n)
+churn: setup-python ## Let the members of a group come and go while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
 	$(CARGO) build $(SAME) --bins
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/churn
 

@@ -52,6 +52,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .merge(routes::offsets::router())
         .merge(routes::groups::router())
         .merge(routes::group_admin::router())
+        .merge(routes::group_offsets::router())
         .merge(routes::trim::router())
         .merge(routes::cluster::router())
         .merge(routes::cluster_config::router())

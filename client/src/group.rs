@@ -75,10 +75,12 @@ pub struct GroupPartition {
     /// The committed offset, if there is one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub next_offset: Option<u64>,
-    /// The end of the partition.
-    pub latest_offset: u64,
-    /// The records that the group has not read yet.
-    pub lag_records: u64,
+    /// The end of the partition; `None` if it is not available.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub latest_offset: Option<u64>,
+    /// The records that the group has not read yet; `None` if the partition is not available.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lag_records: Option<u64>,
     /// The age of the oldest of them in seconds, by its timestamp; `None` if it cannot be read.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub lag_seconds: Option<f64>,
@@ -88,7 +90,7 @@ pub struct GroupPartition {
 }
 
 /// An offset to commit.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupOffset {
     /// The topic.
     pub topic: String,
@@ -101,7 +103,45 @@ pub struct GroupOffset {
     pub expected_next_offset: Option<u64>,
 }
 
+/// Where a group continues in each partition. An offset outside a partition becomes its nearest end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GroupReset {
+    /// At the earliest record.
+    Earliest,
+    /// At the end.
+    Latest,
+    /// At this offset.
+    Offset(u64),
+    /// At the first record with at least this timestamp, in ms since 1970; at the end if there is none.
+    Timestamp(i64),
+    /// This number of records before the end.
+    Tail(u64),
+    /// This number of offsets later; earlier if it is negative.
+    Shift(i64),
+}
+
 impl Client {
+    /// Plans new offsets in `topics`, or without any in all topics of the group. [`Client::commit_offsets`] applies the plan.
+    ///
+    /// # Errors
+    /// A problem `group-not-found` or `topic-not-found`; errors of any call.
+    pub async fn plan_reset(&self, group: &str, topics: &[String], to: GroupReset) -> Result<Vec<GroupOffset>, Error> {
+        #[derive(Deserialize)]
+        struct Plan {
+            offsets: Vec<GroupOffset>,
+        }
+        let (field, value) = match to {
+            GroupReset::Earliest => ("at", json!("earliest")),
+            GroupReset::Latest => ("at", json!("latest")),
+            GroupReset::Offset(offset) => ("offset", json!(offset)),
+            GroupReset::Timestamp(millis) => ("timestamp", json!(millis)),
+            GroupReset::Tail(records) => ("tail", json!(records)),
+            GroupReset::Shift(by) => ("shift_by", json!(by)),
+        };
+        let call = Call::new(Method::POST, ["groups", group, "offsets", "reset"]).json(&json!({"topics": topics, field: value}))?;
+        Ok(self.send(&call).await?.json::<Plan>()?.offsets)
+    }
+
     /// Lists the groups.
     ///
     /// # Errors

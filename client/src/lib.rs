@@ -90,8 +90,8 @@ pub use description::{
 };
 pub use error::{Error, Problem};
 pub use fetch::{Fetch, FetchedBatches, FetchedRecords, OffsetQuery, OffsetReset, Offsets, StartPosition, StoredValue};
-pub use group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupSummary, GroupTopicPartition};
-pub use group_consumer::{GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord};
+pub use group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, GroupTopicPartition};
+pub use group_consumer::{GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener};
 pub use headers::RequestHeaders;
 pub use identity::{BoundProducer, ProducerIdentity};
 pub use partitioner::Partitioner;

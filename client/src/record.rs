@@ -3,7 +3,6 @@
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
-use serde::de::Error as _;
 use serde::ser::SerializeMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::value::RawValue;
@@ -207,7 +206,8 @@ impl Record {
 
 /// A record as JSON. Fields of newer servers are ignored.
 #[derive(Deserialize)]
-struct WireRecord {
+pub(crate) struct WireRecord {
+    pub(crate) topic: Option<String>,
     partition: u32,
     offset: u64,
     timestamp: i64,
@@ -246,13 +246,18 @@ fn from_either<E: serde::de::Error>(text: Option<String>, base64: Option<String>
 
 impl<'de> Deserialize<'de> for Record {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let wire = WireRecord::deserialize(deserializer)?;
+        Self::from_wire(WireRecord::deserialize(deserializer)?)
+    }
+}
+
+impl Record {
+    pub(crate) fn from_wire<E: serde::de::Error>(wire: WireRecord) -> Result<Self, E> {
         let value = match (wire.value, wire.text, wire.base64, wire.tombstone) {
             (Some(json), None, None, false) => Value::Json(json),
             (None, Some(text), None, false) => Value::Text(text),
-            (None, None, Some(base64), false) => Value::Bytes(BASE64.decode(base64).map_err(D::Error::custom)?.into()),
+            (None, None, Some(base64), false) => Value::Bytes(BASE64.decode(base64).map_err(E::custom)?.into()),
             (None, None, None, true) => Value::Tombstone,
-            _ => return Err(D::Error::custom("a record has exactly one of value, text, base64 and tombstone")),
+            _ => return Err(E::custom("a record has exactly one of value, text, base64 and tombstone")),
         };
         let header = |h: WireHeader| Ok(Header { name: h.name, value: from_either(h.value, h.base64)? });
         Ok(Self {
@@ -261,7 +266,7 @@ impl<'de> Deserialize<'de> for Record {
             timestamp: wire.timestamp,
             key: from_either(wire.key, wire.key_base64)?,
             value,
-            headers: wire.headers.into_iter().map(header).collect::<Result<_, D::Error>>()?,
+            headers: wire.headers.into_iter().map(header).collect::<Result<_, E>>()?,
         })
     }
 }

@@ -8,7 +8,7 @@ use std::thread;
 
 use bytes::Bytes;
 use tidegate_storage::Store;
-use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
+use tidegate_types::{Clock, LeaderEpoch, PartitionIndex, Timestamp, TopicName};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -238,10 +238,12 @@ impl Broker {
             rack: config.rack.clone(),
             directory_id: self.inner.directory_id,
         };
-        match self.propose(command).await? {
-            Ok(_) => Ok(()),
-            Err(refusal) => Err(Error::Internal(format!("the node was not registered: {refusal}"))),
+        let refused = |refusal| Error::Internal(format!("the node was not registered: {refusal}"));
+        self.propose(command).await?.map_err(refused)?;
+        if !self.metadata().image.topics.is_empty() {
+            self.propose(Command::RaiseLeaderEpochs { leader: config.node_id, above: LeaderEpoch::ZERO }).await?.map_err(refused)?;
         }
+        Ok(())
     }
 
     /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was rejected.

@@ -15,7 +15,6 @@
 //! | [`partition`] | one partition: its task, its waiters, its progress |
 //! | [`peer`] | node-to-node calls, behind a trait |
 //! | [`subscription`] | reading on from a position, in one partition or many |
-//! | [`groups`] | consumer groups |
 //! | [`fetch_wait`] | how long a request waited for new records |
 //! | [`error`] | what can go wrong |
 
@@ -47,9 +46,9 @@ pub use error::Error;
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{
     ClusterDescription, EnsureOutcome, FetchRequest, Gap, Gateway, GroupLag, GroupMember, GroupPoll, GroupStart, GroupStats,
-    MemberPosition, NewRecord, NewTopic, NodeDescription, PartialWrite, PartitionDescription, PartitionLag, PartitionResult,
+    MemberPosition, NewRecord, NewTopic, NodeDescription, OffsetChange, PartialWrite, PartitionDescription, PartitionLag, PartitionResult,
     PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse, RecordError, RecordErrors, RecordField,
-    RecordPlacement, RecordRule, RequestIdentity, RetryBy, TopicChange, TopicDescription, TopicStats, Work,
+    RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription, TopicStats, Work,
 };
 pub use groups::assignor::Assignor;
 pub use groups::{

@@ -147,8 +147,7 @@ impl Values<'_> {
             max_bytes: self.number("limit.max.bytes"),
             produce_timeout_ms: self.number("limit.produce.timeout.ms"),
             connections: self.number("limit.connections"),
-            // The node derives it from the limit of open files.
-            partitions: Limits::default().partitions,
+            partitions: self.number("limit.partitions"),
         }
     }
 }

@@ -28,13 +28,14 @@ pub(crate) fn raise() -> Option<u64> {
     current
 }
 
-/// `limits` with `connections` and `partitions` reduced to what `open_files` allows. Connections get at most half.
+/// `limits` with `connections` and `partitions` reduced to what `open_files` allows. Connections get half, and what a low limit of
+/// partitions leaves of the other half.
 pub(crate) fn share(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {
         let open_files = usize::try_from(open_files).unwrap_or(usize::MAX);
         let free = open_files - OWN.min(open_files / 4);
-        shared.connections = limits.connections.min(free / 2).max(1);
+        shared.connections = limits.connections.min((free / 2).max(free.saturating_sub(limits.partitions))).max(1);
         shared.partitions = limits.partitions.min(free - free.min(shared.connections)).max(1);
     }
     shared
@@ -47,6 +48,8 @@ mod tests {
     /// The shares never exceed the limit together, and each is at least 1.
     #[test]
     fn shares() {
+        let few_partitions = share(&Limits { partitions: 744, ..Limits::default() }, Some(20_000));
+        assert_eq!((few_partitions.connections, few_partitions.partitions), (19_000, 744));
         let of = |open_files: u64, connections: usize| {
             let shared = share(&Limits { connections, ..Limits::default() }, Some(open_files));
             (shared.connections, shared.partitions)

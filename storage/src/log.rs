@@ -138,12 +138,14 @@ impl PartitionLog {
         segments.push(Arc::clone(active.shared()));
         let ends = Arc::new(LogEnds::default());
         ends.set(log_end, log_end);
+        let shared = Arc::new(SegmentList::new(segments, log_start, LogClock::new(now)));
+        shared.epochs.store(Arc::new(epochs.clone()));
         Self {
             disk,
             directory,
             config,
             active: Some(active),
-            shared: Arc::new(SegmentList::new(segments, log_start, LogClock::new(now))),
+            shared,
             now,
             log_end,
             synced_end: log_end,
@@ -215,12 +217,18 @@ impl PartitionLog {
     /// # Errors
     /// [`Error::Io`]; the epoch has not begun then.
     pub fn begin_epoch(&mut self, epoch: LeaderEpoch) -> Result<(), Error> {
-        let mut epochs = self.epochs.clone();
-        if epochs.begin(epoch, self.log_end) {
+        if self.epochs.latest() != Some(epoch) {
+            let mut epochs = self.epochs.clone();
+            epochs.begin(epoch, self.log_end);
             epochs.write(self.disk.io.as_ref(), &self.directory)?;
             self.epochs = epochs;
+            self.publish_epochs();
         }
         Ok(())
+    }
+
+    fn publish_epochs(&self) {
+        self.shared.epochs.store(Arc::new(self.epochs.clone()));
     }
 
     /// Appends all batches or none. Their offsets begin at [`PartitionLog::log_end`] and have no gaps.

@@ -8,6 +8,7 @@ use tidegate_types::Offset;
 
 use crate::Error;
 use crate::arrivals::LogClock;
+use crate::leader_epochs::LeaderEpochs;
 use crate::segment::Segment;
 
 /// The segments of one log, and the log start.
@@ -17,6 +18,8 @@ pub(crate) struct SegmentList {
     /// May be within the first segment. The writer raises it before it removes segments from the list. So a reader that sees the shorter
     /// list also sees the new log start.
     log_start: AtomicU64,
+    /// The writer adds an epoch before its first record. Epochs of trimmed records may still be listed.
+    pub(crate) epochs: ArcSwap<LeaderEpochs>,
     pub(crate) clock: LogClock,
     /// How often the log was truncated.
     truncations: AtomicU64,
@@ -29,6 +32,7 @@ impl SegmentList {
         Self {
             segments: ArcSwap::from_pointee(segments),
             log_start: AtomicU64::new(log_start.get()),
+            epochs: ArcSwap::default(),
             clock,
             truncations: AtomicU64::new(0),
             files: Mutex::new(()),

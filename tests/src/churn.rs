@@ -56,6 +56,8 @@ pub struct ChurnConfig {
     pub kill_every: Duration,
     /// Members can process records for this time, and be silent for this time.
     pub session_timeout: Duration,
+    /// The length of every 20th pause of a member. The other pauses are a little longer than the session timeout.
+    pub long_pause: Duration,
     /// The longest time until all members that stay have all partitions and no lag.
     pub patience: Duration,
     /// The seed of all random decisions.
@@ -109,6 +111,7 @@ pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
         http: crate::http::library().timeout(TIMEOUT).build()?,
         url: scene.proxy().url(),
         session_timeout: config.session_timeout,
+        long_pause: config.long_pause,
         begun: Instant::now(),
         phase: phases,
         history: Arc::new(Mutex::new(History::default())),

@@ -26,3 +26,4 @@ pub mod ledger;
 pub mod oracle;
 pub mod process;
 pub mod proxy;
+pub mod usage;

@@ -7,7 +7,10 @@ use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
-use tidegate_client::{Client, Error, GroupConsumer, GroupConsumerBuilder, GroupOffset, GroupPoll, NewRecord, NewTopic, ProduceOptions};
+use tidegate_client::{
+    Client, Error, GroupConsumer, GroupConsumerBuilder, GroupOffset, GroupPoll, GroupTopicPartition, NewRecord, NewTopic, ProduceOptions,
+    RebalanceListener,
+};
 use tidegate_tests::http::Request;
 use tidegate_tests::process::Process;
 use tidegate_tests::proxy::{Faults, Proxy};
@@ -214,4 +217,51 @@ async fn the_command_leaves() {
         let group = site.client.describe_group("g").await.unwrap();
         assert_eq!((group.members.len(), group.lag_records), (0, if is_closed { 50_000 } else { 0 }));
     }
+}
+
+/// Begins each partition at offset 3, and commits before it gives partitions up.
+#[derive(Default)]
+struct Listener(Vec<(&'static str, usize)>);
+
+impl RebalanceListener for Listener {
+    async fn revoked(&mut self, consumer: &mut GroupConsumer, partitions: &[GroupTopicPartition]) -> Result<(), Error> {
+        self.0.push(("revoked", partitions.len()));
+        consumer.commit().await
+    }
+
+    async fn lost(&mut self, partitions: &[GroupTopicPartition]) -> Result<(), Error> {
+        self.0.push(("lost", partitions.len()));
+        Ok(())
+    }
+
+    async fn assigned(&mut self, consumer: &mut GroupConsumer, partitions: &[GroupTopicPartition]) -> Result<(), Error> {
+        self.0.push(("assigned", partitions.len()));
+        partitions.iter().try_for_each(|at| consumer.seek(&at.topic, at.partition, 3))
+    }
+}
+
+/// A listener can seek before the first record of a partition, and commit before another member gets the partition.
+#[tokio::test(flavor = "multi_thread")]
+async fn listeners_run_between_the_records() {
+    let data = tempfile::tempdir().unwrap();
+    let node = Process::start(data.path()).unwrap();
+    let client = Client::new(&node.url()).unwrap();
+    topic(&client, 2).await;
+    produce(&client, 2, 0, 10).await;
+    let member = || client.group_consumer("g").topic("t").from_earliest().manual_commit().build();
+    let (mut first, mut second, mut listener) = (member(), member(), Listener::default());
+    assert_eq!(numbers(&first.poll_with(LONG, &mut listener).await.unwrap()).len(), 0);
+    assert_eq!(BTreeSet::from_iter(numbers(&first.poll_with(LONG, &mut listener).await.unwrap())), (6..10).collect());
+    let name = client.describe_group("g").await.unwrap().members.remove(0).member_id;
+
+    second.poll(Duration::ZERO).await.unwrap();
+    first.poll_with(LONG, &mut listener).await.unwrap();
+    first.poll_with(Duration::ZERO, &mut listener).await.unwrap();
+    let taken = second.poll(LONG).await.unwrap();
+    assert_eq!((taken.added.len(), taken.records.len()), (1, 0), "the listener has committed all records");
+
+    second.leave().await.unwrap();
+    Request::new("DELETE", &format!("/v1/groups/g/members/{name}")).send(node.address()).unwrap();
+    first.poll_with(LONG, &mut listener).await.unwrap();
+    assert_eq!(listener.0, [("assigned", 2), ("revoked", 1), ("lost", 1), ("assigned", 2)]);
 }

@@ -16,6 +16,7 @@ async fn groups_survive_churn() {
         faults: Faults::each(15),
         kill_every: Duration::from_millis(1_500),
         session_timeout: Duration::from_secs(2),
+        long_pause: Duration::from_secs(4),
         patience: Duration::from_secs(60),
         seed: uuid::Uuid::new_v4().as_u64_pair().0 >> 1,
     };

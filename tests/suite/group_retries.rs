@@ -181,3 +181,40 @@ fn held_members_can_leave() {
     member.leave();
     assert_eq!(members(), 0);
 }
+
+/// A join with a `join_id` and a commit can be repeated. A late copy of the join does not replace the member, also after a restart.
+#[test]
+fn joins_and_commits_can_be_repeated() {
+    let (data, node) = node(0..4);
+    let put = |node: &Process, path: &str, body: &Value| {
+        Request::new("PUT", &format!("/v1/groups/g/members/a{path}")).body(body.to_string()).send(node.address()).unwrap()
+    };
+    let join = json!({"topics": ["orders"], "offset_reset": "earliest", "join_id": "first"});
+    let joined = twice(|| put(&node, "", &join));
+    node.kill().unwrap();
+    let node = Process::start(data.path()).unwrap();
+    assert_eq!(put(&node, "", &join).json()["member_epoch"], joined["member_epoch"]);
+    let offset = json!({"topic": "orders", "partition": 0, "next_offset": 1, "expected_next_offset": 0});
+    let commit = json!({"cursor": joined["cursor"], "offsets": [offset]});
+    twice(|| put(&node, "/offsets", &commit));
+    put(&node, "", &json!({"topics": ["orders"], "join_id": "second"}));
+    assert_eq!(put(&node, "/offsets", &commit).code(), "fenced-member-epoch");
+}
+
+/// All names of the sticky assignor fit into one group. A seek in the partition of another member is reported. A poll that gets a
+/// partition without records does not wait.
+#[test]
+fn members_learn_what_they_have() {
+    let (_data, node) = node(0..0);
+    let first = Member::join(&node, "g", "a", &json!({"topics": ["orders"], "assignor": "uniform"}));
+    let second = Member::join(&node, "g", "b", &json!({"topics": ["orders"], "assignor": "sticky"}));
+    let seek = json!({"cursor": second.cursor, "max_wait_ms": 0, "seek": [{"topic": "orders", "partition": 1, "next_offset": 0}]});
+    let answer = Request::json(&format!("{}/poll", second.path), seek.to_string()).send(node.address()).unwrap();
+    assert_eq!(answer.json()["rejected"], json!([{"topic": "orders", "partition": 1}]));
+    first.leave();
+    let poll = Request::json(&format!("{}/poll", second.path), json!({"cursor": second.cursor, "max_wait_ms": 55_000}).to_string());
+    let mut connection = http::connect(node.address()).unwrap();
+    connection.set_read_timeout(Some(std::time::Duration::from_secs(40))).unwrap();
+    std::io::Write::write_all(&mut connection, &poll.bytes(node.address())).unwrap();
+    assert_eq!(partitions(&http::read_answer(&mut connection, false).unwrap().json()).len(), 2);
+}

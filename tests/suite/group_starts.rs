@@ -43,9 +43,10 @@ fn new_partitions_are_read_from_their_start() {
     let mut member = Member::join(&node, "g", "m", &subscription);
     let mut waits_for = |change: &(dyn Fn() + Sync), expected: &str| {
         std::thread::scope(|scope| {
-            let poll = scope.spawn(|| member.poll(25_000));
+            // The new partition can arrive before its record.
+            let poll = scope.spawn(|| (0..2).map(|_| places(&member.poll(25_000))).find(|places| !places.is_empty()));
             change();
-            assert_eq!(places(&poll.join().unwrap()), [expected]);
+            assert_eq!(poll.join().unwrap().unwrap(), [expected]);
         });
     };
     waits_for(
@@ -156,4 +157,94 @@ fn offsets_can_be_set_for_some_partitions() {
     send(&node, "PUT", "/v1/groups/g/offsets", &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1}]}));
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["orders"], "offset_reset": "latest"}));
     assert_eq!(places(&member.poll(25_000)), ["orders-0@1", "orders-0@2"]);
+}
+
+/// Flips a bit in the first segment of a partition, within `text`.
+pub(crate) fn damage(data: &std::path::Path, partition: &str, text: &str) {
+    let path = data.join(partition).join("00000000000000000000.log");
+    let mut bytes = std::fs::read(&path).unwrap();
+    let at = bytes.windows(text.len()).position(|bytes| bytes == text.as_bytes()).unwrap();
+    bytes[at] ^= 0x10;
+    std::fs::write(&path, bytes).unwrap();
+}
+
+/// A closed partition has an unknown lag. After a repair has cut its log, new records take offsets that groups have committed. The groups
+/// read them: from a cursor, from a commit by hand, and from their start at the end.
+#[test]
+fn records_that_replace_lost_ones_are_read() {
+    let data = tempfile::tempdir().unwrap();
+    let node = start(&data);
+    for number in 0..6 {
+        send(&node, "POST", "/v1/topics/orders/records", &json!({"records": [{"text": format!("record {number}")}]}));
+    }
+    let mut member = Member::join(&node, "cursor", "m", &json!({"topics": ["orders"], "offset_reset": "earliest"}));
+    member.poll(0);
+    let cursor = member.poll(0)["cursor"].clone();
+    Member::join(&node, "latest", "m", &json!({"topics": ["orders"]})).leave();
+    send(&node, "PUT", "/v1/groups/by-hand/offsets", &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 6}]}));
+    node.kill().unwrap();
+    damage(data.path(), "orders-0", "record 3");
+
+    let lag = |node: &Process, group: &str| Request::get(&format!("/v1/groups/{group}/lag")).send(node.address()).unwrap().json();
+    let node = Process::start(data.path()).unwrap();
+    let unknown = json!({"records": 0, "unavailable_partitions": 1, "partitions": [{"topic": "orders", "partition": 0, "next_offset": 6}]});
+    assert_eq!(lag(&node, "by-hand"), unknown);
+    node.kill().unwrap();
+    assert_eq!(tidegate_tests::process::run(&["log", "repair", data.path().to_str().unwrap(), "--yes"]).unwrap().0, Some(0));
+    let node = Process::start(data.path()).unwrap();
+    produce(&node, "orders", 0, 2);
+    node.kill().unwrap();
+
+    let node = Process::start(data.path()).unwrap();
+    let polled = send(&node, "POST", "/v1/groups/cursor/members/m/poll", &json!({"cursor": cursor, "max_wait_ms": 0}));
+    assert_eq!(places(&polled), ["orders-0@3", "orders-0@4"]);
+    send(&node, "POST", "/v1/groups/cursor/members/m/leave", &json!({"cursor": polled["cursor"]}));
+    produce(&node, "orders", 0, 2);
+    for (group, unread) in [("cursor", 2), ("latest", 4), ("by-hand", 4)] {
+        assert_eq!(lag(&node, group)["records"], unread, "{group}");
+        assert_eq!(places(&Member::join(&node, group, "m", &json!({"topics": ["orders"]})).poll(0)).len(), unread, "{group}");
+    }
+}
+
+/// If the state of some groups cannot be read, there is no list that lacks them.
+#[test]
+fn lists_of_groups_are_complete() {
+    let data = tempfile::tempdir().unwrap();
+    let node = start(&data);
+    Member::join(&node, "my-group", "m", &json!({"topics": ["orders"]})).leave();
+    node.kill().unwrap();
+    damage(data.path(), "__consumer_offsets-12", "my-group");
+    let node = Process::start(data.path()).unwrap();
+    assert_eq!(Request::get("/v1/groups").send(node.address()).unwrap().code(), "corrupt-log");
+}
+
+/// A reset returns a plan and changes nothing, unless the request says so. New offsets stay within the partition.
+#[test]
+fn resets_are_planned() {
+    let data = tempfile::tempdir().unwrap();
+    let node = start(&data);
+    let records: Vec<_> = (0..10).map(|number| json!({"value": 1, "timestamp": 1_000 * number})).collect();
+    send(&node, "POST", "/v1/topics/orders/records", &json!({"records": records}));
+    send(&node, "POST", "/v1/topics/orders/partitions/0/trim", &json!({"before_offset": 2}));
+    let reset = |body: &Value| send(&node, "POST", "/v1/groups/g/offsets/reset", body);
+    assert_eq!(reset(&json!({"topics": ["orders"], "offset": 5, "dry_run": false}))["applied"], true);
+    for (body, after) in [
+        (json!({"at": "earliest"}), 2),
+        (json!({"at": "latest"}), 10),
+        (json!({"offset": 0}), 2),
+        (json!({"offset": 50}), 10),
+        (json!({"timestamp": 6_500}), 7),
+        (json!({"timestamp": 99_000}), 10),
+        (json!({"tail": 1}), 9),
+        (json!({"shift_by": 3}), 8),
+        (json!({"shift_by": -40}), 2),
+    ] {
+        let change = json!({"topic": "orders", "partition": 0, "expected_next_offset": 5, "next_offset": after});
+        assert_eq!(reset(&body), json!({"applied": false, "offsets": [change]}), "{body}");
+    }
+    let plan = json!({"offsets": reset(&json!({"shift_by": -1}))["offsets"]});
+    for _ in 0..2 {
+        send(&node, "PUT", "/v1/groups/g/offsets", &plan);
+    }
+    assert_eq!(Request::get("/v1/groups/g/offsets").send(node.address()).unwrap().json()["offsets"][0]["next_offset"], 4);
 }

@@ -1,37 +1,23 @@
-//! Consumer groups from outside: listing, lag, and changing offsets.
-
-use std::collections::HashSet;
+//! Consumer groups from outside: listing, describing with lag, and deleting.
 
 use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
-use serde::{Deserialize, Serialize};
-use tidegate_cluster::{GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit, PartitionLag};
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+use serde::Serialize;
+use tidegate_cluster::{GroupDescription, GroupState, GroupSummary, MemberDescription, PartitionLag};
+use tidegate_types::{Offset, TopicPartition};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::group_json::PartitionName;
-use super::groups::read_cursor;
 use crate::error::ApiError;
-use crate::request::{GroupMemberPath, GroupPath, Json, NoParameters, Query, require_range};
+use crate::request::{GroupPath, NoParameters, Query};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-/// Offsets that one request changes.
-const OFFSETS_MAX: usize = 10_000;
-/// The length of all `metadata` of a request. The offsets of a request are written together, so they have to fit into one batch.
-const ALL_METADATA_BYTES_MAX: usize = 1 << 20;
-/// As Kafka's `offset.metadata.max.bytes`.
-const METADATA_BYTES_MAX: usize = 4_096;
-
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new()
-        .routes(routes!(list_groups))
-        .routes(routes!(get_group, delete_group))
-        .routes(routes!(commit_offsets))
-        .routes(routes!(commit_member_offsets))
+    OpenApiRouter::new().routes(routes!(list_groups)).routes(routes!(get_group, delete_group)).routes(routes!(get_group_lag))
 }
 
 /// The groups of the node.
@@ -77,7 +63,7 @@ struct GroupDetail {
     state: &'static str,
     /// Rises with each change of members, subscriptions and topics.
     epoch: i32,
-    /// The records that the group has not read yet, in all partitions.
+    /// The records that the group has not read yet, in all partitions that are available.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lag_records: u64,
     /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read.
@@ -133,12 +119,14 @@ struct GroupPartition {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     next_offset: Option<u64>,
-    /// The end of the partition.
-    #[schema(maximum = 9_007_199_254_740_991_i64)]
-    latest_offset: u64,
-    /// The records that the group has not read yet. Deleted records do not count.
-    #[schema(maximum = 9_007_199_254_740_991_i64)]
-    lag_records: u64,
+    /// The end of the partition. Absent if the partition is not available.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    latest_offset: Option<u64>,
+    /// The records that the group has not read yet. Deleted records do not count. Absent if the partition is not available.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    lag_records: Option<u64>,
     /// The age of the first of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,51 +141,29 @@ struct GroupPartition {
     member_id: Option<String>,
 }
 
-/// Offsets to commit.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1042}]}))]
-struct CommitOffsets {
-    /// The offsets. All are committed, or none.
-    #[schema(max_items = 10_000)]
-    offsets: Vec<OffsetItem>,
-}
-
-/// Offsets that a member commits.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"cursor": "AQEAAA", "offsets": [{"topic": "orders", "partition": 0, "next_offset": 1042}]}))]
-struct CommitMemberOffsets {
-    /// The cursor of the member's last answer.
-    cursor: String,
-    /// The offsets. All are committed, or none.
-    #[schema(max_items = 10_000)]
-    offsets: Vec<OffsetItem>,
-}
-
-/// An offset to commit.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"topic": "orders", "partition": 0, "next_offset": 1042, "expected_next_offset": 1000}))]
-struct OffsetItem {
-    /// The topic.
-    topic: String,
-    /// The partition.
-    partition: u32,
-    /// The offset of the next record to read.
+/// How far a group is behind.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"records": 12, "seconds": 1.5, "unavailable_partitions": 0, "partitions": [
+    {"topic": "orders", "partition": 0, "next_offset": 1042, "latest_offset": 1054, "lag_records": 12, "lag_seconds": 1.5}
+]}))]
+struct GroupLag {
+    /// The records that the group has not read yet, in all partitions that are available.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
-    next_offset: u64,
-    /// The leader epoch of the last record that was read.
+    records: u64,
+    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read.
     #[schema(nullable = false, minimum = 0)]
-    leader_epoch: Option<i32>,
-    /// Any text, which `getGroup` returns.
-    #[schema(nullable = false, max_length = 4096)]
-    metadata: Option<String>,
-    /// The offset that is committed now. If it is another one, nothing is changed: 409 `offset-changed`.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    expected_next_offset: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    seconds: Option<f64>,
+    /// The number of partitions whose lag is unknown.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    unavailable_partitions: usize,
+    /// The partitions that the group reads or has read.
+    partitions: Vec<GroupPartition>,
 }
 
 /// List groups
 ///
-/// Returns all groups of the node.
+/// Returns all groups. If the state of some groups cannot be read, the request fails.
 #[utoipa::path(
     get, path = "/v1/groups", operation_id = "listGroups", tag = "groups",
     responses((status = 200, description = "The groups", body = GroupPage))
@@ -221,6 +187,21 @@ async fn get_group(State(state): State<ApiState>, path: GroupPath, _: Query<NoPa
     Ok(JsonBody(GroupDetail::new(&group, &lag)).into_response())
 }
 
+/// Get the lag of a group
+///
+/// Returns how far the group is behind, in records and in seconds.
+#[utoipa::path(
+    get, path = "/v1/groups/{group}/lag", operation_id = "getGroupLag", tag = "groups", params(GroupPath),
+    responses((status = 200, description = "The lag", body = GroupLag))
+)]
+async fn get_group_lag(State(state): State<ApiState>, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+    let gateway = state.gateway()?;
+    let group = gateway.describe_group(&path.group).await?;
+    let GroupDetail { lag_records, lag_seconds, partitions, .. } = GroupDetail::new(&group, &gateway.group_lag(&group).await);
+    let unavailable_partitions = partitions.iter().filter(|partition| partition.lag_records.is_none()).count();
+    Ok(JsonBody(GroupLag { records: lag_records, seconds: lag_seconds, unavailable_partitions, partitions }).into_response())
+}
+
 /// Delete a group
 ///
 /// Deletes a group without members, and its offsets.
@@ -231,86 +212,6 @@ async fn get_group(State(state): State<ApiState>, path: GroupPath, _: Query<NoPa
 async fn delete_group(State(state): State<ApiState>, path: GroupPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
     state.gateway()?.delete_group(&path.group).await?;
     Ok(StatusCode::NO_CONTENT)
-}
-
-/// Commit offsets
-///
-/// Sets the offsets of a group without members, for example to read records again. Members commit their offsets with `pollGroup`,
-/// `heartbeat` and `commitMemberOffsets`.
-#[utoipa::path(
-    put, path = "/v1/groups/{group}/offsets", operation_id = "commitOffsets", tag = "groups", params(GroupPath),
-    request_body(content = CommitOffsets, content_type = "application/json"),
-    responses((status = 204, description = "All offsets are committed"))
-)]
-async fn commit_offsets(
-    State(state): State<ApiState>,
-    path: GroupPath,
-    _: Query<NoParameters>,
-    body: Json<CommitOffsets>,
-) -> Result<StatusCode, ApiError> {
-    state.gateway()?.commit_offsets(&path.group, None, commits(body.value.offsets)?).await?;
-    Ok(StatusCode::NO_CONTENT)
-}
-
-/// Commit offsets of a member
-///
-/// Commits offsets of the member's partitions between two polls. Use it with polls that have `ack: false`, if records are not processed in
-/// the order in which polls return them. The offsets can also move back.
-#[utoipa::path(
-    put, path = "/v1/groups/{group}/members/{member}/offsets", operation_id = "commitMemberOffsets", tag = "groups",
-    params(GroupMemberPath), request_body(content = CommitMemberOffsets, content_type = "application/json"),
-    responses((status = 204, description = "All offsets are committed"))
-)]
-async fn commit_member_offsets(
-    State(state): State<ApiState>,
-    path: GroupMemberPath,
-    _: Query<NoParameters>,
-    body: Json<CommitMemberOffsets>,
-) -> Result<StatusCode, ApiError> {
-    let cursor = read_cursor(&body.value.cursor, &path)?;
-    let commits = commits(body.value.offsets)?;
-    state.gateway()?.commit_offsets(&path.group, Some((path.member, cursor)), commits).await?;
-    Ok(StatusCode::NO_CONTENT)
-}
-
-fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> {
-    require_range("/offsets", offsets.len(), 1, OFFSETS_MAX)?;
-    let commits = offsets.into_iter().enumerate().map(|(index, item)| item.into_commit(index)).collect::<Result<Vec<_>, _>>()?;
-    if commits.iter().map(|commit| commit.metadata.len()).sum::<usize>() > ALL_METADATA_BYTES_MAX {
-        let detail = format!("the metadata of all offsets has at most {ALL_METADATA_BYTES_MAX} bytes");
-        return Err(ApiError::invalid("/offsets", "too-long", detail));
-    }
-    let mut partitions = HashSet::new();
-    if let Some(index) = commits.iter().position(|commit| !partitions.insert(&commit.partition)) {
-        let detail = format!("{} has another offset in this request", commits[index].partition);
-        return Err(ApiError::invalid(format!("/offsets/{index}"), "duplicate", detail));
-    }
-    Ok(commits)
-}
-
-impl OffsetItem {
-    fn into_commit(self, index: usize) -> Result<OffsetCommit, ApiError> {
-        let invalid =
-            |field: &str, code: &'static str, detail: String| ApiError::invalid(format!("/offsets/{index}/{field}"), code, detail);
-        let topic = TopicName::new(&self.topic).map_err(|error| invalid("topic", "topic-name", error.to_string()))?;
-        let offset = |field: &str, offset: u64| {
-            Offset::new(offset).ok_or_else(|| invalid(field, "out-of-range", "offsets lie below 2^53".to_owned()))
-        };
-        let metadata = self.metadata.unwrap_or_default();
-        if metadata.len() > METADATA_BYTES_MAX {
-            return Err(invalid("metadata", "too-long", format!("it has at most {METADATA_BYTES_MAX} bytes")));
-        }
-        if self.leader_epoch.is_some_and(|epoch| epoch < 0) {
-            return Err(invalid("leader_epoch", "out-of-range", "epochs are not negative".to_owned()));
-        }
-        Ok(OffsetCommit {
-            partition: TopicPartition { topic, partition: PartitionIndex::new(self.partition) },
-            next_offset: offset("next_offset", self.next_offset)?,
-            leader_epoch: self.leader_epoch.map(LeaderEpoch::new),
-            metadata,
-            expected: self.expected_next_offset.map(|expected| offset("expected_next_offset", expected)).transpose()?,
-        })
-    }
 }
 
 const fn state_name(state: GroupState) -> &'static str {
@@ -349,7 +250,7 @@ impl From<&PartitionLag> for GroupPartition {
             topic: topic.to_string(),
             partition: partition.get(),
             next_offset: lag.committed.as_ref().map(|committed| committed.next_offset.get()),
-            latest_offset: lag.latest.get(),
+            latest_offset: lag.latest.map(Offset::get),
             lag_records: lag.records,
             lag_seconds: lag.age.map(|age| age.as_secs_f64()),
             metadata: lag.committed.as_ref().map(|committed| committed.metadata.clone()).filter(|text| !text.is_empty()),
@@ -364,7 +265,7 @@ impl GroupDetail {
             group_id: group.summary.group.to_string(),
             state: state_name(group.summary.state),
             epoch: group.epoch,
-            lag_records: lag.iter().map(|lag| lag.records).sum(),
+            lag_records: lag.iter().filter_map(|lag| lag.records).sum(),
             lag_seconds: lag.iter().map(|lag| lag.age).try_fold(0.0, |most, age| Some(age?.as_secs_f64().max(most))),
             members: group.members.iter().map(GroupMemberItem::from).collect(),
             partitions: lag.iter().map(GroupPartition::from).collect(),

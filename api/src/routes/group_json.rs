@@ -60,6 +60,10 @@ pub(super) struct JoinGroup {
     /// How long the member may process the records of one poll, in ms.
     #[schema(nullable = false, minimum = 1_000, maximum = 1_800_000, default = 300_000)]
     max_poll_interval_ms: Option<i32>,
+    /// A unique value for this request, such as a UUID. A repeated request with it gets the same answer and changes nothing. Without it, a
+    /// repeated request counts as another client, which replaces the member.
+    #[schema(nullable = false, max_length = 255)]
+    join_id: Option<String>,
     /// The cursor of the member's last answer, to change the subscription of a member that goes on.
     #[schema(nullable = false)]
     pub(super) cursor: Option<String>,
@@ -109,18 +113,13 @@ impl JoinGroup {
         if names.is_empty() && self.topic_regex.is_none() {
             return Err(ApiError::invalid("/topics", "required", "a member needs 'topics' or 'topic_regex'"));
         }
-        require_range("/topics", names.len(), 0, TOPICS_MAX)?;
-        let mut topics = BTreeSet::new();
-        for (index, name) in names.iter().enumerate() {
-            let name =
-                TopicName::new(name).map_err(|error| ApiError::invalid(format!("/topics/{index}"), "topic-name", error.to_string()))?;
-            topics.insert(name);
-        }
+        let topics = parse_topics(&names)?;
         let short = |pointer: &'static str, text: &Option<String>, max: usize| {
             let length = text.as_ref().map_or(0, |text| text.chars().count());
             require_range(pointer, length, 0, max)
         };
         short("/topic_regex", &self.topic_regex, REGEX_CHARACTERS_MAX)?;
+        short("/join_id", &self.join_id, GROUP_NAME_CHARACTERS_MAX)?;
         short("/rack", &self.rack, GROUP_NAME_CHARACTERS_MAX)?;
         short("/client_id", &self.client_id, GROUP_NAME_CHARACTERS_MAX)?;
         short("/instance_id", &self.instance_id, GROUP_NAME_CHARACTERS_MAX)?;
@@ -148,8 +147,21 @@ impl JoinGroup {
             assignor,
             session_timeout_ms,
             max_poll_interval_ms,
+            join_id: self.join_id.filter(|id| !id.is_empty()),
         })
     }
+}
+
+/// Reads the field `topics`.
+///
+/// # Errors
+/// 422 `validation-failed`.
+pub(super) fn parse_topics(names: &[String]) -> Result<BTreeSet<TopicName>, ApiError> {
+    require_range("/topics", names.len(), 0, TOPICS_MAX)?;
+    let parse = |(index, name): (usize, &String)| {
+        TopicName::new(name).map_err(|error| ApiError::invalid(format!("/topics/{index}"), "topic-name", error.to_string()))
+    };
+    names.iter().enumerate().map(parse).collect()
 }
 
 /// A member of a group.
@@ -196,7 +208,7 @@ pub(super) struct PollResponse {
     member_epoch: i32,
     /// The member's partitions.
     assignment: Vec<PartitionPosition>,
-    /// Partitions whose offsets were not committed, because the member no longer has them.
+    /// Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have them.
     rejected: Vec<PartitionName>,
     /// Records that were deleted before the group has read them.
     skipped: Vec<SkippedRecords>,

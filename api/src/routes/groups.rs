@@ -125,7 +125,7 @@ async fn join_group(
 /// Returns the next records of the member's partitions, and commits the offsets of the records before them. Waits until there are records.
 /// If the response is lost, repeat the request: it returns the same records.
 ///
-/// When another member joins, a poll can return without records and with fewer partitions. Continue with the new cursor.
+/// When the member's partitions change, a poll returns at once, possibly without records. Continue with the new cursor.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/poll", operation_id = "pollGroup", tag = "groups", params(GroupMemberPath),
     request_body(content = PollGroup, content_type = "application/json"),

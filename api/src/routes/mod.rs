@@ -6,6 +6,7 @@ pub(crate) mod docs;
 pub(crate) mod fetch;
 pub(crate) mod group_admin;
 pub(crate) mod group_json;
+pub(crate) mod group_offsets;
 pub(crate) mod groups;
 pub(crate) mod health;
 pub(crate) mod health_json;

@@ -3,11 +3,10 @@
 mod lag;
 mod offsets_file;
 
-use std::collections::BTreeSet;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use tidegate_client::{Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupSummary, OffsetQuery};
+use tidegate_client::{Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
@@ -59,10 +58,13 @@ pub(crate) struct SeekArguments {
     #[arg(short, long = "topic", value_name = "NAME")]
     topics: Vec<String>,
     /// Where the group goes on: start, end, an offset, or a time (@2026-11-21T07:00, 1h for an hour ago)
-    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, required_unless_present = "file")]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, required_unless_present_any = ["file", "by"])]
     to: Option<PositionArgument>,
+    /// Move by this number of offsets in each partition; back if it is negative
+    #[arg(long, value_name = "N", allow_negative_numbers = true, conflicts_with = "to")]
+    by: Option<i64>,
     /// Go on at the offsets in this file, with lines of topic,partition,offset as `group export` writes them. `-` is standard input
-    #[arg(long, value_name = "PATH", conflicts_with_all = ["to", "topics"])]
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["to", "by", "topics"])]
     file: Option<PathBuf>,
     /// Make the change
     #[arg(long)]
@@ -114,15 +116,20 @@ fn text(look: Look, group: &GroupDescription) -> String {
             at.topic.as_str().into(),
             Field::number(at.partition),
             at.next_offset.map_or_else(|| "-".into(), Field::number),
-            Field::number(at.latest_offset),
-            Field::count(at.lag_records).coloured(if at.lag_records > 0 { CellColor::Bad } else { CellColor::Good }),
+            at.latest_offset.map_or_else(|| "?".into(), Field::number),
+            at.lag_records.map_or_else(|| "?".into(), Field::count).coloured(if at.lag_records != Some(0) {
+                CellColor::Bad
+            } else {
+                CellColor::Good
+            }),
             at.member_id.as_deref().unwrap_or("-").into(),
         ]
     };
     let table = styled_table(look, &["TOPIC", "PARTITION", "NEXT", "END", "LAG", "MEMBER"], group.partitions.iter().map(row));
+    let unknown = lag::unavailable_note(lag::unavailable(group));
     let count = things(group.members.len() as u64, "member");
     let members = if group.members.is_empty() { String::new() } else { format!("{}\n\n", members(look, &group.members)) };
-    format!("group {}: {}, {count}, {} behind\n\n{members}{table}", group.group_id, group.state, records(group.lag_records))
+    format!("group {}: {}, {count}, {} behind{unknown}\n\n{members}{table}", group.group_id, group.state, records(group.lag_records))
 }
 
 /// The table of the members. That of the partitions names only those that have some.
@@ -147,72 +154,51 @@ struct Change {
 }
 
 async fn seek(client: &Client, arguments: &SeekArguments, output: &Output) -> Result<(), Failure> {
-    let names_partitions = arguments.file.is_some() || !arguments.topics.is_empty();
-    let known = match client.describe_group(&arguments.group).await {
-        Ok(group) => group.partitions,
-        // Offsets can be set before the first member joins.
-        Err(error) if names_partitions && error.problem().is_some_and(|problem| problem.code == "group-not-found") => Vec::new(),
-        Err(error) => return Err(error.into()),
+    let plan = match &arguments.file {
+        Some(path) => plan_file(client, &arguments.group, path).await?,
+        None => client.plan_reset(&arguments.group, &arguments.topics, arguments.target()).await?,
     };
-    let now = SystemClock::new().wall().millis();
-    let mut plan = Vec::new();
-    for (topic, partition, place) in places(client, arguments, &known).await? {
-        let new_offset = target(client, &topic, partition, place, now).await?;
-        let next_offset = known.iter().find(|at| at.topic == topic && at.partition == partition).and_then(|at| at.next_offset);
-        plan.push(Change { topic, partition, next_offset, new_offset, applied: false });
-    }
     if arguments.yes && !plan.is_empty() {
-        let offset = |change: &Change| GroupOffset {
-            topic: change.topic.clone(),
-            partition: change.partition,
-            next_offset: change.new_offset,
-            expected_next_offset: change.next_offset,
-        };
-        client.commit_offsets(&arguments.group, &plan.iter().map(offset).collect::<Vec<_>>()).await?;
-        plan.iter_mut().for_each(|change| change.applied = true);
+        client.commit_offsets(&arguments.group, &plan).await?;
     }
-    show(&plan, output)?;
+    let change = |GroupOffset { topic, partition, next_offset, expected_next_offset }| Change {
+        topic,
+        partition,
+        next_offset: expected_next_offset,
+        new_offset: next_offset,
+        applied: arguments.yes,
+    };
+    show(&plan.into_iter().map(change).collect::<Vec<_>>(), output)?;
     if arguments.yes { Ok(()) } else { Err(Failure::Unconfirmed("nothing was changed; confirm with --yes".to_owned())) }
 }
 
-/// The partitions to change, and where the group goes on in each.
-async fn places(
-    client: &Client,
-    arguments: &SeekArguments,
-    known: &[GroupPartition],
-) -> Result<Vec<(String, u32, PositionArgument)>, Failure> {
-    if let Some(path) = &arguments.file {
-        let offsets = offsets_file::read(path)?.into_iter();
-        return Ok(offsets.map(|at| (at.topic, at.partition, PositionArgument::Offset(at.offset))).collect());
+impl SeekArguments {
+    fn target(&self) -> GroupReset {
+        match self.to {
+            None => GroupReset::Shift(self.by.unwrap_or(0)),
+            Some(PositionArgument::Start) => GroupReset::Earliest,
+            Some(PositionArgument::Offset(offset)) => GroupReset::Offset(offset),
+            Some(PositionArgument::BeforeEnd(records)) => GroupReset::Tail(records),
+            Some(place) => place.time(SystemClock::new().wall().millis()).map_or(GroupReset::Latest, GroupReset::Timestamp),
+        }
     }
-    let Some(place) = arguments.to else { return Ok(Vec::new()) };
-    let mut topics = arguments.topics.clone();
-    if topics.is_empty() {
-        topics = known.iter().map(|at| at.topic.clone()).collect();
-    }
-    let mut seen = BTreeSet::new();
-    topics.retain(|topic| seen.insert(topic.clone()));
-    let mut places = Vec::new();
-    for topic in topics {
-        let partitions = client.describe_topic(&topic).await?.partitions;
-        places.extend(partitions.iter().map(|partition| (topic.clone(), partition.partition, place)));
-    }
-    Ok(places)
 }
 
-/// The offset of a place, within the partition.
-async fn target(client: &Client, topic: &str, partition: u32, place: PositionArgument, now: i64) -> Result<u64, Failure> {
-    let query = place.time(now).map(OffsetQuery::Timestamp);
-    let offsets = client.offsets(topic, partition, query).await?;
-    let (earliest, latest) = (offsets.earliest_offset, offsets.latest_offset);
-    Ok(match place {
-        _ if query.is_some() => offsets.offset.unwrap_or(latest),
-        PositionArgument::Start => earliest,
-        PositionArgument::End => latest,
-        PositionArgument::Offset(offset) => offset.clamp(earliest, latest),
-        PositionArgument::BeforeEnd(records) => latest.saturating_sub(records).max(earliest),
-        PositionArgument::Time(_) | PositionArgument::Ago(_) => latest,
-    })
+/// The offsets of a file, each within its partition.
+async fn plan_file(client: &Client, group: &str, path: &Path) -> Result<Vec<GroupOffset>, Failure> {
+    let known = match client.describe_group(group).await {
+        // Offsets can be set before the first member joins.
+        Err(error) if error.problem().is_some_and(|problem| problem.code == "group-not-found") => Vec::new(),
+        described => described?.partitions,
+    };
+    let mut plan = Vec::new();
+    for offsets_file::FileOffset { topic, partition, offset } in offsets_file::read(path)? {
+        let ends = client.offsets(&topic, partition, None).await?;
+        let next_offset = offset.min(ends.latest_offset).max(ends.earliest_offset);
+        let expected_next_offset = known.iter().find(|at| at.topic == topic && at.partition == partition).and_then(|at| at.next_offset);
+        plan.push(GroupOffset { topic, partition, next_offset, expected_next_offset });
+    }
+    Ok(plan)
 }
 
 fn show(plan: &[Change], output: &Output) -> Result<(), Failure> {

@@ -23,6 +23,7 @@ pub(super) struct Subscription {
     topic_regex: Option<String>,
     offset_reset: &'static str,
     client_id: String,
+    pub(super) join_id: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     instance_id: Option<String>,
     pub(super) takeover: bool,

@@ -1,24 +1,26 @@
 //! A member of a consumer group.
 
 mod config;
+mod listener;
+mod poll;
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use reqwest::Method;
-use serde::{Deserialize, Serialize};
 use serde_json::json;
-use serde_json::value::RawValue;
 use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
 pub use self::config::GroupConsumerBuilder;
+pub use self::listener::RebalanceListener;
+use self::poll::Polled;
+pub use self::poll::{GroupGap, GroupPoll, GroupPosition, GroupRecord};
 use crate::backoff::{backoff, deadline};
 use crate::call::{Answer, Call, ResponseLimit};
 use crate::error::Error;
 use crate::fetch::JSON_RECORD_BYTES;
 use crate::group::{GroupOffset, GroupTopicPartition};
-use crate::record::Record;
 
 /// The size of the records of a poll.
 const POLL_BYTES: usize = 1 << 20;
@@ -55,6 +57,8 @@ pub struct GroupConsumer {
     has_lost_all: bool,
     /// What the answer to a join has reported.
     skipped: Vec<GroupGap>,
+    /// Changes of partitions that a listener has not handled yet.
+    unheard: Option<GroupPoll>,
     seeks: Vec<GroupPosition>,
     paused: BTreeSet<GroupTopicPartition>,
     records_max: Option<u64>,
@@ -65,9 +69,8 @@ pub struct GroupConsumer {
 impl GroupConsumerBuilder {
     /// Returns the member. It joins the group with its first poll.
     pub fn build(self) -> GroupConsumer {
-        let id = (0..4).map(|_| format!("{:08x}", fastrand::u32(..))).collect::<Vec<_>>().join("-");
         GroupConsumer {
-            path: ["groups".to_owned(), self.group.clone(), "members".to_owned(), id],
+            path: ["groups".to_owned(), self.group.clone(), "members".to_owned(), random_id()],
             config: self,
             cursor: None,
             has_joined: false,
@@ -76,73 +79,13 @@ impl GroupConsumerBuilder {
             reported: BTreeSet::new(),
             has_lost_all: false,
             skipped: Vec::new(),
+            unheard: None,
             seeks: Vec::new(),
             paused: BTreeSet::new(),
             records_max: None,
             records_limit: RECORDS_MAX,
         }
     }
-}
-
-/// A position in a partition.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupPosition {
-    /// The partition.
-    #[serde(flatten)]
-    pub partition: GroupTopicPartition,
-    /// The offset of the next record.
-    pub next_offset: u64,
-}
-
-/// Records that were deleted before the group has read them.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct GroupGap {
-    /// The partition.
-    #[serde(flatten)]
-    pub partition: GroupTopicPartition,
-    /// The offset that was next.
-    pub from_offset: u64,
-    /// The offset at which the group goes on.
-    pub to_offset: u64,
-}
-
-/// A record and its topic.
-#[derive(Debug, Clone, PartialEq)]
-pub struct GroupRecord {
-    /// The topic.
-    pub topic: String,
-    /// The record.
-    pub record: Record,
-}
-
-/// The result of a poll.
-#[derive(Debug, Clone, Default, PartialEq)]
-pub struct GroupPoll {
-    /// The records, ordered by offset in each partition.
-    pub records: Vec<GroupRecord>,
-    /// Partitions that the member reads from now on.
-    pub added: Vec<GroupTopicPartition>,
-    /// Partitions that the member no longer reads. Another member gets them after the next poll. If the group has removed this member,
-    /// because it was silent for too long, others may have them already, and a partition can be in both lists.
-    pub removed: Vec<GroupTopicPartition>,
-    /// Records that were deleted before the group has read them.
-    pub skipped: Vec<GroupGap>,
-}
-
-impl GroupPoll {
-    fn is_empty(&self) -> bool {
-        self.records.is_empty() && self.added.is_empty() && self.removed.is_empty() && self.skipped.is_empty()
-    }
-}
-
-/// The answer to a join and to a poll.
-#[derive(Deserialize)]
-struct Polled {
-    #[serde(default)]
-    records: Vec<Box<RawValue>>,
-    cursor: String,
-    assignment: Vec<GroupPosition>,
-    skipped: Vec<GroupGap>,
 }
 
 impl GroupConsumer {
@@ -164,10 +107,15 @@ impl GroupConsumer {
     /// # Errors
     /// A problem `instance-id-in-use`; errors of any call.
     pub async fn poll(&mut self, max_wait: Duration) -> Result<GroupPoll, Error> {
+        self.poll_until(max_wait, false).await
+    }
+
+    /// With `separates_changes`, a result has either records or changes of the member's partitions.
+    async fn poll_until(&mut self, max_wait: Duration, separates_changes: bool) -> Result<GroupPoll, Error> {
         let until = deadline(max_wait);
         loop {
             let wait = until.saturating_duration_since(Instant::now()).min(WAIT_MAX);
-            let polled = self.poll_once(wait).await?;
+            let polled = self.poll_once(wait, separates_changes).await?;
             if !polled.is_empty() || Instant::now() + RETRY_AFTER >= until {
                 return Ok(polled);
             }
@@ -176,22 +124,35 @@ impl GroupConsumer {
         }
     }
 
-    async fn poll_once(&mut self, wait: Duration) -> Result<GroupPoll, Error> {
+    async fn poll_once(&mut self, mut wait: Duration, separates_changes: bool) -> Result<GroupPoll, Error> {
+        let mut withheld = BTreeSet::new();
         loop {
             let cursor = match &self.cursor {
                 Some(cursor) => cursor.clone(),
                 None => self.join().await?,
             };
+            if self.is_changed(&self.positions) {
+                // The program has yet to learn of the partitions that the join has returned.
+                wait = Duration::ZERO;
+            }
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(0);
             let body = json!({
                 "cursor": cursor, "ack": self.config.commits, "max_wait_ms": wait_ms, "max_bytes": POLL_BYTES,
                 "max_records": self.records_max.unwrap_or(RECORDS_MAX).clamp(1, self.records_limit),
-                "seek": self.seeks, "paused": self.paused,
+                "seek": self.seeks, "paused": &self.paused | &withheld,
             });
             let limit = ResponseLimit::Bytes(POLL_BYTES + JSON_RECORD_BYTES);
             let call = self.call(Method::POST, Some("poll")).json(&body)?.bounded(limit).within(wait + ANSWER_TIME);
             match self.send(&call).await {
-                Ok(answer) => return self.accept(&answer),
+                Ok(answer) => {
+                    let polled: Polled = answer.json()?;
+                    if !separates_changes || polled.records.is_empty() || !self.is_changed(&polled.assignment) {
+                        return Ok(self.accept(polled));
+                    }
+                    // The same poll without records leaves the cursor before them.
+                    withheld.extend(polled.assignment.into_iter().map(|at| at.partition));
+                    wait = Duration::ZERO;
+                }
                 // The group has removed the member, because it was silent for too long. Others may have its partitions.
                 Err(error) if is_removed(&error) => {
                     (self.cursor, self.has_lost_all) = (None, true);
@@ -221,13 +182,16 @@ impl GroupConsumer {
         self.seeks.len() < before
     }
 
-    fn accept(&mut self, answer: &Answer) -> Result<GroupPoll, Error> {
-        let polled: Polled = answer.json()?;
-        let records = polled.records.iter().map(|record| read(record)).collect::<Result<_, _>>();
-        let records = records.map_err(|error| answer.unexpected(&error.to_string()))?;
+    /// Whether the program knows other partitions than these.
+    fn is_changed(&self, assignment: &[GroupPosition]) -> bool {
+        self.has_lost_all || assignment.len() != self.reported.len() || assignment.iter().any(|at| !self.reported.contains(&at.partition))
+    }
+
+    fn accept(&mut self, polled: Polled) -> GroupPoll {
         let now: BTreeSet<_> = polled.assignment.iter().map(|at| at.partition.clone()).collect();
         let before = std::mem::replace(&mut self.reported, now.clone());
-        let (added, removed) = match std::mem::take(&mut self.has_lost_all) {
+        let is_lost = std::mem::take(&mut self.has_lost_all);
+        let (added, removed) = match is_lost {
             true => (now.iter().cloned().collect(), before.into_iter().collect()),
             false => (now.difference(&before).cloned().collect(), before.difference(&now).cloned().collect()),
         };
@@ -237,7 +201,7 @@ impl GroupConsumer {
         self.seeks.clear();
         self.paused.retain(|partition| now.contains(partition));
         let skipped = std::mem::take(&mut self.skipped).into_iter().chain(polled.skipped).collect();
-        Ok(GroupPoll { records, added, removed, skipped })
+        GroupPoll { records: polled.records, added, removed, is_lost, skipped }
     }
 
     /// Commits all records that the polls have returned, also those of partitions that the last poll has taken away.
@@ -337,6 +301,7 @@ impl GroupConsumer {
     }
 
     async fn join(&mut self) -> Result<String, Error> {
+        self.config.subscription.join_id = random_id();
         let call = self.call(Method::PUT, None).json(&self.config.subscription)?;
         self.has_joined = true;
         let joined: Polled = self.send(&call).await?.json()?;
@@ -371,13 +336,8 @@ impl GroupConsumer {
     }
 }
 
-fn read(record: &RawValue) -> Result<GroupRecord, serde_json::Error> {
-    #[derive(Deserialize)]
-    struct Topic {
-        topic: String,
-    }
-    let Topic { topic } = serde_json::from_str(record.get())?;
-    Ok(GroupRecord { topic, record: serde_json::from_str(record.get())? })
+fn random_id() -> String {
+    (0..4).map(|_| format!("{:08x}", fastrand::u32(..))).collect::<Vec<_>>().join("-")
 }
 
 fn is_removed(error: &Error) -> bool {

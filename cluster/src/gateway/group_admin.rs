@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_types::{GroupId, MemberId, Offset, TopicPartition};
+use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicPartition};
 
 use super::Gateway;
 use super::topics::violation;
@@ -18,12 +18,10 @@ pub struct PartitionLag {
     pub partition: TopicPartition,
     /// The committed offset; `None` if the group has committed none.
     pub committed: Option<CommittedOffset>,
-    /// The offset that the group reads next.
-    pub next_offset: Offset,
-    /// The high watermark.
-    pub latest: Offset,
-    /// The records that the group has not read and that still exist.
-    pub records: u64,
+    /// The high watermark; `None` if the partition is not available.
+    pub latest: Option<Offset>,
+    /// The records that the group has not read and that still exist; `None` if the partition is not available.
+    pub records: Option<u64>,
     /// The age of the first of them, by its timestamp. `None` if it cannot be read.
     pub age: Option<Duration>,
     /// The member that reads the partition.
@@ -31,13 +29,18 @@ pub struct PartitionLag {
 }
 
 impl Gateway {
-    /// All groups whose coordinator is this node, by name.
+    /// All groups, by name.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] while a coordinator reads its log.
+    /// [`Error::LeaderUnavailable`] if a coordinator is not available, or why its partition is closed. A list is never incomplete.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, Error> {
         let mut all = Vec::new();
-        for coordinator in self.broker.groups().all() {
+        let Ok(topic) = self.topic(OFFSETS_TOPIC) else { return Ok(all) };
+        if let Some(error) = self.broker.partitions().first_failure(&topic) {
+            return Err(error);
+        }
+        for index in (0..topic.partition_count()).map(PartitionIndex::new) {
+            let coordinator = self.broker.groups().coordinator(index).await?;
             all.extend(coordinator.run(|groups, _| groups.list()).await?);
         }
         all.sort_by(|a, b| a.group.cmp(&b.group));
@@ -57,7 +60,7 @@ impl Gateway {
         self.coordinator(group).await?.run(move |groups, _| groups.describe(&id)).await?.ok_or_else(not_found)
     }
 
-    /// How far a group is in each partition that it reads or has committed offsets for. Partitions that are not available are left out.
+    /// How far a group is in each partition that it reads or has committed offsets for.
     pub async fn group_lag(&self, description: &GroupDescription) -> Vec<PartitionLag> {
         let owners = description.members.iter().flat_map(|member| member.assignment.iter().map(|partition| (partition, &member.member)));
         let owners: BTreeMap<_, _> = owners.collect();
@@ -66,15 +69,14 @@ impl Gateway {
         all.extend(committed.keys().copied());
         let lag = async |partition: &TopicPartition| {
             let topic = self.topic(partition.topic.as_str()).ok()?;
-            let open = self.broker.partition(&topic, partition.partition).ok()?;
-            let (earliest, latest) = (open.reader().log_start(), open.marks().high_watermark);
+            let index = partition.partition;
+            let latest = self.broker.partition(&topic, index).ok().map(|open| open.marks().high_watermark);
             let committed = committed.get(partition).map(|offset| (*offset).clone());
-            let next_offset = committed.as_ref().map_or(earliest, |offset| offset.next_offset);
-            // Deleted records cannot be read any more.
-            let records = latest.since(next_offset.max(earliest));
-            let age = if records == 0 { Some(Duration::ZERO) } else { self.unread_age(&topic, partition.partition, next_offset).await };
+            let next_offset = committed.as_ref().map_or(Offset::ZERO, |at| self.resume_at(&topic.name, index, at.into()));
+            let records = self.unread(&topic, index, next_offset);
+            let age = if records == Some(0) { Some(Duration::ZERO) } else { self.unread_age(&topic, index, next_offset).await };
             let member = owners.get(partition).map(|member| (*member).clone());
-            Some(PartitionLag { partition: partition.clone(), committed, next_offset, latest, records, age, member })
+            Some(PartitionLag { partition: partition.clone(), committed, latest, records, age, member })
         };
         join_all(all.into_iter().map(lag)).await.into_iter().flatten().collect()
     }
@@ -91,9 +93,14 @@ impl Gateway {
         commits: Vec<OffsetCommit>,
     ) -> Result<(), Error> {
         let mut checked = Vec::with_capacity(commits.len());
-        for (index, commit) in commits.into_iter().enumerate() {
+        for (index, mut commit) in commits.into_iter().enumerate() {
             let topic = self.topic(commit.partition.topic.as_str())?;
-            let end = self.broker.partition(&topic, commit.partition.partition)?.marks().log_end;
+            let open = self.broker.partition(&topic, commit.partition.partition)?;
+            let end = open.marks().log_end;
+            // If the log has lost records that the member has read, the offset means those, not the ones that took their place.
+            let read = member.as_ref().and_then(|(_, cursor)| cursor.positions.get(&(topic.id, commit.partition.partition)));
+            let lost_in = read.filter(|at| open.resume_at(at.next_offset, at.leader_epoch) < at.next_offset).and_then(|at| at.leader_epoch);
+            commit.leader_epoch = commit.leader_epoch.or(lost_in).or(Some(open.epoch()));
             if commit.next_offset > end {
                 let detail = format!("{} ends at offset {end}", commit.partition);
                 return Err(violation(&format!("/offsets/{index}/next_offset"), "out-of-range", detail));

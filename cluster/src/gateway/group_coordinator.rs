@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_types::{GroupId, TopicName};
+use tidegate_types::{GroupId, PartitionIndex, TopicName};
 
 use super::Gateway;
 use super::description::NewTopic;
@@ -21,7 +21,7 @@ impl Gateway {
             Ok(topic) => topic,
             Err(_) => self.create_offsets_topic().await?,
         };
-        self.broker.groups().coordinator(group, topic.partition_count()).await
+        self.broker.groups().coordinator(PartitionIndex::new(group.partition(topic.partition_count()))).await
     }
 
     async fn create_offsets_topic(&self) -> Result<Arc<Topic>, Error> {

@@ -44,7 +44,8 @@ impl Gateway {
         let coordinators = self.broker.groups().all();
         let offsets = coordinators.iter().map(|coordinator| timeout_at(deadline, coordinator.run(|groups, _| groups.offsets())));
         let mut positions = BTreeMap::<_, Vec<_>>::new();
-        for (group, partition, next_offset) in join_all(offsets).await.into_iter().flatten().flatten().flatten() {
+        for (group, partition, at) in join_all(offsets).await.into_iter().flatten().flatten().flatten() {
+            let next_offset = self.resume_at(&partition.topic, partition.partition, at);
             positions.entry((group, partition.topic)).or_default().push((partition.partition, next_offset));
         }
         let unlisted = positions.len().saturating_sub(max);

@@ -1,19 +1,17 @@
 //! Members of consumer groups: joining, reading, leaving.
 
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 use tokio::time::Instant;
 
 use super::Gateway;
+use super::group_member::{GroupMember, MemberPosition};
 use super::topics::violation;
 use crate::error::{Error, RangeReason};
-use crate::groups::{
-    Coordinator, CoordinatorHandle, CursorPosition, GroupCursor, GroupSubscription, MemberState, OwnedPartition, Position, Presented,
-    Silence, Step, compile,
-};
+use crate::groups::{Coordinator, CoordinatorHandle, CursorPosition, GroupCursor, GroupSubscription, Position, Silence, Step, compile};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
 
@@ -38,65 +36,6 @@ pub struct GroupPoll {
     pub paused: BTreeSet<TopicPartition>,
     /// The limits of the records.
     pub limits: FetchLimits,
-}
-
-/// A member after a call.
-#[derive(Debug, Clone)]
-pub struct GroupMember {
-    presented: Presented,
-    /// Its partitions, and the offset of the next record in each.
-    pub assignment: Vec<MemberPosition>,
-    /// Partitions whose acknowledged offsets were not committed, because the member no longer has them.
-    pub rejected: Vec<TopicPartition>,
-    /// Records that were deleted before the group has read them.
-    pub gaps: Vec<Gap>,
-    /// What the member has subscribed to.
-    pub subscription: GroupSubscription,
-}
-
-/// The position of a member in a partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MemberPosition {
-    /// The partition.
-    pub partition: TopicPartition,
-    /// The offset of the next record.
-    pub next_offset: Offset,
-    topic_id: TopicId,
-    leader_epoch: Option<LeaderEpoch>,
-}
-
-/// Records that a group could not read any more.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Gap {
-    /// The partition.
-    pub partition: TopicPartition,
-    /// The offset that was next.
-    pub from: Offset,
-    /// The earliest offset, at which the member goes on.
-    pub to: Offset,
-}
-
-impl GroupMember {
-    /// The epoch of the member's partitions.
-    pub fn epoch(&self) -> i32 {
-        self.presented.epoch
-    }
-
-    /// The cursor for the member's next call.
-    pub fn cursor(&self) -> GroupCursor {
-        let position = |at: &MemberPosition| {
-            ((at.topic_id, at.partition.partition), CursorPosition { next_offset: at.next_offset, leader_epoch: at.leader_epoch })
-        };
-        GroupCursor { presented: self.presented, positions: self.assignment.iter().map(position).collect() }
-    }
-
-    /// Moves the position behind the records that the client gets.
-    pub fn advance(&mut self, fetched: &Fetched, next_offset: Offset) {
-        if let Some(position) = self.assignment.iter_mut().find(|position| position.partition == fetched.partition) {
-            position.next_offset = next_offset;
-            position.leader_epoch = Some(fetched.leader_epoch);
-        }
-    }
 }
 
 /// Tells the coordinator that the client has disconnected during a call: from now on its session timeout runs.
@@ -216,13 +155,14 @@ impl Gateway {
     /// [`Error::LeaderUnavailable`], and the errors of a write.
     pub async fn leave_group(&self, group: &GroupId, member: &MemberId, cursor: Option<&GroupCursor>, holds: bool) -> Result<bool, Error> {
         let coordinator = self.coordinator(group).await?;
-        let (group, member) = (group.clone(), member.clone());
+        let (group, member, gateway) = (group.clone(), member.clone(), self.clone());
         let last = cursor.map(|cursor| (cursor.presented, positions(cursor)));
         coordinator
             .run(move |groups, step| {
                 if let Some((presented, acknowledged)) = last {
                     // A member that is fenced has nothing to commit, and another client may go on under its name.
-                    let called = groups.call(step, (&group, &member), presented, &acknowledged, Duration::ZERO);
+                    let resume_at = |topic: &_, partition, at| gateway.resume_at(topic, partition, at);
+                    let called = groups.call(step, (&group, &member), presented, (&acknowledged, &resume_at), Duration::ZERO);
                     if called.is_err() && !groups.is_held(&group, &member) {
                         return false;
                     }
@@ -259,7 +199,10 @@ impl Gateway {
         loop {
             let wait = deadline.saturating_duration_since(Instant::now());
             let (ids, presented, positions) = ((group.clone(), member.clone()), cursor.presented, std::mem::take(&mut acknowledged));
-            let called = coordinator.run(move |groups, step| groups.call(step, (&ids.0, &ids.1), presented, &positions, wait)).await;
+            let gateway = self.clone();
+            let resume_at = move |topic: &_, partition, at| gateway.resume_at(topic, partition, at);
+            let called =
+                coordinator.run(move |groups, step| groups.call(step, (&ids.0, &ids.1), presented, (&positions, &resume_at), wait)).await;
             let state = match (called, before.take()) {
                 (Ok(Ok(state)), _) => state,
                 // The positions are committed, so this call has succeeded. The next one returns the error.
@@ -272,10 +215,11 @@ impl Gateway {
             let mut news = state.news.clone();
             let mut now = self.member(state, &known);
             now.rejected = self.names(&rejected);
+            now.reject_foreign(poll.seek.iter().map(|(at, _)| at));
             // A client that has to give up partitions confirms that with its next call, so it gets the answer at once.
             let has_to_confirm = now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
             let is_heartbeat = limits.max_bytes == 0;
-            let has_changed = is_heartbeat && !now.assignment.iter().map(MemberPosition::key).eq(cursor.positions.keys().copied());
+            let has_changed = !now.assignment.iter().map(MemberPosition::key).eq(cursor.positions.keys().copied());
             let max_wait = if has_to_confirm || has_changed || !now.gaps.is_empty() { Duration::ZERO } else { wait };
             let mut log = self.positions_of(&now, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
             let fetched = tokio::select! {
@@ -289,6 +233,7 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
+            now.note_gaps(&fetched);
             guard.answer(!fetched.is_empty());
             return Ok((now, fetched));
         }
@@ -309,47 +254,15 @@ impl Gateway {
         for topic in subscription.topics_in(&image).filter(|topic| !known.contains(&topic.id)) {
             for index in (0..topic.partition_count()).map(PartitionIndex::new) {
                 let partition = self.broker.partition(topic, index);
+                let leader_epoch = partition.as_ref().ok().map(|partition| partition.epoch());
                 let next_offset = match start {
                     GroupStart::Earliest => partition.map_or(Offset::ZERO, |partition| partition.reader().log_start()),
                     GroupStart::Latest => partition?.marks().high_watermark,
                 };
-                starts.push((Position { topic: topic.id, partition: index, next_offset, leader_epoch: None }, topic.name.clone()));
+                starts.push((Position { topic: topic.id, partition: index, next_offset, leader_epoch }, topic.name.clone()));
             }
         }
         Ok(starts)
-    }
-
-    /// Determines the position in each partition of a member: where its cursor is, else what the group has committed, else the earliest
-    /// record.
-    fn member(&self, state: MemberState, known: &BTreeMap<(TopicId, PartitionIndex), CursorPosition>) -> GroupMember {
-        let (mut assignment, mut gaps) = (Vec::with_capacity(state.owned.len()), Vec::new());
-        for OwnedPartition { id, topic, partition, committed } in state.owned {
-            let known = known.get(&(id, partition));
-            let mut next_offset = known.map(|known| known.next_offset).or(committed);
-            let leader_epoch = known.and_then(|known| known.leader_epoch);
-            let open = self.topic(topic.as_str()).and_then(|topic| self.broker.partition(&topic, partition));
-            let partition = TopicPartition { topic, partition };
-            if let Ok(open) = open {
-                let earliest = open.reader().log_start();
-                if let Some(from) = next_offset.filter(|next| *next < earliest) {
-                    gaps.push(Gap { partition: partition.clone(), from, to: earliest });
-                }
-                // A log that was shortened goes on at its new end.
-                next_offset = Some(next_offset.unwrap_or(earliest).max(earliest).min(open.marks().log_end));
-            }
-            assignment.push(MemberPosition { partition, next_offset: next_offset.unwrap_or(Offset::ZERO), topic_id: id, leader_epoch });
-        }
-        let rejected = self.names(&state.rejected);
-        GroupMember { presented: state.presented, assignment, rejected, gaps, subscription: state.subscription }
-    }
-
-    fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {
-        let image = self.metadata().image;
-        let name = |position: &Position| {
-            let topic = image.topics.values().find(|topic| topic.id == position.topic)?;
-            Some(TopicPartition { topic: topic.name.clone(), partition: position.partition })
-        };
-        positions.iter().filter_map(name).collect()
     }
 
     /// Reads on at the positions of a member. Partitions that are not available now are left out.
@@ -368,12 +281,6 @@ impl Gateway {
         }
         let context = Arc::clone(self.broker.fetch_context());
         Ok(Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark).await?.begin_by_offsets())
-    }
-}
-
-impl MemberPosition {
-    fn key(&self) -> (TopicId, PartitionIndex) {
-        (self.topic_id, self.partition.partition)
     }
 }
 

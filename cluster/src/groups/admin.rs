@@ -4,6 +4,7 @@ use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Top
 
 use super::assignor::Assignment;
 use super::coordinator::{Coordinator, Position, Step};
+use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::membership::{MemberError, Presented};
 use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
@@ -124,10 +125,10 @@ impl Coordinator {
     }
 
     /// The committed offsets of all groups.
-    pub(crate) fn offsets(&self) -> Vec<(GroupId, TopicPartition, Offset)> {
+    pub(crate) fn offsets(&self) -> Vec<(GroupId, TopicPartition, CursorPosition)> {
         let of_group = |(id, group): (&GroupId, &Group)| {
             let offset = |((topic, partition), offset): (&(TopicName, PartitionIndex), &CommittedOffset)| {
-                (id.clone(), TopicPartition { topic: topic.clone(), partition: *partition }, offset.next_offset)
+                (id.clone(), TopicPartition { topic: topic.clone(), partition: *partition }, offset.into())
             };
             group.offsets.iter().map(offset).collect::<Vec<_>>()
         };

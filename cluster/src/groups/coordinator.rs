@@ -9,6 +9,7 @@ use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Tim
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::membership::{GroupChange, MemberError, Presented};
 use super::state::{Group, Subscription, has, partitions};
@@ -74,6 +75,9 @@ pub(crate) struct Position {
     pub(crate) leader_epoch: Option<LeaderEpoch>,
 }
 
+/// The offset that a position means now. It is lower than the position's own if the log has lost its end.
+pub(crate) type ResumeAt<'a> = &'a dyn Fn(&TopicName, PartitionIndex, CursorPosition) -> Offset;
+
 /// A partition that a member may read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct OwnedPartition {
@@ -81,7 +85,7 @@ pub(crate) struct OwnedPartition {
     pub(crate) topic: TopicName,
     pub(crate) partition: PartitionIndex,
     /// The offset that the group has committed; `None` to begin at the earliest record.
-    pub(crate) committed: Option<Offset>,
+    pub(crate) committed: Option<CursorPosition>,
 }
 
 /// The answer to a member's call.
@@ -213,6 +217,9 @@ impl Coordinator {
         subscription: &Subscription,
         starts: &[(Position, TopicName)],
     ) -> Result<MemberState, MemberError> {
+        if presented.is_none() && self.groups.get(group).is_some_and(|group| group.has_joined(member, subscription)) {
+            return self.member_state(group, member, Vec::new());
+        }
         let image = Arc::clone(&self.image);
         let wall = step.wall;
         self.change(group, step, |change| {
@@ -245,7 +252,7 @@ impl Coordinator {
         step: &mut Step,
         (group, member): (&GroupId, &MemberId),
         presented: Presented,
-        acknowledged: &[Position],
+        (acknowledged, resume_at): (&[Position], ResumeAt<'_>),
         wait: Duration,
     ) -> Result<MemberState, MemberError> {
         let Some(state) = self.groups.get(group) else { return Err(MemberError::Unknown(member.clone())) };
@@ -263,11 +270,7 @@ impl Coordinator {
         self.change(group, step, |change| {
             change.check(member, presented)?;
             for (topic, position) in accepted {
-                // A request can arrive late. It must not undo what the member has acknowledged since.
-                let committed = change.group.committed(&topic, position.topic, position.partition);
-                if committed.is_none_or(|committed| committed.next_offset < position.next_offset) {
-                    change.commit(&topic, position, String::new(), wall);
-                }
+                change.acknowledge(&topic, position, resume_at, wall);
             }
             change.call(member, presented)
         })?;
@@ -347,7 +350,8 @@ impl Coordinator {
                     self.sessions.remove(&(id.clone(), member.clone()));
                 }
             }
-            for member in group.subscriptions.keys().filter(|member| group.has_news(member)) {
+            let moves_partitions = records.iter().any(|record| !matches!(record, GroupRecord::Offset { .. }));
+            for member in group.subscriptions.keys().filter(|member| moves_partitions && group.has_news(member)) {
                 if let Some(session) = self.sessions.get(&(id.clone(), member.clone())) {
                     session.news.send_replace(());
                 }
@@ -368,7 +372,7 @@ impl Coordinator {
         // A deleted topic has no name any more, and nothing to read.
         let owned = partitions(&ownership.assigned).filter_map(|(id, partition)| {
             let topic = self.names.get(&id)?.clone();
-            let committed = group.committed(&topic, id, partition).map(|committed| committed.next_offset);
+            let committed = group.committed(&topic, id, partition).map(CursorPosition::from);
             Some(OwnedPartition { id, topic, partition, committed })
         });
         Ok(MemberState {

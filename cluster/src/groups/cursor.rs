@@ -10,6 +10,7 @@ use twox_hash::XxHash3_64;
 use uuid::Uuid;
 
 use super::membership::Presented;
+use super::state::CommittedOffset;
 
 const VERSION: u8 = 1;
 /// The bytes of the checksum at the end.
@@ -21,6 +22,12 @@ pub(crate) struct CursorPosition {
     pub(crate) next_offset: Offset,
     /// The leader epoch in which the offset was read.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
+}
+
+impl From<&CommittedOffset> for CursorPosition {
+    fn from(committed: &CommittedOffset) -> Self {
+        Self { next_offset: committed.next_offset, leader_epoch: committed.leader_epoch }
+    }
 }
 
 /// A member's positions in its partitions.

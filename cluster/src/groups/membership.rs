@@ -188,7 +188,7 @@ impl GroupChange<'_> {
     fn check_assignor(&self, replaced: [Option<&MemberId>; 2], assignor: Assignor) -> Result<(), MemberError> {
         let others = self.group.subscriptions.iter().filter(|(other, _)| !replaced.contains(&Some(*other)));
         match others.map(|(_, subscription)| subscription.assignor).next() {
-            Some(current) if current != assignor => Err(MemberError::InconsistentAssignor { current }),
+            Some(current) if !current.assigns_like(assignor) => Err(MemberError::InconsistentAssignor { current }),
             _ => Ok(()),
         }
     }

@@ -7,7 +7,6 @@
 //! |---|---|
 //! | [`state`] | the state of a group, changed only by records |
 //! | [`membership`] | joining, leaving, and passing partitions on |
-//! | [`offsets`] | committing offsets |
 //! | [`assignor`] | who gets which partitions |
 //! | [`coordinator`] | all groups of a partition, and the time limits of members |
 //! | [`offsets`] | committing offsets |
@@ -30,7 +29,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tidegate_types::{GroupId, Limits, PartitionIndex, TopicName};
+use tidegate_types::{Limits, PartitionIndex, TopicName};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
@@ -91,12 +90,11 @@ impl Groups {
         Ok(Self { coordinators, changes, follower: tokio::spawn(follow).abort_handle() })
     }
 
-    /// The coordinator of a group, if `__consumer_offsets` has `partitions` partitions.
+    /// The coordinator of a partition of `__consumer_offsets`.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if this node does not lead the group's partition after some seconds.
-    pub(crate) async fn coordinator(&self, group: &GroupId, partitions: u32) -> Result<CoordinatorHandle, Error> {
-        let index = PartitionIndex::new(group.partition(partitions));
+    /// [`Error::LeaderUnavailable`] if this node does not lead the partition after some seconds.
+    pub(crate) async fn coordinator(&self, index: PartitionIndex) -> Result<CoordinatorHandle, Error> {
         let mut changes = self.changes.clone();
         let found = async {
             loop {

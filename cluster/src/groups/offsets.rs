@@ -4,7 +4,8 @@ use std::collections::HashSet;
 
 use tidegate_types::{GroupId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::coordinator::{Coordinator, Position};
+use super::coordinator::{Coordinator, Position, ResumeAt};
+use super::cursor::CursorPosition;
 use super::membership::GroupChange;
 use super::state::{CommittedOffset, GroupRecord};
 use crate::metadata::image::MetadataImage;
@@ -32,6 +33,15 @@ impl GroupChange<'_> {
                     self.commit(&topic.name, start, String::new(), wall);
                 }
             }
+        }
+    }
+
+    /// Commits a position if it is ahead of the committed one. A request can arrive late, and must not undo later acknowledgements.
+    pub(super) fn acknowledge(&mut self, topic: &TopicName, position: Position, resume_at: ResumeAt<'_>, wall: Timestamp) {
+        let Position { partition, next_offset, leader_epoch, .. } = position;
+        let committed = self.group.committed(topic, position.topic, partition).map(|at| resume_at(topic, partition, at.into()));
+        if committed < Some(resume_at(topic, partition, CursorPosition { next_offset, leader_epoch })) {
+            self.commit(topic, position, String::new(), wall);
         }
     }
 

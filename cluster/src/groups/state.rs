@@ -29,6 +29,8 @@ pub struct Subscription {
     pub session_timeout_ms: i32,
     /// How long the member may process the records of a poll, in ms.
     pub max_poll_interval_ms: i32,
+    /// Identifies the request to join. A repeated request changes nothing.
+    pub join_id: Option<String>,
 }
 
 /// The partitions that a member has, and what it knows of them.
@@ -176,6 +178,12 @@ impl Group {
     /// The member that has a partition, or has not yet confirmed that it gives the partition up.
     pub(super) fn owner(&self, topic: TopicId, partition: PartitionIndex) -> Option<&MemberId> {
         self.owners.get(&(topic, partition))
+    }
+
+    /// Whether the member is active, and has joined with this very request.
+    pub(super) fn has_joined(&self, member: &MemberId, subscription: &Subscription) -> bool {
+        let is_active = self.ownerships.get(member).is_some_and(|ownership| !ownership.is_held());
+        is_active && subscription.join_id.is_some() && self.subscriptions.get(member) == Some(subscription)
     }
 
     /// Whether a member has to learn of a change: it has a partition to give up, or can get one.

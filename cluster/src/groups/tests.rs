@@ -116,6 +116,7 @@ fn subscription(index: usize) -> Subscription {
         topics: BTreeSet::from([TopicName::new("orders").unwrap()]),
         topic_regex: None,
         rebalance_timeout_ms: 60_000,
+        join_id: None,
         assignor: Assignor::default(),
         session_timeout_ms: 45_000,
         max_poll_interval_ms: 60_000,
@@ -163,7 +164,7 @@ impl Simulation {
                 client.presented = Some(state.presented);
                 let next = |partition: &super::OwnedPartition| {
                     let key = (partition.id, partition.partition);
-                    (key, client.held.get(&key).copied().or(partition.committed.map(Offset::get)).unwrap_or(0))
+                    (key, client.held.get(&key).copied().or(partition.committed.map(|at| at.next_offset.get())).unwrap_or(0))
                 };
                 client.held = state.owned.iter().map(next).collect();
             }
@@ -173,7 +174,9 @@ impl Simulation {
 
     fn call(&mut self, index: usize, presented: Presented, positions: &[Position]) -> Result<MemberState, MemberError> {
         let (group, member) = (self.group.clone(), member(index));
-        self.step(|coordinator, step| coordinator.call(step, (&group, &member), presented, positions, Duration::ZERO))
+        self.step(|coordinator, step| {
+            coordinator.call(step, (&group, &member), presented, (positions, &|_, _, at| at.next_offset), Duration::ZERO)
+        })
     }
 
     fn act(&mut self, act: Act) {

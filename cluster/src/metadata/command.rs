@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{ClusterId, NodeId, Timestamp, TopicId, TopicName};
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::secret::ClusterSecret;
@@ -36,6 +36,14 @@ pub enum Command {
         rack: Option<String>,
         /// The id of the data directory.
         directory_id: Uuid,
+    },
+    /// Begins a new leader epoch in all partitions that a node leads. Each start of the node does this, because its logs may have become
+    /// shorter: an offset names one record only together with an epoch.
+    RaiseLeaderEpochs {
+        /// The node.
+        leader: NodeId,
+        /// The new epochs are also larger than this one.
+        above: LeaderEpoch,
     },
     /// Creates a topic.
     CreateTopic {

@@ -50,7 +50,8 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
         replication_factor: 1,
         overrides: CONFIG.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
     });
-    for command in std::iter::once(node).chain(topics) {
+    let epochs = Command::RaiseLeaderEpochs { leader: identity.node_id, above: lost.last_epoch() };
+    for command in std::iter::once(node).chain(topics).chain([epochs]) {
         if let CommandResult::Refused(refusal) = quorum.propose(command).await? {
             return Err(QuorumError::Start(refusal.to_string()));
         }

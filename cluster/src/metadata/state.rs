@@ -62,6 +62,7 @@ impl MetadataState {
                 directory_id: *directory_id,
                 broker_epoch: index,
             })),
+            Command::RaiseLeaderEpochs { leader, above } => return Ok(self.raise_leader_epochs(*leader, *above)),
             Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides } => {
                 let partitions = self.new_partitions(assignments)?;
                 self.create_topic(Topic {
@@ -139,6 +140,18 @@ impl MetadataState {
         let key = MetadataKey::Node(node.node_id);
         self.image_mut().nodes.insert(node.node_id, node);
         key
+    }
+
+    fn raise_leader_epochs(&mut self, leader: NodeId, above: LeaderEpoch) -> Vec<MetadataKey> {
+        let is_led = |partition: &PartitionState| partition.leader == Some(leader);
+        let mut changed = Vec::new();
+        for topic in self.image_mut().topics.values_mut().filter(|topic| topic.partitions.iter().any(is_led)) {
+            for partition in Arc::make_mut(topic).partitions.iter_mut().filter(|partition| is_led(partition)) {
+                partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.max(above).get().saturating_add(1));
+            }
+            changed.push(MetadataKey::Topic(topic.id));
+        }
+        changed
     }
 
     fn create_topic(&mut self, topic: Topic) -> Result<MetadataKey, CommandRejection> {

@@ -126,6 +126,15 @@ impl Partition {
         self.marks().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
+    /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since then, other records
+    /// have taken those offsets, and the result is the first of them.
+    pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
+        let marks = self.marks();
+        let ended = epoch.filter(|epoch| Some(*epoch) < marks.role.epoch());
+        let end = ended.map(|epoch| self.reader.first_offset_after(epoch).unwrap_or(marks.role_start));
+        next.min(end.unwrap_or(marks.log_end))
+    }
+
     pub(crate) fn reader(&self) -> &LogReader {
         &self.reader
     }

@@ -92,7 +92,8 @@ impl PartitionRegistry {
         let (role, clock) = (assignment.role, Arc::clone(&self.context.clock));
         let open = move || {
             let (mut log, report) = store.open_log(&path, opened.id, &opened.config, clock.moment())?;
-            if let RoleChange::Leading { epoch } = role {
+            // Later epochs are saved with their first write. So a start needs no sync for each partition, and works on a full disk.
+            if let (RoleChange::Leading { epoch }, None) = (role, log.last_epoch()) {
                 log.begin_epoch(epoch)?;
             }
             Ok((log, report))

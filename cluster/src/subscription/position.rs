@@ -87,7 +87,7 @@ pub(crate) async fn answer(partition: &Partition, query: Option<OffsetQuery>) ->
 ///
 /// # Errors
 /// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`]; else the disk's.
-pub(super) async fn resolve(
+pub(crate) async fn resolve(
     partition: &Partition,
     position: StartPosition,
     reset: OffsetReset,

@@ -142,6 +142,7 @@ pub const DEFINITIONS: &[Definition] = &[
     define("limit.max.wait.ms", int(0, DAY_MS), "55000", "Maximum duration of a long poll, in ms."),
     define("limit.partition.in.flight.bytes", int(1 << 20, 1024 * GIB), "67108864", "Maximum size of the requests that wait for one partition, in bytes."),
     define("limit.partition.in.flight.requests", int(1, 1_000_000), "1000", "Maximum number of requests that wait for one partition."),
+    define("limit.partitions", int(1, 1_000_000), "1000000", "Maximum number of partitions. A low value leaves more of the open files to connections."),
     define("limit.produce.timeout.ms", int(1, DAY_MS), "120000", "Maximum timeout_ms of a produce request, in ms."),
     define("limit.records.per.request", int(1, 1_000_000), "10000", "Maximum number of records in a request."),
     define("listeners", Kind::List, "CLIENT://127.0.0.1:8080", "The address to listen on, as CLIENT://host:port; port 0 selects a free port."),

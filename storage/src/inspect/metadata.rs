@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tidegate_types::{ClusterId, NodeId, TopicId, TopicName, TopicPartition, limits};
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, TopicId, TopicName, TopicPartition, limits};
 use uuid::Uuid;
 
 use crate::Error;
@@ -21,6 +21,7 @@ use crate::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, 
 use crate::directory_check::{has_metadata, is_partition};
 use crate::directory_identity::{DirectoryIdentity, lock_root, read_identity, write_identity};
 use crate::io::{Io, Lock, read_small};
+use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata::{METADATA, parse_topic_id, partition_of, write_topic_id};
 
 const NEW: &str = "metadata.new";
@@ -48,6 +49,7 @@ pub struct LostMetadata {
     identity: DirectoryIdentity,
     cluster_id: ClusterId,
     topics: Vec<FoundTopic>,
+    last_epoch: LeaderEpoch,
     /// Partitions whose topic id is unknown.
     unsigned: Vec<(PathBuf, TopicId)>,
     _lock: Box<dyn Lock>,
@@ -85,6 +87,9 @@ impl LostMetadata {
         let identity = read_identity(io.as_ref(), root)?.unwrap_or(drawn);
         // This file only shows whether the topic was compacted; damage in it is repaired elsewhere.
         let compacted = read_offsets(io.as_ref(), &root.join(FIRST_DIRTY)).unwrap_or_default();
+        let directories = found.values().flat_map(BTreeMap::values).map(|(directory, _)| directory);
+        let epochs = directories.filter_map(|directory| LeaderEpochs::read(io.as_ref(), directory).ok()??.latest());
+        let last_epoch = epochs.max().unwrap_or(LeaderEpoch::ZERO);
         let (mut topics, mut unsigned) = (Vec::new(), Vec::new());
         for (name, partitions) in found {
             let mut ids: Vec<_> = partitions.values().filter_map(|(_, id)| *id).collect();
@@ -102,7 +107,7 @@ impl LostMetadata {
             topics.push(FoundTopic { id, name, partitions: count, missing, was_compacted });
         }
         let cluster_id = identity.cluster_id.unwrap_or_else(|| ClusterId::new(Uuid::new_v4()));
-        Ok(Self { io, root: root.to_owned(), identity, cluster_id, topics, unsigned, _lock: lock })
+        Ok(Self { io, root: root.to_owned(), identity, cluster_id, topics, last_epoch, unsigned, _lock: lock })
     }
 
     /// The ids of the node and the directory.
@@ -118,6 +123,11 @@ impl LostMetadata {
     /// The topics, by name.
     pub fn topics(&self) -> &[FoundTopic] {
         &self.topics
+    }
+
+    /// The largest leader epoch of all partitions. New records need a larger one.
+    pub fn last_epoch(&self) -> LeaderEpoch {
+        self.last_epoch
     }
 
     /// Creates the directory for the new metadata.

@@ -45,6 +45,7 @@ impl PartitionLog {
             if epochs.truncate(self.log_end) {
                 epochs.write(self.disk.io.as_ref(), &self.directory)?;
                 self.epochs = epochs;
+                self.publish_epochs();
             }
             return Ok(());
         }
@@ -169,6 +170,7 @@ impl PartitionLog {
             shared.set_log_start(truncation.end);
         }
         truncation.truncate_epochs(&mut self.epochs);
+        self.publish_epochs();
         self.truncation = Some(truncation);
         let finished = written.and_then(|()| self.finish_steps(truncation, self.now));
         self.poison_unless(finished)

@@ -13,8 +13,8 @@ use crate::segment::Segment;
 use crate::segment_list::{SegmentList, holding};
 use crate::time_index::TimeEntry;
 
+mod epochs;
 mod file_range;
-
 pub use file_range::{FileRange, Located};
 
 /// Whether a read may wait for the disk.

@@ -2,7 +2,7 @@
 //! partition had two owners, a record was skipped, or a committed offset was lost.
 //!
 //! Environment variables: `MEMBERS`, `PARTITIONS`, `SECONDS` without faults and again with them, `KILL_EVERY` in seconds, `RATE` of
-//! each fault in thousandths, `SEED`.
+//! each fault in thousandths, the longest `PAUSE` of a member in seconds, `SEED`.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -23,6 +23,7 @@ fn setting(name: &str, otherwise: u32) -> anyhow::Result<u32> {
 #[expect(clippy::print_stdout, reason = "this is what whoever runs it reads")]
 async fn main() -> anyhow::Result<ExitCode> {
     let time = Duration::from_secs(setting("SECONDS", 60)?.into());
+    let long_pause = Duration::from_secs(setting("PAUSE", 120)?.into());
     let config = ChurnConfig {
         members: setting("MEMBERS", 50)? as usize,
         partitions: setting("PARTITIONS", 100)?,
@@ -31,7 +32,8 @@ async fn main() -> anyhow::Result<ExitCode> {
         faults: Faults::every(setting("RATE", 15)?.into(), RunConfig::LATE),
         kill_every: Duration::from_secs(setting("KILL_EVERY", 10)?.into()),
         session_timeout: Duration::from_secs(5),
-        patience: Duration::from_secs(120),
+        long_pause,
+        patience: long_pause + Duration::from_secs(120),
         seed: setting("SEED", 1)?.into(),
     };
     let account = churn::run(config).await?;

@@ -1,6 +1,7 @@
-//! Measures consumer groups on a running node: joining, rebalancing, committing, and idle members.
+//! Measures consumer groups on a new node: joining, rebalancing, committing, polling, and idle members.
 //!
-//! `groups http://127.0.0.1:8080 [IDLE]`: IDLE is the number of members that only wait (15,000).
+//! `groups [IDLE]`: IDLE is the number of members that only wait (15,000). If `KAFKA_HOME` has Kafka's jars in `libs` and `KAFKA` is the
+//! address of a broker, joining and rebalancing are measured there too, in turn.
 
 #![allow(clippy::print_stdout, reason = "it prints figures")]
 
@@ -9,35 +10,44 @@ use std::time::{Duration, Instant};
 use anyhow::Context;
 use hdrhistogram::Histogram;
 use tidegate_client::{Client, GroupOffset, NewRecord, NewTopic, ProduceOptions};
+use tidegate_tests::process::Process;
+use tidegate_tests::usage::{cpu_seconds, resident_mib};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
+use tokio::sync::{oneshot, watch};
 
 const TOPIC: &str = "bench-groups";
 const PARTITIONS: u32 = 100;
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
-    let mut arguments = std::env::args().skip(1);
-    let server = arguments.next().context("the first argument is the server's URL")?;
-    let idle: usize = arguments.next().map_or(Ok(15_000), |text| text.parse())?;
-    let client = Client::new(&server)?;
-    let run = format!("{:08x}", random());
-    // It exists after a first run.
-    if client.create_topic(TOPIC, &NewTopic { partitions: Some(PARTITIONS), ..NewTopic::default() }).await.is_ok() {
-        for partition in 0..PARTITIONS {
-            client.produce_to(TOPIC, partition, &[NewRecord::text("record")], &ProduceOptions::default()).await?;
-        }
+    let idle: u32 = std::env::args().nth(1).map_or(Ok(15_000), |text| text.parse())?;
+    let data = tempfile::tempdir()?;
+    // Few partitions leave more open files to connections.
+    let node = Process::start_in(data.path(), &[], &[("TIDEGATE_LIMIT_PARTITIONS", "1000")])?;
+    let client = Client::new(&node.url())?;
+    client.create_topic(TOPIC, &NewTopic { partitions: Some(PARTITIONS), ..NewTopic::default() }).await?;
+    for partition in 0..PARTITIONS {
+        client.produce_to(TOPIC, partition, &[NewRecord::text("record")], &ProduceOptions::default()).await?;
     }
-    join(&client, &run).await?;
-    rebalance(&client, &run).await?;
+    for run in ["first", "second"] {
+        join(&client, run).await?;
+        rebalance(&client, run).await?;
+        kafka()?;
+    }
     for connections in [1, 64] {
-        commit(&client, &run, connections).await?;
+        commit(&client, connections).await?;
     }
-    wait_idle(&server, &run, idle).await
+    poll(&client).await?;
+    wait_idle(&node, idle).await
 }
 
-fn random() -> u32 {
-    uuid::Uuid::new_v4().as_fields().0
+fn kafka() -> anyhow::Result<()> {
+    let (Ok(home), Ok(address)) = (std::env::var("KAFKA_HOME"), std::env::var("KAFKA")) else { return Ok(()) };
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/oracle/KafkaGroups.java");
+    let status = std::process::Command::new("java").args(["-cp", &format!("{home}/libs/*"), program, &address]).status()?;
+    anyhow::ensure!(status.success(), "{program}: {status}");
+    Ok(())
 }
 
 fn report(what: &str, times: &Histogram<u64>) {
@@ -59,46 +69,67 @@ async fn join(client: &Client, run: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// The time until the last of 100 members has its first partition, while the others wait for records.
+/// The time until each of 100 members has one partition: if all join at once, and if one joins 99 others.
 async fn rebalance(client: &Client, run: &str) -> anyhow::Result<()> {
     let group = format!("{run}-rebalance");
-    let mut members = tokio::task::JoinSet::new();
-    for _ in 0..PARTITIONS - 1 {
-        let mut member = client.group_consumer(&group).topic(TOPIC).from_earliest().build();
-        member.poll(Duration::ZERO).await?;
-        members.spawn(async move {
-            loop {
-                if member.poll(Duration::from_secs(25)).await.is_err() {
-                    return;
-                }
+    let shares = watch::Sender::new(vec![0; PARTITIONS as usize]);
+    let start = |number: usize| {
+        let (mut member, shares) = (client.group_consumer(&group).topic(TOPIC).from_earliest().build(), shares.clone());
+        let (stop, mut stopped) = oneshot::channel::<()>();
+        tokio::spawn(async move {
+            while tokio::select! { polled = member.poll(Duration::from_secs(25)) => polled.is_ok(), _ = &mut stopped => false } {
+                shares.send_modify(|shares| shares[number] = member.positions().len());
             }
+            shares.send_modify(|shares| shares[number] = 0);
+            member.leave().await
         });
-    }
+        stop
+    };
+    let is_even = |shares: &Vec<usize>| shares.iter().all(|share| *share == 1);
+    let (begun, mut seen) = (Instant::now(), shares.subscribe());
+    let mut members: Vec<_> = (0..PARTITIONS as usize).map(start).collect();
+    seen.wait_for(is_even).await?;
+    println!("100 members join at once, until each has a partition: {} ms", begun.elapsed().as_millis());
     let mut times = Histogram::new(3)?;
     for _ in 0..20 {
-        // The others have settled when each of them has a partition.
-        while client.describe_group(&group).await?.state != "stable" {
-            tokio::task::yield_now().await;
-        }
-        let mut last = client.group_consumer(&group).topic(TOPIC).from_earliest().build();
+        members.pop();
+        seen.wait_for(|shares| shares.contains(&2)).await?;
         let begun = Instant::now();
-        while last.positions().is_empty() {
-            last.poll(Duration::from_millis(1)).await?;
-        }
+        members.push(start(members.len()));
+        seen.wait_for(is_even).await?;
         times.record(u64::try_from(begun.elapsed().as_micros())?)?;
-        last.leave().await?;
     }
-    members.abort_all();
     report("the 100th member joins, until it has a partition", &times);
     Ok(())
 }
 
+/// Polls that commit the last 500 records and return the next 500.
+async fn poll(client: &Client) -> anyhow::Result<()> {
+    const POLLS: u32 = 2_000;
+    client.create_topic("polled", &NewTopic { partitions: Some(4), ..NewTopic::default() }).await?;
+    let records = vec![NewRecord::text("x".repeat(100)); 500];
+    for number in 0..POLLS {
+        client.produce_to("polled", number % 4, &records, &ProduceOptions::default()).await?;
+    }
+    let mut member = client.group_consumer("poll").topic("polled").from_earliest().build();
+    member.limit_records(Some(500));
+    let (begun, mut times, mut read) = (Instant::now(), Histogram::new(3)?, 0);
+    for _ in 0..POLLS {
+        let sent = Instant::now();
+        read += member.poll(Duration::ZERO).await?.records.len();
+        times.record(u64::try_from(sent.elapsed().as_micros())?)?;
+    }
+    println!("one member: {:.0} records/s", read as f64 / begun.elapsed().as_secs_f64());
+    report("  a poll of 500 records, with its commit", &times);
+    Ok(())
+}
+
 /// Offset commits for as many groups as there are connections.
-async fn commit(client: &Client, run: &str, connections: usize) -> anyhow::Result<()> {
+async fn commit(client: &Client, connections: usize) -> anyhow::Result<()> {
     const SPAN: Duration = Duration::from_secs(3);
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..connections {
-        let (client, group) = (client.clone(), format!("{run}-commit-{number}"));
+        let (client, group) = (client.clone(), format!("commit-{number}"));
         tasks.spawn(async move {
             let (begun, mut times) = (Instant::now(), Histogram::<u64>::new(3)?);
             while begun.elapsed() < SPAN {
@@ -120,22 +151,29 @@ async fn commit(client: &Client, run: &str, connections: usize) -> anyhow::Resul
     Ok(())
 }
 
-/// Members that wait for records, each on its own connection. Look at the node's memory and processor time meanwhile.
-async fn wait_idle(server: &str, run: &str, count: usize) -> anyhow::Result<()> {
-    let address = server.trim_start_matches("http://").trim_end_matches('/').to_owned();
-    let mut connections = Vec::with_capacity(count);
+/// Members that wait for records, each on its own connection.
+async fn wait_idle(node: &Process, count: u32) -> anyhow::Result<()> {
+    let address = node.address().to_string();
+    let mib_before = resident_mib(node.id())?;
+    let mut connections = Vec::new();
     for number in 0..count {
-        let path = format!("/v1/groups/{run}-idle-{}/members/m{number}", number / 100);
+        let path = format!("/v1/groups/idle-{number}/members/m");
         let mut connection = TcpStream::connect(&address).await?;
-        let subscription = format!(r#"{{"topics":["{TOPIC}"]}}"#);
-        let joined = request(&mut connection, &address, "PUT", &path, &subscription).await?;
+        let subscription = r#"{"topics":["polled"]}"#;
+        let joined = request(&mut connection, &address, "PUT", &path, subscription).await?;
         let cursor = joined.rsplit("\"cursor\":\"").next().and_then(|rest| rest.split('"').next()).context("no cursor")?.to_owned();
         let body = format!(r#"{{"cursor":"{cursor}","max_wait_ms":55000}}"#);
         send(&mut connection, &address, "POST", &format!("{path}/poll"), &body).await?;
         connections.push(connection);
     }
-    println!("{count} members wait for 20 s");
-    tokio::time::sleep(Duration::from_secs(20)).await;
+    let all_wait = || tidegate_tests::http::await_metric(node.address(), "tidegate_waiting_requests{api=\"fetch\"}", count);
+    all_wait()?;
+    let cpu_before = cpu_seconds(node.id())?;
+    tokio::time::sleep(Duration::from_secs(10)).await;
+    let percent = (cpu_seconds(node.id())? - cpu_before) * 10.0;
+    let kib = resident_mib(node.id())?.saturating_sub(mib_before) as f64 * 1024.0 / f64::from(count);
+    all_wait()?;
+    println!("{count} waiting polls, each in its own group with 4 partitions: {kib:.1} KiB each, {percent:.1} % of a core");
     Ok(())
 }
 

@@ -31,6 +31,7 @@ pub(super) struct Shared {
     pub(super) http: reqwest::Client,
     pub(super) url: String,
     pub(super) session_timeout: Duration,
+    pub(super) long_pause: Duration,
     pub(super) begun: Instant,
     pub(super) phase: watch::Receiver<Phase>,
     pub(super) history: Arc<Mutex<History>>,
@@ -155,6 +156,7 @@ impl Member {
                     0 => return self.end(state, End::Leave).await,
                     1 => return self.end(state, End::Crash).await,
                     2 => return self.end(state, End::Disconnect).await,
+                    3 if self.random.below(20) == 0 => sleep(self.shared.long_pause).await,
                     3 => sleep(self.shared.session_timeout * 3 / 2).await,
                     _ => {}
                 }
@@ -172,7 +174,7 @@ impl Member {
             if is_refused {
                 state.seen.ended = reply.received;
                 if reply.status == StatusCode::CONFLICT {
-                    // A late copy of the request to join has replaced this member, nobody knows when.
+                    // The member had timed out, and a late copy of its request to join has added it again.
                     state.seen.ended = Duration::ZERO;
                 }
                 return Ok(());
@@ -215,8 +217,9 @@ impl State {
     async fn join(shared: &Shared, member: String) -> anyhow::Result<Self> {
         let path = format!("/v1/groups/{GROUP}/members/{member}");
         let timeout = u64::try_from(shared.session_timeout.as_millis())?;
-        let subscription =
-            json!({"topics": [TOPIC], "offset_reset": "earliest", "session_timeout_ms": timeout, "max_poll_interval_ms": timeout});
+        let subscription = json!({
+            "topics": [TOPIC], "offset_reset": "earliest", "session_timeout_ms": timeout, "max_poll_interval_ms": timeout, "join_id": member
+        });
         let reply = shared.call(Method::PUT, &path, Some(&subscription)).await;
         anyhow::ensure!(reply.status == StatusCode::OK, "joining was answered with {}: {}", reply.status, reply.body);
         let seen = Membership { member, ..Membership::default() };

@@ -5,7 +5,7 @@ use tidegate_tests::http::Request;
 use super::{Row, row};
 
 pub(super) fn rows() -> Vec<Row> {
-    [joins(), calls(), offsets(), names()].into_iter().flatten().collect()
+    [joins(), calls(), offsets(), resets(), names()].into_iter().flatten().collect()
 }
 
 fn put(target: &str, body: &str) -> Request {
@@ -93,6 +93,20 @@ fn offsets() -> Vec<Row> {
             422,
             "validation-failed",
         ),
+    ]
+}
+
+fn resets() -> Vec<Row> {
+    let reset = |group: &str, body: &str| Request::json(&format!("/v1/groups/{group}/offsets/reset"), body);
+    vec![
+        row("a reset without a target", reset("busy", "{}"), 422, "validation-failed"),
+        row("a reset with two targets", reset("busy", r#"{"at":"latest","shift_by":1}"#), 422, "validation-failed"),
+        row("a reset to a negative offset", reset("busy", r#"{"offset":-1}"#), 400, "malformed-body"),
+        row("a reset of no group", reset("none", r#"{"at":"latest"}"#), 404, "group-not-found"),
+        row("a reset in no topic", reset("busy", r#"{"at":"latest","topics":["none"]}"#), 404, "topic-not-found"),
+        row("a reset of a group with members", reset("busy", r#"{"at":"latest","dry_run":false}"#), 409, "group-not-empty"),
+        row("the lag of no group", Request::get("/v1/groups/none/lag"), 404, "group-not-found"),
+        row("the offsets of no group", Request::get("/v1/groups/none/offsets"), 404, "group-not-found"),
     ]
 }
 

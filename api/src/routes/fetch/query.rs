@@ -15,11 +15,20 @@ use crate::request::require_range;
 /// The beginning or the end of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum End {
+pub(crate) enum End {
     /// The earliest record.
     Earliest,
     /// The high watermark: only new records follow.
     Latest,
+}
+
+impl From<End> for StartPosition {
+    fn from(end: End) -> Self {
+        match end {
+            End::Earliest => Self::Earliest,
+            End::Latest => Self::Latest,
+        }
+    }
 }
 
 /// The records to fetch. At most one of `offset`, `timestamp`, `tail` and `at` sets the start; the default is `at=earliest`.
@@ -147,10 +156,7 @@ impl FetchBatchesQuery {
             self.offset.map(StartPosition::Offset),
             self.timestamp.map(StartPosition::Timestamp),
             self.tail.map(StartPosition::Tail),
-            self.at.map(|end| match end {
-                End::Earliest => StartPosition::Earliest,
-                End::Latest => StartPosition::Latest,
-            }),
+            self.at.map(StartPosition::from),
         ];
         let mut given = given.into_iter().flatten();
         let position = given.next().unwrap_or(StartPosition::Earliest);

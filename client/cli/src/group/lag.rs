@@ -34,22 +34,35 @@ struct Lag {
     state: String,
     member_count: usize,
     lag_records: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unavailable_partitions: Option<u64>,
     topics: BTreeMap<String, u64>,
+}
+
+/// The number of partitions whose lag is unknown, if there are any.
+pub(super) fn unavailable(group: &GroupDescription) -> Option<u64> {
+    Some(group.partitions.iter().filter(|at| at.lag_records.is_none()).count() as u64).filter(|count| *count > 0)
+}
+
+pub(super) fn unavailable_note(partitions: Option<u64>) -> String {
+    partitions.map(|count| format!(", not counting {}", things(count, "unavailable partition"))).unwrap_or_default()
 }
 
 impl Lag {
     fn of(group: GroupDescription) -> Self {
+        let unavailable_partitions = unavailable(&group);
         let mut topics = BTreeMap::new();
         for at in group.partitions {
-            *topics.entry(at.topic).or_default() += at.lag_records;
+            *topics.entry(at.topic).or_default() += at.lag_records.unwrap_or(0);
         }
         let (member_count, lag_records) = (group.members.len(), group.lag_records);
-        Self { group_id: group.group_id, state: group.state, member_count, lag_records, topics }
+        Self { group_id: group.group_id, state: group.state, member_count, lag_records, unavailable_partitions, topics }
     }
 
     fn text(&self) -> String {
         let topics = self.topics.iter().map(|(topic, lag)| format!("{topic} {lag}")).collect::<Vec<_>>().join(", ");
-        format!("{} behind ({topics}), {}, {}", records(self.lag_records), self.state, things(self.member_count as u64, "member"))
+        let unknown = unavailable_note(self.unavailable_partitions);
+        format!("{} behind ({topics}){unknown}, {}, {}", records(self.lag_records), self.state, things(self.member_count as u64, "member"))
     }
 }
 

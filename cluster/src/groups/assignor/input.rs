@@ -35,6 +35,11 @@ impl Assignor {
         }
     }
 
+    /// Whether both give the same assignments, so that their members can share a group.
+    pub fn assigns_like(self, other: Self) -> bool {
+        self == other || [self, other].iter().all(|assignor| matches!(assignor, Self::Sticky | Self::CooperativeSticky))
+    }
+
     /// The assignor of this name. `uniform`, the name of Kafka's server-side assignor, means [`Self::CooperativeSticky`].
     pub fn from_name(name: &str) -> Option<Self> {
         if name == "uniform" { Some(Self::CooperativeSticky) } else { Self::ALL.into_iter().find(|assignor| assignor.name() == name) }

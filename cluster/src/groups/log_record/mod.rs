@@ -31,6 +31,8 @@ const VERSION: i16 = 0;
 
 /// A tagged field that Kafka does not have. Its decoders skip it.
 const OWN_TAG: usize = 1_000;
+/// A second one, for the `join_id` of a subscription.
+const JOIN_ID_TAG: usize = 1_001;
 /// Kafka's number of the topic's id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
 
@@ -154,7 +156,13 @@ fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
     value.i32(subscription.rebalance_timeout_ms);
     value.compact_string(Some(subscription.assignor.name()));
     let timeouts = [subscription.session_timeout_ms, subscription.max_poll_interval_ms];
-    value.tags(&[(OWN_TAG, timeouts.iter().flat_map(|timeout| timeout.to_be_bytes()).collect())]);
+    let mut tags = vec![(OWN_TAG, timeouts.iter().flat_map(|timeout| timeout.to_be_bytes()).collect())];
+    if let Some(id) = &subscription.join_id {
+        let mut field = Writer::new(VERSION);
+        field.compact_string(Some(id));
+        tags.push((JOIN_ID_TAG, field.finish()));
+    }
+    value.tags(&tags);
     value.finish()
 }
 
@@ -173,9 +181,12 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError>
     let assignor = value.compact_string()?.map_or(Some(Assignor::default()), Assignor::from_name).ok_or(WireError::OutOfRange)?;
     // The values of Kafka's members, which have no own ones.
     let (mut session_timeout_ms, mut max_poll_interval_ms) = (45_000, 300_000);
+    let mut join_id = None;
     value.tags(|tag, mut field| {
         if tag == OWN_TAG {
             (session_timeout_ms, max_poll_interval_ms) = (field.i32()?, field.i32()?);
+        } else if tag == JOIN_ID_TAG && field.i16()? == VERSION {
+            join_id = text(field.compact_string()?);
         }
         Ok(())
     })?;
@@ -190,6 +201,7 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError>
         assignor,
         session_timeout_ms,
         max_poll_interval_ms,
+        join_id,
     })
 }
 

@@ -35,7 +35,9 @@ impl Instances {
         let (group, member) = (self.0.group.clone(), MemberId::new(name).unwrap());
         let ownership = &self.0.coordinator.groups[&group].ownerships.get(&member).cloned().unwrap_or_default();
         let presented = Presented { epoch: ownership.epoch.max(1), revocation: ownership.revocation };
-        let state = self.0.step(|coordinator, step| coordinator.call(step, (&group, &member), presented, &[], Duration::ZERO))?;
+        let state = self.0.step(|coordinator, step| {
+            coordinator.call(step, (&group, &member), presented, (&[], &|_, _, at| at.next_offset), Duration::ZERO)
+        })?;
         Ok(state.owned.iter().map(|owned| owned.partition.get()).collect())
     }
 

@@ -1,11 +1,11 @@
-//! Facts about the machine, and the CPU time and memory of a process.
+//! Facts about the machine.
 
 use std::fs;
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::Context;
 use serde::Serialize;
+pub(crate) use tidegate_tests::usage::{cpu_seconds, resident_mib};
 
 use super::disk;
 
@@ -65,20 +65,4 @@ fn file_system(folder: &Path, mounts: &str) -> String {
     });
     let holding = mounts.filter(|(_, place, _)| folder.starts_with(place));
     holding.max_by_key(|(_, place, _)| place.len()).map(|(device, _, kind)| format!("{kind} on {device}")).unwrap_or_default()
-}
-
-/// User and system time of a process so far, in seconds.
-pub(crate) fn cpu_seconds(process: u32) -> anyhow::Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{process}/stat"))?;
-    let fields: Vec<_> = stat.rsplit(')').next().context("no fields")?.split_whitespace().collect();
-    let ticks = |i: usize| fields.get(i).and_then(|field| field.parse::<f64>().ok()).context("no times");
-    // Linux always reports 100 ticks per second.
-    Ok((ticks(11)? + ticks(12)?) / 100.0)
-}
-
-/// The resident memory of a process.
-pub(crate) fn resident_mib(process: u32) -> anyhow::Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{process}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? / 1024)
 }

@@ -1,0 +1,77 @@
+//! What a poll returns.
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use crate::group::GroupTopicPartition;
+use crate::record::{Record, WireRecord};
+
+/// A position in a partition.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupPosition {
+    /// The partition.
+    #[serde(flatten)]
+    pub partition: GroupTopicPartition,
+    /// The offset of the next record.
+    pub next_offset: u64,
+}
+
+/// Records that were deleted before the group has read them.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupGap {
+    /// The partition.
+    #[serde(flatten)]
+    pub partition: GroupTopicPartition,
+    /// The offset that was next.
+    pub from_offset: u64,
+    /// The offset at which the group goes on.
+    pub to_offset: u64,
+}
+
+/// A record and its topic.
+#[derive(Debug, Clone, PartialEq)]
+pub struct GroupRecord {
+    /// The topic.
+    pub topic: String,
+    /// The record.
+    pub record: Record,
+}
+
+/// The result of a poll.
+#[derive(Debug, Clone, Default, PartialEq)]
+pub struct GroupPoll {
+    /// The records, ordered by offset in each partition.
+    pub records: Vec<GroupRecord>,
+    /// Partitions that the member reads from now on.
+    pub added: Vec<GroupTopicPartition>,
+    /// Partitions that the member no longer reads. Another member gets them after the next poll. If the group has removed this member,
+    /// because it was silent for too long, others may have them already, and a partition can be in both lists.
+    pub removed: Vec<GroupTopicPartition>,
+    /// Whether the group has removed this member. The offsets of `removed` can then no longer be committed.
+    pub is_lost: bool,
+    /// Records that were deleted before the group has read them.
+    pub skipped: Vec<GroupGap>,
+}
+
+impl GroupPoll {
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty() && self.added.is_empty() && self.removed.is_empty() && self.skipped.is_empty()
+    }
+}
+
+/// The answer to a join and to a poll.
+#[derive(Deserialize)]
+pub(super) struct Polled {
+    #[serde(default)]
+    pub(super) records: Vec<GroupRecord>,
+    pub(super) cursor: String,
+    pub(super) assignment: Vec<GroupPosition>,
+    pub(super) skipped: Vec<GroupGap>,
+}
+
+impl<'de> Deserialize<'de> for GroupRecord {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let mut wire = WireRecord::deserialize(deserializer)?;
+        let topic = wire.topic.take().ok_or_else(|| serde::de::Error::missing_field("topic"))?;
+        Ok(Self { topic, record: Record::from_wire(wire)? })
+    }
+}

@@ -1,0 +1,12 @@
+//! The leader epochs of a log, for its readers.
+
+use tidegate_types::{LeaderEpoch, Offset};
+
+use super::LogReader;
+
+impl LogReader {
+    /// The first offset of the epochs after `epoch`; `None` if no later leader has written yet.
+    pub fn first_offset_after(&self, epoch: LeaderEpoch) -> Option<Offset> {
+        self.shared.epochs.load().entries().iter().find(|(known, _)| *known > epoch).map(|(_, first)| *first)
+    }
+}
