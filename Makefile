@@ -1,7 +1,7 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help run dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
+.PHONY: help run cluster faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -32,6 +32,10 @@ setup-test:
 run: setup ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="--listen 127.0.0.1:9000" and the like)
 	@$(CARGO) build $(SAME) --bin tidegate
 	@exec $(BIN)/tidegate serve $(ARGS)
+
+cluster: setup ## Start three nodes on 127.0.0.1:8080 to 8082, their data in ./tidegate-cluster (ARGS="--nodes 5 --port 9000" and the like)
+	@$(CARGO) build $(SAME) --bin tidegate
+	@exec $(BIN)/tidegate dev $(ARGS)
 
 dist: setup ## Build the binary that is installed elsewhere: small, and slow to build (target/dist/tidegate)
 	$(CARGO) build --profile dist --locked -p tidegate-server --bin tidegate
@@ -89,6 +93,10 @@ crash: setup ## Play random histories on a bad disk (SEED=n to begin at one, SEC
 chaos: setup-python ## Send records over a bad network to a node that is killed again and again, and check that each is there once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
 	$(CARGO) build $(SAME) --bins
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/chaos
+
+faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover (ROUNDS=100; ARGS="kill pause partition scale")
+	$(CARGO) build $(SAME) --bins
+	@exec $(BIN)/faults $(ARGS)
 
 churn: setup-python ## Let the members of a group come and go while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
 	$(CARGO) build $(SAME) --bins

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`listener`] | accepting connections of any protocol, and shutting down |
 //! | [`connection`] | one HTTP connection: time limits, `sendfile`, upgrades |
+//! | [`peer`] | calls between nodes: their listener and their transport |
 //! | [`middleware`] | what applies to every request and response |
 //! | [`routes`] | handlers, each with its entry in the OpenAPI document |
 //! | [`request`] | reading paths, queries and bodies |
@@ -42,6 +43,7 @@ mod listener;
 mod live;
 mod middleware;
 pub mod openapi;
+pub mod peer;
 mod records;
 pub mod request;
 mod response;
@@ -106,6 +108,8 @@ pub async fn serve(listener: TcpListener, state: ApiState, shutdown: impl Future
     let config = ListenerConfig {
         connections_max: state.limits().connections,
         refusal: connection::TOO_MANY,
+        open: metrics::gauge!("tidegate_connections"),
+        refused: metrics::counter!("tidegate_connections_refused_total"),
         linger: state.config().drain_linger,
         drain_timeout: state.config().drain_timeout,
     };

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use metrics::Gauge;
+use metrics::{Counter, Gauge};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
@@ -61,6 +61,10 @@ pub(crate) struct ListenerConfig {
     pub(crate) connections_max: usize,
     /// Written to a connection beyond the limit before it is closed.
     pub(crate) refusal: &'static [u8],
+    /// Counts the open connections.
+    pub(crate) open: Gauge,
+    /// Counts the connections beyond the limit.
+    pub(crate) refused: Counter,
     /// How long idle connections stay open after a shutdown has begun.
     pub(crate) linger: Duration,
     /// How long connections may take to finish after that.
@@ -126,7 +130,8 @@ pub(crate) async fn run<F: Future<Output = ()> + Send + 'static>(
         ended: Arc::new(Notify::new()),
         tracker: TaskTracker::new(),
         stages,
-        open: metrics::gauge!("tidegate_connections"),
+        open: config.open.clone(),
+        refused: config.refused.clone(),
     };
     let mut shutdown = pin!(shutdown);
     loop {
@@ -164,6 +169,7 @@ struct Acceptor<S> {
     tracker: TaskTracker,
     stages: watch::Receiver<ShutdownStage>,
     open: Gauge,
+    refused: Counter,
 }
 
 impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) -> F> Acceptor<S> {
@@ -181,7 +187,7 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
 
     fn begin(&self, stream: TcpStream) {
         let Ok(permit) = Arc::clone(&self.slots).try_acquire_owned() else {
-            metrics::counter!("tidegate_connections_refused_total").increment(1);
+            self.refused.increment(1);
             refuse(stream, self.refusal);
             return;
         };

@@ -29,7 +29,7 @@ use crate::state::ApiState;
         (name = "groups", description = "Consumer groups: clients share the partitions of topics, and the group stores their offsets"),
         (name = "live", description = "Follow topics as they are written: server-sent events, NDJSON and WebSocket"),
         (name = "producers", description = "Producer ids and epochs: a producer can repeat requests without writing records twice"),
-        (name = "cluster", description = "Nodes, configs and limits"),
+        (name = "cluster", description = "Nodes, the metadata quorum, leaders and replicas of partitions, configs and limits"),
         (name = "stats", description = "Sizes, rates and lag, now and in the last hour"),
         (name = "kafka-rest", description = "Produce records with senders that are made for the Kafka REST proxy, version 2"),
         (name = "health", description = "Health checks, metrics and the OpenAPI document"),
@@ -63,6 +63,10 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .merge(routes::trim::router())
         .merge(routes::cluster::router())
         .merge(routes::cluster_config::router())
+        .merge(routes::members::router())
+        .merge(routes::quorum::router())
+        .merge(routes::reassignments::router())
+        .merge(routes::elections::router())
         .merge(routes::stats::router())
         .merge(routes::limits::router())
         .merge(routes::kafka_rest::router())

@@ -24,7 +24,7 @@ pub use lines::{BodyLines, Cut, Lines};
 pub(crate) use lines::{ROOM_WAIT_MAX, ROOM_WAIT_STEP};
 pub(crate) use negotiation::{accepted_coding, accepts_coding};
 pub use negotiation::{content_type, etag_matches, is_json, is_json_lines, require_json};
-pub use path::{GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, RecordPath, TopicPath};
+pub use path::{GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, ReassignmentPath, RecordPath, TopicPath};
 pub use query::Query;
 pub(crate) use query::{NoParameters, require_range};
 pub use text_start::{JsonStart, is_utf16, without_mark};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
 use tidegate_cluster::{Gateway, GroupStats};
@@ -86,6 +86,8 @@ pub struct ApiState {
 struct Inner {
     config: ApiConfig,
     gateway: OnceLock<Gateway>,
+    /// What the start waits for, if that is something outside the node.
+    waits_for: Mutex<Option<String>>,
     closing: AtomicBool,
     live: Arc<LiveCache>,
 }
@@ -93,7 +95,15 @@ struct Inner {
 impl ApiState {
     /// The state of a node that is starting: all routes but health, metrics and documentation answer 503 `starting`.
     pub fn new(config: ApiConfig) -> Self {
-        Self { inner: Arc::new(Inner { config, gateway: OnceLock::new(), closing: AtomicBool::new(false), live: LiveCache::new() }) }
+        Self {
+            inner: Arc::new(Inner {
+                config,
+                gateway: OnceLock::new(),
+                waits_for: Mutex::default(),
+                closing: AtomicBool::new(false),
+                live: LiveCache::new(),
+            }),
+        }
     }
 
     /// Ends the start. From now on requests are processed.
@@ -121,7 +131,16 @@ impl ApiState {
     /// # Errors
     /// 503 `starting` before [`ApiState::set_gateway`].
     pub(crate) fn gateway_of_admitted(&self) -> Result<&Gateway, ApiError> {
-        self.inner.gateway.get().ok_or_else(|| ApiError::new(ErrorCode::Starting, "the node has not finished starting"))
+        self.inner.gateway.get().ok_or_else(|| {
+            let reason = self.inner.waits_for.lock().unwrap_or_else(PoisonError::into_inner);
+            let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
+            ApiError::new(ErrorCode::Starting, format!("the node has not finished starting{reason}"))
+        })
+    }
+
+    /// Sets the reason that 503 `starting` gives.
+    pub fn set_waiting(&self, reason: Option<String>) {
+        *self.inner.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = reason;
     }
 
     /// The text of `GET /metrics`, also while the node starts or stops.

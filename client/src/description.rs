@@ -93,6 +93,9 @@ pub struct ClusterDescription {
     pub offline_partitions: u64,
     /// Partitions with fewer in-sync replicas than replicas.
     pub under_replicated_partitions: u64,
+    /// Up to 100 topics whose replication factor is below the cluster's default.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub topics_below_default_replication: Vec<String>,
     /// Faults of partitions and disks.
     #[serde(default)]
     pub health: Health,
@@ -141,6 +144,15 @@ pub struct NodeDescription {
     pub roles: Vec<String>,
     /// The address for clients.
     pub client_address: String,
+    /// The address for other nodes, if the node has a peer listener.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub peer_address: Option<String>,
+    /// The number of partitions that the node leads.
+    #[serde(default)]
+    pub leaders: u64,
+    /// The number of partitions that the node has a replica of.
+    #[serde(default)]
+    pub replicas: u64,
     /// The node's rack, if it has one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rack: Option<String>,

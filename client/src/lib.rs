@@ -74,6 +74,7 @@ pub mod group;
 pub mod group_consumer;
 pub mod headers;
 pub mod identity;
+mod members;
 pub mod partitioner;
 pub mod produce;
 pub mod producer;
@@ -97,6 +98,7 @@ pub use group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, Grou
 pub use group_consumer::{GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener};
 pub use headers::RequestHeaders;
 pub use identity::{BoundProducer, ProducerIdentity};
+pub use members::{NodeVersions, UpgradePlan};
 pub use partitioner::Partitioner;
 pub use produce::{Acks, AppendedBatches, Lines, ProduceOptions, Produced, ProducedLines, RecordPosition};
 pub use producer::{Delivery, Producer, ProducerBuilder, ProducerConfig, ProducerError, ProducerMetrics};

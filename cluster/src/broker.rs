@@ -1,30 +1,32 @@
 //! The [`Broker`]: the state of a running node, and the start and stop of its parts.
 
 mod cluster_config;
+mod registration;
 
 use std::num::NonZeroUsize;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
-use bytes::Bytes;
-use tidegate_storage::Store;
-use tidegate_types::{Clock, LeaderEpoch, PartitionIndex, Timestamp, TopicName};
+use tidegate_storage::{PreviousShutdown, Store};
+use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::Admission;
 use crate::config::BrokerConfig;
+use crate::controller::Controller;
 use crate::error::Error;
 use crate::faults::Health;
 use crate::groups::Groups;
 use crate::idempotence::ProducerIds;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
-use crate::metadata::image::{Topic, VersionedImage};
+use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
 use crate::metadata::quorum::MetadataQuorum;
+use crate::metadata::version::Versions;
 use crate::partition::Partition;
 use crate::partitions::{PartitionRegistry, RoleChanges};
 use crate::peer::Transport;
-use crate::peer::message::MessageError;
+use crate::peer::message::{PeerRequest, PeerResponse};
 use crate::rates::RateHistory;
 use crate::subscription::{FetchContext, KeyIndexes};
 
@@ -37,6 +39,8 @@ pub struct BrokerParts {
     pub store: Arc<Store>,
     /// The cluster's metadata.
     pub quorum: Arc<dyn MetadataQuorum>,
+    /// The cluster's tasks on this node; `None` if the node accepts no peers.
+    pub controller: Option<Arc<Controller>>,
     /// The connection to the other nodes.
     pub peers: Arc<dyn Transport>,
     /// The wall clock and the monotonic clock.
@@ -53,8 +57,10 @@ pub struct Broker {
 struct Inner {
     config: BrokerConfig,
     quorum: Arc<dyn MetadataQuorum>,
+    controller: Option<Arc<Controller>>,
     clock: Arc<dyn Clock>,
     directory_id: uuid::Uuid,
+    process: NodeProcess,
     metadata: watch::Receiver<VersionedImage>,
     partitions: Arc<PartitionRegistry>,
     in_flight: Admission,
@@ -70,15 +76,24 @@ struct Inner {
 }
 
 impl Broker {
-    /// Registers the node, opens and checks all of its partitions, and accepts calls from then on.
+    /// Registers the node, opens and checks all of its partitions, and puts the node online. If the cluster has other nodes, this waits
+    /// until it has a controller.
     ///
     /// # Errors
     /// [`Error::Quorum`] if the node cannot be registered, [`Error::Storage`] if the data directory cannot be used. A damaged log stops
     /// only its own partition.
     pub async fn start(parts: BrokerParts) -> Result<Self, Error> {
-        let BrokerParts { config, store, quorum, peers, clock } = parts;
+        let BrokerParts { config, store, quorum, controller, peers, clock } = parts;
         let metadata = quorum.watch();
         let directory_id = store.identity().directory_id;
+        let process = NodeProcess {
+            id: uuid::Uuid::new_v4(),
+            boot_id: store.boot_id(),
+            after_clean_stop: store.last_stop() == PreviousShutdown::Clean,
+            roles: config.roles,
+            versions: Versions::SUPPORTED,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+        };
         let partitions = PartitionRegistry::new(config.clone(), store, Arc::clone(&clock), metadata.clone(), peers)?;
         let fetch_context = FetchContext {
             in_flight: Admission::new("bytes of requests under way on the node", config.limits.in_flight_bytes),
@@ -93,8 +108,10 @@ impl Broker {
             rates: Mutex::default(),
             producer_ids: ProducerIds::new(Arc::clone(&quorum)),
             quorum,
+            controller,
             clock,
             directory_id,
+            process,
             metadata,
             in_flight: fetch_context.in_flight.clone(),
             unpacking: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, NonZeroUsize::get))),
@@ -107,7 +124,11 @@ impl Broker {
         broker.register().await?;
         // Before any partition is opened, because topics inherit configs from the cluster.
         broker.seed_cluster_config().await?;
-        broker.inner.partitions.start().await?;
+        broker.inner.partitions.start(&broker.inner.quorum.image_at_start()).await?;
+        if let Err(error) = broker.go_online().await {
+            broker.stop().await;
+            return Err(error);
+        }
         Ok(broker)
     }
 
@@ -123,11 +144,8 @@ impl Broker {
         self.inner.draining.cancel();
     }
 
-    /// Answers the encoded request of another node that follows partitions of this node, with an encoded response.
-    ///
-    /// # Errors
-    /// [`MessageError`] if the request cannot be decoded.
-    pub async fn answer_peer(&self, request: &Bytes) -> Result<Bytes, MessageError> {
+    /// Answers another node that follows partitions of this node.
+    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerResponse {
         self.inner.partitions.answer_peer(request).await
     }
 
@@ -204,6 +222,11 @@ impl Broker {
         self.inner.quorum.as_ref()
     }
 
+    /// The cluster's tasks on this node; `None` if the node accepts no peers.
+    pub(crate) fn controller(&self) -> Option<&Arc<Controller>> {
+        self.inner.controller.as_ref()
+    }
+
     /// The coordinators of consumer groups on this node.
     pub(crate) fn groups(&self) -> &Groups {
         &self.inner.groups
@@ -242,23 +265,6 @@ impl Broker {
             Some(leader) => Err(Error::NotLeader { leader }),
             None => Err(Error::LeaderUnavailable),
         }
-    }
-
-    async fn register(&self) -> Result<(), Error> {
-        let config = &self.inner.config;
-        let command = Command::RegisterNode {
-            node_id: config.node_id,
-            client_address: config.client_address.clone(),
-            peer_address: None,
-            rack: config.rack.clone(),
-            directory_id: self.inner.directory_id,
-        };
-        let refused = |refusal| Error::Internal(format!("the node was not registered: {refusal}"));
-        self.propose(command).await?.map_err(refused)?;
-        if !self.metadata().image.topics.is_empty() {
-            self.propose(Command::RaiseLeaderEpochs { leader: config.node_id, above: LeaderEpoch::ZERO }).await?.map_err(refused)?;
-        }
-        Ok(())
     }
 
     /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was rejected.

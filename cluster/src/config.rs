@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use tidegate_types::{Limits, NodeId};
 
+use crate::metadata::node::Roles;
+
 /// What the broker needs to know of its node.
 #[derive(Debug, Clone)]
 pub struct BrokerConfig {
@@ -16,6 +18,10 @@ pub struct BrokerConfig {
     pub cluster_config: BTreeMap<String, String>,
     /// Where clients reach it, `host:port`.
     pub client_address: String,
+    /// Where other nodes reach it, `host:port`; `None` if it accepts no peers.
+    pub peer_address: Option<String>,
+    /// What it is configured to do.
+    pub roles: Roles,
     /// Its rack, if it has one.
     pub rack: Option<String>,
     /// Threads that write and sync.

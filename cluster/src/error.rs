@@ -142,6 +142,29 @@ pub enum Error {
     /// Nobody leads the partition, or its leader is not ready; nothing was written.
     #[error("the partition has no leader ready")]
     LeaderUnavailable,
+    /// Fewer replicas are in sync than an acknowledgement needs; nothing was written.
+    #[error("{in_sync} of the partition's replicas are in sync, and acks=all needs {needed} (min.insync.replicas)")]
+    NotEnoughReplicas {
+        /// The replicas that are in sync.
+        in_sync: usize,
+        /// The minimum.
+        needed: usize,
+    },
+    /// The metadata quorum has no leader that this node reaches; nothing was changed.
+    #[error("the cluster has no controller that this node reaches")]
+    NoController,
+    /// No such node.
+    #[error("there is no node {0}")]
+    NodeNotFound(NodeId),
+    /// No such reassignment.
+    #[error("there is no such reassignment")]
+    ReassignmentNotFound,
+    /// A partition is being moved by the reassignment with this id.
+    #[error("reassignment {0} is moving a partition of the request")]
+    ReassignmentInProgress(u64),
+    /// The state of the cluster does not allow a change; the text says why.
+    #[error("{0}")]
+    ClusterChangeRefused(String),
     /// The node is stopping; nothing was written.
     #[error("the node is stopping")]
     Draining,
@@ -198,7 +221,12 @@ impl Error {
             Self::Overloaded { .. } => ErrorCode::Overloaded,
             Self::TooManyPartitions { .. } => ErrorCode::TooManyOpenFiles,
             Self::NotLeader { .. } => ErrorCode::NotLeader,
-            Self::LeaderUnavailable => ErrorCode::LeaderUnavailable,
+            Self::LeaderUnavailable | Self::NoController => ErrorCode::LeaderUnavailable,
+            Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
+            Self::NodeNotFound(_) => ErrorCode::NodeNotFound,
+            Self::ReassignmentNotFound => ErrorCode::ReassignmentNotFound,
+            Self::ReassignmentInProgress(_) => ErrorCode::ReassignmentInProgress,
+            Self::ClusterChangeRefused(_) => ErrorCode::ClusterChangeRefused,
             Self::Draining => ErrorCode::Draining,
             Self::WriteTimeout | Self::WriteOutcomeUnknown => ErrorCode::WriteTimeout,
             Self::Storage(error) => error.code(),

@@ -8,12 +8,13 @@
 //! | [`broker`] | the state of a running node |
 //! | [`admission`] | how many bytes may be under way |
 //! | [`metadata`] | topics, nodes and configs, replicated by Raft |
+//! | [`controller`] | joining a cluster, heartbeats, and the duties of the controller |
 //! | [`groups`] | consumer groups |
 //! | [`partitions`] | the partitions of this node, and their maintenance |
 //! | [`idempotence`] | recognising repeated requests |
 //! | [`faults`] | the faults of partitions and of the disk |
 //! | [`partition`] | one partition: its task, its waiters, its progress |
-//! | [`peer`] | node-to-node calls, behind a trait |
+//! | [`peer`], [`peer_service`] | node-to-node calls, behind a trait, and their answers |
 //! | [`subscription`] | reading on from a position, in one partition or many |
 //! | [`cursor`] | positions that clients keep |
 //! | [`rates`] | the last hour of rates and lag |
@@ -24,6 +25,7 @@ pub mod admission;
 pub mod append;
 pub mod broker;
 pub mod config;
+pub mod controller;
 pub mod cursor;
 pub mod error;
 pub mod faults;
@@ -35,6 +37,7 @@ pub mod metadata;
 pub mod partition;
 pub mod partitions;
 pub mod peer;
+pub mod peer_service;
 pub mod principal;
 pub mod rates;
 pub mod subscription;
@@ -56,13 +59,14 @@ pub use gateway::{
     RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription, TopicOverview,
     TopicStats, Work,
 };
+pub use gateway::{ElectionOutcome, NewMove, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription};
 pub use groups::assignor::Assignor;
 pub use groups::{
     CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,
     MemberError, OffsetCommit,
 };
 pub use idempotence::ProducerIdentity;
-pub use metadata::image::{MetadataImage, Node, PartitionState, Topic, VersionedImage};
+pub use metadata::image::{MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
 pub use partition::RoleChange;
 pub use partitions::RoleChanges;
 pub use principal::Principal;

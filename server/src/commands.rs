@@ -1,6 +1,7 @@
 //! The commands that need a node's code or files. All other commands are in `tidegate-cli`.
 
 mod config;
+mod dev;
 mod doctor;
 mod log;
 mod options;
@@ -21,6 +22,8 @@ pub(crate) enum NodeCommand {
         after_help = "Examples:\n  tidegate serve\n  tidegate serve --data-dir /var/lib/tidegate --listen 127.0.0.1:9000\n  tidegate serve --config /etc/tidegate.toml --set num.partitions=4"
     )]
     Serve(config::NodeArguments),
+    /// Start a cluster of several nodes on this machine, for trying things out
+    Dev(dev::DevArguments),
     /// Check or show a node's configuration, and list all keys
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate config options\n  tidegate config check --config /etc/tidegate.toml")]
@@ -43,6 +46,7 @@ pub fn run(arguments: impl IntoIterator<Item = OsString>) -> ExitCode {
 fn execute(command: &NodeCommand, session: &Session) -> Result<(), Failure> {
     match command {
         NodeCommand::Serve(arguments) => serve::run(arguments, &session.output),
+        NodeCommand::Dev(arguments) => dev::run(arguments, session),
         NodeCommand::Config(command) => config::run(command, &session.output),
         NodeCommand::Doctor(arguments) => doctor::run(arguments, session),
         NodeCommand::Log(command) => log::run(command, session),

@@ -12,25 +12,30 @@
 //! a new cluster starts for the first time.
 //!
 //! Listeners have Kafka's key and format: `listeners=CLIENT://127.0.0.1:8080`. A bare `host:port` is the client listener.
-//! `advertised.listeners` is the address that the node gives to clients.
+//! `PEER://` is the listener for other nodes. `advertised.listeners` has the addresses that the node gives to clients and other nodes.
 
 mod address;
 mod definition;
+mod peers;
 mod properties;
 mod setting;
 mod source;
 mod tree;
+mod values;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use tidegate_types::{Limits, NodeId};
+use tidegate_cluster::Roles;
+use tidegate_types::{ClusterId, Limits, NodeId};
 
 pub use address::Address;
+use address::Listeners;
 pub use definition::{DEFINITIONS, Definition, Kind};
+pub use peers::{PeerConfig, Secret};
 pub use setting::{ClusterSetting, Setting, Source};
 pub use source::{Inputs, load};
+use values::Values;
 
 /// How log lines are written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -50,6 +55,16 @@ pub struct Config {
     pub listener: Address,
     /// The address that clients are told to use; `None` means the listener's.
     pub advertised: Option<Address>,
+    /// How the node talks to other nodes; `None` if it is alone.
+    pub peers: Option<PeerConfig>,
+    /// What the node does.
+    pub roles: Roles,
+    /// The cluster that the node must belong to, if one is configured.
+    pub cluster_id: Option<ClusterId>,
+    /// The timeout of elections in the metadata quorum.
+    pub election_timeout: Duration,
+    /// The file for the process id, if there is one.
+    pub pid_file: Option<PathBuf>,
     /// The data directory.
     pub data_dir: PathBuf,
     /// The initial configs of a new cluster. An existing cluster keeps its own.
@@ -105,53 +120,6 @@ pub struct ConfigError {
     pub problems: Vec<String>,
 }
 
-/// Converts values whose kind was checked.
-struct Values<'a> {
-    by_name: BTreeMap<&'static str, &'a str>,
-}
-
-impl Values<'_> {
-    fn text(&self, name: &'static str) -> &str {
-        // A test checks that every name used here is defined.
-        self.by_name.get(name).copied().unwrap_or_else(|| unreachable!("no key '{name}'"))
-    }
-
-    fn optional(&self, name: &'static str) -> Option<&str> {
-        Some(self.text(name)).filter(|text| !text.is_empty())
-    }
-
-    fn number<N: TryFrom<i64>>(&self, name: &'static str) -> N {
-        let number = self.text(name).parse::<i64>().ok().and_then(|n| N::try_from(n).ok());
-        number.unwrap_or_else(|| unreachable!("the bounds of '{name}' are wider than its type"))
-    }
-
-    fn list(&self, name: &'static str) -> Vec<String> {
-        definition::words(self.text(name)).map(str::to_owned).collect()
-    }
-
-    fn limits(&self) -> Limits {
-        Limits {
-            body_bytes: self.number("limit.body.bytes"),
-            records_per_request: self.number("limit.records.per.request"),
-            key_bytes: self.number("limit.key.bytes"),
-            headers_per_record: self.number("limit.headers.per.record"),
-            header_bytes_per_record: self.number("limit.header.bytes.per.record"),
-            json_depth: self.number("limit.json.depth"),
-            head_bytes: self.number("limit.head.bytes"),
-            head_timeout_ms: self.number("limit.head.timeout.ms"),
-            body_idle_timeout_ms: self.number("limit.body.idle.timeout.ms"),
-            in_flight_bytes: self.number("limit.in.flight.bytes"),
-            partition_in_flight_bytes: self.number("limit.partition.in.flight.bytes"),
-            partition_in_flight_requests: self.number("limit.partition.in.flight.requests"),
-            max_wait_ms: self.number("limit.max.wait.ms"),
-            max_bytes: self.number("limit.max.bytes"),
-            produce_timeout_ms: self.number("limit.produce.timeout.ms"),
-            connections: self.number("limit.connections"),
-            partitions: self.number("limit.partitions"),
-        }
-    }
-}
-
 impl Config {
     /// Converts the settings, and checks those that depend on each other.
     fn from_settings(settings: &[Setting]) -> Result<Self, ConfigError> {
@@ -163,14 +131,24 @@ impl Config {
         for outcome in [check_exposure(&listener, insecure), check_limits(&limits)] {
             problems.extend(outcome.err());
         }
-        let (Ok(listener), Ok(advertised), Ok(data_dir), true) = (&listener, &advertised, &data_dir, problems.is_empty()) else {
-            problems.extend([listener.err(), advertised.err(), data_dir.err()].into_iter().flatten());
+        let (peers, roles, cluster_id) = (PeerConfig::of(&values), peers::roles(&values), peers::cluster_id(&values));
+        let (Ok(listener), Ok(advertised), Ok(data_dir), Ok(peers), Ok(roles), Ok(cluster_id), true) =
+            (&listener, &advertised, &data_dir, &peers, &roles, &cluster_id, problems.is_empty())
+        else {
+            problems.extend(
+                [listener.err(), advertised.err(), data_dir.err(), peers.err(), roles.err(), cluster_id.err()].into_iter().flatten(),
+            );
             return Err(ConfigError { problems });
         };
         Ok(Self {
             node_id: NodeId::new(values.number("node.id")),
             listener: listener.clone(),
             advertised: advertised.clone(),
+            peers: peers.clone(),
+            roles: *roles,
+            cluster_id: *cluster_id,
+            election_timeout: Duration::from_millis(values.number("controller.quorum.election.timeout.ms")),
+            pid_file: values.optional("pid.file").map(PathBuf::from),
             data_dir: data_dir.clone(),
             cluster: Vec::new(),
             disk_threads: values.number("disk.threads"),
@@ -194,12 +172,14 @@ impl Config {
 }
 
 fn client_listener(values: &Values<'_>) -> Result<Address, String> {
-    address::one_client(values.text("listeners")).map_err(|reason| format!("listeners: {reason}"))
+    let listeners = Listeners::parse(values.text("listeners")).map_err(|reason| format!("listeners: {reason}"))?;
+    let default = listeners.peer.map(|_| Address { host: "127.0.0.1".to_owned(), port: 8080 });
+    listeners.client.or(default).ok_or_else(|| "listeners: no listener is given".to_owned())
 }
 
 fn advertised(values: &Values<'_>) -> Result<Option<Address>, String> {
-    let Some(text) = values.optional("advertised.listeners") else { return Ok(None) };
-    let address = address::one_client(text).map_err(|reason| format!("advertised.listeners: {reason}"))?;
+    let listeners = Listeners::parse(values.text("advertised.listeners")).map_err(|reason| format!("advertised.listeners: {reason}"))?;
+    let Some(address) = listeners.client else { return Ok(None) };
     if address.is_unspecified() || address.port == 0 {
         return Err(format!("advertised.listeners: clients cannot connect to '{address}'; it needs a host and a port"));
     }

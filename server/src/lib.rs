@@ -7,9 +7,10 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`commands`] | `serve`, `config`, `doctor` and `log` |
+//! | [`commands`] | `serve`, `dev`, `config`, `doctor` and `log` |
 //! | [`config`] | a node's configuration: file, environment, flags |
-//! | [`node`] | starting and stopping a node |
+//! | [`node`], `start` | starting and stopping a node |
+//! | `membership` | starting and stopping a node's metadata quorum and its peer listener |
 //! | `open_files` | the limit of open files, shared between partitions and connections |
 //! | [`telemetry`] | log lines and metrics |
 //! | [`notify`] | messages to systemd |
@@ -19,8 +20,10 @@
 pub mod banner;
 pub mod commands;
 pub mod config;
+mod membership;
 pub mod node;
 pub mod notify;
 mod open_files;
 pub mod panic_hook;
+mod start;
 pub mod telemetry;

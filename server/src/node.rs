@@ -1,68 +1,34 @@
 //! Starts the parts of a node in order, and stops them in reverse order.
 //!
 //! ```text
-//!   start   directory (locked) ─> bind ─> answer 503 starting ─> metadata ─> broker: recover ─> answer
-//!   stop    broker drains (503 draining, long polls answered) ─> connections finish ─> broker ─> metadata ─> directory
+//!   start   directory (locked) ─> bind ─> answer 503 starting ─> metadata ─> join the cluster ─> broker: recover ─> answer
+//!   stop    leaders move ─> broker drains (503 draining, long polls answered) ─> connections finish ─> broker ─> metadata ─> directory
 //! ```
 //!
 //! The node answers every request while it starts and while it stops.
 
-use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use tidegate_api::{ApiConfig, ApiState, listen};
 use tidegate_cluster::broker::BrokerParts;
-use tidegate_cluster::metadata::image::ClusterSecret;
-use tidegate_cluster::metadata::quorum::{
-    Bootstrap, MetadataQuorum, QuorumError, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts,
-};
-use tidegate_cluster::peer::NoPeers;
 use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, MENDING_BACKOFF, Principal};
 use tidegate_storage::Store;
 use tidegate_storage::directory_check::{check_place, is_open_to_others, make_metadata_directory};
-use tidegate_storage::io::RealIo;
-use tidegate_storage::kv::KvStore;
+use tidegate_storage::io::{RealIo, read_small, write_atomically};
 use tidegate_types::time::SystemClock;
-use tidegate_types::{Clock, ClusterId, NodeId};
+use tidegate_types::{Clock, cluster_config};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use uuid::Uuid;
 
 use crate::config::{Address, ClusterSetting, Config};
+use crate::membership::Membership;
+pub use crate::start::StartError;
+use crate::start::{advertised_address, off_runtime, random_uuid};
 use crate::{open_files, telemetry};
 
 /// The files of the web console, as `build.rs` lists them.
 const CONSOLE: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
-
-/// Why a node did not start.
-#[derive(Debug, thiserror::Error)]
-pub enum StartError {
-    /// The address could not be used.
-    #[error("cannot listen on {address}: {source}")]
-    Listen {
-        /// The address.
-        address: Address,
-        /// The system's error.
-        source: io::Error,
-    },
-    /// The metrics recorder could not be installed.
-    #[error("cannot record metrics: {0}")]
-    Metrics(#[from] metrics_exporter_prometheus::BuildError),
-    /// The system returned no random bytes, which ids need.
-    #[error("no random bytes: {0}")]
-    Random(getrandom::Error),
-    /// The data directory, or something in it, could not be opened.
-    #[error(transparent)]
-    Storage(#[from] tidegate_storage::Error),
-    /// The metadata could not be started.
-    #[error(transparent)]
-    Metadata(#[from] QuorumError),
-    /// The broker could not be started.
-    #[error(transparent)]
-    Broker(#[from] tidegate_cluster::Error),
-}
 
 /// A node that answers every request with 503 `starting`.
 #[derive(Debug)]
@@ -105,7 +71,7 @@ impl Serving {
 pub struct Node {
     address: SocketAddr,
     broker: Broker,
-    quorum: Arc<RaftQuorum>,
+    membership: Membership,
     serving: Serving,
     sampling: JoinHandle<()>,
 }
@@ -127,11 +93,15 @@ impl Node {
         let limits = open_files::share(&config.limits, open_files::raise());
         let config = &Config { limits, ..config.clone() };
         // The directory comes first: its lock keeps a second node from starting.
-        let store = open_directory(config.data_dir.clone(), config.node_id, config.min_free_bytes).await?;
+        let store = open_directory(config).await?;
         let recorder = telemetry::recorder()?;
         let refuse = |source| StartError::Listen { address: config.listener.clone(), source };
         let listener = listen(&config.listener.host, config.listener.port).await.map_err(refuse)?;
         let address = listener.local_addr().map_err(refuse)?;
+        if let Some(path) = config.pid_file.clone() {
+            let write = move || write_atomically(&RealIo, &std::path::absolute(path)?, format!("{}\n", std::process::id()).as_bytes());
+            off_runtime(write).await.map_err(StartError::PidFile)?;
+        }
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let state = ApiState::new(ApiConfig {
             limits: config.limits.clone(),
@@ -172,14 +142,21 @@ impl Node {
         base_url(self.address)
     }
 
-    /// Stops the node: refuses new requests, answers those in progress, and syncs and closes all files.
+    /// Waits until the cluster no longer accepts the node, because it was removed. Returns the reason.
+    pub async fn until_refused(&self) -> String {
+        self.membership.until_refused().await
+    }
+
+    /// Stops the node: has other nodes take over its partitions, refuses new requests, answers those in progress, and syncs and closes all
+    /// files.
     pub async fn stop(self) {
+        self.broker.hand_over().await;
         self.broker.drain();
         // The task ends with the drain.
         let _ = self.sampling.await;
         self.serving.finish().await;
         self.broker.stop().await;
-        self.quorum.shutdown().await;
+        self.membership.stop().await;
         tracing::info!("stopped");
     }
 }
@@ -196,11 +173,11 @@ impl Listening {
     /// [`StartError`]. No part of the node is left running then.
     pub async fn recover(self) -> Result<Node, StartError> {
         let Self { parts, store, state, serving } = self;
-        match Box::pin(parts.open(store)).await {
-            Ok((broker, quorum)) => {
+        match Box::pin(parts.open(store, &state)).await {
+            Ok((broker, membership)) => {
                 state.set_gateway(Gateway::new(&broker, Principal::ANONYMOUS));
                 let sampling = tokio::spawn(Gateway::new(&broker, Principal::NODE).sample_rates());
-                Ok(Node { address: parts.address, broker, quorum, serving, sampling })
+                Ok(Node { address: parts.address, broker, membership, serving, sampling })
             }
             Err(error) => {
                 serving.finish().await;
@@ -211,32 +188,31 @@ impl Listening {
 }
 
 impl Parts {
-    async fn open(&self, store: Store) -> Result<(Broker, Arc<RaftQuorum>), StartError> {
-        let kv = open_metadata(store.metadata_path(), self.config.node_id).await?;
-        let raft = RaftConfig {
-            peer_address: None,
-            first_start: Bootstrap::Found { cluster_id: ClusterId::new(random_uuid()?), secret: ClusterSecret::new(random()?) },
-            timings: RaftTimeouts::default(),
-            compaction: RaftSnapshotPolicy::default(),
-        };
-        let quorum = Arc::new(RaftQuorum::start(raft, Arc::new(kv), Arc::new(NoPeers)).await?);
-        let parts = BrokerParts {
-            config: self.broker_config(),
-            store: Arc::new(store),
-            quorum: Arc::clone(&quorum) as Arc<dyn MetadataQuorum>,
-            peers: Arc::new(NoPeers),
-            clock: Arc::clone(&self.clock),
-        };
-        match Broker::start(parts).await {
-            Ok(broker) => {
-                self.warn_of_other_defaults(&broker);
-                Ok((broker, quorum))
-            }
+    async fn open(&self, store: Store, state: &ApiState) -> Result<(Broker, Membership), StartError> {
+        let membership = Membership::start(&self.config, &store).await?;
+        match Box::pin(self.start_broker(store, &membership, state)).await {
+            Ok(broker) => Ok((broker, membership)),
             Err(error) => {
-                quorum.shutdown().await;
-                Err(error.into())
+                membership.stop().await;
+                Err(error)
             }
         }
+    }
+
+    async fn start_broker(&self, store: Store, membership: &Membership, state: &ApiState) -> Result<Broker, StartError> {
+        membership.join(|reason| state.set_waiting(reason)).await?;
+        let broker = Broker::start(BrokerParts {
+            config: self.broker_config(membership.peer_address()),
+            store: Arc::new(store),
+            quorum: membership.quorum(),
+            controller: membership.controller(),
+            peers: membership.transport(),
+            clock: Arc::clone(&self.clock),
+        });
+        let broker = broker.await?;
+        membership.serve_partitions(&broker).await;
+        self.warn_of_other_defaults(&broker);
+        Ok(broker)
     }
 
     /// Logs a warning for each config of the cluster that differs from what this node was given, which is only used for a new cluster.
@@ -254,11 +230,17 @@ impl Parts {
         }
     }
 
-    fn broker_config(&self) -> BrokerConfig {
+    fn broker_config(&self, peer_address: Option<String>) -> BrokerConfig {
+        let mut cluster_config: std::collections::BTreeMap<_, _> = self.config.cluster.iter().map(kept).collect();
+        if self.config.peers.as_ref().is_some_and(|peers| peers.founders.len() >= 5) {
+            cluster_config.entry(cluster_config::QUORUM_SIZE.to_owned()).or_insert_with(|| "5".to_owned());
+        }
         BrokerConfig {
             node_id: self.config.node_id,
             limits: self.config.limits.clone(),
-            cluster_config: self.config.cluster.iter().map(kept).collect(),
+            cluster_config,
+            peer_address,
+            roles: self.config.roles,
             client_address: client_address(&self.config, self.address),
             rack: self.config.rack.clone(),
             disk_threads: self.config.disk_threads,
@@ -280,10 +262,14 @@ fn kept(setting: &ClusterSetting) -> (String, String) {
 }
 
 /// Opens the data directory on a blocking thread, because the disk may be slow.
-async fn open_directory(data_dir: PathBuf, node_id: NodeId, kept: u64) -> Result<Store, StartError> {
-    let directory_id = random_uuid()?;
+async fn open_directory(config: &Config) -> Result<Store, StartError> {
+    let (data_dir, node_id, directory_id) = (config.data_dir.clone(), config.node_id, random_uuid()?);
+    let knows_others = config.peers.as_ref().is_some_and(|peers| peers.knows_others(node_id));
     let open = move || {
-        check_place(&RealIo, &data_dir)?;
+        // A node that has lost only its metadata gets it from the other nodes.
+        if !(knows_others && read_small(&RealIo, &data_dir.join("meta.properties")).is_ok_and(|file| file.is_some())) {
+            check_place(&RealIo, &data_dir)?;
+        }
         let store = Store::open(Arc::new(RealIo), &data_dir, node_id, directory_id)?;
         make_metadata_directory(&RealIo, &store.metadata_path())?;
         if is_open_to_others(&RealIo, &data_dir) {
@@ -291,28 +277,7 @@ async fn open_directory(data_dir: PathBuf, node_id: NodeId, kept: u64) -> Result
         }
         Ok::<_, tidegate_storage::Error>(store)
     };
-    Ok(off_runtime(open).await?.keeping_free(kept))
-}
-
-/// Opens the metadata store on a blocking thread.
-async fn open_metadata(path: PathBuf, node_id: NodeId) -> Result<KvStore, StartError> {
-    let store_id = random_uuid()?;
-    Ok(off_runtime(move || KvStore::open(&path, node_id, store_id)).await?)
-}
-
-async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    // A blocking task cannot be cancelled, and a panic would end the process.
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| unreachable!("the data directory could not be opened: {error}"))
-}
-
-fn random<const N: usize>() -> Result<[u8; N], StartError> {
-    let mut bytes = [0; N];
-    getrandom::fill(&mut bytes).map_err(StartError::Random)?;
-    Ok(bytes)
-}
-
-fn random_uuid() -> Result<Uuid, StartError> {
-    Ok(uuid::Builder::from_random_bytes(random()?).into_uuid())
+    Ok(off_runtime(open).await?.keeping_free(config.min_free_bytes))
 }
 
 /// The addresses by which clients know the node.
@@ -321,16 +286,8 @@ fn own_hosts(config: &Config, bound: SocketAddr) -> Vec<String> {
     vec![bound.to_string(), named.to_string(), client_address(config, bound)]
 }
 
-/// The address that clients are told to use. If the node listens on every interface, it is the machine's name.
 fn client_address(config: &Config, bound: SocketAddr) -> String {
-    match &config.advertised {
-        Some(advertised) => advertised.to_string(),
-        None if bound.ip().is_unspecified() => {
-            let name = rustix::system::uname();
-            format!("{}:{}", name.nodename().to_string_lossy(), bound.port())
-        }
-        None => Address { host: config.listener.host.clone(), port: bound.port() }.to_string(),
-    }
+    advertised_address(config.advertised.as_ref(), &config.listener, bound)
 }
 
 fn base_url(bound: SocketAddr) -> String {

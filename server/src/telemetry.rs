@@ -40,10 +40,10 @@ pub fn log_to_stderr(config: &Config) {
     };
 }
 
-/// Adds `openraft=warn` to the filter, unless it is stricter or names `openraft`: the library logs every step.
+/// Adds `openraft=off` to the filter, unless it names `openraft`. The library logs every step, and an error for each call to a node that is
+/// down. The node itself logs what an operator needs.
 fn directives(log_level: &str) -> String {
-    let is_quieter = log_level.split(',').any(|part| matches!(part.trim().to_ascii_lowercase().as_str(), "off" | "error"));
-    if is_quieter || log_level.contains("openraft") { log_level.to_owned() } else { format!("openraft=warn,{log_level}") }
+    if log_level.contains("openraft") { log_level.to_owned() } else { format!("openraft=off,{log_level}") }
 }
 
 fn wants_colour() -> bool {
@@ -116,14 +116,12 @@ pub async fn upkeep(handle: PrometheusHandle) {
 mod tests {
     use super::*;
 
-    /// `openraft` only logs warnings, unless the filter says otherwise.
+    /// `openraft` logs nothing, unless the filter says otherwise.
     #[test]
     fn log_filters() {
         for (level, directives_are) in [
-            ("info", "openraft=warn,info"),
-            ("tidegate=debug,info", "openraft=warn,tidegate=debug,info"),
-            ("error", "error"),
-            ("off", "off"),
+            ("info", "openraft=off,info"),
+            ("tidegate=debug,info", "openraft=off,tidegate=debug,info"),
             ("openraft=info,warn", "openraft=info,warn"),
         ] {
             assert_eq!(directives(level), directives_are);

@@ -259,6 +259,16 @@ impl Store {
         Ok(entries.into_iter().filter(|entry| entry.is_dir && is_partition(&entry.name)).map(|entry| entry.name).collect())
     }
 
+    /// The topic that the directory of a partition belongs to; `None` if there is no such directory, or if it does not say.
+    pub fn topic_of(&self, tp: &TopicPartition) -> Option<TopicId> {
+        parse_topic_id(&read_small(self.io.as_ref(), &self.root.join(tp.to_string()).join(METADATA)).ok()??)
+    }
+
+    /// The id of the machine's current boot, if the system has one.
+    pub fn boot_id(&self) -> Option<String> {
+        self.io.boot_id()
+    }
+
     /// Saves the recovery points of logs. The next start refuses damage below them, and logs that end before them.
     ///
     /// Other partitions keep their recovery points, also those that could not be opened.

@@ -57,6 +57,8 @@ impl TestNode {
             limits: limits.clone(),
             cluster_config: std::collections::BTreeMap::new(),
             client_address: address.to_string(),
+            peer_address: None,
+            roles: tidegate_cluster::Roles::BOTH,
             rack: None,
             disk_threads: 4,
             checkpoint_interval: CHECKPOINT_INTERVAL,
@@ -71,8 +73,15 @@ impl TestNode {
         };
         let clock = Arc::new(SystemClock::new());
         let quorum_door: Arc<dyn MetadataQuorum> = Arc::clone(&quorum) as _;
-        let broker =
-            Broker::start(BrokerParts { config, store: Arc::new(store), quorum: quorum_door, peers: Arc::new(NoPeers), clock }).await?;
+        let broker = Broker::start(BrokerParts {
+            config,
+            store: Arc::new(store),
+            quorum: quorum_door,
+            controller: None,
+            peers: Arc::new(NoPeers),
+            clock,
+        })
+        .await?;
 
         let state = ApiState::new(ApiConfig { limits, ..ApiConfig::default() });
         state.set_gateway(Gateway::new(&broker, Principal::ANONYMOUS));

@@ -7,6 +7,8 @@
 //! |---|---|
 //! | [`cluster`] | nodes in this process, on port 0, in temporary directories |
 //! | [`process`] | the real binary as a child: start, signal, kill, start again |
+//! | [`nodes`] | a cluster of real processes, and a network between them that can be cut |
+//! | [`failover`] | nodes of such a cluster that fail again and again while clients write |
 //! | [`proxy`] | a bad network in front of a node |
 //! | [`later`] | a later release of the server, for clients of today |
 //! | [`ledger`] | what clients were told, held against what is in the log |
@@ -21,11 +23,13 @@
 pub mod chaos;
 pub mod churn;
 pub mod cluster;
+pub mod failover;
 pub mod flights;
 pub mod http;
 pub mod later;
 pub mod ledger;
 pub mod live;
+pub mod nodes;
 pub mod oracle;
 pub mod process;
 pub mod proxy;

@@ -1,6 +1,7 @@
 //! Invalid requests: each gets the status and code of the contract and writes nothing.
 
 mod batches;
+mod cluster;
 mod groups;
 mod json;
 mod search;
@@ -84,7 +85,8 @@ fn invalid_requests_are_refused() {
     prepare(address);
     let before = content(address);
 
-    let rows: Vec<Row> = [json::rows(), batches::rows(), wire::rows(), groups::rows(), search::rows()].into_iter().flatten().collect();
+    let rows: Vec<Row> =
+        [json::rows(), batches::rows(), wire::rows(), groups::rows(), search::rows(), cluster::rows()].into_iter().flatten().collect();
     assert!(rows.len() >= 60, "only {} rows", rows.len());
     let mut complaints = Vec::new();
     for row in &rows {

@@ -97,6 +97,12 @@ fn cluster_and_contexts() {
     check("cluster.txt");
 }
 
+/// Commands for nodes.
+#[test]
+fn nodes() {
+    check("nodes.txt");
+}
+
 /// Commands for consumer groups.
 #[test]
 fn groups() {

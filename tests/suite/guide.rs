@@ -22,10 +22,12 @@ const TRANSLATED: [(&str, &str); 2] =
     [("README.md", "README.zh-CN.md"), ("docs/guide/getting-started.md", "docs/guide/getting-started.zh-CN.md")];
 
 /// All blocks that are not run, with their page and the reason.
-const NOT_RUN: [(&str, &str); 11] = [
+const NOT_RUN: [(&str, &str); 13] = [
     ("README.md", "it builds and starts a node"),
     ("README.md", "it reads until it is stopped"),
     ("README.md", "it belongs to the loops above"),
+    ("docs/guide/cluster.md", "it needs several nodes"),
+    ("docs/guide/cluster.md", "it needs several nodes"),
     ("docs/guide/deploy.md", "it builds a binary for a quarter of an hour"),
     ("docs/guide/deploy.md", "it needs Docker"),
     ("docs/guide/deploy.md", "it needs Docker"),

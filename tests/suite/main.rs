@@ -15,6 +15,7 @@ mod client_groups;
 mod client_guide;
 mod client_reads;
 mod client_writes;
+mod cluster;
 mod cluster_config;
 mod coalescing;
 mod compaction;

@@ -46,6 +46,7 @@ const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
             "storage/src/io.rs",
             "storage/src/io/",
             "server/build.rs",
+            "server/src/commands/dev.rs",
             "server/src/config/source.rs",
             "server/src/telemetry/process.rs",
             "client/cli/",

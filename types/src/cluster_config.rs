@@ -21,6 +21,36 @@ pub struct ClusterConfigDefinition {
 const PARTITIONS: &str = "num.partitions";
 const RETENTION: &str = "log.retention.ms";
 const OFFSETS_RETENTION: &str = "offsets.retention.minutes";
+const AUTO_REBALANCE: &str = "auto.leader.rebalance.enable";
+const HEARTBEAT_INTERVAL: &str = "broker.heartbeat.interval.ms";
+const SESSION_TIMEOUT: &str = "broker.session.timeout.ms";
+const LEARNER_TIMEOUT: &str = "controller.learner.timeout.ms";
+const REBALANCE_INTERVAL: &str = "leader.imbalance.check.interval.seconds";
+const REPLICA_LAG: &str = "replica.lag.time.max.ms";
+/// The name of the config with the number of voters.
+pub const QUORUM_SIZE: &str = "controller.quorum.size";
+
+const fn from(min: i64) -> ConfigType {
+    ConfigType::Integer { min, max: i32::MAX as i64 }
+}
+
+/// Name, type, default and meaning of the configs that are no defaults of topic configs.
+#[rustfmt::skip] // One config per line.
+const OWN: &[(&str, ConfigType, &str, &str)] = &[
+    (AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller gives partitions back to their preferred leaders."),
+    (HEARTBEAT_INTERVAL, from(10), "300", "Time between two heartbeats of a node to the controller, in ms; at most a third of broker.session.timeout.ms is used."),
+    (SESSION_TIMEOUT, from(500), "2000", "Time without a heartbeat after which the controller fences a node, in ms."),
+    (LEARNER_TIMEOUT, from(1_000), "3600000", "Time without a heartbeat after which the controller stops sending metadata to a node that does not vote, in ms."),
+    (QUORUM_SIZE, ConfigType::OneOf(&["1", "3", "5"]), "3", "Number of nodes that vote in the metadata quorum, as far as there are enough nodes with the role controller."),
+    (REBALANCE_INTERVAL, from(1), "300", "Time between two checks for partitions that their preferred leader does not lead, in seconds."),
+    (PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
+    (OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, in minutes."),
+    (REPLICA_LAG, from(100), "10000", "Time after which a follower that has not copied a record leaves the in-sync replicas, in ms."),
+];
+
+const fn own(name: &'static str) -> ClusterConfigDefinition {
+    ClusterConfigDefinition { name, topic_config: None }
+}
 
 const fn define(name: &'static str, topic_config: &'static str) -> ClusterConfigDefinition {
     ClusterConfigDefinition { name, topic_config: Some(topic_config) }
@@ -28,10 +58,16 @@ const fn define(name: &'static str, topic_config: &'static str) -> ClusterConfig
 
 /// All configs of the cluster, ordered by name.
 pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
+    own(AUTO_REBALANCE),
+    own(HEARTBEAT_INTERVAL),
+    own(SESSION_TIMEOUT),
     define("compression.type", "compression.type"),
+    own(LEARNER_TIMEOUT),
+    own(QUORUM_SIZE),
     define("durability", "durability"),
     define("idempotency.window.entries", "idempotency.window.entries"),
     define("idempotency.window.ms", "idempotency.window.ms"),
+    own(REBALANCE_INTERVAL),
     define("log.cleaner.delete.retention.ms", "delete.retention.ms"),
     define("log.cleaner.max.compaction.lag.ms", "max.compaction.lag.ms"),
     define("log.cleaner.min.cleanable.ratio", "min.cleanable.dirty.ratio"),
@@ -51,8 +87,9 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     define("log.segment.delete.delay.ms", "file.delete.delay.ms"),
     define("message.max.bytes", "max.message.bytes"),
     define("min.insync.replicas", "min.insync.replicas"),
-    ClusterConfigDefinition { name: PARTITIONS, topic_config: None },
-    ClusterConfigDefinition { name: OFFSETS_RETENTION, topic_config: None },
+    own(PARTITIONS),
+    own(OFFSETS_RETENTION),
+    own(REPLICA_LAG),
     define("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
 
@@ -70,12 +107,8 @@ impl ClusterConfigDefinition {
 
     /// Type, default and meaning of a config that is no default of a topic config.
     fn own(self) -> (ConfigType, &'static str, &'static str) {
-        if self.name == OFFSETS_RETENTION {
-            let kind = ConfigType::Integer { min: 1, max: i32::MAX as i64 };
-            return (kind, "10080", "Time until a consumer group without members is deleted with its offsets, in minutes.");
-        }
-        let kind = ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 };
-        (kind, "1", "Number of partitions of a new topic, if the request does not set it.")
+        let found = OWN.iter().find(|(name, ..)| *name == self.name);
+        found.map_or((ConfigType::Boolean, "", ""), |(_, kind, default, description)| (*kind, *default, *description))
     }
 
     /// The type of the value.
@@ -201,6 +234,47 @@ pub fn partitions(config: &BTreeMap<String, String>) -> u32 {
 pub fn offsets_retention(config: Option<&BTreeMap<String, String>>) -> Duration {
     let minutes = config.and_then(|config| config.get(OFFSETS_RETENTION)?.parse().ok());
     Duration::from_secs(60 * u64::from(minutes.unwrap_or(10_080_u32)))
+}
+
+/// The configs of the controller and of replication, with their types.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ControllerConfig {
+    /// `broker.heartbeat.interval.ms`, but at most a third of the session timeout.
+    pub heartbeat_interval: Duration,
+    /// `broker.session.timeout.ms`
+    pub session_timeout: Duration,
+    /// `controller.learner.timeout.ms`
+    pub learner_timeout: Duration,
+    /// `controller.quorum.size`
+    pub quorum_size: usize,
+    /// `leader.imbalance.check.interval.seconds`; `None` if `auto.leader.rebalance.enable` is false.
+    pub rebalance_interval: Option<Duration>,
+    /// `replica.lag.time.max.ms`
+    pub replica_lag_max: Duration,
+}
+
+impl ControllerConfig {
+    /// Reads the configs of a cluster. A value that this version does not accept counts as not set.
+    pub fn of(config: &BTreeMap<String, String>) -> Self {
+        let text = |name: &'static str| config.get(name).map(String::as_str).filter(|value| own(name).accepts(value));
+        let text = |name: &'static str| text(name).unwrap_or(own(name).default());
+        let number = |name: &'static str| text(name).parse::<u64>().unwrap_or_default();
+        let millis = |name: &'static str| Duration::from_millis(number(name));
+        Self {
+            heartbeat_interval: millis(HEARTBEAT_INTERVAL).min(millis(SESSION_TIMEOUT) / 3),
+            session_timeout: millis(SESSION_TIMEOUT),
+            learner_timeout: millis(LEARNER_TIMEOUT),
+            quorum_size: text(QUORUM_SIZE).parse().unwrap_or(1),
+            rebalance_interval: (text(AUTO_REBALANCE) == "true").then(|| Duration::from_secs(number(REBALANCE_INTERVAL))),
+            replica_lag_max: millis(REPLICA_LAG),
+        }
+    }
+}
+
+impl Default for ControllerConfig {
+    fn default() -> Self {
+        Self::of(&BTreeMap::new())
+    }
 }
 
 #[cfg(test)]

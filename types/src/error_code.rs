@@ -107,6 +107,9 @@ error_codes! {
     /// The node does not exist.
     NodeNotFound = "node-not-found", "No such node", retryable: false, side_effects: None,
         advice: "Use a node that `/v1/nodes` lists.";
+    /// The reassignment does not exist. The cluster remembers the last 100 that have ended.
+    ReassignmentNotFound = "reassignment-not-found", "No such reassignment", retryable: false, side_effects: None,
+        advice: "Use a reassignment that `/v1/reassignments` lists.";
     /// The path does not support this method; `Allow` lists the supported ones.
     MethodNotAllowed = "method-not-allowed", "Method not allowed", retryable: false, side_effects: None,
         advice: "Use a method that `Allow` lists.";
@@ -185,6 +188,12 @@ error_codes! {
     /// The group's committed offset is not the request's `expected_next_offset`. Nothing was changed.
     OffsetChanged = "offset-changed", "Offset changed", retryable: false, side_effects: None,
         advice: "Read the offsets again, and decide anew.";
+    /// A partition of the request is being moved already. Nothing was changed.
+    ReassignmentInProgress = "reassignment-in-progress", "Reassignment in progress", retryable: false, side_effects: None,
+        advice: "Wait until the reassignment that `detail` names has ended, or cancel it.";
+    /// The state of the cluster does not allow this change of its nodes, replicas or version. Nothing was changed.
+    ClusterChangeRefused = "cluster-change-refused", "Cluster change refused", retryable: false, side_effects: None,
+        advice: "Do what `detail` says first, then repeat the request.";
     /// The cursor was changed, is incomplete, or belongs to another member or topic. A topic that was created again is another one.
     InvalidCursor = "invalid-cursor", "Invalid cursor", retryable: false, side_effects: None,
         advice: "Send the last `cursor` as it is. Without one, join the group again, or begin at another position.";
@@ -224,6 +233,9 @@ error_codes! {
     /// The partition has no leader at present.
     LeaderUnavailable = "leader-unavailable", "Leader unavailable", retryable: true, side_effects: None,
         advice: "Repeat the request after `Retry-After` seconds.";
+    /// The partition has fewer in-sync replicas than `min.insync.replicas`. Nothing was written.
+    NotEnoughReplicas = "not-enough-replicas", "Not enough replicas", retryable: true, side_effects: None,
+        advice: "Repeat the request after `Retry-After` seconds. If the error stays, start the nodes that are down.";
     /// The metadata quorum did not answer in time.
     MetadataUnavailable = "metadata-unavailable", "Metadata unavailable", retryable: true, side_effects: Possible,
         advice: "Check whether the change was made. If not, repeat the request. `PUT` on a topic can be repeated without a check.";

@@ -128,13 +128,6 @@ pub struct ConfigDefinition {
     pub effect: ConfigEffect,
 }
 
-impl ConfigDefinition {
-    /// The config without an effect in this version.
-    const fn inert(self) -> Self {
-        Self { effect: ConfigEffect::None, ..self }
-    }
-}
-
 const fn at_least(min: i64) -> ConfigType {
     ConfigType::Integer { min, max: i64::MAX }
 }
@@ -166,13 +159,13 @@ pub const DEFINITIONS: &[ConfigDefinition] = &[
     define("message.timestamp.type", ConfigType::OneOf(&["CreateTime", "LogAppendTime"]), "CreateTime", "Source of records' timestamps: the producer (CreateTime) or the leader's clock at the time of writing (LogAppendTime)."),
     define("min.cleanable.dirty.ratio", ConfigType::Ratio, "0.5", "Share of a log's bytes that must be uncompacted before the log is compacted."),
     define("min.compaction.lag.ms", at_least(0), "0", "Minimum time from the writing of a record to its compaction, in ms."),
-    define("min.insync.replicas", ConfigType::Integer { min: 1, max: i32::MAX as i64 }, "1", "Minimum number of in-sync replicas for acks=all; the default is the majority of the replicas.").inert(),
+    define("min.insync.replicas", ConfigType::Integer { min: 1, max: i32::MAX as i64 }, "1", "Minimum number of in-sync replicas for acks=all; the default is the majority of the replicas."),
     define("retention.bytes", at_least(-1), "-1", "Maximum size of a partition in bytes. When it is exceeded, the oldest segments are deleted; -1 means no limit."),
     define("retention.ms", at_least(-1), "604800000", "Time for which records are kept after they were written, in ms. Their timestamps have no influence; -1 means no limit."),
     define("segment.bytes", ConfigType::Integer { min: limits::SEGMENT_BYTES_MIN as i64, max: limits::SEGMENT_BYTES_MAX as i64 }, "1073741824", "Maximum size of a segment in bytes; then a new segment begins."),
     define("segment.index.bytes", ConfigType::Integer { min: 1024, max: i32::MAX as i64 }, "10485760", "Maximum size of a segment's index in bytes; then a new segment begins."),
     define("segment.ms", at_least(1), "604800000", "Maximum time for which a segment is written, in ms; then a new segment begins. The records' timestamps have no influence."),
-    define("unclean.leader.election.enable", ConfigType::Boolean, "false", "Whether a replica that is not in sync can become the leader if no other replica can. Records may then be lost.").inert(),
+    define("unclean.leader.election.enable", ConfigType::Boolean, "false", "Whether a replica that is not in sync can become the leader if no other replica can. Records may then be lost."),
 ];
 
 /// Why a config was refused.
@@ -258,6 +251,10 @@ pub struct TopicConfig {
     pub timestamp_before_max_ms: i64,
     /// `message.timestamp.after.max.ms`
     pub timestamp_after_max_ms: i64,
+    /// `min.insync.replicas`; `None` is the majority of a partition's replicas.
+    pub in_sync_min: Option<usize>,
+    /// `unclean.leader.election.enable`
+    pub unclean_election: bool,
     /// `retention.ms`; `None` is no bound.
     pub retention_ms: Option<i64>,
     /// `retention.bytes`; `None` is no bound.
@@ -296,6 +293,8 @@ impl TopicConfig {
             compaction_lag_ms_max: integer("max.compaction.lag.ms"),
             compaction_lag_ms_min: integer("min.compaction.lag.ms"),
             delete_retention_ms: integer("delete.retention.ms"),
+            in_sync_min: overrides.get("min.insync.replicas").and_then(|value| value.parse().ok()),
+            unclean_election: get("unclean.leader.election.enable") == "true",
             dirty_ratio_min: get("min.cleanable.dirty.ratio").parse().unwrap_or_default(),
             durability: if get("durability") == "fsync" { Durability::Fsync } else { Durability::Replicated },
             flush_records: unsigned("flush.messages"),

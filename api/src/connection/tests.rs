@@ -19,7 +19,14 @@ async fn start(app: Router, idle_timeout: Duration) -> (std::net::SocketAddr, on
     let (stop, stopped) = oneshot::channel::<()>();
     let served = tokio::spawn(async move {
         let (linger, drain_timeout) = (Duration::from_millis(10), Duration::from_millis(50));
-        let config = ListenerConfig { connections_max: 1, refusal: TOO_MANY, linger, drain_timeout };
+        let config = ListenerConfig {
+            open: metrics::Gauge::noop(),
+            refused: metrics::Counter::noop(),
+            connections_max: 1,
+            refusal: TOO_MANY,
+            linger,
+            drain_timeout,
+        };
         let serve = |stream, guard| {
             let server = Arc::clone(&server);
             async move { server.serve(stream, guard).await }

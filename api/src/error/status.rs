@@ -23,6 +23,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | ErrorCode::PartitionNotFound
         | ErrorCode::RecordNotFound
         | ErrorCode::NodeNotFound
+        | ErrorCode::ReassignmentNotFound
         | ErrorCode::GroupNotFound
         | ErrorCode::UnknownMember => StatusCode::NOT_FOUND,
         ErrorCode::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
@@ -34,6 +35,8 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | ErrorCode::OffsetMismatch
         | ErrorCode::FencedMemberEpoch
         | ErrorCode::GroupNotEmpty
+        | ErrorCode::ReassignmentInProgress
+        | ErrorCode::ClusterChangeRefused
         | ErrorCode::OffsetChanged
         | ErrorCode::InstanceIdInUse
         | ErrorCode::PartitionNotAssigned
@@ -57,6 +60,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | ErrorCode::Draining
         | ErrorCode::Overloaded
         | ErrorCode::LeaderUnavailable
+        | ErrorCode::NotEnoughReplicas
         | ErrorCode::StorageFailed
         | ErrorCode::StorageFull
         | ErrorCode::TooManyOpenFiles => StatusCode::SERVICE_UNAVAILABLE,

@@ -58,6 +58,15 @@ pub struct NodePath {
     pub node_id: NodeId,
 }
 
+/// `{reassignment_id}` of the path.
+#[derive(Debug, Clone, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct ReassignmentPath {
+    /// The reassignment's id.
+    #[param(maximum = 9007199254740991_i64, example = 17)]
+    pub reassignment_id: u64,
+}
+
 /// `{group}` of the path.
 #[derive(Debug, Clone, IntoParams)]
 #[into_params(parameter_in = Path)]
@@ -162,6 +171,15 @@ impl<S: Send + Sync> FromRequestParts<S> for RecordPath {
         let offset =
             number(param(&params, "offset")).ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "an offset is a number from 0"))?;
         Ok(Self { topic, partition, offset })
+    }
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for ReassignmentPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let params = path_params(parts, state).await?;
+        Ok(Self { reassignment_id: number(param(&params, "reassignment_id")).ok_or(Error::ReassignmentNotFound)? })
     }
 }
 

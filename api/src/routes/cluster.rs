@@ -2,8 +2,8 @@
 
 use axum::extract::State;
 use serde::Serialize;
-use tidegate_cluster::{ClusterDescription, NodeDescription};
-use tidegate_types::ErrorCode;
+use tidegate_cluster::{ClusterDescription, Error, Gateway, NodeDescription, NodeState};
+use tidegate_types::NodeId;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -45,18 +45,25 @@ async fn list_nodes(State(state): State<ApiState>, _: Query<NoParameters>) -> Re
     responses((status = 200, description = "The node", body = NodeDetail))
 )]
 async fn get_node(State(state): State<ApiState>, path: NodePath, _: Query<NoParameters>) -> Result<JsonBody<NodeDetail>, ApiError> {
-    let cluster = state.gateway()?.describe_cluster();
-    let node = cluster.nodes.iter().find(|description| description.node.node_id == path.node_id);
-    let not_found =
-        || ApiError::new(ErrorCode::NodeNotFound, "there is no such node").with_some("node_id", u32::try_from(path.node_id.get()).ok());
-    node.map(|node| JsonBody(NodeDetail::from(node))).ok_or_else(not_found)
+    describe_node(state.gateway()?, path.node_id)
+}
+
+/// # Errors
+/// 404 `node-not-found`.
+pub(super) fn describe_node(gateway: &Gateway, node_id: NodeId) -> Result<JsonBody<NodeDetail>, ApiError> {
+    let cluster = gateway.describe_cluster();
+    let node = cluster.nodes.iter().find(|description| description.node.node_id == node_id).ok_or(Error::NodeNotFound(node_id))?;
+    Ok(JsonBody(NodeDetail::from(node)))
 }
 
 /// The state of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "cluster_id": "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60", "metadata_version": 17, "controller": 1,
-    "nodes": [{"node_id": 1, "state": "online", "roles": ["broker", "voter"], "client_address": "127.0.0.1:8080"}],
+    "nodes": [{
+    "node_id": 1, "state": "online", "roles": ["broker", "controller", "voter"], "client_address": "127.0.0.1:8080",
+    "leaders": 4, "replicas": 12
+}],
     "voters": [1], "offline_partitions": 0, "under_replicated_partitions": 0,
     "health": {"status": "healthy", "faults": [], "fault_count": 0}
 }))]
@@ -83,25 +90,44 @@ pub(crate) struct ClusterDetail {
     /// Number of partitions with fewer in-sync replicas than replicas.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     under_replicated_partitions: u64,
+    /// Up to 100 topics whose replication factor is below the default, which is the smaller of 3 and the number of brokers. Absent if
+    /// there are none.
+    #[schema(required = false)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    topics_below_default_replication: Vec<String>,
     /// Faults of partitions and the disk.
     health: Health,
 }
 
 /// A node of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"node_id": 1, "state": "online", "roles": ["broker", "voter"], "client_address": "127.0.0.1:8080"}))]
+#[schema(example = json!({
+    "node_id": 1, "state": "online", "roles": ["broker", "controller", "voter"], "client_address": "127.0.0.1:8080",
+    "leaders": 4, "replicas": 12
+}))]
 pub(crate) struct NodeDetail {
     /// The node's id.
     #[schema(value_type = u32)]
     pub(crate) node_id: u64,
-    /// `online`. Later versions will add states.
+    /// `online`; `fenced` while the node starts or does not answer; `stopping` during its controlled shutdown; `draining` or `drained` if
+    /// it is online and was drained, while it leads partitions and when it leads none. Later versions may add states.
     #[schema(value_type = String)]
     state: &'static str,
-    /// `broker` stores partitions, `voter` votes in the metadata quorum. Later versions may add roles.
+    /// `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later versions may add roles.
     #[schema(value_type = Vec<String>)]
     roles: Vec<&'static str>,
     /// The node's address for clients.
     client_address: String,
+    /// The node's address for other nodes, if it has a peer listener.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    peer_address: Option<String>,
+    /// Number of partitions that the node leads.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    leaders: u64,
+    /// Number of partitions that the node has a replica of.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    replicas: u64,
     /// The node's rack, if it is configured.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -110,7 +136,10 @@ pub(crate) struct NodeDetail {
 
 /// All nodes of the cluster.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"items": [{"node_id": 1, "state": "online", "roles": ["broker", "voter"], "client_address": "127.0.0.1:8080"}]}))]
+#[schema(example = json!({"items": [{
+    "node_id": 1, "state": "online", "roles": ["broker", "controller", "voter"], "client_address": "127.0.0.1:8080",
+    "leaders": 4, "replicas": 12
+}]}))]
 pub(crate) struct NodeList {
     /// The nodes, ordered by id.
     pub(crate) items: Vec<NodeDetail>,
@@ -119,11 +148,18 @@ pub(crate) struct NodeList {
 impl From<&NodeDescription> for NodeDetail {
     fn from(description: &NodeDescription) -> Self {
         let node = &description.node;
+        let roles = [("broker", node.roles().broker), ("controller", node.roles().controller), ("voter", description.is_voter)];
         Self {
             node_id: node.node_id.get(),
-            // A cluster of one node has no other state.
-            state: "online",
-            roles: if description.is_voter { vec!["broker", "voter"] } else { vec!["broker"] },
+            state: match (node.state, node.is_drained, description.leaders) {
+                (NodeState::Online, true, 0) => "drained",
+                (NodeState::Online, true, _) => "draining",
+                (state, ..) => state.as_str(),
+            },
+            roles: roles.into_iter().filter_map(|(role, has)| has.then_some(role)).collect(),
+            peer_address: node.peer_address.clone(),
+            leaders: description.leaders as u64,
+            replicas: description.replicas as u64,
             client_address: node.client_address.clone(),
             rack: node.rack.clone(),
         }
@@ -132,7 +168,10 @@ impl From<&NodeDescription> for NodeDetail {
 
 impl From<&ClusterDescription> for ClusterDetail {
     fn from(cluster: &ClusterDescription) -> Self {
+        let (topics, default) = (cluster.published.image.topics.values(), cluster.published.image.default_replication_factor());
+        let below_default = topics.filter(|topic| topic.replication_factor < default && !topic.name.is_internal());
         Self {
+            topics_below_default_replication: below_default.take(100).map(|topic| topic.name.to_string()).collect(),
             cluster_id: cluster.published.image.cluster_id.map(|id| id.get()),
             metadata_version: cluster.published.version,
             controller: cluster.controller.map(|node| node.get()),

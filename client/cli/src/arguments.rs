@@ -13,7 +13,7 @@ use crate::access::Access;
 use crate::output::{Format, Output};
 use crate::session::{GivenAccess, Named, Session, Target};
 use crate::time::parse_positive_duration;
-use crate::{backup, bench, cluster, completion, consume, context, contexts, find, group, manual, produce, tail, topic};
+use crate::{backup, bench, cluster, completion, consume, context, contexts, find, group, manual, node, produce, tail, topic};
 
 /// The end of the program's help page and of its manual page.
 const AFTER_HELP: &str = "\
@@ -35,8 +35,9 @@ Exit codes:
   130  Ctrl-C";
 
 /// The order of all commands on the help page, those of the binary included.
-const ORDER: [&str; 19] = [
+const ORDER: [&str; 21] = [
     "serve",
+    "dev",
     "topic",
     "produce",
     "consume",
@@ -44,6 +45,7 @@ const ORDER: [&str; 19] = [
     "find",
     "group",
     "cluster",
+    "node",
     "config",
     "context",
     "doctor",
@@ -124,10 +126,14 @@ pub(crate) enum Command<L: Subcommand> {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate group list\n  tidegate group describe billing")]
     Group(group::GroupCommand),
-    /// Show the cluster's status, health and configs
+    /// Show the cluster's status and configs; add, remove and replace nodes
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate cluster status\n  tidegate cluster health")]
     Cluster(cluster::ClusterCommand),
+    /// List and drain the nodes of the cluster
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate node list\n  tidegate node drain 2 --wait")]
+    Node(node::NodeCommand),
     /// Manage contexts: names for servers
     #[command(subcommand)]
     #[command(

@@ -1,18 +1,20 @@
 //! `cluster status` and `cluster health`: nodes, controller and problems.
 
 mod config;
+mod members;
 
 use std::time::Duration;
 
 use clap::ArgAction;
 use serde::Serialize;
-use tidegate_client::{Client, ClusterDescription, Error, Fault, NodeDescription};
+use tidegate_client::{Client, ClusterDescription, Error, Fault};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::failure::Failure;
-use crate::output::{CellColor, Field, Look, Output, paint, styled_table};
+use crate::node::nodes_table;
+use crate::output::{CellColor, Look, Output, paint};
 use crate::session::Session;
 use crate::time::{self, parse_positive_duration};
 
@@ -28,6 +30,8 @@ pub(crate) enum ClusterCommand {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config set log.retention.hours=720")]
     Config(config::ConfigCommand),
+    #[command(flatten)]
+    Members(members::MembersCommand),
 }
 
 #[derive(Debug, clap::Args)]
@@ -54,6 +58,7 @@ pub(crate) fn run(command: &ClusterCommand, session: &Session) -> Result<(), Fai
         let client = &session.read_client()?;
         match command {
             ClusterCommand::Config(_) => Ok(()),
+            ClusterCommand::Members(command) => session.watched(members::run(command, &session.client()?, &session.output)).await,
             ClusterCommand::Status => session.watched(status(client, &session.output)).await,
             ClusterCommand::Health(arguments) if arguments.watch || arguments.exit_when_healthy => {
                 watch(client, arguments, session.timeout(), &session.output).await
@@ -83,7 +88,8 @@ async fn status(client: &Client, output: &Output) -> Result<(), Failure> {
     output.named(&cluster.cluster_id, &cluster, |look| status_text(look, &cluster))
 }
 
-fn status_text(look: Look, cluster: &ClusterDescription) -> String {
+/// The text of `cluster status`.
+pub fn status_text(look: Look, cluster: &ClusterDescription) -> String {
     let health = Health::of(cluster);
     let controller = cluster.controller.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
     let voters = cluster.voters.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
@@ -93,17 +99,11 @@ fn status_text(look: Look, cluster: &ClusterDescription) -> String {
         cluster.metadata_version,
         health.line(look)
     );
-    let row = |node: &NodeDescription| {
-        let state = Field::new(if node.state == "online" { CellColor::Good } else { CellColor::Bad }, node.state.as_str());
-        let mut row = vec![Field::number(node.node_id), state, node.client_address.as_str().into()];
-        if look.wide {
-            row.push(node.rack.as_deref().unwrap_or("-").into());
-        }
-        row.push(node.roles.join(", ").into());
-        row
+    let few_replicas = match cluster.topics_below_default_replication.as_slice() {
+        [] => String::new(),
+        topics => format!("\n\ntopics with fewer replicas than the default: {}", topics.join(", ")),
     };
-    let titles = if look.wide { &["NODE", "STATE", "ADDRESS", "RACK", "ROLES"][..] } else { &["NODE", "STATE", "ADDRESS", "ROLES"] };
-    format!("{head}\n\n{}", styled_table(look, titles, cluster.nodes.iter().map(row)))
+    format!("{head}\n\n{}{few_replicas}", nodes_table(look, &cluster.nodes))
 }
 
 /// The health of a cluster.
@@ -139,7 +139,7 @@ impl Health {
         if cluster.offline_partitions > 0 && cluster.health.faults.is_empty() {
             add("offline-partitions", format!("{} without a leader", partitions(cluster.offline_partitions)));
         }
-        for node in cluster.nodes.iter().filter(|node| node.state != "online") {
+        for node in cluster.nodes.iter().filter(|node| !["online", "draining", "drained"].contains(&node.state.as_str())) {
             add("node-not-online", format!("node {} is {}", node.node_id, node.state));
         }
         if cluster.under_replicated_partitions > 0 {

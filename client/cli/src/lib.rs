@@ -30,6 +30,7 @@ mod failure;
 mod find;
 mod group;
 mod manual;
+mod node;
 pub mod numbers;
 pub mod output;
 mod produce;
@@ -53,7 +54,7 @@ use clap::Subcommand;
 use clap::error::{ContextKind, ContextValue};
 
 pub use arguments::program;
-pub use cluster::problems_of;
+pub use cluster::{problems_of, status_text};
 pub use failure::{Failure, is_foreign};
 pub use session::{Server, Session};
 
@@ -94,6 +95,7 @@ fn execute<L: Subcommand>(command: &Command<L>, session: &Session, local: fn(&L,
         Command::Find(arguments) => find::run(arguments, session),
         Command::Group(command) => group::run(command, session),
         Command::Cluster(command) => cluster::run(command, session),
+        Command::Node(command) => node::run(command, session),
         Command::Context(command) => context::run(command, session),
         Command::Ready => ready::run(session),
         Command::Completion(arguments) => completion::script(arguments, &session.output),

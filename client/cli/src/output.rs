@@ -78,7 +78,7 @@ impl Output {
     }
 
     /// What a text for people may use on standard output.
-    pub(crate) fn look(&self) -> Look {
+    pub fn look(&self) -> Look {
         let stdout = std::io::stdout();
         let is_terminal = stdout.is_terminal();
         let width = if is_terminal { rustix::termios::tcgetwinsize(&stdout).ok().map(|size| size.ws_col).filter(|w| *w > 0) } else { None };
@@ -86,7 +86,7 @@ impl Output {
     }
 
     /// Whether [`Output::redraw`] can be used: text for people on a terminal.
-    pub(crate) fn is_screen(&self) -> bool {
+    pub fn is_screen(&self) -> bool {
         matches!(self.format, Format::Table | Format::Wide) && std::io::stdout().is_terminal()
     }
 
@@ -166,7 +166,10 @@ impl Output {
     }
 
     /// Replaces the last `rows` rows of the terminal with `text`. Returns the number of rows that `text` takes.
-    pub(crate) fn redraw(&self, rows: usize, text: &str) -> Result<usize, Failure> {
+    ///
+    /// # Errors
+    /// As [`Output::result`].
+    pub fn redraw(&self, rows: usize, text: &str) -> Result<usize, Failure> {
         let back = if rows == 0 { String::new() } else { format!("\x1b[{rows}A\r\x1b[J") };
         self.text(&format!("{back}{text}"))?;
         Ok(rows_of(text.trim_end(), self.look().width))

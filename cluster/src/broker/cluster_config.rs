@@ -11,7 +11,7 @@ impl Broker {
             return Ok(());
         }
         let config = self.inner.config.cluster_config.clone();
-        match self.propose(Command::SeedClusterConfig { config }).await? {
+        match self.propose_patiently(Command::SeedClusterConfig { config }).await? {
             Ok(_) | Err(CommandRejection::ClusterConfigExists) => Ok(()),
             Err(rejection) => Err(Error::Internal(format!("the cluster got no configs: {rejection}"))),
         }

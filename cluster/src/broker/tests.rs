@@ -73,6 +73,8 @@ fn config() -> BrokerConfig {
         limits: Limits::default(),
         cluster_config: std::collections::BTreeMap::new(),
         client_address: "127.0.0.1:1".to_owned(),
+        peer_address: None,
+        roles: crate::Roles::BOTH,
         rack: None,
         disk_threads: 2,
         // Not during a test: some tests count the operations of the disk.
@@ -130,6 +132,7 @@ impl Node {
             config,
             store: Arc::new(store),
             quorum: Arc::clone(&quorum) as Arc<dyn MetadataQuorum>,
+            controller: None,
             peers: Arc::new(NoPeers),
             clock: Arc::clone(&clock) as Arc<dyn Clock>,
         };

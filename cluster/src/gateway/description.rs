@@ -73,6 +73,10 @@ pub struct NodeDescription {
     pub node: Node,
     /// Whether it votes on metadata.
     pub is_voter: bool,
+    /// The number of partitions that it leads.
+    pub leaders: usize,
+    /// The number of partitions that it has a replica of.
+    pub replicas: usize,
 }
 
 /// The state of the cluster.
@@ -100,13 +104,18 @@ impl Gateway {
         let (published, quorum) = (self.metadata(), self.broker.quorum());
         let membership = quorum.membership();
         let partitions = published.image.topics.values().flat_map(|topic| &topic.partitions);
-        let describe = |node: &Node| NodeDescription { is_voter: membership.voters.contains(&node.node_id), node: node.clone() };
+        let describe = |node: &Node| NodeDescription {
+            is_voter: membership.voters.contains(&node.node_id),
+            leaders: partitions.clone().filter(|partition| partition.leader == Some(node.node_id)).count(),
+            replicas: partitions.clone().filter(|partition| partition.replicas.contains(&node.node_id)).count(),
+            node: node.clone(),
+        };
         let [_, _, (_, offline_partitions)] = self.broker.partitions().faults().count(&published.image);
         ClusterDescription {
             controller: quorum.metrics().leader,
             nodes: published.image.nodes.values().map(describe).collect(),
             offline_partitions,
-            under_replicated_partitions: partitions.filter(|partition| partition.in_sync.len() < partition.replicas.len()).count(),
+            under_replicated_partitions: partitions.filter(|partition| partition.is_under_replicated()).count(),
             health: self.broker.health(),
             voters: membership.voters,
             published,

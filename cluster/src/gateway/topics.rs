@@ -13,6 +13,7 @@ use crate::error::{Difference, Error, Violation};
 use crate::faults::Availability;
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::placement::Placement;
 
 impl Gateway {
     /// Creates a topic. When this returns, the topic accepts records.
@@ -27,12 +28,12 @@ impl Gateway {
         self.check_access(&new.name)?;
         let image = self.metadata().image;
         let partitions = new.partitions.unwrap_or_else(|| image.default_partitions());
-        let replication_factor = new.replication_factor.unwrap_or_else(|| default_replication_factor(&image));
+        let replication_factor = new.replication_factor.unwrap_or_else(|| image.default_replication_factor());
         check_new(&new, partitions, replication_factor, &image)?;
         if image.topic(new.name.as_str()).is_some() {
             return Err(Error::TopicExists(new.name));
         }
-        let assignments = assign(&image, 0..partitions, replication_factor);
+        let assignments = Placement::new(&image, None).partitions(partitions as usize, replication_factor);
         let _planned = self.broker.partitions().plan_partitions(&assignments)?;
         let command = Command::CreateTopic {
             id: TopicId::new(Uuid::new_v4()),
@@ -92,7 +93,7 @@ impl Gateway {
         let partition_count = topic.partition_count();
         let added = added_partitions(partition_count, change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
-        let added = assign(&self.metadata().image, added, topic.replication_factor);
+        let added = assign(&self.metadata().image, &topic, added);
         let _planned = self.broker.partitions().plan_partitions(&added)?;
         match self.broker.propose(Command::AlterTopic { id: topic.id, partition_count, added, set, unset }).await? {
             Ok(version) => {
@@ -118,7 +119,7 @@ impl Gateway {
         self.check_access(&topic.name)?;
         let added = added_partitions(topic.partition_count(), change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
-        let _planned = self.broker.partitions().plan_partitions(&assign(&self.metadata().image, added, topic.replication_factor))?;
+        let _planned = self.broker.partitions().plan_partitions(&assign(&self.metadata().image, topic, added))?;
         topic.overrides.retain(|name, _| !unset.contains(name));
         topic.overrides.extend(set);
         Ok(description)
@@ -183,11 +184,6 @@ pub(super) fn config_violation(name: &str, detail: String) -> Error {
     violation(&format!("/config/{name}"), "invalid-config-value", detail)
 }
 
-/// The smaller of 3 and the number of registered nodes.
-fn default_replication_factor(image: &MetadataImage) -> u16 {
-    u16::try_from(image.nodes.len()).unwrap_or(u16::MAX).clamp(1, 3)
-}
-
 fn check_partitions(partitions: u32) -> Result<(), Error> {
     if (1..=limits::PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
         return Ok(());
@@ -235,21 +231,17 @@ fn check_config(name: &str, value: &str) -> Result<(), Error> {
 
 fn check_new(new: &NewTopic, partitions: u32, replication_factor: u16, image: &MetadataImage) -> Result<(), Error> {
     check_partitions(partitions)?;
-    if replication_factor == 0 || usize::from(replication_factor) > image.nodes.len() {
-        let detail = format!("the replication factor is 1 to {} (the registered nodes), not {replication_factor}", image.nodes.len());
+    let brokers = image.brokers().count();
+    if replication_factor == 0 || usize::from(replication_factor) > brokers {
+        let detail = format!("the replication factor is 1 to {brokers} (the registered nodes), not {replication_factor}");
         return Err(violation("/replication_factor", "out-of-range", detail));
     }
     new.config.iter().try_for_each(|(name, value)| check_config(name, value))
 }
 
-/// The replicas of some partitions. Leaders and replicas are spread over the registered nodes in turn.
-fn assign(image: &MetadataImage, partitions: Range<u32>, replication_factor: u16) -> Vec<Vec<NodeId>> {
-    let nodes: Vec<_> = image.nodes.keys().copied().collect();
-    let replicas = |partition: u32| {
-        let first = usize::try_from(partition).unwrap_or(0);
-        (0..usize::from(replication_factor)).map(|i| nodes[(first + i) % nodes.len()]).collect()
-    };
-    partitions.map(replicas).collect()
+/// The replicas of the partitions that are added to a topic.
+fn assign(image: &MetadataImage, topic: &Topic, added: Range<u32>) -> Vec<Vec<NodeId>> {
+    if added.is_empty() { Vec::new() } else { Placement::new(image, Some(topic.id)).partitions(added.len(), topic.replication_factor) }
 }
 
 fn differences(wanted: &NewTopic, topic: &Topic, defaults: &BTreeMap<String, String>) -> Vec<Difference> {

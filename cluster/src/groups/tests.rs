@@ -92,7 +92,15 @@ fn id() -> TopicId {
 
 fn image(partitions: u32) -> Arc<MetadataImage> {
     let node = NodeId::new(1);
-    let partition = PartitionState { replicas: vec![node], in_sync: vec![node], leader: Some(node), leader_epoch: LeaderEpoch::ZERO };
+    let partition = PartitionState {
+        partition_epoch: 0,
+        eligible: Vec::new(),
+        moving: None,
+        replicas: vec![node],
+        in_sync: vec![node],
+        leader: Some(node),
+        leader_epoch: LeaderEpoch::ZERO,
+    };
     let name = TopicName::new("orders").unwrap();
     let topic = Topic {
         id: id(),

@@ -3,7 +3,13 @@
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-const VERSION: u8 = 1;
+use super::version::Versions;
+
+/// The version of all values but the cluster's own record, which has the cluster version. An older program therefore refuses the
+/// metadata of a cluster whose upgrade was finalized.
+const FIRST_VERSION: u8 = 1;
+/// The highest version that this program reads.
+const VERSION: u8 = Versions::SUPPORTED.max;
 
 /// Why a stored value cannot be read.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -12,7 +18,7 @@ pub enum CodecError {
     #[error("{0} is empty")]
     Empty(&'static str),
     /// A version of this program that is newer has written the value.
-    #[error("{what} is of version {version}; this program reads version {VERSION}")]
+    #[error("{what} is of version {version}; this program reads versions up to {VERSION}")]
     Version {
         /// The name of the value.
         what: &'static str,
@@ -30,7 +36,12 @@ pub enum CodecError {
 }
 
 pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
-    let mut bytes = vec![VERSION];
+    encode_as(FIRST_VERSION, value)
+}
+
+/// Encodes a value that programs without `version` must not read.
+pub(super) fn encode_as<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
+    let mut bytes = vec![version];
     match serde_json::to_writer(&mut bytes, value) {
         Ok(()) => bytes,
         Err(error) => unreachable!("memory takes every byte, and keys are numbers or strings: {error}"),
@@ -40,7 +51,9 @@ pub(super) fn encode<T: Serialize>(value: &T) -> Vec<u8> {
 pub(super) fn decode<T: DeserializeOwned>(what: &'static str, bytes: &[u8]) -> Result<T, CodecError> {
     match bytes.split_first() {
         None => Err(CodecError::Empty(what)),
-        Some((&VERSION, json)) => serde_json::from_slice(json).map_err(|error| CodecError::Malformed { what, reason: error.to_string() }),
+        Some((FIRST_VERSION..=VERSION, json)) => {
+            serde_json::from_slice(json).map_err(|error| CodecError::Malformed { what, reason: error.to_string() })
+        }
         Some((&version, _)) => Err(CodecError::Version { what, version }),
     }
 }
@@ -55,7 +68,7 @@ mod tests {
         assert_eq!(encode(&7), b"\x017");
         assert_eq!(decode::<u8>("a number", b"\x017"), Ok(7));
         assert_eq!(decode::<u8>("a number", b""), Err(CodecError::Empty("a number")));
-        assert_eq!(decode::<u8>("a number", b"\x027"), Err(CodecError::Version { what: "a number", version: 2 }));
+        assert_eq!(decode::<u8>("a number", b"\x097"), Err(CodecError::Version { what: "a number", version: 9 }));
         assert!(matches!(decode::<u8>("a number", b"\x017x"), Err(CodecError::Malformed { what: "a number", .. })));
     }
 }

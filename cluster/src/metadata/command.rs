@@ -6,10 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicName};
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
+use super::node::NodeProcess;
 use super::secret::ClusterSecret;
+use super::version::{self, FIRST, NODES};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,8 +23,12 @@ pub enum Command {
         cluster_id: ClusterId,
         /// The secret of the cluster.
         secret: ClusterSecret,
+        /// The cluster version.
+        #[serde(default = "version::first", skip_serializing_if = "version::is_first")]
+        version: u8,
     },
-    /// Registers a node. Each start of the node does this. The index of the entry is the node's broker epoch.
+    /// Registers a node. Each start of the node does this. The index of the entry is the node's broker epoch. From cluster version 2 on,
+    /// a node with a `process` is fenced until [`Command::UnfenceNode`].
     RegisterNode {
         /// The id of the node.
         node_id: NodeId,
@@ -36,9 +42,12 @@ pub enum Command {
         rack: Option<String>,
         /// The id of the data directory.
         directory_id: Uuid,
+        /// The process that registers. Programs of cluster version 1 do not write it.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        process: Option<NodeProcess>,
     },
-    /// Begins a new leader epoch in all partitions that a node leads. Each start of the node does this, because its logs may have become
-    /// shorter: an offset names one record only together with an epoch.
+    /// Begins a new leader epoch in all partitions that a node leads. In cluster version 1 each start of the node does this, because its
+    /// logs may have become shorter: an offset names one record only together with an epoch.
     RaiseLeaderEpochs {
         /// The node.
         leader: NodeId,
@@ -124,6 +133,140 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         unset: BTreeSet<String>,
     },
+    /// Raises the cluster version. All registered nodes must support it.
+    FinalizeVersion {
+        /// The new version.
+        version: u8,
+    },
+    /// Puts a fenced node online. The node proposes this when it has opened its logs.
+    UnfenceNode {
+        /// The node.
+        node_id: NodeId,
+        /// The [`since`](super::node::Node::since) of the fencing that the node has seen.
+        since: u64,
+        /// Partitions whose log has lost records that could be read before.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        lost: Vec<PartitionId>,
+        /// Partitions whose log could not be opened.
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        failed: Vec<PartitionId>,
+    },
+    /// Fences a node that does not answer: it leads no partition and is in sync for none.
+    FenceNode {
+        /// The node.
+        node_id: NodeId,
+        /// The [`since`](super::node::Node::since) that the controller has seen. A delayed command does not fence a later process.
+        since: u64,
+    },
+    /// Begins the controlled shutdown of a node: other replicas take over its partitions.
+    StopNode {
+        /// The node.
+        node_id: NodeId,
+        /// The broker epoch of the process that stops.
+        broker_epoch: u64,
+    },
+    /// Begins or ends the draining of a node. A drained node leads only partitions that no other node can lead.
+    DrainNode {
+        /// The node.
+        node_id: NodeId,
+        /// Whether it is drained from now on.
+        drained: bool,
+    },
+    /// Removes a node without replicas.
+    UnregisterNode {
+        /// The node.
+        node_id: NodeId,
+    },
+    /// Changes the in-sync replicas of partitions, on behalf of their leaders. Changes with an old partition epoch are skipped.
+    AlterInSync {
+        /// The changes.
+        changes: Vec<InSyncChange>,
+    },
+    /// Ends the epochs of leaders whose logs have failed. A partition that has another epoch by now is skipped.
+    Resign {
+        /// The partitions, each with the epoch of its leader.
+        partitions: Vec<(PartitionId, LeaderEpoch)>,
+    },
+    /// Elects leaders.
+    ElectLeaders {
+        /// The kind of election.
+        kind: RequestedElection,
+        /// The partitions; `None` means all.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        partitions: Option<Vec<PartitionId>>,
+    },
+    /// Begins to move partitions to other replicas. The index of the entry is the id of the reassignment.
+    Reassign {
+        /// Each partition with its new replicas, the preferred leader first.
+        moves: Vec<(PartitionId, Vec<NodeId>)>,
+        /// The limit for copying, in bytes per second and receiving node.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        throttle: Option<u64>,
+    },
+    /// Gives the partitions of a reassignment that are still being moved their former replicas.
+    CancelReassignment {
+        /// The id of the reassignment.
+        id: u64,
+    },
+}
+
+impl Command {
+    /// The lowest cluster version in which the command may be written to the log. Programs of lower versions cannot read it.
+    pub fn cluster_version(&self) -> u8 {
+        match self {
+            Self::InitCluster { .. }
+            | Self::RegisterNode { .. }
+            | Self::RaiseLeaderEpochs { .. }
+            | Self::CreateTopic { .. }
+            | Self::AlterTopic { .. }
+            | Self::DeleteTopic { .. }
+            | Self::ClaimProducerIds { .. }
+            | Self::BindProducer { .. }
+            | Self::UnbindProducer { .. }
+            | Self::SeedClusterConfig { .. }
+            | Self::AlterClusterConfig { .. }
+            | Self::FinalizeVersion { .. } => FIRST,
+            Self::UnfenceNode { .. }
+            | Self::FenceNode { .. }
+            | Self::StopNode { .. }
+            | Self::DrainNode { .. }
+            | Self::UnregisterNode { .. }
+            | Self::AlterInSync { .. }
+            | Self::Resign { .. }
+            | Self::ElectLeaders { .. }
+            | Self::Reassign { .. }
+            | Self::CancelReassignment { .. } => NODES,
+        }
+    }
+}
+
+/// A partition, by the id of its topic.
+pub type PartitionId = (TopicId, PartitionIndex);
+
+/// The in-sync replicas that the leader of a partition asks for.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InSyncChange {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The partition epoch that the leader has seen. If it is the current one, the change raises it.
+    pub partition_epoch: u32,
+    /// Followers that lag.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub leaving: Vec<NodeId>,
+    /// Followers that have caught up, each with the [`since`](super::node::Node::since) under which it has reported its log. A follower
+    /// that was fenced meanwhile does not join.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub joining: Vec<(NodeId, u64)>,
+}
+
+/// An election that an operator can ask for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RequestedElection {
+    /// The first replica becomes the leader, if it is in sync.
+    Preferred,
+    /// A partition without a leader gets one that may lack acknowledged records.
+    Unclean,
 }
 
 /// The result of a command.
@@ -186,126 +329,49 @@ pub enum CommandRejection {
     /// A partition has no replica or two replicas on one node, or there are no partitions.
     #[error("the assignment of replicas is not possible")]
     BadAssignment,
+    /// The node was fenced, unfenced or registered again since the proposer has seen it.
+    #[error("the state of the node has changed")]
+    NodeChanged,
+    /// The node has replicas.
+    #[error("node {node_id} has replicas of {partitions} partitions; move them to other nodes first")]
+    NodeHasReplicas {
+        /// The node.
+        node_id: NodeId,
+        /// The number of its replicas.
+        partitions: usize,
+    },
+    /// A node does not support the cluster version.
+    #[error("node {node_id} does not support cluster version {version}")]
+    VersionNotSupported {
+        /// The node.
+        node_id: NodeId,
+        /// The version.
+        version: u8,
+    },
+    /// The command needs a higher cluster version.
+    #[error("this needs cluster version {needed}; run `tidegate cluster upgrade finalize` first")]
+    VersionTooLow {
+        /// That version.
+        needed: u8,
+    },
+    /// A partition is being moved.
+    #[error("reassignment {id} is moving a partition of the request")]
+    ReassignmentInProgress {
+        /// The id of that reassignment.
+        id: u64,
+    },
+    /// There is no such reassignment.
+    #[error("there is no such reassignment")]
+    ReassignmentNotFound,
+    /// Only new replicas of a partition have all its records.
+    #[error("only the new replicas of {topic}-{partition} have all its records; start one of its former replicas first")]
+    CancelLosesRecords {
+        /// The topic.
+        topic: TopicName,
+        /// The partition.
+        partition: PartitionIndex,
+    },
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
-    use super::super::codec::{decode, encode};
-    use super::*;
-
-    /// One command of each kind, with all fields.
-    pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
-        let node = NodeId::new;
-        let id = TopicId::new(Uuid::from_u128(2));
-        let text = |name: &str, value: &str| (name.to_owned(), value.to_owned());
-        vec![
-            (
-                Command::InitCluster { cluster_id: ClusterId::new(Uuid::from_u128(1)), secret: ClusterSecret::new([7; 32]) },
-                r#"{"init_cluster":{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7]}}"#,
-            ),
-            (
-                Command::RegisterNode {
-                    node_id: node(1),
-                    client_address: "127.0.0.1:8080".to_owned(),
-                    peer_address: Some("127.0.0.1:8081".to_owned()),
-                    rack: Some("a".to_owned()),
-                    directory_id: Uuid::from_u128(3),
-                },
-                r#"{"register_node":{"node_id":1,"client_address":"127.0.0.1:8080","peer_address":"127.0.0.1:8081","rack":"a","directory_id":"00000000-0000-0000-0000-000000000003"}}"#,
-            ),
-            (
-                Command::CreateTopic {
-                    id,
-                    name: TopicName::new("flights").unwrap(),
-                    created_at: Timestamp::from_millis(1_700_000_000_000),
-                    assignments: vec![vec![node(1)], vec![node(1)]],
-                    replication_factor: 1,
-                    overrides: BTreeMap::from([text("retention.ms", "-1")]),
-                },
-                r#"{"create_topic":{"id":"00000000-0000-0000-0000-000000000002","name":"flights","created_at":1700000000000,"assignments":[[1],[1]],"replication_factor":1,"overrides":{"retention.ms":"-1"}}}"#,
-            ),
-            (
-                Command::AlterTopic {
-                    id,
-                    partition_count: 2,
-                    added: vec![vec![node(1)]],
-                    set: BTreeMap::from([text("segment.bytes", "1048576")]),
-                    unset: BTreeSet::from(["retention.ms".to_owned()]),
-                },
-                r#"{"alter_topic":{"id":"00000000-0000-0000-0000-000000000002","partition_count":2,"added":[[1]],"set":{"segment.bytes":"1048576"},"unset":["retention.ms"]}}"#,
-            ),
-            (Command::DeleteTopic { id }, r#"{"delete_topic":{"id":"00000000-0000-0000-0000-000000000002"}}"#),
-            (Command::ClaimProducerIds { first: 1000, count: 500 }, r#"{"claim_producer_ids":{"first":1000,"count":500}}"#),
-            (
-                Command::BindProducer { name: "meter-7".to_owned(), producer_id: 1001, epoch: 3 },
-                r#"{"bind_producer":{"name":"meter-7","producer_id":1001,"epoch":3}}"#,
-            ),
-            (
-                Command::UnbindProducer { name: "meter-7".to_owned(), retired_epoch: 3 },
-                r#"{"unbind_producer":{"name":"meter-7","retired_epoch":3}}"#,
-            ),
-            (
-                Command::SeedClusterConfig { config: BTreeMap::from([text("num.partitions", "4")]) },
-                r#"{"seed_cluster_config":{"config":{"num.partitions":"4"}}}"#,
-            ),
-            (
-                Command::AlterClusterConfig {
-                    set: BTreeMap::from([text("log.retention.ms", "86400000")]),
-                    unset: BTreeSet::from(["num.partitions".to_owned()]),
-                },
-                r#"{"alter_cluster_config":{"set":{"log.retention.ms":"86400000"},"unset":["num.partitions"]}}"#,
-            ),
-        ]
-    }
-
-    /// The stored form of commands does not change.
-    #[test]
-    fn commands_keep_their_bytes() {
-        for (command, json) in one_of_each() {
-            let expected = [b"\x01", json.as_bytes()].concat();
-            assert_eq!(String::from_utf8_lossy(&encode(&command)), String::from_utf8_lossy(&expected));
-            assert_eq!(decode::<Command>("a command", &expected), Ok(command));
-        }
-    }
-
-    /// Unknown fields of a newer version are ignored. An unknown command is an error, because skipping it would make the states of the
-    /// nodes differ.
-    #[test]
-    fn newer_fields_are_ignored_and_newer_commands_are_not() {
-        let newer = b"\x01{\"delete_topic\":{\"id\":\"00000000-0000-0000-0000-000000000002\",\"reason\":\"old\"}}";
-        let expected = Command::DeleteTopic { id: TopicId::new(Uuid::from_u128(2)) };
-        assert_eq!(decode::<Command>("a command", newer), Ok(expected));
-        assert!(decode::<Command>("a command", b"\x01{\"fence_node\":{\"node_id\":1}}").is_err());
-    }
-
-    /// The encoding of results does not change.
-    #[test]
-    fn outcomes_keep_their_bytes() {
-        for (outcome, json) in [
-            (CommandResult::Done { version: 5 }, r#"{"done":{"version":5}}"#),
-            (CommandResult::Refused(CommandRejection::ClusterExists), r#"{"refused":"cluster_exists"}"#),
-            (CommandResult::Refused(CommandRejection::TopicExists), r#"{"refused":"topic_exists"}"#),
-            (CommandResult::Refused(CommandRejection::TopicNotFound), r#"{"refused":"topic_not_found"}"#),
-            (
-                CommandResult::Refused(CommandRejection::PartitionsChanged { actual: 3 }),
-                r#"{"refused":{"partitions_changed":{"actual":3}}}"#,
-            ),
-            (
-                CommandResult::Refused(CommandRejection::UnknownNode { node_id: NodeId::new(4) }),
-                r#"{"refused":{"unknown_node":{"node_id":4}}}"#,
-            ),
-            (
-                CommandResult::Refused(CommandRejection::ProducerIdsClaimed { next: 7 }),
-                r#"{"refused":{"producer_ids_claimed":{"next":7}}}"#,
-            ),
-            (CommandResult::Refused(CommandRejection::ProducerChanged), r#"{"refused":"producer_changed"}"#),
-            (CommandResult::Refused(CommandRejection::TooManyProducers), r#"{"refused":"too_many_producers"}"#),
-            (CommandResult::Refused(CommandRejection::BadAssignment), r#"{"refused":"bad_assignment"}"#),
-            (CommandResult::Refused(CommandRejection::ClusterNotFound), r#"{"refused":"cluster_not_found"}"#),
-            (CommandResult::Refused(CommandRejection::ClusterConfigExists), r#"{"refused":"cluster_config_exists"}"#),
-        ] {
-            assert_eq!(serde_json::to_string(&outcome).unwrap(), json);
-            assert_eq!(serde_json::from_str::<CommandResult>(json).unwrap(), outcome);
-        }
-    }
-}
+pub(crate) mod tests;

@@ -4,8 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+use tidegate_types::cluster_config::ControllerConfig;
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, cluster_config};
 
+pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub use super::secret::ClusterSecret;
 
@@ -25,10 +28,16 @@ pub struct MetadataImage {
     pub cluster_id: Option<ClusterId>,
     /// The secret of the cluster. `None` only until the first start has finished.
     pub secret: Option<ClusterSecret>,
+    /// The [cluster version](super::version). 0 only until the first start has finished.
+    pub cluster_version: u8,
     /// The configs of the cluster, by the names of [`cluster_config`]. `None` until the first start has stored them.
     pub config: Option<BTreeMap<String, String>>,
     /// The defaults that the cluster's configs set for topics, by the names of topic configs.
     pub topic_defaults: BTreeMap<String, String>,
+    /// The configs of the controller and of replication.
+    pub controller_config: ControllerConfig,
+    /// The reassignments in progress and the latest that have ended, by id.
+    pub reassignments: BTreeMap<u64, Reassignment>,
     /// Nodes by id.
     pub nodes: BTreeMap<NodeId, Node>,
     /// Topics by name.
@@ -52,23 +61,55 @@ impl MetadataImage {
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
     }
+
+    /// All partitions with their topics.
+    pub fn partitions(&self) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
+        self.topics.values().flat_map(|topic| (0..).zip(&topic.partitions).map(|(n, state)| (&**topic, PartitionIndex::new(n), state)))
+    }
+
+    /// The nodes that store partitions.
+    pub fn brokers(&self) -> impl Iterator<Item = &Node> {
+        self.nodes.values().filter(|node| node.roles().broker)
+    }
+
+    /// The replication factor of a topic that is created without one: the smaller of 3 and the number of brokers.
+    pub fn default_replication_factor(&self) -> u16 {
+        u16::try_from(self.brokers().count()).unwrap_or(u16::MAX).clamp(1, 3)
+    }
+
+    /// The highest cluster version that the programs of all nodes support.
+    pub fn highest_common_version(&self) -> u8 {
+        self.nodes.values().map(|node| node.versions().max).min().unwrap_or(0).max(self.cluster_version)
+    }
+
+    /// The [`Node::since`] of a node that is online; `None` for all other nodes.
+    pub fn online_since(&self, node_id: NodeId) -> Option<u64> {
+        self.nodes.get(&node_id).filter(|node| node.state == NodeState::Online).map(|node| node.since)
+    }
 }
 
-/// A registered node.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Node {
-    /// The id of the node.
-    pub node_id: NodeId,
-    /// The address for clients, `host:port`.
-    pub client_address: String,
-    /// The address for other nodes; `None` if the node accepts no peers.
-    pub peer_address: Option<String>,
-    /// The rack, if one is configured.
-    pub rack: Option<String>,
-    /// The id of the data directory.
-    pub directory_id: uuid::Uuid,
-    /// The index of the node's last registration in the metadata log.
-    pub broker_epoch: u64,
+/// A request to move partitions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reassignment {
+    /// The number of its partitions.
+    pub partition_count: usize,
+    /// The limit for copying, in bytes per second and receiving node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub throttle: Option<u64>,
+    /// Whether it was cancelled before all its partitions were moved.
+    #[serde(default)]
+    pub is_cancelled: bool,
+}
+
+/// The move of one partition to other replicas.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PartitionMove {
+    /// The id of the [`Reassignment`].
+    pub reassignment: u64,
+    /// The replicas before the move.
+    pub origin: Vec<NodeId>,
+    /// The replicas after the move.
+    pub target: Vec<NodeId>,
 }
 
 /// A topic.
@@ -111,6 +152,31 @@ pub struct PartitionState {
     pub in_sync: Vec<NodeId>,
     /// The node that accepts writes; `None` if the partition is offline.
     pub leader: Option<NodeId>,
-    /// The leader epoch. It rises with each change of the leader.
+    /// The leader epoch. It rises with each election of a leader.
     pub leader_epoch: LeaderEpoch,
+    /// The partition epoch. It rises with each change that the controller makes.
+    pub partition_epoch: u32,
+    /// The eligible leader replicas (KIP-966): they left the in-sync replicas while there were too few of those. The high watermark does
+    /// not move in that time, so they have all acknowledged records too.
+    pub eligible: Vec<NodeId>,
+    /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
+    pub moving: Option<Box<PartitionMove>>,
+}
+
+impl PartitionState {
+    /// The replicas without those that a move is adding.
+    pub fn settled_replicas(&self) -> &[NodeId] {
+        self.moving.as_ref().map_or(&self.replicas, |moving| &moving.origin)
+    }
+
+    /// The number of in-sync replicas that an acknowledgement needs: `min.insync.replicas` or the majority, and at most all replicas.
+    pub fn in_sync_min(&self, config: &TopicConfig) -> usize {
+        let replicas = self.settled_replicas().len();
+        config.in_sync_min.unwrap_or(replicas / 2 + 1).min(replicas)
+    }
+
+    /// Whether fewer replicas are in sync than the partition should have.
+    pub fn is_under_replicated(&self) -> bool {
+        self.in_sync.len() < self.settled_replicas().len()
+    }
 }

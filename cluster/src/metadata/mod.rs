@@ -11,8 +11,11 @@
 //! |---|---|
 //! | [`quorum`] | the trait, and its implementation with openraft |
 //! | [`command`] | changes of the metadata: the entries of Raft's log |
-//! | [`state`] | applying a command |
-//! | [`image`] | the metadata that brokers read |
+//! | [`state`] | applying a command: the controller's state machine |
+//! | [`election`] | the in-sync replicas and the leader of a partition |
+//! | [`placement`] | the nodes for new replicas |
+//! | [`image`], [`node`] | the metadata that brokers read |
+//! | [`version`] | cluster versions |
 //! | [`rebuild`] | restoring lost metadata from the partition directories |
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
 //! | `secret` | the cluster's secret, and the ids that are derived with it |
@@ -23,9 +26,12 @@
 
 mod codec;
 pub mod command;
+pub mod election;
 pub mod image;
 mod log_store;
 mod network;
+pub mod node;
+pub mod placement;
 pub mod producers;
 pub mod quorum;
 mod raft;
@@ -34,5 +40,6 @@ mod records;
 pub mod secret;
 pub mod state;
 mod state_machine;
+pub mod version;
 
 pub use codec::CodecError;

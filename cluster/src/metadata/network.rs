@@ -6,7 +6,8 @@
 use std::fmt;
 use std::future::Future;
 use std::io::Cursor;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,17 +18,22 @@ use openraft::raft::{
     VoteResponse,
 };
 use openraft::{Entry, LogId, OptionalSend, Raft, Snapshot, Vote};
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 
 use super::raft::{EntryRecord, LogIdRecord, Member, SnapshotRecord, TypeConfig, VoteRecord};
 use crate::peer::Transport;
 use crate::peer::client::{CallError, PeerClient};
-use crate::peer::message::{self, Kind, NodeIdentity, PeerError, PeerRequest, PeerResponse};
+use crate::peer::message::{self, Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
 
 /// The pause before the next call to a node that could not be reached.
 const BACKOFF: Duration = Duration::from_millis(200);
+
+/// The size of one part of a snapshot, in bytes.
+const SNAPSHOT_PART_BYTES: usize = 1 << 20;
+
+/// The size of the largest snapshot that a node accepts, in bytes. A million partitions need about 100 MiB.
+const SNAPSHOT_BYTES_MAX: usize = 1 << 30;
 
 #[derive(Serialize, Deserialize)]
 struct VoteCall {
@@ -64,11 +70,35 @@ enum AppendReply {
     HigherVote { vote: VoteRecord },
 }
 
-/// The head of a snapshot's body. The data follows it.
+/// The head of a part of a snapshot. The data follows it.
 #[derive(Serialize, Deserialize)]
 struct SnapshotCall {
     vote: VoteRecord,
     snapshot: SnapshotRecord,
+    /// The number of bytes in the parts before this one.
+    position: usize,
+    is_last: bool,
+}
+
+/// The parts of a snapshot that have arrived. Only a complete snapshot is installed.
+#[derive(Debug, Default)]
+pub(super) struct SnapshotInbox(Mutex<Option<(VoteRecord, SnapshotRecord, Vec<u8>)>>);
+
+impl SnapshotInbox {
+    /// Adds a part. Returns the data after the last one.
+    fn add(&self, call: &SnapshotCall, part: &[u8]) -> Result<Option<Vec<u8>>, PeerError> {
+        let mut inbox = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if call.position == 0 {
+            *inbox = Some((call.vote, call.snapshot.clone(), Vec::new()));
+        }
+        let is_next =
+            |(vote, snapshot, data): &&mut (_, _, Vec<u8>)| (*vote, snapshot, data.len()) == (call.vote, &call.snapshot, call.position);
+        let Some((.., data)) = inbox.as_mut().filter(is_next).filter(|_| call.position + part.len() <= SNAPSHOT_BYTES_MAX) else {
+            return Err(PeerError::Malformed("the part does not continue the snapshot that is being received".to_owned()));
+        };
+        data.extend_from_slice(part);
+        Ok(inbox.take_if(|_| call.is_last).map(|(.., data)| data))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -83,15 +113,24 @@ pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
     /// The timeout of a request for a vote, including the connection.
     pub(super) vote_timeout: Duration,
+    /// Set while this node is a leader that no majority answers. It then sends no entries, so that the others elect a new leader also if
+    /// its messages still reach them.
+    pub(super) is_muted: Arc<AtomicBool>,
+}
+
+impl Network {
+    /// The client for a member.
+    pub(super) fn client(&self, id: u64, member: &Member) -> PeerClient {
+        let to = NodeIdentity { node_id: NodeId::new(id), store_id: member.store_id };
+        PeerClient { transport: Arc::clone(&self.transport), from: self.me, to, address: member.peer_address.clone() }
+    }
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = MemberClient;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> MemberClient {
-        let to = NodeIdentity { node_id: NodeId::new(target), store_id: node.store_id };
-        let peer = PeerClient { transport: Arc::clone(&self.transport), from: self.me, to, address: node.peer_address.clone() };
-        MemberClient { peer, vote_timeout: self.vote_timeout }
+        MemberClient { peer: self.client(target, node), vote_timeout: self.vote_timeout, is_muted: Arc::clone(&self.is_muted) }
     }
 }
 
@@ -100,12 +139,23 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(super) struct MemberClient {
     peer: PeerClient,
     vote_timeout: Duration,
+    is_muted: Arc<AtomicBool>,
 }
 
 impl MemberClient {
-    async fn call<T: DeserializeOwned>(&self, kind: Kind, body: Bytes, timeout: Duration) -> Result<T, CallError> {
-        let body = self.peer.call(kind, body, timeout).await?;
-        serde_json::from_slice(&body).map_err(|error| CallError::Body(error.to_string()))
+    /// Sends a snapshot in parts. Returns the member's vote.
+    async fn send_snapshot(&self, vote: Vote<u64>, snapshot: Snapshot<TypeConfig>, timeout: Duration) -> Result<Vote<u64>, CallError> {
+        let (data, mut position) = (snapshot.snapshot.get_ref(), 0);
+        loop {
+            let end = data.len().min(position + SNAPSHOT_PART_BYTES);
+            let head = SnapshotCall { vote: vote.into(), snapshot: (&snapshot.meta).into(), position, is_last: end == data.len() };
+            let reply = self.peer.call(Kind::RaftSnapshot, message::frame(&head, &data[position..end]), timeout).await?;
+            if head.is_last {
+                let reply: SnapshotReply = serde_json::from_slice(&reply).map_err(|error| CallError::Body(error.to_string()))?;
+                return Ok(reply.vote.into());
+            }
+            position = end;
+        }
     }
 }
 
@@ -124,26 +174,22 @@ fn rpc_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
     }
 }
 
-fn json<T: Serialize>(value: &T) -> Bytes {
-    match serde_json::to_vec(value) {
-        Ok(bytes) => bytes.into(),
-        Err(error) => unreachable!("memory takes every byte, and keys are numbers or strings: {error}"),
-    }
-}
-
 impl RaftNetwork<TypeConfig> for MemberClient {
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError<RaftError<u64>>> {
-        let body = json(&AppendCall {
+        if self.is_muted.load(Ordering::Relaxed) {
+            return Err(Unreachable::new(&std::io::Error::other("no majority answers this leader")).into());
+        }
+        let call = AppendCall {
             vote: rpc.vote.into(),
             previous: rpc.prev_log_id.map(LogIdRecord::from),
             commit: rpc.leader_commit.map(LogIdRecord::from),
             entries: rpc.entries.into_iter().map(EntryRecord::from).collect(),
-        });
-        let reply = self.call(Kind::RaftAppend, body, option.hard_ttl()).await.map_err(|error| rpc_error(&error))?;
+        };
+        let reply = self.peer.call_json(Kind::RaftAppend, &call, option.hard_ttl()).await.map_err(|error| rpc_error(&error))?;
         Ok(match reply {
             AppendReply::Success => AppendEntriesResponse::Success,
             AppendReply::PartialSuccess { matching } => AppendEntriesResponse::PartialSuccess(matching.map(LogId::from)),
@@ -158,12 +204,12 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         _: RPCOption,
     ) -> Result<InstallSnapshotResponse<u64>, RpcError<RaftError<u64, InstallSnapshotError>>> {
         // openraft calls this only from its own `full_snapshot`, which is replaced below.
-        Err(rpc_error(&CallError::Body("snapshots are sent in one piece".to_owned())))
+        Err(rpc_error(&CallError::Body("snapshots are sent by `full_snapshot`".to_owned())))
     }
 
     async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError<RaftError<u64>>> {
-        let body = json(&VoteCall { vote: rpc.vote.into(), last: rpc.last_log_id.map(LogIdRecord::from) });
-        let reply: VoteReply = self.call(Kind::RaftVote, body, self.vote_timeout).await.map_err(|error| rpc_error(&error))?;
+        let call = VoteCall { vote: rpc.vote.into(), last: rpc.last_log_id.map(LogIdRecord::from) };
+        let reply: VoteReply = self.peer.call_json(Kind::RaftVote, &call, self.vote_timeout).await.map_err(|error| rpc_error(&error))?;
         Ok(VoteResponse { vote: reply.vote.into(), vote_granted: reply.granted, last_log_id: reply.last.map(LogId::from) })
     }
 
@@ -174,13 +220,11 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, openraft::error::Fatal<u64>>> {
-        let head = SnapshotCall { vote: vote.into(), snapshot: (&snapshot.meta).into() };
-        let body = message::frame(&head, snapshot.snapshot.get_ref());
-        let sent = self.call::<SnapshotReply>(Kind::RaftSnapshot, body, option.hard_ttl());
+        let sent = self.send_snapshot(vote, snapshot, option.hard_ttl());
         tokio::select! {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = sent => match sent {
-                Ok(reply) => Ok(SnapshotResponse { vote: reply.vote.into() }),
+                Ok(vote) => Ok(SnapshotResponse { vote }),
                 Err(error) => Err(Unreachable::new(&error).into()),
             },
         }
@@ -192,55 +236,49 @@ impl RaftNetwork<TypeConfig> for MemberClient {
 }
 
 /// Answers a call of another node's [`MemberClient`].
-pub(super) async fn answer(raft: &Raft<TypeConfig>, me: NodeIdentity, request: PeerRequest) -> PeerResponse {
-    PeerResponse { from: me, result: carry_out(raft, me, request).await }
-}
-
-async fn carry_out(raft: &Raft<TypeConfig>, me: NodeIdentity, request: PeerRequest) -> Result<Bytes, PeerError> {
-    if request.to != me {
-        return Err(PeerError::NotMe);
-    }
-    check_caller(raft, request.from)?;
+///
+/// The store of a leader is not compared with the membership: a node that is behind may know an earlier store of the same node. A node
+/// without its store never becomes a leader, because it calls no election and gets no vote.
+pub(super) async fn answer(raft: &Raft<TypeConfig>, inbox: &SnapshotInbox, request: &PeerRequest) -> Result<Bytes, PeerError> {
     match request.kind {
         Kind::RaftVote => {
-            let call: VoteCall = body(&request.body)?;
+            let call: VoteCall = parse(&request.body)?;
+            check_candidate(raft, request.from, call.last)?;
             let rpc = VoteRequest { vote: call.vote.into(), last_log_id: call.last.map(LogId::from) };
             let response = raft.vote(rpc).await.map_err(stopped)?;
+            metrics::counter!("tidegate_raft_votes_granted_total").increment(response.vote_granted.into());
             let last = response.last_log_id.map(LogIdRecord::from);
             Ok(json(&VoteReply { vote: response.vote.into(), granted: response.vote_granted, last }))
         }
         Kind::RaftAppend => {
-            let call: AppendCall = body(&request.body)?;
-            let response = raft.append_entries(append_request(call)).await.map_err(stopped)?;
+            let response = raft.append_entries(append_request(parse(&request.body)?)).await.map_err(stopped)?;
             Ok(json(&append_reply(&response)))
         }
         Kind::RaftSnapshot => {
-            let (call, data): (SnapshotCall, _) =
+            let (call, part): (SnapshotCall, _) =
                 message::unframe(&request.body).map_err(|error| PeerError::Malformed(error.to_string()))?;
-            let snapshot = Snapshot { meta: call.snapshot.into(), snapshot: Box::new(Cursor::new(data.into())) };
+            let Some(data) = inbox.add(&call, &part)? else { return Ok(Bytes::new()) };
+            let snapshot = Snapshot { meta: call.snapshot.into(), snapshot: Box::new(Cursor::new(data)) };
             let response = raft.install_full_snapshot(call.vote.into(), snapshot).await.map_err(stopped)?;
             Ok(json(&SnapshotReply { vote: response.vote.into() }))
         }
-        Kind::Replicate | Kind::Unknown => Err(PeerError::UnknownKind),
+        _ => Err(PeerError::UnknownKind),
     }
 }
 
-/// Refuses a member that has another store than the membership says. Other callers are accepted, because a new learner knows no members
-/// yet.
-fn check_caller(raft: &Raft<TypeConfig>, from: NodeIdentity) -> Result<(), PeerError> {
+/// Refuses a member that has another store than the membership says, unless its log is longer: it may then have been replaced. Other
+/// candidates are accepted, because this node may not know of a new voter yet.
+pub(super) fn check_candidate(raft: &Raft<TypeConfig>, from: NodeIdentity, last: Option<LogIdRecord>) -> Result<(), PeerError> {
+    let is_ahead = last.map(LogId::from) > raft.data_metrics().borrow().last_log;
     let metrics = raft.metrics();
     let metrics = metrics.borrow();
     match metrics.membership_config.membership().get_node(&from.node_id.get()) {
-        Some(member) if member.store_id != from.store_id => Err(PeerError::UnknownStore),
+        Some(member) if member.store_id != from.store_id && !is_ahead => Err(PeerError::UnknownStore),
         _ => Ok(()),
     }
 }
 
-fn body<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, PeerError> {
-    serde_json::from_slice(bytes).map_err(|error| PeerError::Malformed(error.to_string()))
-}
-
-fn stopped(error: impl fmt::Display) -> PeerError {
+pub(super) fn stopped(error: impl fmt::Display) -> PeerError {
     PeerError::Stopped(error.to_string())
 }
 
@@ -263,55 +301,4 @@ fn append_reply(response: &AppendEntriesResponse<u64>) -> AppendReply {
 }
 
 #[cfg(test)]
-mod tests {
-    use futures_util::future::BoxFuture;
-    use uuid::Uuid;
-
-    use super::*;
-    use crate::peer::{self, PeerAddress};
-
-    /// Grants every vote as the given node.
-    #[derive(Debug)]
-    struct Granting(NodeIdentity);
-
-    impl Transport for Granting {
-        fn call<'a>(&'a self, _: &'a PeerAddress, _: Bytes) -> BoxFuture<'a, Result<Bytes, peer::Unreachable>> {
-            let reply = json(&VoteReply { vote: Vote::new(3, 1).into(), granted: true, last: None });
-            Box::pin(std::future::ready(Ok(PeerResponse { from: self.0, result: Ok(reply) }.encode())))
-        }
-    }
-
-    /// Never answers.
-    #[derive(Debug)]
-    struct Silent;
-
-    impl Transport for Silent {
-        fn call<'a>(&'a self, _: &'a PeerAddress, _: Bytes) -> BoxFuture<'a, Result<Bytes, peer::Unreachable>> {
-            Box::pin(std::future::pending())
-        }
-    }
-
-    async fn ask(transport: Arc<dyn Transport>, peer_address: Option<&str>) -> Result<VoteResponse<u64>, RpcError<RaftError<u64>>> {
-        let me = NodeIdentity { node_id: NodeId::new(1), store_id: Uuid::from_u128(1) };
-        let member = Member { peer_address: peer_address.map(str::to_owned), store_id: Uuid::from_u128(2) };
-        let mut network = Network { me, transport, vote_timeout: Duration::from_millis(20) };
-        let request = VoteRequest { vote: Vote::new(3, 1), last_log_id: None };
-        network.new_client(2, &member).await.vote(request, RPCOption::new(Duration::from_secs(1))).await
-    }
-
-    fn node(node: u64, store: u128) -> NodeIdentity {
-        NodeIdentity { node_id: NodeId::new(node), store_id: Uuid::from_u128(store) }
-    }
-
-    /// A vote counts only if the node that was asked sends it, with the same store, and in time.
-    #[tokio::test]
-    async fn strangers_votes_do_not_count() {
-        let granted = ask(Arc::new(Granting(node(2, 2))), Some("h:1")).await.unwrap();
-        assert!(granted.vote_granted && granted.vote == Vote::new(3, 1));
-        for stranger in [node(2, 77), node(3, 2)] {
-            assert!(matches!(ask(Arc::new(Granting(stranger)), Some("h:1")).await, Err(RPCError::Unreachable(_))));
-        }
-        assert!(matches!(ask(Arc::new(Granting(node(2, 2))), None).await, Err(RPCError::Unreachable(_))));
-        assert!(matches!(ask(Arc::new(Silent), Some("h:1")).await, Err(RPCError::Network(_))));
-    }
-}
+mod tests;

@@ -41,6 +41,7 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
         peer_address: None,
         rack: None,
         directory_id: identity.directory_id,
+        process: None,
     };
     let topics = lost.topics().iter().map(|topic| Command::CreateTopic {
         id: topic.id,

@@ -8,24 +8,30 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicConfig, TopicId, TopicName, topic_config};
 use uuid::Uuid;
 
-use super::image::{ClusterSecret, MetadataImage, Node, PartitionState, Producer, Topic};
+use super::image::{
+    ClusterSecret, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
+};
+use super::version;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ClusterRecord {
     pub(super) cluster_id: ClusterId,
     pub(super) secret: ClusterSecret,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) claimed_producers: i64,
-    #[serde(default, skip_serializing_if = "is_zero")]
+    #[serde(default, skip_serializing_if = "is_default")]
     pub(super) retired_epoch: i64,
     /// `None` until the configs are seeded. A cluster of an older version has none and gets them at its next start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) config: Option<BTreeMap<String, String>>,
+    #[serde(default = "version::first", skip_serializing_if = "version::is_first")]
+    pub(super) version: u8,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) reassignments: BTreeMap<u64, Reassignment>,
 }
 
-#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde asks with a reference")]
-fn is_zero(number: &i64) -> bool {
-    *number == 0
+fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+    *value == T::default()
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,6 +61,14 @@ pub(super) struct NodeRecord {
     rack: Option<String>,
     directory_id: Uuid,
     broker_epoch: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    process: Option<NodeProcess>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    state: NodeState,
+    #[serde(default, skip_serializing_if = "is_default")]
+    since: u64,
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_drained: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,6 +89,12 @@ struct PartitionRecord {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     leader: Option<NodeId>,
     leader_epoch: LeaderEpoch,
+    #[serde(default, skip_serializing_if = "is_default")]
+    partition_epoch: u32,
+    #[serde(default, skip_serializing_if = "is_default")]
+    eligible: Vec<NodeId>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    moving: Option<Box<PartitionMove>>,
 }
 
 /// A snapshot.
@@ -108,20 +128,24 @@ pub(super) fn cluster_record(image: &MetadataImage) -> Option<ClusterRecord> {
         claimed_producers: image.producers.claimed,
         retired_epoch: image.producers.retired_epoch,
         config: image.config.clone(),
+        version: image.cluster_version,
+        reassignments: image.reassignments.clone(),
     })
 }
 
 impl From<&Node> for NodeRecord {
     fn from(node: &Node) -> Self {
-        let Node { node_id, client_address, peer_address, rack, directory_id, broker_epoch } = node.clone();
-        Self { node_id, client_address, peer_address, rack, directory_id, broker_epoch }
+        let Node { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained } =
+            node.clone();
+        Self { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained }
     }
 }
 
 impl From<NodeRecord> for Node {
     fn from(record: NodeRecord) -> Self {
-        let NodeRecord { node_id, client_address, peer_address, rack, directory_id, broker_epoch } = record;
-        Self { node_id, client_address, peer_address, rack, directory_id, broker_epoch }
+        let NodeRecord { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained } =
+            record;
+        Self { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained }
     }
 }
 
@@ -155,15 +179,15 @@ impl TopicRecord {
 
 impl From<&PartitionState> for PartitionRecord {
     fn from(partition: &PartitionState) -> Self {
-        let PartitionState { replicas, in_sync, leader, leader_epoch } = partition.clone();
-        Self { replicas, in_sync, leader, leader_epoch }
+        let PartitionState { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving } = partition.clone();
+        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving }
     }
 }
 
 impl From<PartitionRecord> for PartitionState {
     fn from(record: PartitionRecord) -> Self {
-        let PartitionRecord { replicas, in_sync, leader, leader_epoch } = record;
-        Self { replicas, in_sync, leader, leader_epoch }
+        let PartitionRecord { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving } = record;
+        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving }
     }
 }
 

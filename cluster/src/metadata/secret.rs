@@ -39,6 +39,11 @@ impl ClusterSecret {
         kind | (hasher.finish().cast_signed() & (kind - 1))
     }
 
+    /// A hash of metadata that contains the secret. It can be shown to clients.
+    pub(crate) fn hash_of_snapshot(&self, snapshot: &[u8]) -> String {
+        format!("{:016x}", self.derive_id(1 << 62, &[b"snapshot", snapshot]))
+    }
+
     /// The seed for hashes of request contents.
     pub(crate) fn content_seed(&self) -> u64 {
         let (parts, _) = self.0.as_chunks::<8>();

@@ -1,16 +1,24 @@
 //! Applies commands to the metadata. The result depends only on the state and the command: no clock, no randomness, no I/O. All nodes
 //! that apply the same log therefore have the same state.
+//!
+//! This is the controller's state machine. A command changes nodes, topics or configs; then the rules of
+//! [`election`](super::election) give each partition concerned its in-sync replicas and its leader.
+
+mod nodes;
+mod partitions;
+mod stored;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use tidegate_storage::kv::MetadataKey;
-use tidegate_types::{LeaderEpoch, NodeId, TopicId, TopicName, cluster_config};
+use tidegate_types::cluster_config::ControllerConfig;
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, TopicId, TopicName, cluster_config};
 
-use super::codec::{self, CodecError};
 use super::command::{Command, CommandRejection, CommandResult};
-use super::image::{MetadataImage, Node, PartitionState, Producer, Topic};
-use super::records::{self, ClusterRecord, NodeRecord, ProducerRecord, StateRecord, TopicRecord};
+use super::election::Effect;
+use super::image::{ClusterSecret, MetadataImage, Node, NodeState, PartitionState, Producer, Topic};
+use super::records::{self, ClusterRecord, ProducerRecord};
 
 /// The metadata after the entries that were applied so far.
 ///
@@ -21,6 +29,13 @@ pub struct MetadataState {
     names: BTreeMap<TopicId, TopicName>,
 }
 
+/// What a command has changed so far.
+#[derive(Debug, Default)]
+struct Changes {
+    keys: BTreeSet<MetadataKey>,
+    effects: Vec<Effect>,
+}
+
 /// The result of a command, and the records that it has changed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "what has changed must be stored"]
@@ -29,6 +44,8 @@ pub struct Applied {
     pub outcome: CommandResult,
     /// The keys whose [`MetadataState::record`] has changed.
     pub changed: Vec<MetadataKey>,
+    /// What the controller has decided.
+    pub effects: Vec<Effect>,
 }
 
 impl MetadataState {
@@ -39,70 +56,97 @@ impl MetadataState {
 
     /// Applies the command of entry `index`. A rejected command changes nothing.
     pub fn apply(&mut self, index: u64, command: &Command) -> Applied {
-        match self.try_apply(index, command) {
-            Ok(changed) => Applied { outcome: CommandResult::Done { version: index }, changed },
-            Err(refusal) => Applied { outcome: CommandResult::Refused(refusal), changed: Vec::new() },
-        }
-    }
-
-    fn try_apply(&mut self, index: u64, command: &Command) -> Result<Vec<MetadataKey>, CommandRejection> {
-        let changed = match command {
-            Command::InitCluster { cluster_id, secret } => self.init_cluster(&ClusterRecord {
-                cluster_id: *cluster_id,
-                secret: *secret,
-                claimed_producers: 0,
-                retired_epoch: 0,
-                config: None,
-            }),
-            Command::RegisterNode { node_id, client_address, peer_address, rack, directory_id } => Ok(self.register_node(Node {
-                node_id: *node_id,
-                client_address: client_address.clone(),
-                peer_address: peer_address.clone(),
-                rack: rack.clone(),
-                directory_id: *directory_id,
-                broker_epoch: index,
-            })),
-            Command::RaiseLeaderEpochs { leader, above } => return Ok(self.raise_leader_epochs(*leader, *above)),
-            Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides } => {
-                let partitions = self.new_partitions(assignments)?;
-                self.create_topic(Topic {
-                    id: *id,
-                    name: name.clone(),
-                    partitions,
-                    replication_factor: *replication_factor,
-                    overrides: overrides.clone(),
-                    config: records::typed(&self.image.topic_defaults, overrides),
-                    created_at: *created_at,
-                })
-            }
-            Command::AlterTopic { id, partition_count, added, set, unset } => self.alter_topic(*id, |state, topic| {
-                if !added.is_empty() && topic.partition_count() != *partition_count {
-                    return Err(CommandRejection::PartitionsChanged { actual: topic.partition_count() });
-                }
-                if !added.is_empty() {
-                    topic.partitions.extend(state.new_partitions(added)?);
-                }
-                change(&mut topic.overrides, set, unset);
-                topic.config = records::typed(&state.image.topic_defaults, &topic.overrides);
-                Ok(())
-            }),
-            Command::DeleteTopic { id } => self.delete_topic(*id),
-            Command::ClaimProducerIds { first, count } => self.claim_producer_ids(*first, *count),
-            Command::BindProducer { name, producer_id, epoch } => {
-                self.bind_producer(name, Producer { producer_id: *producer_id, epoch: *epoch })
-            }
-            Command::UnbindProducer { name, retired_epoch } => return self.unbind_producer(name, *retired_epoch),
-            Command::SeedClusterConfig { config } => self.seed_cluster_config(config),
-            Command::AlterClusterConfig { set, unset } => self.alter_cluster_config(set, unset),
+        let mut changes = Changes::default();
+        let outcome = match self.try_apply(index, command, &mut changes) {
+            Ok(()) => CommandResult::Done { version: index },
+            Err(rejection) => CommandResult::Refused(rejection),
         };
-        changed.map(|changed| vec![changed])
+        Applied { outcome, changed: changes.keys.into_iter().collect(), effects: changes.effects }
     }
 
-    fn init_cluster(&mut self, cluster: &ClusterRecord) -> Result<MetadataKey, CommandRejection> {
+    fn try_apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Result<(), CommandRejection> {
+        let key = match command {
+            Command::InitCluster { cluster_id, secret, version } => self.init_cluster(*cluster_id, *secret, *version)?,
+            Command::FinalizeVersion { version } => self.finalize_version(*version)?,
+            Command::SeedClusterConfig { config } => self.seed_cluster_config(config)?,
+            Command::AlterClusterConfig { set, unset } => {
+                let key = self.alter_cluster_config(set, unset)?;
+                self.settle_all(changes, |_, _, _| {});
+                key
+            }
+            Command::RegisterNode { node_id, client_address, peer_address, rack, directory_id, process } => {
+                let (client_address, peer_address, rack) = (client_address.clone(), peer_address.clone(), rack.clone());
+                let (node_id, directory_id, process, state) = (*node_id, *directory_id, process.clone(), NodeState::Online);
+                let (broker_epoch, since, is_drained) = (index, 0, false);
+                let node =
+                    Node { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained };
+                return self.register_node(node, changes);
+            }
+            Command::UnfenceNode { node_id, since, lost, failed } => {
+                return self.unfence_node(index, (*node_id, *since), lost, failed, changes);
+            }
+            Command::FenceNode { node_id, since } => return self.fence_node(index, *node_id, *since, changes),
+            Command::StopNode { node_id, broker_epoch } => return self.stop_node(*node_id, *broker_epoch, changes),
+            Command::DrainNode { node_id, drained } => return self.drain_node(*node_id, *drained, changes),
+            Command::UnregisterNode { node_id } => self.unregister_node(*node_id)?,
+            Command::RaiseLeaderEpochs { leader, above } => {
+                changes.keys.extend(self.raise_leader_epochs(*leader, *above));
+                return Ok(());
+            }
+            Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides } => {
+                let (config, overrides) = (records::typed(&self.image.topic_defaults, overrides), overrides.clone());
+                let (id, name, created_at, replication_factor) = (*id, name.clone(), *created_at, *replication_factor);
+                let partitions = self.new_partitions(assignments, &config)?;
+                self.create_topic(Topic { id, name, partitions, replication_factor, overrides, config, created_at })?
+            }
+            Command::AlterTopic { id, partition_count, added, set, unset } => {
+                self.alter_topic(*id, *partition_count, added, (set, unset))?;
+                self.settle_topic(*id, changes, |_, _| None);
+                MetadataKey::Topic(*id)
+            }
+            Command::DeleteTopic { id } => self.delete_topic(*id)?,
+            Command::AlterInSync { changes: wanted } => {
+                self.alter_in_sync(wanted, changes);
+                return Ok(());
+            }
+            Command::Resign { partitions } => {
+                self.resign(partitions, changes);
+                return Ok(());
+            }
+            Command::ElectLeaders { kind, partitions } => {
+                self.elect_leaders(*kind, partitions.as_deref(), changes);
+                return Ok(());
+            }
+            Command::Reassign { moves, throttle } => self.reassign(index, moves, *throttle, changes)?,
+            Command::CancelReassignment { id } => self.cancel_reassignment(*id, changes)?,
+            Command::ClaimProducerIds { first, count } => self.claim_producer_ids(*first, *count)?,
+            Command::BindProducer { name, producer_id, epoch } => {
+                self.bind_producer(name, Producer { producer_id: *producer_id, epoch: *epoch })?
+            }
+            Command::UnbindProducer { name, retired_epoch } => {
+                changes.keys.extend(self.unbind_producer(name, *retired_epoch)?);
+                return Ok(());
+            }
+        };
+        changes.keys.insert(key);
+        Ok(())
+    }
+
+    fn init_cluster(&mut self, cluster_id: ClusterId, secret: ClusterSecret, version: u8) -> Result<MetadataKey, CommandRejection> {
         if self.image.cluster_id.is_some() {
             return Err(CommandRejection::ClusterExists);
         }
-        self.restore_cluster(cluster);
+        let image = self.image_mut();
+        (image.cluster_id, image.secret, image.cluster_version) = (Some(cluster_id), Some(secret), version);
+        Ok(MetadataKey::Cluster)
+    }
+
+    fn finalize_version(&mut self, version: u8) -> Result<MetadataKey, CommandRejection> {
+        if let Some(node) = self.image.nodes.values().find(|node| !node.versions().contains(version)) {
+            return Err(CommandRejection::VersionNotSupported { node_id: node.node_id, version });
+        }
+        let image = self.image_mut();
+        image.cluster_version = image.cluster_version.max(version);
         Ok(MetadataKey::Cluster)
     }
 
@@ -127,6 +171,7 @@ impl MetadataState {
     fn configure(&mut self, config: Option<BTreeMap<String, String>>) {
         let image = self.image_mut();
         image.topic_defaults = config.as_ref().map(cluster_config::topic_defaults).unwrap_or_default();
+        image.controller_config = config.as_ref().map(ControllerConfig::of).unwrap_or_default();
         image.config = config;
         for topic in image.topics.values_mut() {
             let config = records::typed(&image.topic_defaults, &topic.overrides);
@@ -136,10 +181,8 @@ impl MetadataState {
         }
     }
 
-    fn register_node(&mut self, node: Node) -> MetadataKey {
-        let key = MetadataKey::Node(node.node_id);
+    fn put_node(&mut self, node: Node) {
         self.image_mut().nodes.insert(node.node_id, node);
-        key
     }
 
     fn raise_leader_epochs(&mut self, leader: NodeId, above: LeaderEpoch) -> Vec<MetadataKey> {
@@ -167,12 +210,21 @@ impl MetadataState {
     fn alter_topic(
         &mut self,
         id: TopicId,
-        change: impl FnOnce(&Self, &mut Topic) -> Result<(), CommandRejection>,
-    ) -> Result<MetadataKey, CommandRejection> {
+        partition_count: u32,
+        added: &[Vec<NodeId>],
+        (set, unset): (&BTreeMap<String, String>, &BTreeSet<String>),
+    ) -> Result<(), CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
-        change(self, &mut topic)?;
+        change(&mut topic.overrides, set, unset);
+        topic.config = records::typed(&self.image.topic_defaults, &topic.overrides);
+        if !added.is_empty() {
+            if topic.partition_count() != partition_count {
+                return Err(CommandRejection::PartitionsChanged { actual: topic.partition_count() });
+            }
+            topic.partitions.extend(self.new_partitions(added, &topic.config)?);
+        }
         self.put_topic(Arc::new(topic));
-        Ok(MetadataKey::Topic(id))
+        Ok(())
     }
 
     fn delete_topic(&mut self, id: TopicId) -> Result<MetadataKey, CommandRejection> {
@@ -206,30 +258,6 @@ impl MetadataState {
         image.producers.insert(&record.name, record.producer(), image.secret);
     }
 
-    /// The state of new partitions with these replicas. They are empty, so all replicas are in sync, and the first one leads.
-    fn new_partitions(&self, assignments: &[Vec<NodeId>]) -> Result<Vec<PartitionState>, CommandRejection> {
-        if assignments.is_empty() {
-            return Err(CommandRejection::BadAssignment);
-        }
-        assignments.iter().map(|replicas| self.new_partition(replicas)).collect()
-    }
-
-    fn new_partition(&self, replicas: &[NodeId]) -> Result<PartitionState, CommandRejection> {
-        if let Some(unknown) = replicas.iter().find(|node_id| !self.image.nodes.contains_key(node_id)) {
-            return Err(CommandRejection::UnknownNode { node_id: *unknown });
-        }
-        let distinct: BTreeSet<_> = replicas.iter().collect();
-        if replicas.is_empty() || distinct.len() != replicas.len() {
-            return Err(CommandRejection::BadAssignment);
-        }
-        Ok(PartitionState {
-            replicas: replicas.to_vec(),
-            in_sync: replicas.to_vec(),
-            leader: replicas.first().copied(),
-            leader_epoch: LeaderEpoch::ZERO,
-        })
-    }
-
     fn topic(&self, id: TopicId) -> Option<&Arc<Topic>> {
         self.image.topics.get(self.names.get(&id)?)
     }
@@ -245,87 +273,13 @@ impl MetadataState {
         image.secret = Some(cluster.secret);
         image.producers.claimed = cluster.claimed_producers;
         image.producers.retired_epoch = cluster.retired_epoch;
+        image.cluster_version = cluster.version;
+        image.reassignments = cluster.reassignments.clone();
         self.configure(cluster.config.clone());
     }
 
     fn image_mut(&mut self) -> &mut MetadataImage {
         Arc::make_mut(&mut self.image)
-    }
-}
-
-/// The stored form.
-impl MetadataState {
-    /// The record of `key`; `None` if there is none.
-    pub fn record(&self, key: &MetadataKey) -> Option<Vec<u8>> {
-        match key {
-            MetadataKey::Cluster => records::cluster_record(&self.image).map(|record| codec::encode(&record)),
-            MetadataKey::Node(id) => self.image.nodes.get(id).map(|node| codec::encode(&NodeRecord::from(node))),
-            MetadataKey::Topic(id) => self.topic(*id).map(|topic| codec::encode(&TopicRecord::from(topic.as_ref()))),
-            MetadataKey::Producer(name) => {
-                self.image.producers.get(name).map(|producer| codec::encode(&ProducerRecord::of(name, producer)))
-            }
-        }
-    }
-
-    /// All keys that have a record.
-    pub fn keys(&self) -> Vec<MetadataKey> {
-        let cluster = self.image.cluster_id.map(|_| MetadataKey::Cluster);
-        let nodes = self.image.nodes.keys().copied().map(MetadataKey::Node);
-        let producers = self.image.producers.iter().map(|(name, _)| MetadataKey::Producer(name.clone()));
-        cluster.into_iter().chain(nodes).chain(self.names.keys().copied().map(MetadataKey::Topic)).chain(producers).collect()
-    }
-
-    /// Restores the state from its records.
-    ///
-    /// # Errors
-    /// [`CodecError`] if a record is damaged or comes from a newer version.
-    pub fn from_records(stored: &[(MetadataKey, Vec<u8>)]) -> Result<Self, CodecError> {
-        let mut state = Self::default();
-        for (key, record) in stored {
-            match key {
-                MetadataKey::Cluster => state.restore_cluster(&codec::decode("the cluster's record", record)?),
-                MetadataKey::Node(_) => {
-                    let record: NodeRecord = codec::decode("a node's record", record)?;
-                    state.register_node(record.into());
-                }
-                MetadataKey::Topic(_) => {
-                    let record: TopicRecord = codec::decode("a topic's record", record)?;
-                    state.put_topic(Arc::new(record.topic(&state.image.topic_defaults)));
-                }
-                MetadataKey::Producer(_) => {
-                    let record: ProducerRecord = codec::decode("a producer's record", record)?;
-                    state.put_producer(&record);
-                }
-            }
-        }
-        Ok(state)
-    }
-
-    /// Encodes an image as a snapshot.
-    pub fn snapshot_of(image: &MetadataImage) -> Vec<u8> {
-        codec::encode(&StateRecord::of(image))
-    }
-
-    /// Restores the state from a snapshot that [`MetadataState::snapshot_of`] has made.
-    ///
-    /// # Errors
-    /// [`CodecError`] if the snapshot is damaged or comes from a newer version.
-    pub fn from_snapshot(snapshot: &[u8]) -> Result<Self, CodecError> {
-        let record: StateRecord = codec::decode("a metadata snapshot", snapshot)?;
-        let mut state = Self::default();
-        if let Some(cluster) = &record.cluster {
-            state.restore_cluster(cluster);
-        }
-        for node in record.nodes {
-            state.register_node(node.into());
-        }
-        for topic in record.topics {
-            state.put_topic(Arc::new(topic.topic(&state.image.topic_defaults)));
-        }
-        for producer in &record.producers {
-            state.put_producer(producer);
-        }
-        Ok(state)
     }
 }
 

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 
 use super::codec;
 use super::command::CommandResult;
+use super::election::{Effect, ElectionKind};
 use super::image::{MetadataImage, VersionedImage};
 use super::log_store::{Failure, blocking};
 use super::raft::{AppliedRecord, Member, SnapshotRecord, StoredRaftState, TypeConfig};
@@ -66,6 +67,10 @@ impl StateMachine {
             EntryPayload::Normal(command) => {
                 let applied = self.state.apply(index, &command);
                 changed.extend(applied.changed);
+                // Each effect is counted once in the cluster: by the node that has written the entry.
+                if entry.log_id.leader_id.node_id == self.kv.node_id().get() {
+                    applied.effects.iter().for_each(report);
+                }
                 applied.outcome
             }
             EntryPayload::Membership(membership) => {
@@ -73,6 +78,20 @@ impl StateMachine {
                 CommandResult::Done { version: index }
             }
         }
+    }
+}
+
+fn report(effect: &Effect) {
+    match effect {
+        Effect::Elected { partition, leader, kind } => {
+            metrics::counter!("tidegate_leader_elections_total", "kind" => kind.as_str()).increment(1);
+            if *kind == ElectionKind::Unclean {
+                tracing::warn!(%partition, %leader, "unclean election: acknowledged records that the new leader lacks are lost");
+            }
+        }
+        Effect::Fenced => metrics::counter!("tidegate_nodes_fenced_total").increment(1),
+        Effect::InSyncShrunk(replicas) => metrics::counter!("tidegate_isr_shrinks_total").increment(*replicas as u64),
+        Effect::InSyncExpanded(replicas) => metrics::counter!("tidegate_isr_expands_total").increment(*replicas as u64),
     }
 }
 
@@ -227,6 +246,7 @@ mod tests {
                 peer_address: None,
                 rack: None,
                 directory_id: Uuid::from_u128(1),
+                process: None,
             }),
         };
         giver.apply([register(1, 1), register(2, 2)]).await.unwrap();

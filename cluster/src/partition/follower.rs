@@ -20,29 +20,23 @@ use tidegate_types::{BatchError, LeaderEpoch, NodeId, Offset, SequencedBatch, To
 use tokio_util::task::AbortOnDropHandle;
 
 use super::log_task::Message;
-use super::role::{Assignment, Peers, ReplicaProgress, RoleChange};
+use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::{Partition, PartitionOffsets};
 use crate::error::Error;
-use crate::peer::client::CallError;
-use crate::peer::message::{self, Kind};
-use crate::peer::replication::{FETCH_WAIT_MAX, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse};
+use crate::peer::link::{Interrupted, Link, Received};
+use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse};
 
-/// The pause after a failed call. The leader may not know yet that it leads.
-const CALL_BACKOFF: Duration = Duration::from_millis(50);
+/// The first pause after a failed call. The leader may not know yet that it leads.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
-/// The pause after an error of this node's log.
-const LOG_BACKOFF: Duration = Duration::from_secs(1);
-
-/// The timeout of a call.
-const CALL_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(FETCH_WAIT_MAX);
+/// The longest pause after a failed call, and the pause after an error of this node's log.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// Why copying has stopped. It begins again after a pause.
 #[derive(Debug, thiserror::Error)]
 enum FollowError {
     #[error(transparent)]
-    Call(#[from] CallError),
-    #[error("the response cannot be read: {0}")]
-    Response(#[from] message::MessageError),
+    Call(#[from] Interrupted),
     #[error("the node does not lead the partition in this epoch")]
     NotLeading,
     #[error("a batch from the leader is damaged: {0}")]
@@ -69,8 +63,8 @@ impl Partition {
         }
         let task = match assignment.role {
             RoleChange::Following { leader: Some(leader), epoch } => {
-                let follower =
-                    Follower { partition: Arc::downgrade(self), topic: assignment.topic, leader, epoch, peers: self.context.peers.clone() };
+                let (partition, link) = (Arc::downgrade(self), self.context.links.to(leader));
+                let follower = Follower { partition, topic: assignment.topic, leader, epoch, link };
                 Some(AbortOnDropHandle::new(tokio::spawn(follower.run())))
             }
             _ => None,
@@ -87,64 +81,69 @@ struct Follower {
     topic: TopicId,
     leader: NodeId,
     epoch: LeaderEpoch,
-    peers: Peers,
+    link: Link,
 }
 
 impl Follower {
     /// Copies the leader's log until the partition is closed. The caller aborts the task when the role changes.
     async fn run(self) {
+        let mut backoff = BACKOFF_MIN;
         loop {
-            let error = self.copy().await;
+            let Err(error) = self.copy(&mut backoff).await;
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
             tokio::time::sleep(match error {
                 FollowError::Closed => return,
-                FollowError::Log(_) => LOG_BACKOFF,
-                _ => CALL_BACKOFF,
+                FollowError::Log(_) => BACKOFF_MAX,
+                _ => backoff,
             })
             .await;
+            backoff = BACKOFF_MAX.min(2 * backoff);
         }
     }
 
     /// Returns when an error occurs.
-    async fn copy(&self) -> FollowError {
-        let result = async {
-            let repairs = self.truncate().await?;
-            loop {
-                self.fetch(repairs).await?;
-            }
-        };
-        let result: Result<Infallible, FollowError> = result.await;
-        match result {
-            Err(error) => error,
+    async fn copy(&self, backoff: &mut Duration) -> Result<Infallible, FollowError> {
+        self.truncate().await?;
+        let mut known = KnownOffsets::default();
+        loop {
+            self.fetch(&mut known).await?;
+            *backoff = BACKOFF_MIN;
         }
     }
 
-    /// Removes the records that the leader does not have. Returns how often a repair has shortened the leader's log.
-    async fn truncate(&self) -> Result<u32, FollowError> {
+    /// Removes the records that the leader does not have.
+    async fn truncate(&self) -> Result<(), FollowError> {
         let mut epoch = self.with_log(|log| Ok(log.last_epoch())).await?.unwrap_or(self.epoch);
         loop {
-            let (ReplicaResponse::EpochEnd { epoch: found, end, repairs }, _) = self.call(ReplicaCall::EpochEnd { epoch }).await? else {
+            let ReplicaResponse::EpochEnd { epoch: found, end } = self.call(ReplicaCall::EpochEnd { epoch }).await?.response else {
                 return Err(FollowError::NotLeading);
             };
             match self.with_log(move |log| log.truncate_to_epoch_end((found, end))).await? {
                 Some(earlier) => epoch = earlier,
-                None => return Ok(repairs),
+                None => return Ok(()),
             }
         }
     }
 
     /// Copies the next batches.
-    async fn fetch(&self, repairs: u32) -> Result<(), FollowError> {
+    async fn fetch(&self, known: &mut KnownOffsets) -> Result<(), FollowError> {
         let PartitionOffsets { log_end, synced_end, .. } = self.partition()?.marks();
-        match self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, repairs }).await? {
-            (ReplicaResponse::Batches { log_start, high_watermark }, stored) => {
-                if !stored.is_empty() {
-                    self.append(stored).await?;
+        let received = self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known }).await?;
+        match received.response {
+            ReplicaResponse::Batches { log_start, high_watermark } => {
+                let bytes = received.batches.len();
+                if bytes > 0 {
+                    self.append(received.batches).await?;
                 }
-                self.follow_offsets(log_start, high_watermark).await
+                drop(received.memory);
+                *known = KnownOffsets { log_start: log_start.get(), high_watermark: high_watermark.get() };
+                self.follow_offsets(log_start, high_watermark).await?;
+                let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
+                pause.await;
+                Ok(())
             }
-            (ReplicaResponse::Trimmed { log_start }, _) => self.with_log(move |log| log.begin_at(log_start)).await,
-            (ReplicaResponse::EpochEnd { .. } | ReplicaResponse::NotLeading, _) => Err(FollowError::NotLeading),
+            ReplicaResponse::Trimmed { log_start } => self.with_log(move |log| log.begin_at(log_start)).await,
+            ReplicaResponse::EpochEnd { .. } | ReplicaResponse::NotLeading | ReplicaResponse::Failed => Err(FollowError::NotLeading),
         }
     }
 
@@ -165,7 +164,7 @@ impl Follower {
         let progress = ReplicaProgress::Leader { epoch: self.epoch, high_watermark };
         partition.mailbox.send(Message::Replica(progress)).await.map_err(|_| FollowError::Closed)?;
         if log_start > partition.reader.log_start() {
-            let turn = Arc::clone(&self.peers.trims).acquire_owned().await.map_err(|_| FollowError::Closed)?;
+            let turn = Arc::clone(&partition.context.trims).acquire_owned().await.map_err(|_| FollowError::Closed)?;
             partition.trim(log_start.get(), turn).await?;
         }
         Ok(())
@@ -190,12 +189,9 @@ impl Follower {
         partition.with_log(guarded).await?
     }
 
-    async fn call(&self, call: ReplicaCall) -> Result<(ReplicaResponse, Bytes), FollowError> {
+    async fn call(&self, call: ReplicaCall) -> Result<Received, FollowError> {
         let partition = self.partition()?.id().partition;
-        let request = ReplicaRequest { topic: self.topic, partition, leader_epoch: self.epoch, call };
-        let body = serde_json::to_vec(&request).map_err(|error| CallError::Body(error.to_string()))?;
-        let response = self.peers.client(self.leader)?.call(Kind::Replicate, body.into(), CALL_TIMEOUT).await?;
-        Ok(message::unframe(&response)?)
+        Ok(self.link.call(ReplicaRequest { topic: self.topic, partition, leader_epoch: self.epoch, call }).await?)
     }
 }
 

@@ -5,14 +5,14 @@
 //! ```
 //!
 //! The high watermark is the smallest end of the logs of all in-sync replicas. With `durability=fsync` the synced end of a log counts,
-//! with `durability=replicated` its end.
+//! with `durability=replicated` its end. It does not move while fewer replicas than `min.insync.replicas` are in sync.
 
-use std::collections::BTreeMap;
-
+use tidegate_types::Offset;
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{NodeId, Offset};
+use tokio::time::Instant;
 
-use super::role::{Assignment, RoleChange};
+use super::in_sync::{InSync, Proposal, Review};
+use super::role::{Assignment, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
 /// The offsets of one partition, and the role of this node's copy.
@@ -27,8 +27,7 @@ pub(crate) struct PartitionOffsets {
     pub(crate) role: RoleChange,
     /// The end of the log when the role began.
     pub(crate) role_start: Offset,
-    /// How often a repair has shortened the log since it was opened. Followers may still have the removed records, so they have to compare
-    /// their logs again.
+    /// How often a repair has shortened the log since it was opened. Readers may have read the removed records.
     pub(crate) repairs: u32,
 }
 
@@ -38,18 +37,19 @@ impl PartitionOffsets {
     pub(crate) fn is_ready(&self) -> bool {
         !matches!(self.role, RoleChange::Leading { .. }) || self.high_watermark >= self.role_start
     }
-}
 
-/// The ends of a follower that has not reported its log.
-const UNKNOWN_ENDS: LogEnds = LogEnds { log_end: Offset::ZERO, synced_end: Offset::ZERO };
+    /// Whether this node leads the partition and is ready.
+    pub(crate) fn is_serving(&self) -> bool {
+        matches!(self.role, RoleChange::Leading { .. }) && self.is_ready()
+    }
+}
 
 /// Calculates the high watermark of a partition from what its replicas have.
 #[derive(Debug)]
 pub(super) struct HighWatermark {
     durability: Durability,
     offsets: PartitionOffsets,
-    /// The ends that the in-sync followers of this leader have reported.
-    followers: BTreeMap<NodeId, LogEnds>,
+    followers: InSync,
 }
 
 impl HighWatermark {
@@ -58,42 +58,59 @@ impl HighWatermark {
     pub(super) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
         let (role, role_start) = (assignment.role, log_end);
         let offsets = PartitionOffsets { high_watermark: log_start, log_end, synced_end: log_end, role, role_start, repairs: 0 };
-        let mut high_watermark = Self { durability, offsets, followers: BTreeMap::new() };
-        high_watermark.set_in_sync(&assignment.in_sync);
+        let mut high_watermark = Self { durability, offsets, followers: InSync::default() };
+        high_watermark.set_replicas(assignment);
         high_watermark
     }
 
-    /// Continues after a repair: the log is synced up to its end, which may be earlier than before.
+    /// Continues after a repair: the log is synced up to its end, which may be earlier than before. A leader with followers
+    /// then resigns.
     pub(super) fn reset(&mut self, log_end: Offset) {
         let high_watermark = self.offsets.high_watermark.min(log_end);
-        let mut repairs = self.offsets.repairs;
-        if log_end < self.offsets.log_end {
-            repairs += 1;
-            self.followers.values_mut().for_each(|ends| *ends = UNKNOWN_ENDS);
-        }
-        self.offsets = PartitionOffsets { high_watermark, log_end, synced_end: log_end, repairs, ..self.offsets };
+        let role_start = self.offsets.role_start.min(log_end);
+        let role = match self.offsets.role {
+            // Followers may have the removed records. Other records at their offsets need another epoch.
+            RoleChange::Leading { epoch } if log_end < self.offsets.log_end && self.followers.has_any() => {
+                RoleChange::Following { leader: None, epoch }
+            }
+            role => role,
+        };
+        let repairs = self.offsets.repairs + u32::from(log_end < self.offsets.log_end);
+        self.offsets = PartitionOffsets { high_watermark, log_end, synced_end: log_end, role, role_start, repairs };
         self.update();
     }
 
     /// Begins another role, or another epoch.
     pub(super) fn begin(&mut self, assignment: &Assignment) {
         self.offsets = PartitionOffsets { role: assignment.role, role_start: self.offsets.log_end, ..self.offsets };
-        self.followers.clear();
-        self.set_in_sync(&assignment.in_sync);
+        self.followers = InSync::default();
+        self.set_replicas(assignment);
     }
 
-    /// Sets the followers that the high watermark waits for.
-    pub(super) fn set_in_sync(&mut self, in_sync: &[NodeId]) {
-        self.followers = in_sync.iter().map(|node| (*node, self.followers.get(node).copied().unwrap_or(UNKNOWN_ENDS))).collect();
+    /// Takes the replicas that the metadata has for the current role.
+    pub(super) fn set_replicas(&mut self, assignment: &Assignment) {
+        self.followers.assign(assignment);
         self.update();
     }
 
-    /// Takes the ends that a follower has reported. A follower that is not in sync changes nothing.
-    pub(super) fn set_replica(&mut self, follower: NodeId, ends: LogEnds) {
-        if let Some(known) = self.followers.get_mut(&follower) {
-            *known = ends;
-            self.update();
+    /// Takes the ends that a follower has reported.
+    pub(super) fn set_replica(&mut self, follower: OnlineNode, ends: LogEnds) {
+        self.followers.report(follower, ends);
+        self.update();
+    }
+
+    /// The number of in-sync replicas and their minimum, if there are too few.
+    pub(super) fn shortage(&self) -> Option<(usize, usize)> {
+        self.followers.shortage()
+    }
+
+    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.
+    pub(super) fn review(&mut self, review: Review<'_>) -> (Option<Proposal>, Option<Instant>) {
+        let PartitionOffsets { high_watermark, log_end, role, role_start, .. } = self.offsets;
+        if role.refusal().is_some() {
+            return (None, None);
         }
+        self.followers.review(review, self.durability, high_watermark.max(role_start.min(log_end)), log_end)
     }
 
     /// Takes the high watermark of the leader, which this node follows.
@@ -135,11 +152,7 @@ impl HighWatermark {
             return;
         }
         let own = LogEnds { log_end: self.offsets.log_end, synced_end: self.offsets.synced_end };
-        let counted = |ends: &LogEnds| match self.durability {
-            Durability::Fsync => ends.synced_end,
-            Durability::Replicated => ends.log_end,
-        };
-        let replicated = self.followers.values().map(counted).fold(counted(&own), Offset::min);
+        let Some(replicated) = self.followers.replicated(own, self.durability) else { return };
         self.offsets.high_watermark = self.offsets.high_watermark.max(replicated);
     }
 }
@@ -147,8 +160,7 @@ impl HighWatermark {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use tidegate_types::{LeaderEpoch, TopicId};
-    use uuid::Uuid;
+    use tidegate_types::{LeaderEpoch, NodeId};
 
     use super::*;
 
@@ -157,7 +169,7 @@ mod tests {
     }
 
     fn assignment(role: RoleChange, in_sync: &[NodeId]) -> Assignment {
-        Assignment { topic: TopicId::new(Uuid::nil()), role, in_sync: in_sync.to_vec() }
+        Assignment::all_in_sync(role, in_sync)
     }
 
     fn alone(durability: Durability, log_end: Offset) -> HighWatermark {
@@ -173,11 +185,11 @@ mod tests {
         replicated.begin(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(1) }, &[two, three]));
         replicated.advance(offset(9), offset(9));
         let mut after = |follower, ends| {
-            replicated.set_replica(follower, ends);
+            replicated.set_replica((follower, 1), ends);
             replicated.get().get()
         };
         assert_eq!([after(two, ends(9, 7)), after(four, ends(9, 9)), after(three, ends(9, 8)), after(two, ends(99, 99))], [5, 5, 7, 8]);
-        replicated.set_in_sync(&[two]);
+        replicated.set_replicas(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(1) }, &[two]));
         assert_eq!(replicated.get(), offset(9));
         replicated.begin(&assignment(RoleChange::Following { leader: Some(two), epoch: LeaderEpoch::new(2) }, &[]));
         replicated.advance(offset(12), offset(12));
@@ -185,6 +197,22 @@ mod tests {
         assert_eq!(replicated.get(), offset(12), "a follower has no more than its log");
         replicated.begin(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(3) }, &[two]));
         assert_eq!((replicated.get(), replicated.offsets().is_ready()), (offset(12), true));
+    }
+
+    /// A leader whose log a repair has shortened goes on alone, and resigns if it has followers.
+    #[test]
+    fn a_shortened_log_ends_the_epoch() {
+        let epoch = LeaderEpoch::new(1);
+        for (followers, role) in
+            [(&[][..], RoleChange::Leading { epoch }), (&[NodeId::new(2)], RoleChange::Following { leader: None, epoch })]
+        {
+            let mut repaired = alone(Durability::Fsync, offset(5));
+            repaired.begin(&assignment(RoleChange::Leading { epoch }, followers));
+            repaired.reset(offset(5));
+            assert_eq!(repaired.offsets().role, RoleChange::Leading { epoch });
+            repaired.reset(offset(3));
+            assert_eq!((repaired.offsets().role, repaired.offsets().is_ready()), (role, true));
+        }
     }
 
     /// With `fsync` unsynced records cannot be read; with `replicated` they can.

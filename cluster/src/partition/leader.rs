@@ -16,6 +16,7 @@ use tidegate_types::{LeaderEpoch, Offset, Timestamp, TopicConfig};
 use tokio::time::Instant;
 
 use super::high_watermark::{HighWatermark, PartitionOffsets};
+use super::in_sync::{Proposal, Review};
 use super::pending_acks::PendingAcks;
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::write_batch::WriteBatch;
@@ -93,7 +94,7 @@ impl Leader {
     pub(super) fn assign(&mut self, assignment: &Assignment) {
         let PartitionOffsets { role: before, log_end, .. } = self.offsets();
         if assignment.role == before {
-            return self.high_watermark.set_in_sync(&assignment.in_sync);
+            return self.high_watermark.set_replicas(assignment);
         }
         if !assignment.role.is_later_than(before) {
             return;
@@ -108,9 +109,7 @@ impl Leader {
     /// Takes the progress of another replica, unless it comes from another epoch.
     pub(super) fn note_progress(&mut self, progress: ReplicaProgress) {
         match (self.offsets().role, progress) {
-            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, repairs, follower, ends })
-                if (of, repairs) == (epoch, self.offsets().repairs) =>
-            {
+            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, ends }) if of == epoch => {
                 self.high_watermark.set_replica(follower, ends);
             }
             (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, high_watermark }) if of == epoch => {
@@ -118,6 +117,11 @@ impl Leader {
             }
             _ => {}
         }
+    }
+
+    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.
+    pub(super) fn review_in_sync(&mut self, review: Review<'_>) -> (Option<Proposal>, Option<Instant>) {
+        self.high_watermark.review(review)
     }
 
     /// Decides the appends of the queue until one write is full. Appends that need no write are answered. The rest of the queue, if any,
@@ -146,7 +150,12 @@ impl Leader {
         if let Some(expected) = required_offset.filter(|expected| *expected != write.end()) {
             return append.reply.send(Err(Error::OffsetMismatch { expected, end: write.end() }));
         }
-        let (first, last, origin) = match decide(&append, state, context.bound_epochs) {
+        let decision = decide(&append, state, context.bound_epochs);
+        let shortage = self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
+        if let (Decision::Write, Some((in_sync, needed))) = (&decision, shortage) {
+            return append.reply.send(Err(Error::NotEnoughReplicas { in_sync, needed }));
+        }
+        let (first, last, origin) = match decision {
             Decision::Write => return self.write(append, None, write, state, context),
             Decision::Resume { first, written } => return self.write(append, Some((first, written)), write, state, context),
             Decision::Hold(gap) => return self.held.hold(append, gap, context.instant),
@@ -252,7 +261,8 @@ impl Leader {
     pub(super) fn log_repaired(&mut self, log: &PartitionLog) -> u64 {
         let before = self.high_watermark.get();
         self.high_watermark.reset(log.log_end());
-        self.pending.fail(log.log_end(), log.log_end(), &Error::WriteOutcomeUnknown);
+        let from = if self.offsets().role.refusal().is_some() { Offset::ZERO } else { log.log_end() };
+        self.pending.fail(from, log.log_end(), &Error::WriteOutcomeUnknown);
         before.since(self.high_watermark.get())
     }
 

@@ -12,45 +12,25 @@
 
 use std::collections::VecDeque;
 use std::sync::Arc;
-use std::time::Duration;
 
-use tidegate_storage::{DiskPool, LogConfig, PartitionLog};
+use tidegate_storage::{LogConfig, PartitionLog};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{Clock, Moment, Offset, TopicConfig, TopicPartition};
+use tidegate_types::{Moment, Offset, TopicConfig, TopicId, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
-use super::counts::Counts;
+use super::context::PartitionContext;
 use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
 use super::high_watermark::PartitionOffsets;
+use super::in_sync::Review;
 use super::leader::{Leader, LeaderContext};
-use super::role::{Assignment, Peers, ReplicaProgress};
+use super::role::{Assignment, ReplicaProgress};
 use super::write_batch::WriteBatch;
 use crate::append::Append;
 use crate::error::Error;
 use crate::faults::Reporter;
-use crate::idempotence::{MemoryBudget, MemoryShare};
-use crate::metadata::image::VersionedImage;
-
-/// What a partition uses of its node.
-#[derive(Debug, Clone)]
-pub(crate) struct PartitionContext {
-    pub(crate) disk: Arc<DiskPool>,
-    pub(crate) clock: Arc<dyn Clock>,
-    /// Producers are forgotten after so long without a write.
-    pub(crate) producer_expiration: Duration,
-    /// The pause between two attempts to repair a log after a disk error.
-    pub(crate) mending_backoff: Duration,
-    /// The limit on the memory for producers and keys.
-    pub(crate) memory: Arc<MemoryBudget>,
-    /// The producer ids that names are bound to.
-    pub(crate) metadata: watch::Receiver<VersionedImage>,
-    pub(crate) counts: Counts,
-    pub(crate) peers: Peers,
-    /// Counts the changes of roles on this node, and wakes up those who wait for one.
-    pub(crate) role_changes: watch::Sender<u64>,
-}
+use crate::idempotence::MemoryShare;
 
 /// A job that needs the log. It gets `None` if the log is closed. The reply that it returns is called after the partition's offsets are
 /// updated.
@@ -98,6 +78,7 @@ enum LogState {
 
 pub(super) struct LogTask {
     id: TopicPartition,
+    topic: TopicId,
     context: PartitionContext,
     config: watch::Receiver<TopicConfig>,
     log: LogState,
@@ -129,6 +110,7 @@ impl LogTask {
             faults: DiskFaults::new(reporter, context.mending_backoff),
             offsets: watch::Sender::new(leader.offsets()),
             id,
+            topic: assignment.topic,
             context,
             config,
             log: LogState::Idle(log),
@@ -155,7 +137,10 @@ impl LogTask {
             if !is_busy && !self.closing.is_empty() {
                 break;
             }
-            let wake_at = if let LogState::Idle(log) = &self.log { self.next_wake_up(log) } else { None };
+            let (proposal, review_at) = self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
+            self.context.proposals.add((self.topic, self.id.partition), proposal);
+            let wake_at =
+                if let LogState::Idle(log) = &self.log { self.next_wake_up(log).into_iter().chain(review_at).min() } else { None };
             tokio::select! {
                 biased;
                 done = job_done(&mut self.log), if is_busy => self.finish_job(done),

@@ -13,16 +13,19 @@
 //! | [`log_task`] | the owner of the log |
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
 //! | [`role`], [`follower`], [`replica_server`] | leading or following, and copying the leader's log |
+//! | [`in_sync`] | the followers that the leader waits for |
 //! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`disk_faults`], [`counts`] | what operators see |
 
 mod compaction;
+mod context;
 mod counts;
 mod directory_tasks;
 mod disk_faults;
 mod follower;
 mod high_watermark;
+mod in_sync;
 mod leader;
 mod log_task;
 mod pending_acks;
@@ -40,13 +43,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::compaction::CompactionFailure;
+pub(crate) use self::context::PartitionContext;
 pub(crate) use self::counts::Counts;
 use self::directory_tasks::DirectoryTasks;
 pub(crate) use self::high_watermark::PartitionOffsets;
-pub(crate) use self::log_task::PartitionContext;
+pub(crate) use self::in_sync::Proposals;
 use self::log_task::{LogTask, Message, Reply};
 pub use self::role::RoleChange;
-pub(crate) use self::role::{Assignment, Peers};
+pub(crate) use self::role::{Assignment, OnlineNode};
 use crate::admission::{Admission, Permit};
 use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend};
 use crate::error::Error;

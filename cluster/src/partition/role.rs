@@ -1,15 +1,9 @@
-//! The role of this node's copy of a partition, and the other nodes that have copies.
-
-use std::sync::Arc;
+//! The role of this node's copy of a partition.
 
 use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicId};
-use tokio::sync::{Semaphore, watch};
 
 use crate::error::Error;
-use crate::metadata::image::{Topic, VersionedImage};
-use crate::peer::Transport;
-use crate::peer::client::{CallError, PeerClient};
-use crate::peer::message::NodeIdentity;
+use crate::metadata::image::Topic;
 use crate::peer::replication::LogEnds;
 
 /// The role that a partition has on this node from now on.
@@ -40,9 +34,10 @@ impl RoleChange {
         }
     }
 
-    /// Whether the role begins in a later epoch than `other`.
+    /// Whether the role comes after `other`. A partition that loses its leader keeps its epoch until the next one is elected.
     pub(crate) fn is_later_than(self, other: Self) -> bool {
-        self.epoch().map(LeaderEpoch::get) > other.epoch().map(LeaderEpoch::get)
+        let order = |role: Self| (role.epoch().map(LeaderEpoch::get), matches!(role, Self::Following { leader: None, .. }));
+        order(self) > order(other)
     }
 
     /// The error of an append in this role. `None` if the partition accepts appends.
@@ -62,6 +57,11 @@ pub(crate) struct Assignment {
     pub(crate) role: RoleChange,
     /// The other replicas that are in sync. The leader's high watermark waits for them.
     pub(crate) in_sync: Vec<NodeId>,
+    /// All other replicas.
+    pub(crate) followers: Vec<NodeId>,
+    /// The high watermark moves only if this number of replicas is in sync, the leader included.
+    pub(crate) in_sync_min: usize,
+    pub(crate) partition_epoch: u32,
 }
 
 impl Assignment {
@@ -73,55 +73,41 @@ impl Assignment {
             Some(leader) if leader == node => RoleChange::Leading { epoch },
             leader => RoleChange::Following { leader, epoch },
         };
-        let in_sync = state.in_sync.iter().copied().filter(|replica| *replica != node).collect();
-        Some(Self { topic: topic.id, role, in_sync })
+        let others = |replicas: &[NodeId]| replicas.iter().copied().filter(|replica| *replica != node).collect();
+        let (in_sync_min, partition_epoch) = (state.in_sync_min(&topic.config), state.partition_epoch);
+        Some(Self {
+            topic: topic.id,
+            role,
+            in_sync: others(&state.in_sync),
+            followers: others(&state.replicas),
+            in_sync_min,
+            partition_epoch,
+        })
     }
 }
 
 /// What a partition has heard of another replica.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum ReplicaProgress {
-    /// A follower has reported the ends of its log to the leader of `epoch`, whose log has had so many `repairs`.
-    Follower { epoch: LeaderEpoch, repairs: u32, follower: NodeId, ends: LogEnds },
+    /// A follower has reported the ends of its log to the leader of `epoch`.
+    Follower { epoch: LeaderEpoch, follower: OnlineNode, ends: LogEnds },
     /// The leader of `epoch` has told a follower its high watermark.
     Leader { epoch: LeaderEpoch, high_watermark: Offset },
 }
 
-/// The other nodes of the cluster, as a follower reaches them.
-#[derive(Debug, Clone)]
-pub(crate) struct Peers {
-    pub(crate) transport: Arc<dyn Transport>,
-    /// This node, with the id of its data directory.
-    pub(crate) node: NodeIdentity,
-    pub(crate) metadata: watch::Receiver<VersionedImage>,
-    /// The permit to delete files on this node.
-    pub(crate) trims: Arc<Semaphore>,
-}
-
-impl Peers {
-    /// The client for the current address of a node.
-    pub(super) fn client(&self, node: NodeId) -> Result<PeerClient, CallError> {
-        let published = self.metadata.borrow();
-        let node = published.image.nodes.get(&node).ok_or(CallError::NoAddress)?;
-        let to = NodeIdentity { node_id: node.node_id, store_id: node.directory_id };
-        Ok(PeerClient { transport: Arc::clone(&self.transport), from: self.node, to, address: node.peer_address.clone() })
-    }
-}
+/// A node, and the index of the metadata entry that has put it online.
+pub(crate) type OnlineNode = (NodeId, u64);
 
 #[cfg(test)]
 impl Assignment {
     /// A partition without other replicas.
     pub(crate) fn sole_leader(epoch: LeaderEpoch) -> Self {
-        Self { topic: TopicId::new(uuid::Uuid::nil()), role: RoleChange::Leading { epoch }, in_sync: Vec::new() }
+        Self::all_in_sync(RoleChange::Leading { epoch }, &[])
     }
-}
 
-#[cfg(test)]
-impl Peers {
-    /// A cluster without other nodes.
-    pub(crate) fn none() -> Self {
-        let node = NodeIdentity { node_id: NodeId::new(1), store_id: uuid::Uuid::nil() };
-        let metadata = watch::channel(VersionedImage::default()).1;
-        Self { transport: Arc::new(crate::peer::NoPeers), node, metadata, trims: Arc::new(Semaphore::new(1)) }
+    /// A partition whose other replicas are all in sync.
+    pub(crate) fn all_in_sync(role: RoleChange, others: &[NodeId]) -> Self {
+        let (in_sync, followers) = (others.to_vec(), others.to_vec());
+        Self { topic: TopicId::new(uuid::Uuid::nil()), role, in_sync, followers, in_sync_min: 1, partition_epoch: 0 }
     }
 }

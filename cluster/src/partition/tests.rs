@@ -40,7 +40,9 @@ impl Fixture {
             memory: Arc::clone(&memory),
             metadata: watch::channel(VersionedImage::default()).1,
             counts: Counts::new(),
-            peers: Peers::none(),
+            links: crate::peer::link::Links::none(),
+            proposals: Arc::default(),
+            trims: Arc::new(tokio::sync::Semaphore::new(1)),
             role_changes: watch::Sender::new(0),
         };
         let reporter = crate::faults::Faults::new(Arc::clone(&clock) as _).reporter(TopicId::new(Uuid::nil()), id.clone());

@@ -4,10 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_storage::io::DiskSpace;
-use tidegate_types::TopicId;
+use tidegate_types::{LeaderEpoch, TopicId};
 
 use super::registry::PartitionRegistry;
-use crate::faults::Health;
+use crate::faults::{Availability, Health};
+use crate::metadata::command::PartitionId;
+use crate::metadata::image::{NodeState, PartitionState};
+use crate::partition::RoleChange;
 
 /// The interval at which the free disk space is measured and the metrics are set.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -18,6 +21,23 @@ impl PartitionRegistry {
         // The last write may have found the disk full after the last measurement.
         self.faults.set_disk_full(self.store.why_full());
         self.faults.health(&self.metadata.borrow().image, topic)
+    }
+
+    /// The partitions that this node should lead and cannot, with the epochs that should end. A partition with a fault keeps its leader
+    /// unless another replica is in sync.
+    pub(crate) fn resignations(&self) -> Vec<(PartitionId, LeaderEpoch)> {
+        let mut resignations = Vec::new();
+        for (id, open) in self.topics.load().iter() {
+            for (index, slot) in &open.slots {
+                let Some(state) = open.topic.partition(*index).filter(|state| state.leader == Some(self.config.node_id)) else { continue };
+                let resigned = RoleChange::Following { leader: None, epoch: state.leader_epoch };
+                let has_resigned = slot.partition().is_some_and(|partition| partition.marks().role == resigned);
+                if has_resigned || (state.in_sync.len() > 1 && self.faults.availability(*id, *index) != Availability::Online) {
+                    resignations.push(((*id, *index), state.leader_epoch));
+                }
+            }
+        }
+        resignations
     }
 
     pub(super) async fn watch_health(self: Arc<Self>) {
@@ -45,8 +65,16 @@ impl PartitionRegistry {
     /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
     pub(crate) fn set_health_metrics(&self) {
         metrics::gauge!("tidegate_disk_full").set(f64::from(u8::from(self.store.why_full().is_some())));
-        for (availability, partitions) in self.faults.count(&self.metadata.borrow().image) {
+        let image = Arc::clone(&self.metadata.borrow().image);
+        for (availability, partitions) in self.faults.count(&image) {
             metrics::gauge!("tidegate_partitions", "state" => availability.as_str()).set(partitions as f64);
         }
+        for state in [NodeState::Online, NodeState::Fenced, NodeState::Stopping] {
+            let nodes = image.nodes.values().filter(|node| node.state == state).count();
+            metrics::gauge!("tidegate_cluster_nodes", "state" => state.as_str()).set(nodes as f64);
+        }
+        let count = |is_counted: fn(&PartitionState) -> bool| image.partitions().filter(|(.., state)| is_counted(state)).count() as f64;
+        metrics::gauge!("tidegate_cluster_offline_partitions").set(count(|partition| partition.leader.is_none()));
+        metrics::gauge!("tidegate_cluster_under_replicated_partitions").set(count(PartitionState::is_under_replicated));
     }
 }

@@ -20,6 +20,7 @@ pub(crate) mod registry;
 mod replication;
 mod retention;
 pub mod roles;
+mod session;
 mod startup;
 
 pub(crate) use self::registry::PartitionRegistry;

@@ -2,8 +2,9 @@
 //!
 //! Opening a log reads it, and removing one deletes its files: both run on threads that may block.
 
-use std::sync::Arc;
+use std::collections::HashMap;
 use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Arc, PoisonError};
 
 use futures_util::StreamExt as _;
 use futures_util::stream;
@@ -38,7 +39,9 @@ impl PartitionRegistry {
             // partition is opened, because a new topic of the same name uses the same directories.
             self.topics.store(Arc::new(kept));
             for open in deleted.values() {
-                self.remove_topic(open).await;
+                self.remove_partitions(&open.topic, &open.slots).await;
+                self.faults.forget(open.topic.id);
+                self.context.counts.forget(&open.topic.name);
             }
         }
         let mut after = OpenTopics::new();
@@ -61,6 +64,10 @@ impl PartitionRegistry {
 
     async fn open_topic(&self, topic: &Arc<Topic>, known: Option<&OpenTopic>) -> OpenTopic {
         let mut slots = known.map(|open| open.slots.clone()).unwrap_or_default();
+        let moved: HashMap<_, _> = slots.extract_if(|index, _| self.assignment(topic, *index).is_none()).collect();
+        if !moved.is_empty() {
+            self.remove_partitions(topic, &moved).await;
+        }
         if known.is_some_and(|open| open.topic.config != topic.config) {
             for partition in slots.values().filter_map(Slot::partition) {
                 partition.configure(topic.config.clone());
@@ -70,8 +77,8 @@ impl PartitionRegistry {
         let assigned = indexes.filter_map(|index| Some((index, self.assignment(topic, index)?)));
         let (known_slots, new): (Vec<_>, Vec<_>) = assigned.partition(|(index, _)| slots.contains_key(index));
         for (index, assignment) in known_slots {
-            let before = known.and_then(|open| open.topic.partition(index));
-            if let Some(partition) = slots[&index].partition().filter(|_| before != topic.partition(index)) {
+            let before = known.and_then(|open| self.assignment(&open.topic, index));
+            if let Some(partition) = slots[&index].partition().filter(|_| before.as_ref() != Some(&assignment)) {
                 partition.set_role(assignment).await;
             }
         }
@@ -104,6 +111,9 @@ impl PartitionRegistry {
             Ok(Ok((log, report))) => {
                 metrics::counter!("tidegate_recovery_cut_bytes_total").increment(report.cut_bytes);
                 metrics::counter!("tidegate_recovery_lost_records_total").increment(report.lost_records);
+                if report.lost_records > 0 {
+                    self.lost.lock().unwrap_or_else(PoisonError::into_inner).push((topic.id, index));
+                }
                 tracing::debug!(partition = %id, ?report, "opened");
                 reporter.clear(FaultKind::PartitionOffline);
                 let (config, limits) = (topic.config.clone(), &self.config.limits);
@@ -134,10 +144,7 @@ impl PartitionRegistry {
 
     /// Tries once to open each partition that could not be opened, one after the other.
     pub(crate) async fn reopen_failed(&self) {
-        let topics = self.topics.load_full();
-        let slots = topics.iter().flat_map(|(id, open)| open.slots.iter().map(|(index, slot)| (*id, *index, slot)));
-        let failed: Vec<_> = slots.filter(|(.., slot)| slot.error().is_some()).map(|(id, index, _)| (id, index)).collect();
-        for (id, index) in failed {
+        for (id, index) in self.failed() {
             // The topic may have been deleted since the last attempt.
             let _changing = self.changing.lock().await;
             let topics = self.topics.load_full();
@@ -156,19 +163,28 @@ impl PartitionRegistry {
         }
     }
 
-    /// Closes the partitions of a deleted topic and removes their files and their entries in the checkpoints.
-    async fn remove_topic(&self, open: &OpenTopic) {
-        let ids: Vec<_> = open.slots.keys().map(|index| TopicPartition { topic: open.topic.name.clone(), partition: *index }).collect();
-        for partition in open.slots.values().filter_map(Slot::partition) {
+    /// Closes partitions that were deleted or moved to other nodes, and removes them.
+    async fn remove_partitions(&self, topic: &Topic, slots: &HashMap<PartitionIndex, Slot>) {
+        let ids: Vec<_> = slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
+        for partition in slots.values().filter_map(Slot::partition) {
             // A failed last sync does not matter, since the log is removed.
             let _ = partition.close().await;
         }
-        self.faults.forget(open.topic.id);
-        self.context.counts.forget(&open.topic.name);
+        for id in &ids {
+            let reporter = self.faults.reporter(topic.id, id.clone());
+            [FaultKind::PartitionOffline, FaultKind::PartitionReadOnly, FaultKind::CompactionFailed]
+                .into_iter()
+                .for_each(|kind| reporter.clear(kind));
+        }
+        self.remove_logs(ids).await;
+    }
+
+    /// Removes the files of closed partitions and their entries in the checkpoints.
+    pub(super) async fn remove_logs(&self, ids: Vec<TopicPartition>) {
         // A new topic of the same name must not find the old recovery points and log starts. No entry is added once the log is closed.
         if let Err(error) = self.forget(ids.clone(), false).await {
             // The entries that are left show the next topic of this name that they are not its own, as long as the directory exists.
-            tracing::warn!(topic = %open.topic.name, %error, "its checkpoint entries were not removed, so its empty directories stay");
+            tracing::warn!(%error, "the checkpoint entries of removed partitions were not removed, so their empty directories stay");
             // Removing the logs may free the disk space that the checkpoints need.
             if self.forget(ids.clone(), true).await.is_err() {
                 return;

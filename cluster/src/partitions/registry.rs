@@ -14,13 +14,16 @@ use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use super::session::Sessions;
 use crate::config::BrokerConfig;
 use crate::error::Error;
 use crate::faults::Faults;
 use crate::idempotence::MemoryBudget;
+use crate::metadata::command::PartitionId;
 use crate::metadata::image::{Topic, VersionedImage};
-use crate::partition::{Counts, Partition, PartitionContext, Peers};
+use crate::partition::{Counts, Partition, PartitionContext, Proposals};
 use crate::peer::Transport;
+use crate::peer::link::Links;
 use crate::peer::message::NodeIdentity;
 
 /// A partition that the metadata assigns to this node.
@@ -84,6 +87,10 @@ pub(crate) struct PartitionRegistry {
     /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing files loads the
     /// disk.
     pub(super) trims: Arc<Semaphore>,
+    /// The sessions of the nodes that follow partitions of this node.
+    pub(super) sessions: Sessions,
+    /// Partitions whose logs have lost records, until the controller is told.
+    pub(super) lost: std::sync::Mutex<Vec<PartitionId>>,
     /// Ends the background tasks.
     pub(super) stopped: CancellationToken,
     pub(super) background: TaskTracker,
@@ -116,7 +123,9 @@ impl PartitionRegistry {
             memory: MemoryBudget::new(config.idempotency_memory, IDLE_PRODUCER_CHECK),
             metadata: metadata.clone(),
             counts: Counts::new(),
-            peers: Peers { transport, node, metadata: metadata.clone(), trims: Arc::clone(&trims) },
+            links: Links::new(transport, node, metadata.clone()),
+            proposals: Arc::default(),
+            trims: Arc::clone(&trims),
             role_changes: watch::Sender::new(0),
         };
         Ok(Arc::new(Self {
@@ -131,6 +140,8 @@ impl PartitionRegistry {
             unopened: AtomicUsize::new(0),
             planned: AtomicUsize::new(0),
             trims,
+            sessions: Sessions::default(),
+            lost: std::sync::Mutex::default(),
             stopped: CancellationToken::new(),
             background: TaskTracker::new(),
         }))
@@ -146,13 +157,13 @@ impl PartitionRegistry {
         &self.trims
     }
 
-    /// Finds an open partition.
+    /// Finds an open partition that this node leads.
     ///
     /// # Errors
     /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does not lead yet.
     pub(crate) fn get(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
         match self.topics.load().get(&topic.id).and_then(|open| open.slots.get(&partition)) {
-            Some(Slot::Open(partition)) if partition.marks().is_ready() => Ok(Arc::clone(partition)),
+            Some(Slot::Open(partition)) if partition.marks().is_serving() => Ok(Arc::clone(partition)),
             Some(Slot::Open(_)) | None => Err(Error::LeaderUnavailable),
             Some(Slot::Failed(error)) => Err(error.clone()),
         }
@@ -183,8 +194,20 @@ impl PartitionRegistry {
         self.topics.load().get(&topic.id)?.slots.values().find_map(|slot| slot.error().cloned())
     }
 
-    /// The number of partitions that could not be opened.
-    pub(super) fn failed(&self) -> usize {
-        self.topics.load().values().flat_map(|open| open.slots.values()).filter(|slot| slot.error().is_some()).count()
+    /// The partitions that could not be opened.
+    pub(crate) fn failed(&self) -> Vec<PartitionId> {
+        let topics = self.topics.load();
+        let slots = topics.iter().flat_map(|(id, open)| open.slots.iter().map(|(index, slot)| (*id, *index, slot)));
+        slots.filter(|(.., slot)| slot.error().is_some()).map(|(id, index, _)| (id, index)).collect()
+    }
+
+    /// Takes the partitions whose logs were opened with fewer records than could be read before.
+    pub(crate) fn take_lost(&self) -> Vec<PartitionId> {
+        std::mem::take(&mut self.lost.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
+    }
+
+    /// The changes of in-sync replicas that wait for the controller.
+    pub(crate) fn proposals(&self) -> &Proposals {
+        &self.context.proposals
     }
 }

@@ -1,39 +1,63 @@
-//! Passes the requests of other nodes to the partitions that they concern.
+//! Answers the exchanges of the nodes that follow partitions of this node.
+
+use std::sync::Arc;
 
 use bytes::Bytes;
 
 use super::registry::PartitionRegistry;
-use crate::peer::message::{self, Kind, MessageError, PeerError, PeerRequest, PeerResponse};
-use crate::peer::replication::{ReplicaRequest, ReplicaResponse};
+use super::session::Ready;
+use crate::partition::Partition;
+use crate::peer::message::{self, PeerError, PeerRequest, PeerResponse, parse};
+use crate::peer::replication::{
+    CallResult, EXCHANGE_BYTES_MAX, EXCHANGE_CALLS_MAX, Exchange, ReplicaCall, ReplicaRequest, ReplicaResponse,
+};
 
 impl PartitionRegistry {
-    /// Answers the encoded request of a follower with an encoded response.
-    ///
-    /// # Errors
-    /// [`MessageError`] if the request cannot be decoded.
-    pub(crate) async fn answer_peer(&self, request: &Bytes) -> Result<Bytes, MessageError> {
-        let request = PeerRequest::decode(request)?;
-        Ok(PeerResponse { from: self.context.peers.node, result: self.replicate(&request).await }.encode())
+    /// Answers an exchange.
+    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerResponse {
+        PeerResponse { from: self.context.links.node(), result: self.exchange(request).await }
     }
 
-    async fn replicate(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
-        if request.to != self.context.peers.node {
+    async fn exchange(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+        if request.to != self.context.links.node() {
             return Err(PeerError::NotMe);
         }
-        if request.kind != Kind::Replicate {
-            return Err(PeerError::UnknownKind);
-        }
+        let (follower, image) = (request.from.node_id, Arc::clone(&self.metadata.borrow().image));
         // A node whose data directory was replaced has lost the records that it reported before.
-        let directory = self.metadata.borrow().image.nodes.get(&request.from.node_id).map(|node| node.directory_id);
-        if directory != Some(request.from.store_id) {
+        if image.nodes.get(&follower).map(|node| node.directory_id) != Some(request.from.store_id) {
             return Err(PeerError::UnknownStore);
         }
-        let ReplicaRequest { topic, partition, leader_epoch, call } =
-            serde_json::from_slice(&request.body).map_err(|error| PeerError::Malformed(error.to_string()))?;
-        let found = self.topics.load().get(&topic).and_then(|open| open.slots.get(&partition)?.partition().cloned());
-        let Some(partition) = found else { return Ok(message::frame(&ReplicaResponse::NotLeading, &[])) };
-        let answered = partition.answer_follower(request.from.node_id, leader_epoch, call).await;
-        let (response, batches) = answered.map_err(|error| PeerError::Stopped(error.to_string()))?;
-        Ok(message::frame(&response, &batches))
+        let Exchange { session, calls } = parse(&request.body)?;
+        if calls.len() > EXCHANGE_CALLS_MAX {
+            return Err(PeerError::Malformed(format!("an exchange has at most {EXCHANGE_CALLS_MAX} calls")));
+        }
+        if image.online_since(follower) != Some(session.online_since) || self.stopped.is_cancelled() {
+            return Err(PeerError::OldSession);
+        }
+        let session = self.sessions.get(follower, session).ok_or(PeerError::OldSession)?;
+        calls.into_iter().for_each(|(call, request)| session.add(call, request, self.find(&request)));
+        session.wait().await;
+        let (mut results, mut batches) = (Vec::new(), Vec::new());
+        while results.len() < EXCHANGE_CALLS_MAX && batches.len() < EXCHANGE_BYTES_MAX {
+            let Some(ready) = session.take() else { break };
+            let (response, stored) = self.respond(&ready).await;
+            results.push(CallResult { call: ready.call, response, bytes: stored.len() });
+            batches.extend_from_slice(&stored);
+        }
+        Ok(message::frame(&results, &batches))
+    }
+
+    async fn respond(&self, ready: &Ready) -> (ReplicaResponse, Bytes) {
+        match (ready.response, ready.request.call, self.find(&ready.request)) {
+            (None, ReplicaCall::Fetch { ends, .. }, Some(partition)) => {
+                let read = partition.read_for_follower(ready.request.leader_epoch, ends).await;
+                read.unwrap_or((ReplicaResponse::Failed, Bytes::new()))
+            }
+            (response, ..) => (response.unwrap_or(ReplicaResponse::NotLeading), Bytes::new()),
+        }
+    }
+
+    fn find(&self, request: &ReplicaRequest) -> Option<Arc<Partition>> {
+        self.topics.load().get(&request.topic)?.slots.get(&request.partition)?.partition().cloned()
     }
 }

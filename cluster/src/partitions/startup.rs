@@ -27,15 +27,16 @@ const CLOSING_MAX: usize = 64;
 
 impl PartitionRegistry {
     /// Opens the partitions that the metadata assigns to this node, and starts their maintenance. A damaged log stops only its own
-    /// partition.
+    /// partition. `stored` is the metadata that the node had when it stopped.
     ///
     /// # Errors
     /// [`Error::Storage`] if the data directory belongs to another cluster, or cannot be read or written.
-    pub(crate) async fn start(self: &Arc<Self>) -> Result<(), Error> {
+    pub(crate) async fn start(self: &Arc<Self>, stored: &MetadataImage) -> Result<(), Error> {
         let published = self.metadata.borrow().clone();
         if let Some(cluster_id) = published.image.cluster_id {
             self.store.join_cluster(cluster_id)?;
         }
+        self.remove_obsolete(stored, &published.image).await?;
         self.check_directories(&published.image)?;
         self.open_all(&published).await;
         self.check_disk().await;
@@ -48,12 +49,43 @@ impl PartitionRegistry {
         Ok(())
     }
 
-    fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)
+    /// Runs a task until the node stops.
+    pub(crate) fn spawn<F>(self: &Arc<Self>, task: impl FnOnce(Arc<Self>) -> F)
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let (stopped, run) = (self.stopped.clone(), task(Arc::clone(self)));
         self.background.spawn(async move { stopped.run_until_cancelled(run).await });
+    }
+
+    /// Removes the partitions that were deleted, or moved to other nodes, while this node was down.
+    async fn remove_obsolete(&self, stored: &MetadataImage, current: &MetadataImage) -> Result<(), Error> {
+        let obsolete = |name: &String| {
+            let (topic, index) = name.rsplit_once('-')?;
+            let (now, partition) = (current.topic(topic), PartitionIndex::new(index.parse().ok()?));
+            let moved = now.filter(|now| now.partition(partition).is_some() && self.assignment(now, partition).is_none());
+            let deleted = stored.topic(topic).filter(|before| now.is_none_or(|now| now.id != before.id));
+            let id = TopicPartition { topic: moved.or(deleted)?.name.clone(), partition };
+            // The directory may belong to another topic of the same name.
+            let owner = self.store.topic_of(&id)?;
+            moved.into_iter().chain(deleted).any(|topic| topic.id == owner).then_some(id)
+        };
+        let ids: Vec<_> = self.store.partition_directories()?.iter().filter_map(obsolete).collect();
+        if !ids.is_empty() {
+            tracing::info!(partitions = ids.len(), "removing partitions that were deleted or moved while the node was down");
+            self.remove_logs(ids).await;
+        }
+        Ok(())
+    }
+
+    /// Waits until each open partition has begun the role that metadata `version` or a later one gives it.
+    pub(crate) async fn wait_for_roles(&self, version: u64) {
+        self.wait_for_version(version).await;
+        for (topic, partition) in self.all_open() {
+            let Some(assignment) = self.assignment(&topic, partition.id().partition) else { continue };
+            // An error means that the partition was closed.
+            let _ = partition.watch().wait_for(|now| !assignment.role.is_later_than(now.role)).await;
+        }
     }
 
     /// Warns of partition directories that the metadata does not list. They are kept, because an operator may still need their records.
@@ -103,7 +135,7 @@ impl PartitionRegistry {
             }
         }
         let (read_bytes, _) = self.set_recovery_metrics();
-        let closed = self.failed();
+        let closed = self.failed().len();
         if total > 0 {
             tracing::info!(partitions = total - closed, closed, read_bytes, duration = ?start.elapsed(), "opened the logs");
         }
@@ -121,6 +153,7 @@ impl PartitionRegistry {
     /// of that succeeded.
     pub(crate) async fn stop(&self) {
         self.stopped.cancel();
+        self.sessions.clear();
         self.background.close();
         self.background.wait().await;
         let (synced, is_clean) = self.close_all().await;
@@ -152,7 +185,7 @@ impl PartitionRegistry {
         let count = partitions.len();
         let synced: BTreeMap<_, _> =
             stream::iter(partitions).map(close).buffer_unordered(CLOSING_MAX).filter_map(std::future::ready).collect().await;
-        let is_clean = synced.len() == count && self.failed() == 0;
+        let is_clean = synced.len() == count && self.failed().is_empty();
         (synced, is_clean)
     }
 }

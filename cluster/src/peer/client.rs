@@ -4,10 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use tidegate_types::NodeId;
 
-use super::message::{Kind, MessageError, NodeIdentity, PeerError, PeerRequest, PeerResponse};
-use super::{PeerAddress, Transport, Unreachable};
+use super::message::{Kind, MessageError, NodeIdentity, PeerError, PeerRequest, PeerResponse, json};
+use super::{CallFailure, PeerAddress, Transport, Unreachable};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
@@ -16,8 +18,8 @@ pub(crate) enum CallError {
     NoAddress,
     #[error(transparent)]
     Unreachable(#[from] Unreachable),
-    #[error("node {node_id} did not answer within {} ms", .after.as_millis())]
-    Timeout { node_id: NodeId, after: Duration },
+    #[error("no answer within {} ms", .after.as_millis())]
+    Timeout { after: Duration },
     #[error("node {node_id}: {refused}")]
     Refused { node_id: NodeId, refused: PeerError },
     #[error("another node than {node_id}, or another store of it, has answered")]
@@ -44,13 +46,54 @@ impl PeerClient {
     /// Sends a request and returns the body of the response.
     pub(crate) async fn call(&self, kind: Kind, body: Bytes, timeout: Duration) -> Result<Bytes, CallError> {
         let node_id = self.to.node_id;
-        let address = PeerAddress { node_id, address: self.address.clone().ok_or(CallError::NoAddress)? };
-        let request = PeerRequest { kind, from: self.from, to: self.to, body }.encode();
-        let response = tokio::time::timeout(timeout, self.transport.call(&address, request)).await;
-        let response = PeerResponse::decode(&response.map_err(|_| CallError::Timeout { node_id, after: timeout })??)?;
+        let response = self.send(kind, body, timeout).await?;
         if response.from != self.to {
             return Err(CallError::Stranger { node_id });
         }
         response.result.map_err(|refused| CallError::Refused { node_id, refused })
     }
+
+    /// As [`PeerClient::call`], with JSON in both bodies.
+    pub(crate) async fn call_json<T: DeserializeOwned>(
+        &self,
+        kind: Kind,
+        body: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<T, CallError> {
+        read(&self.call(kind, json(body), timeout).await?)
+    }
+
+    /// Calls whichever node is at the address, with JSON in both bodies. Returns that node too.
+    pub(crate) async fn call_any<T: DeserializeOwned>(
+        &self,
+        kind: Kind,
+        body: &impl Serialize,
+        timeout: Duration,
+    ) -> Result<(NodeIdentity, T), CallError> {
+        let PeerResponse { from, result } = self.send(kind, json(body), timeout).await?;
+        Ok((from, read(&result.map_err(|refused| CallError::Refused { node_id: from.node_id, refused })?)?))
+    }
+
+    async fn send(&self, kind: Kind, body: Bytes, timeout: Duration) -> Result<PeerResponse, CallError> {
+        let address = PeerAddress { node_id: self.to.node_id, address: self.address.clone().ok_or(CallError::NoAddress)? };
+        let request = PeerRequest { kind, from: self.from, to: self.to, body }.encode();
+        let response = tokio::time::timeout(timeout, self.transport.call(&address, request)).await;
+        Ok(PeerResponse::decode(&response.map_err(|_| CallError::Timeout { after: timeout })??)?)
+    }
+}
+
+impl CallError {
+    /// Whether the called node may have carried out the request.
+    pub(crate) fn may_have_effect(&self) -> bool {
+        match self {
+            Self::NoAddress | Self::Stranger { .. } => false,
+            Self::Refused { refused, .. } => matches!(refused, PeerError::Stopped(_)),
+            Self::Unreachable(unreachable) => unreachable.failure == CallFailure::Broken,
+            Self::Timeout { .. } | Self::Message(_) | Self::Body(_) => true,
+        }
+    }
+}
+
+fn read<T: DeserializeOwned>(body: &[u8]) -> Result<T, CallError> {
+    serde_json::from_slice(body).map_err(|error| CallError::Body(error.to_string()))
 }

@@ -14,7 +14,8 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
-const VERSION: u8 = 1;
+/// The version of all messages. Nodes compare their versions when they connect.
+pub const VERSION: u8 = 1;
 /// A head has only a few ids, so a longer one is damaged.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 const PREFIX_BYTES: usize = 1 + 4;
@@ -45,17 +46,36 @@ pub struct NodeIdentity {
     pub store_id: Uuid,
 }
 
+impl NodeIdentity {
+    /// The receiver of a call that any node may answer. `node_id` is the node that is expected at the address, if one is.
+    pub(crate) fn any(node_id: Option<NodeId>) -> Self {
+        Self { node_id: node_id.unwrap_or(NodeId::new(u64::MAX)), store_id: Uuid::nil() }
+    }
+}
+
 /// The kind of a call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Kind {
+    /// A voter of the metadata quorum asks whether it would get a vote. Nothing changes by it.
+    RaftPreVote,
     /// A candidate of the metadata quorum asks for a vote.
     RaftVote,
     /// The leader of the metadata quorum sends entries or a heartbeat.
     RaftAppend,
-    /// The leader of the metadata quorum sends all metadata.
+    /// The leader of the metadata quorum sends a part of a snapshot.
     RaftSnapshot,
-    /// A follower asks the leader of a partition for records.
+    /// A member passes a command to the leader of the metadata quorum.
+    Propose,
+    /// A node asks who is at an address.
+    Hello,
+    /// A node asks to be a member of the cluster.
+    Join,
+    /// A member tells the controller that it is alive.
+    Heartbeat,
+    /// A member passes an operator's change of the members to the controller.
+    ChangeMembers,
+    /// A node asks for records of the partitions that it follows and that the called node leads.
     Replicate,
     /// A kind that only newer versions know.
     #[serde(other)]
@@ -85,6 +105,9 @@ pub enum PeerError {
     /// The caller's store is not the one that the metadata has for the caller.
     #[error("the caller's store is not the one that the cluster knows: it was emptied or replaced, and the node must be replaced too")]
     UnknownStore,
+    /// The session is over, or the called node does not know the caller as online.
+    #[error("the session is not the current one")]
+    OldSession,
     /// The kind of call is unknown.
     #[error("the kind of call is not known")]
     UnknownKind,
@@ -154,12 +177,22 @@ impl PeerResponse {
     }
 }
 
+/// Encodes a body.
+pub(crate) fn json<T: Serialize>(value: &T) -> Bytes {
+    match serde_json::to_vec(value) {
+        Ok(bytes) => bytes.into(),
+        Err(error) => unreachable!("memory takes every byte, and keys are numbers or strings: {error}"),
+    }
+}
+
+/// Decodes the body of a request.
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, PeerError> {
+    serde_json::from_slice(body).map_err(|error| PeerError::Malformed(error.to_string()))
+}
+
 /// Joins a head and a body. Bodies that have a head of their own are encoded with this function too.
 pub(crate) fn frame<T: Serialize>(head: &T, body: &[u8]) -> Bytes {
-    let head = match serde_json::to_vec(head) {
-        Ok(head) => head,
-        Err(error) => unreachable!("heads have no maps with odd keys: {error}"),
-    };
+    let head = json(head);
     let mut message = BytesMut::with_capacity(PREFIX_BYTES + head.len() + body.len());
     message.put_u8(VERSION);
     message.put_u32(u32::try_from(head.len()).unwrap_or(u32::MAX));

@@ -1,6 +1,7 @@
 //! Calls between the nodes of a cluster: their encoding ([`message`]), their client, and the [`Transport`] that carries them.
 
 pub(crate) mod client;
+pub(crate) mod link;
 pub mod message;
 pub(crate) mod replication;
 
@@ -19,14 +20,29 @@ pub struct PeerAddress {
     pub address: String,
 }
 
-/// A call without an answer. The node may have received and carried it out.
+/// A call without an answer.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("node {node_id} was not reached: {reason}")]
+#[error("{reason}")]
 pub struct Unreachable {
     /// The node that was called.
     pub node_id: NodeId,
+    /// How far the call has come.
+    pub failure: CallFailure,
     /// The cause.
     pub reason: String,
+}
+
+/// How far a call without an answer has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum CallFailure {
+    /// Nothing listens at the address. The request was not sent.
+    Refused,
+    /// The program at the address is no node, has another secret, or has no message version in common. The request was not sent.
+    Rejected,
+    /// No connection was made, for another reason. The request was not sent.
+    NotConnected,
+    /// The connection broke. The node may have carried out the request.
+    Broken,
 }
 
 /// Carries an encoded [`message::PeerRequest`] to a node, and returns its encoded [`message::PeerResponse`].
@@ -43,7 +59,7 @@ pub struct NoPeers;
 
 impl Transport for NoPeers {
     fn call<'a>(&'a self, to: &'a PeerAddress, _: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
-        let error = Unreachable { node_id: to.node_id, reason: "this node takes no peers".to_owned() };
+        let error = Unreachable { node_id: to.node_id, failure: CallFailure::NotConnected, reason: "this node takes no peers".to_owned() };
         Box::pin(std::future::ready(Err(error)))
     }
 }

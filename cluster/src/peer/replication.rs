@@ -1,6 +1,9 @@
 //! The calls with which a follower copies the log of a partition's leader.
 //!
-//! A request is JSON. A response has a JSON head, followed by stored batches if the follower has asked for records.
+//! All calls from one node to another share a session. An [`Exchange`] carries the new calls, and returns the results that are ready. The
+//! leader keeps a fetch until it has something to tell, so idle partitions cost no messages.
+//!
+//! A request is JSON. A response has a JSON head, followed by the stored batches of its results.
 
 use std::time::Duration;
 
@@ -10,8 +13,40 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 /// The maximum size of the batches in one response, in bytes. One batch may be larger.
 pub(crate) const FETCH_BYTES_MAX: usize = 1 << 20;
 
-/// The longest time for which a leader without new records holds a request.
-pub(crate) const FETCH_WAIT_MAX: Duration = Duration::from_millis(500);
+/// The longest time for which a leader without results holds an exchange.
+pub(crate) const EXCHANGE_WAIT_MAX: Duration = Duration::from_millis(500);
+
+/// The most calls in an exchange, and the most results in its response.
+pub(crate) const EXCHANGE_CALLS_MAX: usize = 256;
+
+/// A response gets no more results when its batches have this size, in bytes.
+pub(crate) const EXCHANGE_BYTES_MAX: usize = 8 << 20;
+
+/// One request of a session.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Exchange {
+    pub(crate) session: SessionId,
+    /// The new calls, each with a number that its result repeats. A call replaces an earlier one for the same partition.
+    pub(crate) calls: Vec<(u64, ReplicaRequest)>,
+}
+
+/// A session. A greater one replaces a smaller one with all its calls.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct SessionId {
+    /// The index of the metadata entry that has put the follower's node online. The leader must know the same one.
+    pub(crate) online_since: u64,
+    /// Rises after each exchange that has failed.
+    pub(crate) number: u64,
+}
+
+/// The result of one call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CallResult {
+    pub(crate) call: u64,
+    pub(crate) response: ReplicaResponse,
+    /// The size of its batches.
+    pub(crate) bytes: usize,
+}
 
 /// A request to the leader of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -28,9 +63,15 @@ pub(crate) struct ReplicaRequest {
 pub(crate) enum ReplicaCall {
     /// Asks where the records of an epoch end in the leader's log.
     EpochEnd { epoch: LeaderEpoch },
-    /// Asks for the batches from `log_end` on, and reports how much of the follower's log is synced. `repairs` is that of the last
-    /// [`ReplicaResponse::EpochEnd`].
-    Fetch { ends: LogEnds, repairs: u32 },
+    /// Asks for the batches from `log_end` on, and reports how much of the follower's log is synced.
+    Fetch { ends: LogEnds, known: KnownOffsets },
+}
+
+/// The offsets that the leader has last told the follower. A fetch is also answered when they have moved.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KnownOffsets {
+    pub(crate) log_start: u64,
+    pub(crate) high_watermark: u64,
 }
 
 /// The ends of a replica's log.
@@ -53,8 +94,6 @@ pub(crate) enum ReplicaResponse {
         epoch: LeaderEpoch,
         #[serde(deserialize_with = "offset")]
         end: Offset,
-        /// How often a repair has shortened the leader's log.
-        repairs: u32,
     },
     /// Stored batches follow, or nothing if there are no new records.
     Batches {
@@ -70,6 +109,8 @@ pub(crate) enum ReplicaResponse {
     },
     /// The called node does not lead the partition in the requested epoch.
     NotLeading,
+    /// The leader cannot use its log.
+    Failed,
 }
 
 fn offset<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Offset, D::Error> {
@@ -90,9 +131,9 @@ mod tests {
             topic: TopicId::new(Uuid::from_u128(1)),
             partition: PartitionIndex::new(2),
             leader_epoch: LeaderEpoch::new(3),
-            call: ReplicaCall::Fetch { ends, repairs: 1 },
+            call: ReplicaCall::Fetch { ends, known: KnownOffsets::default() },
         };
-        let json = r#"{"topic":"00000000-0000-0000-0000-000000000001","partition":2,"leader_epoch":3,"call":{"fetch":{"ends":{"log_end":7,"synced_end":5},"repairs":1}}}"#;
+        let json = r#"{"topic":"00000000-0000-0000-0000-000000000001","partition":2,"leader_epoch":3,"call":{"fetch":{"ends":{"log_end":7,"synced_end":5},"known":{"log_start":0,"high_watermark":0}}}}"#;
         assert_eq!(serde_json::to_string(&request).unwrap(), json);
         assert_eq!(serde_json::from_str::<ReplicaRequest>(json).unwrap(), request);
         assert!(serde_json::from_str::<ReplicaRequest>(&json.replace('7', "9007199254740992")).is_err());

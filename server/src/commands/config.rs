@@ -25,6 +25,15 @@ pub(crate) struct NodeArguments {
     /// Address to listen on, as host:port; port 0 selects a free port (listeners)
     #[arg(long, value_name = "ADDR")]
     listen: Option<String>,
+    /// The node's id, unique in its cluster (node.id)
+    #[arg(long, value_name = "ID")]
+    node_id: Option<String>,
+    /// Address to listen on for other nodes, as host:port (listeners)
+    #[arg(long, value_name = "ADDR")]
+    peer_listen: Option<String>,
+    /// Join the cluster of the nodes with these peer addresses, separated by commas (controller.quorum.bootstrap.servers)
+    #[arg(long, value_name = "ADDRS")]
+    join: Option<String>,
     /// Allow an address that other machines can reach, without authentication (insecure.listen)
     #[arg(long)]
     insecure_listen: bool,
@@ -47,9 +56,13 @@ fn complete_setting(current: &OsStr) -> Vec<CompletionCandidate> {
 impl NodeArguments {
     /// Loads the configuration from these arguments, the environment and the file.
     pub(super) fn load(&self) -> Result<Loaded, ConfigError> {
+        let listeners: Vec<_> =
+            self.listen.iter().cloned().chain(self.peer_listen.iter().map(|address| format!("PEER://{address}"))).collect();
         let named = [
             ("--data-dir", "log.dirs", self.data_dir.clone()),
-            ("--listen", "listeners", self.listen.clone()),
+            ("--listen", "listeners", (!listeners.is_empty()).then(|| listeners.join(","))),
+            ("--node-id", "node.id", self.node_id.clone()),
+            ("--join", "controller.quorum.bootstrap.servers", self.join.clone()),
             ("--insecure-listen", "insecure.listen", self.insecure_listen.then(|| "true".to_owned())),
             ("--log-level", "log.level", self.log_level.clone()),
             ("--log-format", "log.format", self.log_format.clone()),
@@ -153,13 +166,18 @@ mod tests {
     #[test]
     fn every_flag_has_its_variable() {
         let command = NodeArguments::augment_args(clap::Command::new("serve"));
-        let flags: Vec<_> =
-            command.get_arguments().filter_map(clap::Arg::get_long).filter(|flag| !matches!(*flag, "config" | "set")).collect();
+        // `--peer-listen` sets a part of `listeners`.
+        let flags: Vec<_> = command
+            .get_arguments()
+            .filter_map(clap::Arg::get_long)
+            .filter(|flag| !matches!(*flag, "config" | "set" | "peer-listen"))
+            .collect();
         assert!(flags.len() >= 5, "{flags:?}");
         for flag in flags {
             let variable = format!("TIDEGATE_{}", flag.to_ascii_uppercase().replace('-', "_"));
             let value = match flag {
-                "listen" => "127.0.0.1:9",
+                "listen" | "join" => "127.0.0.1:9",
+                "node-id" => "7",
                 "insecure-listen" => "true",
                 "log-format" => "json",
                 _ => "debug",

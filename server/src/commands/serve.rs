@@ -49,7 +49,13 @@ async fn serve(config: &Config, output: &Output) -> Result<(), Failure> {
     if !output.is_quiet() {
         greet(config, &node, output);
     }
-    let name = signals.next().await.name();
+    let name = tokio::select! {
+        stop = signals.next() => stop.name(),
+        reason = node.until_refused() => {
+            node.stop().await;
+            return Err(Failure::Local(reason));
+        }
+    };
     notify::stopping();
     tracing::info!("{name}: the node accepts no more requests and finishes those in progress; another signal stops it at once");
     tokio::select! {
@@ -61,14 +67,15 @@ async fn serve(config: &Config, output: &Output) -> Result<(), Failure> {
 /// The error of a node that did not start, with advice.
 fn with_advice(error: &StartError, config: &Config) -> String {
     match error {
-        StartError::Listen { source, .. } => {
+        StartError::Listen { address, source } => {
+            let flag = if *address == config.listener { "--listen" } else { "--peer-listen" };
             let advice = match source.kind() {
                 ErrorKind::AddrInUse => "\n  another program uses this port, perhaps a node: stop it, or choose another port with --listen",
                 ErrorKind::PermissionDenied => "\n  ports below 1024 need special permission: choose another with --listen",
                 ErrorKind::AddrNotAvailable => "\n  this machine does not have that address: choose another with --listen",
                 _ => "",
             };
-            format!("{error}{advice}")
+            format!("{error}{}", advice.replace("--listen", flag))
         }
         // Other errors have the directory's path already.
         StartError::Storage(error @ tidegate_storage::Error::Io { .. }) => {

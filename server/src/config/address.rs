@@ -49,21 +49,35 @@ impl fmt::Display for Address {
     }
 }
 
-/// Returns the only client listener of a list.
-pub(super) fn one_client(list: &str) -> Result<Address, String> {
-    let mut found = None;
-    for entry in super::definition::words(list) {
-        let address = match entry.split_once("://") {
-            None => entry,
-            Some((name, address)) if name.eq_ignore_ascii_case("CLIENT") => address,
-            Some((name, _)) if name.eq_ignore_ascii_case("PEER") => {
-                return Err("PEER listeners are not supported in this version, because a cluster has one node".to_owned());
+/// The listeners of a list.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Listeners {
+    pub(super) client: Option<Address>,
+    pub(super) peer: Option<Address>,
+}
+
+impl Listeners {
+    /// Parses a list with at most one listener of each kind.
+    pub(super) fn parse(list: &str) -> Result<Self, String> {
+        let mut found = Self::default();
+        for entry in super::definition::words(list) {
+            let (kind, place, address) = match entry.split_once("://") {
+                None => ("client", &mut found.client, entry),
+                Some((name, address)) if name.eq_ignore_ascii_case("CLIENT") => ("client", &mut found.client, address),
+                // `CONTROLLER` is Kafka's usual name.
+                Some((name, address)) if ["PEER", "CONTROLLER"].iter().any(|peer| name.eq_ignore_ascii_case(peer)) => {
+                    ("peer", &mut found.peer, address)
+                }
+                Some((name, _)) => {
+                    return Err(format!(
+                        "there is no listener '{name}'; write CLIENT://host:port for HTTP, or PEER://host:port for other nodes"
+                    ));
+                }
+            };
+            if place.replace(Address::parse(address)?).is_some() {
+                return Err(format!("a node has one {kind} listener"));
             }
-            Some((name, _)) => return Err(format!("there is no listener '{name}'; write CLIENT://host:port, for HTTP")),
-        };
-        if found.replace(Address::parse(address)?).is_some() {
-            return Err("a node has one client listener".to_owned());
         }
+        Ok(found)
     }
-    found.ok_or_else(|| "no listener is given".to_owned())
 }

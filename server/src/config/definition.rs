@@ -121,9 +121,16 @@ const _: () = assert!(limits::BODY_BYTES_DEFAULT == limits::BATCH_BYTES_MAX && l
 /// All keys, by name.
 #[rustfmt::skip]
 pub const DEFINITIONS: &[Definition] = &[
-    define("advertised.listeners", Kind::List, "", "The address that clients use to reach the node (CLIENT://host:port); if empty, the address in listeners."),
+    define("advertised.listeners", Kind::List, "", "The addresses that clients (CLIENT://host:port) and other nodes (PEER://host:port) use to reach the node; by default those in listeners."),
     define("allowed.hosts", Kind::Hosts, "", "Names by which clients and proxies can call the node, besides its addresses, its advertised host and names of private networks. *.example.com allows all names below example.com; * allows every name, and with it DNS rebinding."),
     define("broker.rack", Kind::Text, "", "The node's rack; replicas are spread over racks."),
+    define("cluster.id", Kind::Text, "", "The id of the node's cluster, a UUID. The node joins no other cluster, and a new cluster gets this id; if empty, any."),
+    Definition { secret: true, ..define("cluster.secret", Kind::Text, "", "The secret that all nodes of the cluster prove to each other, at least 16 characters. A peer listener that other machines can reach needs one.") },
+    define("cluster.secret.file", Kind::Text, "", "A file that contains cluster.secret."),
+    define("controller.quorum.auto.join.enable", Kind::Boolean, "true", "Whether a new node with the cluster's secret joins by itself; if not, it waits for `tidegate cluster add`."),
+    define("controller.quorum.bootstrap.servers", Kind::List, "", "Peer addresses (host:port) of nodes of an existing cluster, which a new node joins."),
+    define("controller.quorum.election.timeout.ms", int(60, 60_000), "600", "Time without a message of the controller after which the first voter calls an election, in ms; the same on all nodes."),
+    define("controller.quorum.voters", Kind::List, "", "The nodes that found a new cluster together, as id@host:port with their peer addresses; the same on all of them."),
     define("cors.origins", Kind::Origins, "", "Other origins whose web pages can send requests to the node; * allows all origins."),
     define("disk.threads", int(1, 256), "8", "Threads that write and sync logs."),
     define("idempotency.memory.bytes", int(1 << 20, 1024 * GIB), "536870912", "Memory for the Idempotency-Keys and producers of all partitions, in bytes. A key needs about 48 bytes, a producer about 300. When the limit is exceeded, the partitions with the most entries remove their oldest ones within a minute."),
@@ -145,7 +152,7 @@ pub const DEFINITIONS: &[Definition] = &[
     define("limit.partitions", int(1, 1_000_000), "1000000", "Maximum number of partitions. A low value leaves more of the open files to connections."),
     define("limit.produce.timeout.ms", int(1, DAY_MS), "120000", "Maximum timeout_ms of a produce request, in ms."),
     define("limit.records.per.request", int(1, 1_000_000), "10000", "Maximum number of records in a request."),
-    define("listeners", Kind::List, "CLIENT://127.0.0.1:8080", "The address to listen on, as CLIENT://host:port; port 0 selects a free port."),
+    define("listeners", Kind::List, "CLIENT://127.0.0.1:8080", "The addresses to listen on: CLIENT://host:port, and for other nodes PEER://host:port; port 0 selects a free port. A node with peers or a secret has PEER://127.0.0.1:8081 by default."),
     define("log.cleaner.backoff.ms", int(1, DAY_MS), "15000", "Time between two checks of all logs for compaction, in ms."),
     define("log.cleaner.dedupe.buffer.size", int(1 << 20, 1024 * GIB), "134217728", "Memory for the keys of the log that is being compacted, in bytes. A key needs 24 bytes, and a fifth of the memory stays free."),
     define("log.cleaner.io.max.bytes.per.second", int(1024, i64::MAX), "9223372036854775807", "Maximum number of bytes that compaction reads and writes per second; the default means no limit."),
@@ -156,6 +163,9 @@ pub const DEFINITIONS: &[Definition] = &[
     define("log.retention.check.interval.ms", int(1, DAY_MS), "300000", "Time between two checks of all partitions for segments that retention has to delete, in ms."),
     define("node.id", int(0, i32::MAX as i64), "1", "The node's id, unique in its cluster."),
     define("num.recovery.threads.per.data.dir", int(1, 256), "2", "Number of logs that are checked in parallel when the node starts."),
+    define("peer.routes", Kind::List, "", "Addresses at which this node calls other nodes instead of their own, as id@host:port; for proxies and tunnels."),
+    define("pid.file", Kind::Text, "", "A file to which the node writes its process id."),
+    define("process.roles", Kind::List, "broker,controller", "What the node does: a broker stores partitions, a controller can vote in the metadata quorum."),
     define("producer.id.expiration.ms", int(1, i32::MAX as i64 * 1000), "86400000", "Time for which a partition stores the state of an inactive producer, in ms."),
 ];
 
@@ -168,7 +178,11 @@ const WITHOUT_MEANING: &[&str] = &[
     "connections.max.idle.ms",
     "control.plane.listener.name",
     "controller.listener.names",
-    "controller.quorum.",
+    "controller.quorum.append.linger.ms",
+    "controller.quorum.election.backoff.max.ms",
+    "controller.quorum.fetch.timeout.ms",
+    "controller.quorum.request.timeout.ms",
+    "controller.quorum.retry.backoff.ms",
     "group.initial.rebalance.delay.ms",
     "inter.broker.listener.name",
     "inter.broker.protocol.version",
@@ -178,7 +192,6 @@ const WITHOUT_MEANING: &[&str] = &[
     "num.io.threads",
     "num.network.threads",
     "num.replica.",
-    "process.roles",
     "queued.max.",
     "socket.",
     "zookeeper.",
@@ -202,11 +215,11 @@ pub(super) fn meaning(name: &str) -> Meaning {
     if let Some(definition) = DEFINITIONS.iter().find(|d| d.name == own) {
         return Meaning::Key(definition);
     }
-    if WITHOUT_MEANING.iter().any(|key| *key == name || (key.ends_with('.') && name.starts_with(key))) {
-        return Meaning::Nothing;
-    }
     if cluster_config::definition(name).is_some() {
         return Meaning::Cluster;
+    }
+    if WITHOUT_MEANING.iter().any(|key| *key == name || (key.ends_with('.') && name.starts_with(key))) {
+        return Meaning::Nothing;
     }
     if let Some(default) = cluster_config::DEFINITIONS.iter().find(|definition| definition.topic_config == Some(name)) {
         return Meaning::Unknown(format!("'{name}' is a topic's config; the default for all topics is '{}'", default.name));

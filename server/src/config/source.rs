@@ -64,7 +64,8 @@ const OTHER_VARIABLES: &[&str] = &[
 ];
 
 /// Environment variables that have the name of a flag of `serve` instead of a key.
-const FLAG_VARIABLES: &[(&str, &str)] = &[("TIDEGATE_DATA_DIR", "log.dirs"), ("TIDEGATE_LISTEN", "listeners")];
+const FLAG_VARIABLES: &[(&str, &str)] =
+    &[("TIDEGATE_DATA_DIR", "log.dirs"), ("TIDEGATE_JOIN", "controller.quorum.bootstrap.servers"), ("TIDEGATE_LISTEN", "listeners")];
 
 /// The values that were read so far.
 #[derive(Debug, Default)]

@@ -183,7 +183,16 @@ fn unsupported_values() {
     for (key, bad, says) in [
         ("listeners", "PLAINTEXT://:9092", "there is no listener 'PLAINTEXT'"),
         ("listeners", "CLIENT://127.0.0.1:1,CLIENT://127.0.0.1:2", "one client listener"),
-        ("listeners", "PEER://127.0.0.1:1", "PEER"),
+        ("listeners", "PEER://127.0.0.1:1,CONTROLLER://127.0.0.1:2", "one peer listener"),
+        ("listeners", "PEER://0.0.0.0:8081", "need a secret"),
+        ("cluster.secret", "short", "at least 16 characters"),
+        ("cluster.secret.file", "/nowhere/secret", "no such file"),
+        ("cluster.id", "MkU3OEVBNTcwNTJENDM2Qk", "not a UUID"),
+        ("controller.quorum.voters", "a:1", "not id@host:port"),
+        ("controller.quorum.voters", "1@a:1,1@b:1", "named twice"),
+        ("controller.quorum.bootstrap.servers", "0.0.0.0:1", "cannot connect"),
+        ("process.roles", "observer", "broker, controller, or both"),
+        ("process.roles", "broker", "needs the role controller"),
         ("listeners", "127.0.0.1", "not host:port"),
         ("listeners", "127.0.0.1:70000", "not a port"),
         ("listeners", "::1:80", "brackets"),
@@ -195,6 +204,20 @@ fn unsupported_values() {
     ] {
         let text = problem(from_flags(&[("--set", key, bad)]));
         assert!(text.contains(says), "{key}={bad}: {text}");
+    }
+}
+
+/// A node has a peer listener only if it is given one, other nodes, or a secret. The secret is never shown.
+#[test]
+fn peers() {
+    let peers = |key, value| from_flags(&[("--set", key, value)]).unwrap().config;
+    assert!(peers("node.id", "2").peers.is_none());
+    for (key, value) in
+        [("cluster.secret", "0123456789abcdef"), ("controller.quorum.voters", "1@a:1"), ("controller.quorum.bootstrap.servers", "a:1")]
+    {
+        let config = peers(key, value);
+        assert!(!format!("{config:?}").contains("0123456789abcdef"));
+        assert_eq!(config.peers.unwrap().listener.to_string(), "127.0.0.1:8081");
     }
 }
 

@@ -6,7 +6,8 @@ use tidegate_server::commands;
 use tidegate_tests::oracle::root;
 
 /// Commands that no transcript contains, and why.
-const NOT_SHOWN: [(&str, &str); 8] = [
+const NOT_SHOWN: [(&str, &str); 9] = [
+    ("dev", "it runs until it is stopped; `cluster::dev` does that"),
     ("serve", "it runs until it is stopped; suites of its own do that"),
     ("produce", "it reads; `cli_records` tests what it says, by input"),
     ("consume", "`cli_records` tests it byte by byte"),

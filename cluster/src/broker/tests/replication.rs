@@ -14,7 +14,7 @@ use crate::metadata::image::MetadataImage;
 use crate::metadata::quorum::{QuorumError, QuorumMembership, QuorumMetrics, QuorumRole};
 use crate::metadata::state::MetadataState;
 use crate::partition::{Partition, RoleChange};
-use crate::peer::{PeerAddress, Transport, Unreachable};
+use crate::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 
 const NODES: [NodeId; 2] = [NodeId::new(1), NodeId::new(2)];
 const PARTITIONS: u32 = 2;
@@ -56,7 +56,11 @@ impl SharedMetadata {
             state: Mutex::default(),
             published: [watch::channel(VersionedImage::default()).0, watch::channel(VersionedImage::default()).0],
         };
-        let _ = shared.apply(Command::InitCluster { cluster_id: ClusterId::new(Uuid::from_u128(3)), secret: ClusterSecret::new([1; 32]) });
+        let _ = shared.apply(Command::InitCluster {
+            cluster_id: ClusterId::new(Uuid::from_u128(3)),
+            secret: ClusterSecret::new([1; 32]),
+            version: 2,
+        });
         Arc::new(shared)
     }
 
@@ -110,8 +114,12 @@ impl MetadataQuorum for Member {
         self.shared.published[self.node].subscribe()
     }
 
+    fn image_at_start(&self) -> Arc<MetadataImage> {
+        Arc::default()
+    }
+
     fn membership(&self) -> QuorumMembership {
-        QuorumMembership { voters: NODES.to_vec(), learners: Vec::new() }
+        QuorumMembership { voters: NODES.to_vec(), ..QuorumMembership::default() }
     }
 
     fn metrics(&self) -> QuorumMetrics {
@@ -138,13 +146,13 @@ struct Network {
 impl Transport for Network {
     fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
         Box::pin(async move {
-            let lost = || Unreachable { node_id: to.node_id, reason: "the message was lost".to_owned() };
+            let lost = || Unreachable { node_id: to.node_id, failure: CallFailure::Broken, reason: "the message was lost".to_owned() };
             self.random.pause(2).await;
             let broker = self.brokers.lock().unwrap().get(&to.node_id).cloned().ok_or_else(lost)?;
             if self.random.below(40) == 0 {
                 return Err(lost());
             }
-            let response = broker.answer_peer(&request).await.unwrap();
+            let response = broker.answer_peer(&PeerRequest::decode(&request).unwrap()).await.encode();
             self.random.pause(2).await;
             if self.random.below(40) == 0 { Err(lost()) } else { Ok(response) }
         })
@@ -155,6 +163,7 @@ struct Cluster {
     shared: Arc<SharedMetadata>,
     network: Arc<Network>,
     brokers: Vec<Broker>,
+    disks: Vec<Faulty>,
     topic: Arc<Topic>,
 }
 
@@ -162,15 +171,17 @@ impl Cluster {
     async fn start(seed: u64) -> Self {
         let shared = SharedMetadata::new();
         let network = Arc::new(Network { brokers: Mutex::default(), random: Random(Mutex::new(seed)) });
-        let mut brokers = Vec::new();
+        let (mut brokers, mut disks) = (Vec::new(), Vec::new());
         for (node, node_id) in NODES.into_iter().enumerate() {
             let disk = Faulty::new();
             disk.set_plan(FaultPlan { sync_delay: Duration::from_micros(300), ..FaultPlan::default() });
+            disks.push(disk.clone());
             let store = Store::open(Arc::new(disk), Path::new("/data"), node_id, Uuid::from_u128(node_id.get().into())).unwrap();
             let parts = BrokerParts {
                 config: BrokerConfig { node_id, ..config() },
                 store: Arc::new(store),
                 quorum: Arc::new(Member { node, shared: Arc::clone(&shared) }),
+                controller: None,
                 peers: Arc::clone(&network) as _,
                 clock: Arc::new(SystemClock::new()),
             };
@@ -186,7 +197,7 @@ impl Cluster {
         };
         let topic = Gateway::new(&brokers[0], Principal::ANONYMOUS).create_topic(new).await.unwrap();
         brokers[1].inner.partitions.wait_for_version(brokers[0].metadata().version).await;
-        Self { shared, network, brokers, topic }
+        Self { shared, network, brokers, disks, topic }
     }
 
     fn partition(&self, node: usize, index: PartitionIndex) -> Arc<Partition> {
@@ -204,10 +215,14 @@ impl Cluster {
         self.shared.publish(1 - first);
     }
 
-    /// Starts an append to one broker, whether it leads the partition or not.
+    /// Starts an append to one broker, if it believes that it leads the partition.
     fn send(&self, node: usize, index: PartitionIndex, value: &str, producer: Option<ProducerStamp>) -> Result<PendingAppend, Error> {
+        self.send_to(&*self.brokers[node].inner.partitions.get(&self.topic, index)?, node, value, producer)
+    }
+
+    fn send_to(&self, partition: &Partition, node: usize, value: &str, producer: Option<ProducerStamp>) -> Result<PendingAppend, Error> {
         let broker = &self.brokers[node];
-        let slot = broker.inner.partitions.get(&self.topic, index)?.reserve(100, broker.in_flight())?;
+        let slot = partition.reserve(100, broker.in_flight())?;
         let mut set = RecordSetBuilder::with_capacity(&broker.config().limits, 1, 0);
         set.push(broker.now(), Encoding::Text, None, Some(value.as_bytes()), [].into_iter()).unwrap();
         Ok(slot.send(Payload::Records { set: set.finish(), producer }, 100, Acks::All))
@@ -344,15 +359,28 @@ async fn an_old_leader_refuses_appends() {
     assert_eq!(written.wait(LONG).await.unwrap_err().code(), ErrorCode::WriteTimeout);
     let following = RoleChange::Following { leader: Some(NODES[1]), epoch: LeaderEpoch::new(1) };
     assert_eq!(role(&mut roles).await, following);
-    let late = || cluster.send(0, index, "late", None).unwrap().wait(LONG);
+    let late = || cluster.send_to(&partition, 0, "late", None).unwrap().wait(LONG);
     assert!(matches!(late().await, Err(Error::NotLeader { leader }) if leader == NODES[1]));
-    let older = crate::partition::Assignment {
-        topic: cluster.topic.id,
-        role: RoleChange::Leading { epoch: LeaderEpoch::ZERO },
-        in_sync: Vec::new(),
-    };
-    partition.set_role(older).await;
+    partition.set_role(crate::partition::Assignment::sole_leader(LeaderEpoch::ZERO)).await;
     assert!(matches!(late().await, Err(Error::NotLeader { .. })));
     assert_eq!(partition.marks().role, following);
+    cluster.stop().await;
+}
+
+/// A leader whose sync fails gives the partition to the other replica.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_failed_log_resigns() {
+    let cluster = Cluster::start(5).await;
+    let index = PartitionIndex::new(0);
+    cluster.append(0, 0, 0).await.unwrap();
+    assert_eq!(cluster.brokers[0].partitions().resignations(), []);
+    let failure = Failure { on: Some(Operation::Sync), skip: 0, times: u64::MAX, kind: std::io::ErrorKind::Other };
+    cluster.disks[0].set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+    assert_eq!(cluster.append(0, 0, 1).await.unwrap_err().code(), ErrorCode::WriteTimeout);
+    let resigning = tokio::spawn(cluster.brokers[0].clone().resign());
+    let mut offsets = cluster.partition(1, index).watch();
+    let leads = offsets.wait_for(|now| now.role == RoleChange::Leading { epoch: LeaderEpoch::new(1) });
+    assert!(tokio::time::timeout(LONG, leads).await.expect("the other replica leads").is_ok());
+    resigning.abort();
     cluster.stop().await;
 }

@@ -160,7 +160,8 @@ async fn log_end_includes_unacknowledged_records() {
     put(&node, &topic, 0, "synced").await;
     // The disk thread may still reserve space after the acknowledgement.
     node.broker.partition(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
-    node.disk.set_plan(FaultPlan { fail_at: Some((node.disk.steps() + 1, std::io::ErrorKind::Other)), ..FaultPlan::default() });
+    let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
+    node.disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
     assert_eq!(node.produce(&topic, &["written"]).await.unwrap_err().code(), ErrorCode::WriteTimeout, "the sync fails");
     for (bound, expected) in
         [(ReadBound::HighWatermark, &["synced"][..]), (ReadBound::LastStable, &["synced"]), (ReadBound::LogEnd, &["synced", "written"])]

@@ -5,7 +5,7 @@ use std::time::Duration;
 use openraft::{Config, SnapshotPolicy};
 use tidegate_types::ClusterId;
 
-use super::QuorumError;
+use super::status::QuorumError;
 use crate::metadata::image::ClusterSecret;
 
 /// Timeouts of the quorum, by the monotonic clock.
@@ -13,13 +13,11 @@ use crate::metadata::image::ClusterSecret;
 pub struct RaftTimeouts {
     /// The interval between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// A node calls an election if it has heard nothing from the leader for a random time between this minimum
-    pub election_min: Duration,
-    /// and this maximum.
-    pub election_max: Duration,
+    /// The voter with the lowest id calls an election if it has heard nothing from the leader for this time. The others wait longer.
+    pub election: Duration,
     /// For the answer to a request for a vote, including the connection.
     pub vote_call: Duration,
-    /// For sending and installing a snapshot.
+    /// For sending a part of a snapshot, and for installing the snapshot after the last one.
     pub snapshot_call: Duration,
     /// For a command, until [`QuorumError::Timeout`].
     pub propose: Duration,
@@ -29,26 +27,47 @@ pub struct RaftTimeouts {
 
 impl Default for RaftTimeouts {
     fn default() -> Self {
-        Self {
-            heartbeat: Duration::from_millis(100),
-            election_min: Duration::from_millis(500),
-            election_max: Duration::from_millis(1_000),
-            vote_call: Duration::from_millis(200),
-            snapshot_call: Duration::from_secs(30),
-            propose: Duration::from_secs(10),
-            start: Duration::from_secs(30),
-        }
+        Self::with_election(Duration::from_millis(600))
     }
 }
 
 impl RaftTimeouts {
+    /// Timeouts in proportion to that of an election: a sixth of it between heartbeats, and a third for a vote.
+    pub fn with_election(election: Duration) -> Self {
+        Self {
+            heartbeat: election / 6,
+            election,
+            vote_call: election / 3,
+            snapshot_call: Duration::from_secs(30),
+            propose: Duration::from_secs(10).max(8 * election),
+            start: Duration::from_secs(30),
+        }
+    }
+
+    /// The time after the last message of the leader in which a voter refuses to vote. It ends before the first voter calls an election.
+    pub(super) fn lease(&self) -> Duration {
+        self.election - self.heartbeat / 2
+    }
+
+    /// The time without a message of the leader after which a voter calls an election. `rank` counts the other voters with lower ids,
+    /// without the leader. `draw` is random. The ranges of two ranks do not overlap.
+    pub(super) fn election_after(&self, rank: usize, draw: u8) -> Duration {
+        let rank = u32::try_from(rank).unwrap_or(u32::MAX);
+        self.election + 2 * self.heartbeat * rank + self.heartbeat * 3 / 2 * u32::from(draw) / u32::from(u8::MAX)
+    }
+
+    /// The time without an answer of a majority after which a leader is no controller any more.
+    pub(super) fn demotion(&self) -> Duration {
+        2 * self.lease()
+    }
+
     pub(super) fn validate(&self) -> Result<(), QuorumError> {
         // If a candidate began a new term before its request to a dead voter has failed, no candidate could ever win.
-        if self.election_min < 2 * self.vote_call {
-            return Err(QuorumError::Start("the least election timeout must be twice a vote's at least".to_owned()));
+        if self.election < 2 * self.vote_call {
+            return Err(QuorumError::Start("the election timeout must be at least twice the timeout of a vote".to_owned()));
         }
-        if self.election_max <= self.election_min || self.election_min <= self.heartbeat {
-            return Err(QuorumError::Start("it must be heartbeat < least < greatest election timeout".to_owned()));
+        if self.election < 4 * self.heartbeat {
+            return Err(QuorumError::Start("the election timeout must be at least four heartbeat intervals".to_owned()));
         }
         Ok(())
     }
@@ -79,7 +98,7 @@ pub enum Bootstrap {
         /// The secret of the cluster.
         secret: ClusterSecret,
     },
-    /// It waits until a cluster adds it.
+    /// It waits until a cluster adds it, or until [`RaftQuorum::found`](super::RaftQuorum::found) is called.
     WaitToBeAdded,
 }
 
@@ -100,13 +119,17 @@ impl RaftConfig {
     /// The same configuration for openraft.
     pub(super) fn to_openraft(&self) -> Result<Config, QuorumError> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let RaftTimeouts { heartbeat, election_min, election_max, snapshot_call, .. } = self.timings;
+        let (lease, heartbeat) = (self.timings.lease(), self.timings.heartbeat);
         let config = Config {
             cluster_name: "tidegate".to_owned(),
-            heartbeat_interval: millis(heartbeat),
-            election_timeout_min: millis(election_min),
-            election_timeout_max: millis(election_max),
-            install_snapshot_timeout: millis(snapshot_call),
+            // The module `elections` sends heartbeats and calls elections. openraft 0.9.25 still uses these three values: the first as the
+            // timeout of a call with entries, the second as that of a vote, the third as the lease.
+            enable_heartbeat: false,
+            enable_elect: false,
+            heartbeat_interval: millis(lease - heartbeat),
+            election_timeout_min: millis(lease - heartbeat / 2),
+            election_timeout_max: millis(lease),
+            install_snapshot_timeout: millis(self.timings.snapshot_call),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.compaction.snapshot_after),
             max_in_snapshot_log_to_keep: self.compaction.keep,
             // A node that is further behind gets the snapshot, because the log may no longer have the entries that it needs.
@@ -121,17 +144,31 @@ impl RaftConfig {
 mod tests {
     use super::*;
 
-    /// Timeouts with which no leader could be elected are refused.
+    /// Candidates that began new terms before their calls to a dead voter have failed would never win. Such timeouts are refused.
     #[test]
-    fn impossible_timeouts_are_refused() {
+    fn trap_a_vote_must_end_before_the_next_election() {
         let base = RaftTimeouts::default();
         assert_eq!(base.validate(), Ok(()));
-        for timeouts in [
-            RaftTimeouts { vote_call: base.election_min, ..base.clone() },
-            RaftTimeouts { election_max: base.election_min, ..base.clone() },
-            RaftTimeouts { heartbeat: base.election_min, ..base.clone() },
-        ] {
+        for timeouts in
+            [RaftTimeouts { vote_call: base.election, ..base.clone() }, RaftTimeouts { heartbeat: base.election, ..base.clone() }]
+        {
             assert!(timeouts.validate().is_err(), "{timeouts:?}");
         }
+    }
+
+    /// openraft draws its election timeout once for each process, so two voters can tie again and again. Here each election has a new
+    /// draw, the ranges of two voters do not overlap, and the lease ends before all of them.
+    #[test]
+    fn trap_election_timeouts_cannot_tie() {
+        let timeouts = RaftTimeouts::default();
+        let range = |rank| [0, u8::MAX].map(|draw| timeouts.election_after(rank, draw).as_millis());
+        assert_eq!([range(0), range(1), range(2)], [[600, 750], [800, 950], [1_000, 1_150]]);
+        assert!(timeouts.lease() < timeouts.election_after(0, 0));
+    }
+
+    /// With openraft's feature `single-term-leader`, two votes of the same term cannot be compared, and a tie has no winner.
+    #[test]
+    fn trap_votes_of_one_term_are_ordered() {
+        assert!(openraft::Vote::new(7, 1_u64) < openraft::Vote::new(7, 2));
     }
 }

@@ -3,35 +3,48 @@
 //! When [`propose`](MetadataQuorum::propose) returns, the command is on the disks of a majority of the voters, applied on this node, and
 //! in the image that [`watch`](MetadataQuorum::watch) shows. A single node is a cluster of one voter.
 
+mod members;
+mod propose;
+
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use openraft::error::{CheckIsLeaderError, ClientWriteError, Fatal, RaftError};
-use openraft::{ChangeMembers, Raft, ServerState};
+use openraft::error::{CheckIsLeaderError, Fatal, RaftError};
+use openraft::{Raft, ServerState};
 use tidegate_storage::kv::KvStore;
-use tidegate_types::NodeId;
+use tidegate_types::{ClusterId, NodeId};
 use tokio::sync::watch;
+use tokio_util::task::AbortOnDropHandle;
 
-use super::{Bootstrap, MetadataQuorum, QuorumError, QuorumMembership, QuorumMetrics, QuorumRole, RaftConfig, RaftTimeouts};
+use super::MetadataQuorum;
+use super::elections::Elections;
+use super::raft_config::{Bootstrap, RaftConfig};
+use super::status::{QuorumError, QuorumMembership, QuorumMetrics, QuorumRole};
 use crate::metadata::command::{Command, CommandResult};
-use crate::metadata::image::VersionedImage;
+use crate::metadata::image::{ClusterSecret, MetadataImage, VersionedImage};
 use crate::metadata::log_store::{Failure, LogStore, blocking};
-use crate::metadata::network::{self, Network};
+use crate::metadata::network::{self, Network, SnapshotInbox};
 use crate::metadata::raft::{Member, TypeConfig};
 use crate::metadata::state_machine::StateMachine;
+use crate::metadata::version::Versions;
 use crate::peer::Transport;
-use crate::peer::message::{MessageError, NodeIdentity, PeerRequest};
+use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest};
 
 /// A member of the quorum. Its node id and store id are those of its store.
 pub struct RaftQuorum {
     me: NodeIdentity,
     raft: Raft<TypeConfig>,
     kv: Arc<KvStore>,
+    network: Network,
     published: watch::Receiver<VersionedImage>,
-    timings: RaftTimeouts,
+    image_at_start: Arc<MetadataImage>,
+    config: RaftConfig,
+    elections: Arc<Elections>,
+    snapshot_inbox: SnapshotInbox,
+    _timers: AbortOnDropHandle<()>,
 }
 
 impl fmt::Debug for RaftQuorum {
@@ -60,12 +73,16 @@ impl RaftQuorum {
         let me = NodeIdentity { node_id: kv.node_id(), store_id: kv.store_id() };
         let state_machine = StateMachine::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let published = state_machine.watch();
-        let network = Network { me, transport, vote_timeout: config.timings.vote_call };
+        let image_at_start = Arc::clone(&published.borrow().image);
+        let network = Network { me, transport, vote_timeout: config.timings.vote_call, is_muted: Arc::default() };
         let raft_config = Arc::new(config.to_openraft()?);
-        let raft = Box::pin(Raft::new(me.node_id.get(), raft_config, network, LogStore::new(Arc::clone(kv)), state_machine));
+        let raft = Box::pin(Raft::new(me.node_id.get(), raft_config, network.clone(), LogStore::new(Arc::clone(kv)), state_machine));
         let raft = raft.await.map_err(|error| QuorumError::Start(error.to_string()))?;
-        let quorum = Self { me, raft, kv: Arc::clone(kv), published, timings: config.timings.clone() };
-        match quorum.join(config).await {
+        let elections = Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone()));
+        let _timers = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&elections).run()));
+        let (kv, config, snapshot_inbox) = (Arc::clone(kv), config.clone(), SnapshotInbox::default());
+        let quorum = Self { me, raft, kv, network, published, image_at_start, config, elections, snapshot_inbox, _timers };
+        match quorum.resume().await {
             Ok(()) => Ok(quorum),
             Err(error) => {
                 quorum.shutdown().await;
@@ -82,44 +99,76 @@ impl RaftQuorum {
         close(&self.kv).await;
     }
 
-    /// Answers the encoded request of another node with an encoded response.
-    ///
-    /// # Errors
-    /// [`MessageError`] if the request cannot be decoded.
-    pub async fn answer(&self, request: &Bytes) -> Result<Bytes, MessageError> {
-        let request = PeerRequest::decode(request)?;
-        Ok(Box::pin(network::answer(&self.raft, self.me, request)).await.encode())
+    /// Answers a call of Raft, or a command that another member passes on.
+    pub(crate) async fn answer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+        if request.to != self.me {
+            return Err(PeerError::NotMe);
+        }
+        match request.kind {
+            Kind::RaftPreVote => self.elections.answer(request).await,
+            Kind::Propose => self.answer_proposal(request).await,
+            _ => Box::pin(network::answer(&self.raft, &self.snapshot_inbox, request)).await,
+        }
     }
 
-    async fn join(&self, config: &RaftConfig) -> Result<(), QuorumError> {
-        let id = self.me.node_id.get();
-        let member = Member { peer_address: config.peer_address.clone(), store_id: self.me.store_id };
-        let is_known = self.raft.is_initialized().await.map_err(stopped)?;
-        if !is_known {
-            if config.first_start == Bootstrap::WaitToBeAdded {
-                return Ok(());
-            }
-            let founded = self.raft.initialize(BTreeMap::from([(id, member.clone())])).await;
+    /// This node, with the id of its store.
+    pub(crate) fn identity(&self) -> NodeIdentity {
+        self.me
+    }
+
+    /// The active controller, as [`QuorumMetrics::leader`], now and after each change.
+    pub(crate) fn leaders(&self) -> watch::Receiver<Option<NodeId>> {
+        self.elections.leaders()
+    }
+
+    /// Whether the store has neither a vote nor an entry.
+    pub(crate) async fn is_empty(&self) -> Result<bool, QuorumError> {
+        Ok(!self.raft.is_initialized().await.map_err(stopped)?)
+    }
+
+    /// Makes a node with an empty store the only voter of a new cluster. Finishes that if it was interrupted.
+    pub(crate) async fn found(&self, cluster_id: ClusterId, secret: ClusterSecret) -> Result<(), QuorumError> {
+        if self.is_empty().await? {
+            let founded = self.raft.initialize(BTreeMap::from([(self.me.node_id.get(), self.member())])).await;
             founded.map_err(|error| QuorumError::Start(error.to_string()))?;
+            self.lead_alone().await?;
         }
-        let (role, voters, known) = self.membership_state().await?;
-        if let Some(known) = &known
-            && known.store_id != member.store_id
-        {
-            let reason = format!("the cluster knows node {id} by store {}, but this is store {}", known.store_id, member.store_id);
-            return Err(QuorumError::Start(reason));
-        }
-        if voters != [id] {
+        if self.published.borrow().image.cluster_id.is_some() {
             return Ok(());
         }
-        if role != ServerState::Leader && is_known {
-            // No other node can lead, so there is no reason to wait for the election timeout. A new cluster has called its election
-            // itself.
-            self.raft.trigger().elect().await.map_err(stopped)?;
+        match self.propose(Command::InitCluster { cluster_id, secret, version: Versions::SUPPORTED.max }).await? {
+            CommandResult::Done { .. } => Ok(()),
+            CommandResult::Refused(refusal) => Err(QuorumError::Start(refusal.to_string())),
         }
-        self.lead_alone().await?;
-        self.update_member(member, known.as_ref()).await?;
-        self.found_cluster(&config.first_start).await
+    }
+
+    fn member(&self) -> Member {
+        Member { peer_address: self.config.peer_address.clone(), store_id: self.me.store_id }
+    }
+
+    /// Makes a sole voter the leader. A node that has replaced another may find itself the sole voter in an old entry, with the other's
+    /// store: that does not count.
+    async fn resume(&self) -> Result<(), QuorumError> {
+        let (role, voters, known) = self.membership_state().await?;
+        let is_sole_voter = voters == [self.me.node_id.get()] && known.as_ref().is_some_and(|known| known.store_id == self.me.store_id);
+        if self.config.peer_address.is_none() && !self.is_empty().await? && !is_sole_voter {
+            let reason = "the node is one of several in its cluster, but has no peer listener; add PEER://host:port to `listeners`";
+            return Err(QuorumError::Start(reason.to_owned()));
+        }
+        if is_sole_voter {
+            if role != ServerState::Leader {
+                // No other node can lead, so there is no reason to wait for the election timeout.
+                self.raft.trigger().elect().await.map_err(stopped)?;
+            }
+            self.lead_alone().await?;
+            if known != Some(self.member()) {
+                self.set_member(self.me, self.config.peer_address.clone()).await?;
+            }
+        }
+        match self.config.first_start {
+            Bootstrap::Found { cluster_id, secret } if is_sole_voter || voters.is_empty() => self.found(cluster_id, secret).await,
+            Bootstrap::Found { .. } | Bootstrap::WaitToBeAdded => Ok(()),
+        }
     }
 
     /// The role of this node, the voters, and this node's entry in the membership. Raft's metrics lag behind at the start, so its state
@@ -135,46 +184,19 @@ impl RaftQuorum {
     }
 
     async fn lead_alone(&self) -> Result<(), QuorumError> {
-        let id = self.me.node_id.get();
-        let wait = self.raft.wait(Some(self.timings.start));
-        let leads = wait.metrics(|metrics| metrics.current_leader == Some(id), "a sole voter leads itself").await;
-        leads.map_err(|_| self.why_not_leading())?;
-        tokio::time::timeout(self.timings.start, self.barrier()).await.map_err(|_| QuorumError::Timeout)??;
+        let (mut leaders, patience) = (self.leaders(), self.config.timings.start);
+        let leads = async { leaders.wait_for(|leader| *leader == Some(self.me.node_id)).await.is_ok() };
+        let has_stopped = async { self.raft.wait(None).state(ServerState::Shutdown, "the store has failed").await };
+        tokio::select! {
+            Ok(true) = tokio::time::timeout(patience, leads) => {}
+            _ = tokio::time::timeout(patience, has_stopped) => return Err(self.why_not_leading()),
+        }
+        tokio::time::timeout(patience, self.barrier()).await.map_err(|_| QuorumError::Timeout)??;
         Ok(())
     }
 
     fn why_not_leading(&self) -> QuorumError {
         self.metrics().failure.map_or(QuorumError::Timeout, QuorumError::Stopped)
-    }
-
-    /// Writes this node's entry to the membership if it has changed: the configuration may have a new address.
-    async fn update_member(&self, member: Member, known: Option<&Member>) -> Result<(), QuorumError> {
-        if known == Some(&member) {
-            return Ok(());
-        }
-        let nodes = BTreeMap::from([(self.me.node_id.get(), member)]);
-        Box::pin(self.raft.change_membership(ChangeMembers::SetNodes(nodes), true)).await.map_err(write_error)?;
-        Ok(())
-    }
-
-    /// Gives a new cluster its id and its secret. A later start does this if the first one was interrupted before.
-    async fn found_cluster(&self, first_start: &Bootstrap) -> Result<(), QuorumError> {
-        let Bootstrap::Found { cluster_id, secret } = first_start else {
-            return Ok(());
-        };
-        if self.published.borrow().image.cluster_id.is_some() {
-            return Ok(());
-        }
-        match self.propose(Command::InitCluster { cluster_id: *cluster_id, secret: *secret }).await? {
-            CommandResult::Done { .. } => Ok(()),
-            CommandResult::Refused(refusal) => Err(QuorumError::Start(refusal.to_string())),
-        }
-    }
-
-    async fn write(&self, command: Command) -> Result<CommandResult, QuorumError> {
-        let written = tokio::time::timeout(self.timings.propose, self.raft.client_write(command)).await;
-        let response = written.map_err(|_| QuorumError::Timeout)?.map_err(write_error)?;
-        Ok(response.data)
     }
 
     async fn read_barrier(&self) -> Result<u64, QuorumError> {
@@ -200,14 +222,12 @@ impl MetadataQuorum for RaftQuorum {
         self.published.clone()
     }
 
+    fn image_at_start(&self) -> Arc<MetadataImage> {
+        Arc::clone(&self.image_at_start)
+    }
+
     fn membership(&self) -> QuorumMembership {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow();
-        let membership = metrics.membership_config.membership();
-        QuorumMembership {
-            voters: membership.voter_ids().map(NodeId::new).collect(),
-            learners: membership.learner_ids().map(NodeId::new).collect(),
-        }
+        self.members()
     }
 
     fn metrics(&self) -> QuorumMetrics {
@@ -215,7 +235,7 @@ impl MetadataQuorum for RaftQuorum {
         let metrics = metrics.borrow();
         QuorumMetrics {
             role: role(metrics.state),
-            leader: metrics.current_leader.map(NodeId::new),
+            leader: *self.leaders().borrow(),
             term: metrics.current_term,
             last_log_index: metrics.last_log_index,
             applied_index: metrics.last_applied.map(|id| id.index),
@@ -255,14 +275,6 @@ fn stopped(fatal: impl fmt::Display) -> QuorumError {
 
 fn not_leader(leader: Option<u64>) -> QuorumError {
     QuorumError::NotLeader { leader: leader.map(NodeId::new) }
-}
-
-fn write_error(error: RaftError<u64, ClientWriteError<u64, Member>>) -> QuorumError {
-    match error {
-        RaftError::APIError(ClientWriteError::ForwardToLeader(forward)) => not_leader(forward.leader_id),
-        RaftError::APIError(ClientWriteError::ChangeMembershipError(error)) => QuorumError::Stopped(error.to_string()),
-        RaftError::Fatal(fatal) => stopped(fatal),
-    }
 }
 
 #[cfg(test)]

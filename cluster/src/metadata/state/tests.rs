@@ -1,10 +1,14 @@
+mod controller;
+mod model;
+mod placement;
+
 use proptest::prelude::*;
 use tidegate_types::producer_id::{CHECK_BITS, FIRST_ASSIGNED_EPOCH};
-use tidegate_types::{ClusterId, ProducerStamp, Timestamp};
+use tidegate_types::{ProducerStamp, Timestamp};
 use uuid::Uuid;
 
 use super::super::command::tests::one_of_each;
-use super::super::image::{BoundEpochs, ClusterSecret};
+use super::super::image::BoundEpochs;
 use super::*;
 
 fn node(id: u64) -> NodeId {
@@ -16,7 +20,7 @@ fn topic_id(id: u8) -> TopicId {
 }
 
 fn init() -> Command {
-    Command::InitCluster { cluster_id: ClusterId::new(Uuid::from_u128(1)), secret: ClusterSecret::new([1; 32]) }
+    Command::InitCluster { cluster_id: ClusterId::new(Uuid::from_u128(1)), secret: ClusterSecret::new([1; 32]), version: 1 }
 }
 
 fn register(id: u64) -> Command {
@@ -26,6 +30,7 @@ fn register(id: u64) -> Command {
         peer_address: None,
         rack: None,
         directory_id: Uuid::from_u128(u128::from(id)),
+        process: None,
     }
 }
 
@@ -81,6 +86,9 @@ fn a_topic_is_made_as_told() {
     let topic = state.image().topic("a").unwrap();
     assert_eq!((topic.id, topic.partition_count(), topic.config.retention_ms), (topic_id(1), 2, None));
     let expected = PartitionState {
+        partition_epoch: 0,
+        eligible: Vec::new(),
+        moving: None,
         replicas: vec![node(2), node(1)],
         in_sync: vec![node(2), node(1)],
         leader: Some(node(2)),

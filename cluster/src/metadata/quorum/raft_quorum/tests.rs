@@ -1,18 +1,18 @@
+mod traps;
+
 use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 use openraft::{CommittedLeaderId, Entry, EntryPayload, LogId, Membership, Vote};
 use tempfile::TempDir;
-use tidegate_types::{ClusterId, Timestamp, TopicId, TopicName};
+use tidegate_types::{Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
 use super::*;
 use crate::metadata::command::CommandRejection;
-use crate::metadata::image::{ClusterSecret, MetadataImage};
-use crate::metadata::quorum::RaftSnapshotPolicy;
-use crate::peer::{NoPeers, PeerAddress, Unreachable};
+use crate::metadata::quorum::{RaftSnapshotPolicy, RaftTimeouts};
+use crate::peer::NoPeers;
 
 fn cluster_id(n: u128) -> ClusterId {
     ClusterId::new(Uuid::from_u128(n))
@@ -42,6 +42,7 @@ fn register(node: u64) -> Command {
         peer_address: None,
         rack: None,
         directory_id: Uuid::from_u128(1),
+        process: None,
     }
 }
 
@@ -86,7 +87,7 @@ async fn an_answer_is_in_the_image() {
     }
     assert_eq!(quorum.propose(create(99, "topic7")).await.unwrap(), CommandResult::Refused(CommandRejection::TopicExists));
     assert_eq!(quorum.barrier().await.unwrap(), quorum.metrics().last_log_index.unwrap());
-    assert_eq!(quorum.membership(), QuorumMembership { voters: vec![NodeId::new(1)], learners: vec![] });
+    assert_eq!((quorum.membership().voters, quorum.membership().learners), (vec![NodeId::new(1)], vec![]));
     assert_eq!((quorum.metrics().role, quorum.metrics().leader), (QuorumRole::Leader, Some(NodeId::new(1))));
     quorum.shutdown().await;
     assert!(matches!(quorum.propose(register(1)).await, Err(QuorumError::Stopped(_))));
@@ -207,123 +208,4 @@ async fn a_damaged_store_is_refused() {
         kv.close();
     }
     start_alone(&directory, founding(1)).await.shutdown().await;
-}
-
-/// The nodes of this process by address.
-#[derive(Debug, Default)]
-struct InMemory {
-    nodes: Mutex<BTreeMap<String, Arc<RaftQuorum>>>,
-}
-
-impl InMemory {
-    fn put(&self, address: &str, quorum: Arc<RaftQuorum>) {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).insert(address.to_owned(), quorum);
-    }
-
-    fn get(&self, address: &str) -> Option<Arc<RaftQuorum>> {
-        self.nodes.lock().unwrap_or_else(PoisonError::into_inner).get(address).cloned()
-    }
-}
-
-impl Transport for InMemory {
-    fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
-        Box::pin(async move {
-            let unreachable = |reason: String| Unreachable { node_id: to.node_id, reason };
-            let node = self.get(&to.address).ok_or_else(|| unreachable("nobody there".to_owned()))?;
-            node.answer(&request).await.map_err(|error| unreachable(error.to_string()))
-        })
-    }
-}
-
-async fn join(network: &Arc<InMemory>, directory: &TempDir, node: u64, config: RaftConfig) -> Arc<RaftQuorum> {
-    let address = format!("node{node}");
-    let config = RaftConfig { peer_address: Some(address.clone()), ..config };
-    let transport = Arc::clone(network) as Arc<dyn Transport>;
-    let quorum = Arc::new(RaftQuorum::start(config, open(directory, node), transport).await.unwrap());
-    network.put(&address, Arc::clone(&quorum));
-    quorum
-}
-
-fn member(quorum: &RaftQuorum) -> Member {
-    Member { peer_address: Some(format!("node{}", quorum.me.node_id)), store_id: quorum.me.store_id }
-}
-
-async fn shows(quorum: &RaftQuorum, what: impl FnMut(&VersionedImage) -> bool) {
-    let mut watch = quorum.watch();
-    tokio::time::timeout(Duration::from_secs(20), watch.wait_for(what)).await.expect("it should come").unwrap();
-}
-
-/// A new member receives the snapshot and the rest of the log, and can vote. The quorum survives the loss of its leader.
-#[tokio::test(flavor = "multi_thread")]
-async fn nodes_agree_over_the_transport() {
-    let network = Arc::new(InMemory::default());
-    let directories: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
-    let config = RaftConfig { compaction: RaftSnapshotPolicy { snapshot_after: 50, keep: 5 }, ..founding(1) };
-    let one = join(&network, &directories[0], 1, config.clone()).await;
-    done(&one, register(1)).await;
-    for n in 0..120 {
-        done(&one, create(n, &format!("topic{n}"))).await;
-    }
-    one.raft.wait(Some(Duration::from_secs(20))).metrics(|m| m.purged.is_some_and(|id| id.index > 40), "purged").await.unwrap();
-
-    let waiting = RaftConfig { first_start: Bootstrap::WaitToBeAdded, ..config };
-    let two = join(&network, &directories[1], 2, waiting.clone()).await;
-    let three = join(&network, &directories[2], 3, waiting).await;
-    assert!(matches!(two.propose(register(2)).await, Err(QuorumError::NotLeader { .. })));
-    for other in [&two, &three] {
-        Box::pin(one.raft.add_learner(other.me.node_id.get(), member(other), true)).await.unwrap();
-    }
-    assert_eq!(one.membership().learners, [NodeId::new(2), NodeId::new(3)]);
-    Box::pin(one.raft.change_membership(BTreeSet::from([1, 2, 3]), true)).await.unwrap();
-    let version = done(&one, create(500, "last")).await;
-    for other in [&two, &three] {
-        shows(other, |published| published.version >= version).await;
-        assert_eq!(image(other), image(&one));
-        assert!(other.metrics().snapshot_index.is_some(), "the log no longer reached back to its beginning");
-        assert_eq!(other.propose(register(2)).await, Err(QuorumError::NotLeader { leader: Some(NodeId::new(1)) }));
-    }
-
-    one.shutdown().await;
-    two.raft.wait(Some(Duration::from_secs(20))).metrics(|m| m.current_leader.is_some_and(|id| id != 1), "a new leader").await.unwrap();
-    let leader = if two.metrics().leader == Some(NodeId::new(2)) { &two } else { &three };
-    done(leader, create(501, "after")).await;
-    two.shutdown().await;
-    three.shutdown().await;
-}
-
-/// A node whose store is not the one in the membership neither receives entries nor votes, and gets an error that says why.
-#[tokio::test(flavor = "multi_thread")]
-async fn a_replaced_store_does_not_vote() {
-    use crate::peer::message::{Kind, PeerError, PeerResponse};
-
-    let network = Arc::new(InMemory::default());
-    let directories: Vec<_> = (0..2).map(|_| tempfile::tempdir().unwrap()).collect();
-    let one = join(&network, &directories[0], 1, founding(1)).await;
-    let two = join(&network, &directories[1], 2, RaftConfig { first_start: Bootstrap::WaitToBeAdded, ..founding(1) }).await;
-    Box::pin(one.raft.add_learner(2, member(&two), true)).await.unwrap();
-    shows(&two, |published| published.image.cluster_id.is_some()).await;
-    let other_store = |of: &RaftQuorum| NodeIdentity { store_id: Uuid::from_u128(77), ..of.me };
-    let body = Bytes::from_static(br#"{"vote":{"term":99,"node":1,"committed":false}}"#);
-    for (from, to, expected) in [
-        (one.me, other_store(&two), PeerError::NotMe),
-        (one.me, NodeIdentity { node_id: NodeId::new(3), ..two.me }, PeerError::NotMe),
-        (other_store(&one), two.me, PeerError::UnknownStore),
-    ] {
-        let request = PeerRequest { kind: Kind::RaftVote, from, to, body: body.clone() };
-        let answer = PeerResponse::decode(&two.answer(&request.encode()).await.unwrap()).unwrap();
-        assert_eq!((answer.from, answer.result), (two.me, Err(expected)));
-    }
-    for (kind, body, expected) in [
-        (Kind::Unknown, body.clone(), PeerError::UnknownKind),
-        (Kind::RaftVote, Bytes::from_static(b"{"), PeerError::Malformed(String::new())),
-        (Kind::RaftAppend, Bytes::from_static(b"[]"), PeerError::Malformed(String::new())),
-        (Kind::RaftSnapshot, Bytes::from_static(b"\x01"), PeerError::Malformed(String::new())),
-    ] {
-        let request = PeerRequest { kind, from: one.me, to: two.me, body };
-        let refused = PeerResponse::decode(&two.answer(&request.encode()).await.unwrap()).unwrap().result.unwrap_err();
-        assert_eq!(std::mem::discriminant(&refused), std::mem::discriminant(&expected), "{refused}");
-    }
-    assert!(two.metrics().term < 99, "none of these was heard");
-    two.shutdown().await;
-    one.shutdown().await;
 }

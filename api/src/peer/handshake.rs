@@ -1,0 +1,125 @@
+//! What both ends of a peer connection agree on: paths, headers, limits, and the proofs of the secret.
+
+use std::fmt;
+use std::time::Duration;
+
+use axum::http::{HeaderMap, HeaderName, HeaderValue};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ring::hmac;
+use tidegate_cluster::metadata::version::Versions;
+use tidegate_cluster::peer::message;
+
+pub(super) const HELLO: &str = "/peer/hello";
+pub(super) const PROOF: &str = "/peer/proof";
+pub(super) const CALL: &str = "/peer/call";
+
+/// The `Host` of all requests. No web page can have this name, so none can make a browser call a peer listener on loopback.
+pub(super) const HOST: &str = "peer.tidegate.invalid";
+
+/// The message versions of a node, as `min-max`.
+pub(super) const VERSIONS_HEADER: HeaderName = HeaderName::from_static("tidegate-peer-versions");
+/// 16 bytes with a random UUID, in base64.
+pub(super) const NONCE_HEADER: HeaderName = HeaderName::from_static("tidegate-nonce");
+/// HMAC-SHA-256 with the secret as its key, over the name of the side and both nonces, in base64.
+pub(super) const PROOF_HEADER: HeaderName = HeaderName::from_static("tidegate-proof");
+
+/// The message versions of this program.
+pub(super) const VERSIONS: Versions = Versions { min: message::VERSION, max: message::VERSION };
+
+/// The size of the largest message, in bytes: the batches of a replication exchange, and one batch of the largest size.
+pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
+
+/// The time for connecting and for both proofs.
+pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// A caller does not use a connection that was idle for this time. The listener closes it after twice the time.
+pub(super) const IDLE_MAX: Duration = Duration::from_secs(30);
+
+pub(super) type Nonce = [u8; 16];
+
+/// The nonces of a connection: the caller's, then the listener's.
+pub(super) type Nonces = [Nonce; 2];
+
+/// The end of a connection that gives a proof. The proof of one side is useless for the other.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Side {
+    Caller,
+    Listener,
+}
+
+/// The secret of a cluster (`cluster.secret`).
+#[derive(Clone)]
+pub struct PeerSecret(hmac::Key);
+
+impl fmt::Debug for PeerSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("PeerSecret(…)")
+    }
+}
+
+impl PeerSecret {
+    /// Takes the secret. Nodes without one use the empty text.
+    pub fn new(secret: &str) -> Self {
+        Self(hmac::Key::new(hmac::HMAC_SHA256, secret.as_bytes()))
+    }
+
+    /// The value of [`PROOF_HEADER`].
+    pub(super) fn prove(&self, side: Side, nonces: &Nonces) -> HeaderValue {
+        encoded(hmac::sign(&self.0, &proved(side, nonces)).as_ref())
+    }
+
+    /// Whether the headers have the proof of a side. The comparison takes constant time.
+    pub(super) fn is_proved(&self, side: Side, nonces: &Nonces, headers: &HeaderMap) -> bool {
+        decoded(headers, &PROOF_HEADER).is_some_and(|proof| hmac::verify(&self.0, &proved(side, nonces), &proof).is_ok())
+    }
+}
+
+fn proved(side: Side, nonces: &Nonces) -> Vec<u8> {
+    let side: &[u8] = match side {
+        Side::Caller => b"tidegate peer caller",
+        Side::Listener => b"tidegate peer listener",
+    };
+    [side, nonces.as_flattened()].concat()
+}
+
+/// A new nonce, and the headers of a hello or of its response with it.
+pub(super) fn hello() -> (Nonce, HeaderMap) {
+    let nonce = uuid::Uuid::new_v4().into_bytes();
+    (nonce, HeaderMap::from_iter([(VERSIONS_HEADER, visible(VERSIONS.to_string())), (NONCE_HEADER, encoded(&nonce))]))
+}
+
+/// The versions and the nonce of the other side's hello.
+pub(super) fn read_hello(headers: &HeaderMap) -> Option<(Versions, Nonce)> {
+    let (min, max) = headers.get(VERSIONS_HEADER)?.to_str().ok()?.split_once('-')?;
+    Some((Versions { min: min.parse().ok()?, max: max.parse().ok()? }, decoded(headers, &NONCE_HEADER)?.try_into().ok()?))
+}
+
+fn encoded(bytes: &[u8]) -> HeaderValue {
+    visible(STANDARD.encode(bytes))
+}
+
+fn visible(ascii: String) -> HeaderValue {
+    HeaderValue::try_from(ascii).unwrap_or_else(|error| unreachable!("digits and base64 are visible ASCII: {error}"))
+}
+
+fn decoded(headers: &HeaderMap, name: &HeaderName) -> Option<Vec<u8>> {
+    STANDARD.decode(headers.get(name)?).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A proof holds only with the same secret, for the same side, and on the same connection.
+    #[test]
+    fn proofs_cannot_be_reused() {
+        let (secret, nonces) = (PeerSecret::new("the secret of a test"), [[1; 16], [2; 16]]);
+        let headers = HeaderMap::from_iter([(PROOF_HEADER, secret.prove(Side::Caller, &nonces))]);
+        assert!(secret.is_proved(Side::Caller, &nonces, &headers));
+        assert!(!secret.is_proved(Side::Listener, &nonces, &headers));
+        assert!(!secret.is_proved(Side::Caller, &[[1; 16], [3; 16]], &headers));
+        assert!(!secret.is_proved(Side::Caller, &nonces, &HeaderMap::new()));
+        assert!(!PeerSecret::new("").is_proved(Side::Caller, &nonces, &headers));
+    }
+}

@@ -1,0 +1,138 @@
+//! The peer listener: checks who connects, and passes the messages of nodes to the [`PeerService`].
+
+use std::convert::Infallible;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use axum::http::header::{CONNECTION, CONTENT_TYPE, HOST};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tidegate_cluster::peer_service::PeerService;
+use tokio::net::{TcpListener, TcpStream};
+
+use super::handshake::{self, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side, VERSIONS};
+use crate::listener::{self, ConnectionGuard, ListenerConfig};
+
+/// Open connections. A node needs about five to each other node.
+const CONNECTIONS_MAX: usize = 1_024;
+/// The time for receiving a message.
+const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
+
+type Answer = Response<Full<Bytes>>;
+
+/// Answers other nodes until `shutdown` completes. Calls in progress are cut off then.
+pub async fn serve(listener: TcpListener, secret: PeerSecret, service: Arc<PeerService>, shutdown: impl Future<Output = ()>) {
+    let config = ListenerConfig {
+        connections_max: CONNECTIONS_MAX,
+        refusal: b"",
+        open: metrics::Gauge::noop(),
+        refused: metrics::counter!("tidegate_peer_refusals_total"),
+        linger: Duration::ZERO,
+        drain_timeout: Duration::from_secs(1),
+    };
+    let connection = || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New) };
+    listener::run(listener, &config, shutdown, |stream, guard| connection().serve(stream, guard)).await;
+}
+
+/// How far the handshake of a connection has come.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    New,
+    Greeted(Nonces),
+    Proved,
+}
+
+struct Connection {
+    secret: PeerSecret,
+    service: Arc<PeerService>,
+    stage: Mutex<Stage>,
+}
+
+impl Connection {
+    async fn serve(self, stream: TcpStream, mut guard: ConnectionGuard) {
+        let this = Arc::new(self);
+        let service = service_fn(|request| {
+            let this = Arc::clone(&this);
+            async move { Ok::<_, Infallible>(this.answer(request).await) }
+        });
+        let mut builder = http1::Builder::new();
+        let served = builder.timer(TokioTimer::new()).header_read_timeout(2 * IDLE_MAX).serve_connection(TokioIo::new(stream), service);
+        let is_late = async {
+            tokio::time::sleep(HANDSHAKE_TIMEOUT).await;
+            *this.stage() != Stage::Proved
+        };
+        tokio::select! {
+            _ = served => {}
+            true = is_late => metrics::counter!("tidegate_peer_refusals_total").increment(1),
+            _ = guard.shutdown() => {}
+        }
+    }
+
+    async fn answer(&self, request: Request<Incoming>) -> Answer {
+        let is_of_node = request.method() == Method::POST && request.headers().get(HOST).is_some_and(|host| host == handshake::HOST);
+        let stage = *self.stage();
+        match (is_of_node, request.uri().path(), stage) {
+            (true, handshake::CALL, Stage::Proved) => Box::pin(self.call(request.into_body())).await,
+            (true, handshake::HELLO, Stage::New) => self.hello(request.headers()),
+            (true, handshake::PROOF, Stage::Greeted(nonces)) => self.proof(&nonces, request.headers()),
+            _ => refuse(StatusCode::FORBIDDEN, "this is the peer listener of a Tidegate node; clients use the node's client listener"),
+        }
+    }
+
+    fn hello(&self, headers: &HeaderMap) -> Answer {
+        let Some((versions, callers_nonce)) = handshake::read_hello(headers) else {
+            return refuse(StatusCode::BAD_REQUEST, "a hello needs the headers Tidegate-Peer-Versions and Tidegate-Nonce");
+        };
+        if VERSIONS.highest_common(versions).is_none() {
+            let detail = format!("the caller has the message versions {versions} and the called node {VERSIONS}; upgrade the older one");
+            return refuse(StatusCode::CONFLICT, &detail);
+        }
+        let (nonce, headers) = handshake::hello();
+        *self.stage() = Stage::Greeted([callers_nonce, nonce]);
+        accept(headers)
+    }
+
+    fn proof(&self, nonces: &Nonces, headers: &HeaderMap) -> Answer {
+        if !self.secret.is_proved(Side::Caller, nonces, headers) {
+            return refuse(StatusCode::FORBIDDEN, "the nodes have different values of cluster.secret");
+        }
+        *self.stage() = Stage::Proved;
+        accept(HeaderMap::from_iter([(PROOF_HEADER, self.secret.prove(Side::Listener, nonces))]))
+    }
+
+    async fn call(&self, body: Incoming) -> Answer {
+        let Ok(Ok(message)) = tokio::time::timeout(MESSAGE_TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await else {
+            return refuse(StatusCode::BAD_REQUEST, "the message is too large or incomplete");
+        };
+        match self.service.answer(&message.to_bytes()).await {
+            Ok(response) => Response::new(Full::new(response)),
+            Err(error) => refuse(StatusCode::BAD_REQUEST, &error.to_string()),
+        }
+    }
+
+    fn stage(&self) -> MutexGuard<'_, Stage> {
+        self.stage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn accept(headers: HeaderMap) -> Answer {
+    let mut answer = Answer::default();
+    *answer.headers_mut() = headers;
+    answer
+}
+
+/// A problem (RFC 9457) that ends the connection.
+fn refuse(status: StatusCode, detail: &str) -> Answer {
+    metrics::counter!("tidegate_peer_refusals_total").increment(1);
+    let problem = serde_json::json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
+    let mut answer = Response::new(Full::from(format!("{problem}\n")));
+    *answer.status_mut() = status;
+    answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
+    answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+    answer
+}

@@ -1,0 +1,141 @@
+//! The commands that a broker proposes about itself: its registration, going online, the in-sync replicas of its partitions, and its
+//! controlled shutdown.
+
+use std::time::Duration;
+
+use tidegate_types::LeaderEpoch;
+use tokio::time::{sleep, timeout};
+
+use super::Broker;
+use crate::error::Error;
+use crate::metadata::command::{Command, CommandRejection, CommandResult, PartitionId};
+use crate::metadata::image::{Node, NodeState};
+use crate::metadata::quorum::QuorumError;
+use crate::metadata::version;
+
+/// The pause before a command is proposed again.
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The interval at which a node looks for partitions that it cannot lead.
+const RESIGN_INTERVAL: Duration = Duration::from_millis(500);
+/// How long a node that stops waits for other nodes to take over its partitions.
+const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Broker {
+    /// Has other in-sync replicas take over the partitions that this node leads, and takes it out of the in-sync replicas. Call this
+    /// before [`Broker::drain`]. Without a controller it gives up after some seconds.
+    pub async fn hand_over(&self) {
+        let Some(Node { node_id, broker_epoch, .. }) = self.own_node().filter(|_| self.metadata().image.nodes.len() > 1) else { return };
+        let handed_over = async {
+            if let Ok(version) = self.propose_patiently(Command::StopNode { node_id, broker_epoch }).await? {
+                self.partitions().wait_for_roles(version).await;
+            }
+            Ok::<_, Error>(())
+        };
+        if !matches!(timeout(HAND_OVER_TIMEOUT, handed_over).await, Ok(Ok(()))) {
+            tracing::warn!("no controller has moved the leaders of this node; that happens when the node is fenced");
+        }
+    }
+
+    pub(super) async fn register(&self) -> Result<(), Error> {
+        let config = self.config();
+        let command = Command::RegisterNode {
+            node_id: config.node_id,
+            client_address: config.client_address.clone(),
+            peer_address: config.peer_address.clone(),
+            rack: config.rack.clone(),
+            directory_id: self.inner.directory_id,
+            process: Some(self.inner.process.clone()),
+        };
+        let refused = |refusal| Error::ClusterChangeRefused(format!("the node was not registered: {refusal}"));
+        self.propose_patiently(command).await?.map_err(refused)?;
+        let image = self.metadata().image;
+        if image.cluster_version < version::NODES && !image.topics.is_empty() {
+            self.propose(Command::RaiseLeaderEpochs { leader: config.node_id, above: LeaderEpoch::ZERO }).await?.map_err(refused)?;
+        }
+        Ok(())
+    }
+
+    /// Puts the node online after its logs are opened, and starts the tasks that keep it so.
+    pub(super) async fn go_online(&self) -> Result<(), Error> {
+        self.unfence(self.partitions().take_lost()).await?;
+        self.partitions().wait_for_roles(self.metadata().version).await;
+        if self.config().peer_address.is_some() {
+            let (online, in_sync, resigning) = (self.clone(), self.clone(), self.clone());
+            self.inner.partitions.spawn(|_| resigning.resign());
+            self.inner.partitions.spawn(|_| online.stay_online());
+            self.inner.partitions.spawn(|_| in_sync.propose_in_sync());
+        }
+        Ok(())
+    }
+
+    /// Returns when the node is not fenced. A node that sees its own fencing has current metadata, and reaches the controller.
+    async fn unfence(&self, lost: Vec<PartitionId>) -> Result<(), Error> {
+        while let Some(node) = self.own_node().filter(|node| node.state == NodeState::Fenced) {
+            if node.process.as_ref() != Some(&self.inner.process) {
+                // The registration of an earlier process was delayed.
+                self.register().await?;
+                continue;
+            }
+            let (lost, failed) = (lost.clone(), self.partitions().failed());
+            let _ = self.propose_patiently(Command::UnfenceNode { node_id: node.node_id, since: node.since, lost, failed }).await?;
+        }
+        Ok(())
+    }
+
+    /// Puts the node online again each time that it was fenced.
+    async fn stay_online(self) {
+        let (mut metadata, node_id) = (self.inner.metadata.clone(), self.config().node_id);
+        while metadata.wait_for(|now| now.image.nodes.get(&node_id).is_some_and(|node| node.state == NodeState::Fenced)).await.is_ok() {
+            if self.is_draining() {
+                return;
+            }
+            tracing::warn!("the controller has fenced this node; it goes online again");
+            if let Err(error) = self.unfence(self.partitions().take_lost()).await {
+                return tracing::error!(%error, "the node stays fenced");
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Brings the changes of in-sync replicas to the controller, as many as have gathered in one command.
+    async fn propose_in_sync(self) {
+        loop {
+            let changes = self.partitions().proposals().take().await;
+            if let Err(error) = self.propose_patiently(Command::AlterInSync { changes }).await {
+                return tracing::error!(%error, "the in-sync replicas of this node's partitions do not change any more");
+            }
+        }
+    }
+
+    /// Gives up the partitions whose logs have failed on this node.
+    pub(super) async fn resign(self) {
+        loop {
+            sleep(RESIGN_INTERVAL).await;
+            let partitions = self.partitions().resignations();
+            if !partitions.is_empty() {
+                tracing::warn!(partitions = partitions.len(), "the node gives up the leadership of partitions whose logs have failed");
+                // A failed proposal is made again in the next round.
+                let _ = self.quorum().propose(Command::Resign { partitions }).await;
+            }
+        }
+    }
+
+    /// Proposes a command that may be applied twice, until the quorum decides it.
+    ///
+    /// # Errors
+    /// [`Error::Quorum`] if the metadata store of this node has stopped.
+    pub(super) async fn propose_patiently(&self, command: Command) -> Result<Result<u64, CommandRejection>, Error> {
+        loop {
+            match self.quorum().propose(command.clone()).await {
+                Ok(CommandResult::Done { version }) => return Ok(Ok(version)),
+                Ok(CommandResult::Refused(rejection)) => return Ok(Err(rejection)),
+                Err(error @ (QuorumError::Stopped(_) | QuorumError::Start(_))) => return Err(error.into()),
+                Err(QuorumError::NotLeader { .. } | QuorumError::Timeout) => sleep(RETRY_PAUSE).await,
+            }
+        }
+    }
+
+    fn own_node(&self) -> Option<Node> {
+        self.metadata().image.nodes.get(&self.config().node_id).cloned()
+    }
+}

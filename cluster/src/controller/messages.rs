@@ -1,0 +1,81 @@
+//! The bodies of the calls about members: JSON. Fields and variants are never renamed.
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::{ClusterId, NodeId};
+
+use crate::metadata::version::Versions;
+use crate::peer::message::NodeIdentity;
+
+/// What a node says about itself: the reply to `Hello`, and the body of `Join`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Introduction {
+    pub(super) node: NodeIdentity,
+    pub(super) peer_address: String,
+    /// The cluster that the node belongs to, or is configured for.
+    #[serde(default)]
+    pub(super) cluster_id: Option<ClusterId>,
+    /// Whether its metadata store is empty.
+    pub(super) is_empty: bool,
+    pub(super) versions: Versions,
+    /// Whether the node joins without an operator, if the cluster allows that.
+    pub(super) joins_itself: bool,
+}
+
+/// The reply to `Join`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum JoinReply {
+    /// The node is a member, with the address that it has given.
+    Accepted,
+    /// The called node is in no cluster itself.
+    NoCluster,
+    /// The node cannot join now, for this reason.
+    Wait(String),
+    /// The node cannot join with its configuration or its data directory, for this reason.
+    Refused(String),
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Heartbeat {
+    /// The node's metadata version.
+    pub(super) applied: u64,
+    /// Nodes whose connections were refused or reset.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) suspects: Vec<NodeId>,
+}
+
+/// An operator's change of the members.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum MemberChange {
+    /// Adds the node that waits at a peer address.
+    Add {
+        /// `host:port`.
+        peer_address: String,
+    },
+    /// Removes a node without replicas. If it votes, a learner takes its place.
+    Remove {
+        /// The node.
+        node_id: NodeId,
+    },
+    /// Accepts a new metadata store for a node whose store is lost. The node votes again when it has the metadata.
+    Replace {
+        /// The node.
+        node_id: NodeId,
+        /// Its peer address, if it has changed.
+        peer_address: Option<String>,
+    },
+}
+
+/// What the controller has done with a [`MemberChange`].
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum ChangeReply {
+    /// The change of this node is in this metadata version.
+    Done {
+        node_id: NodeId,
+        version: u64,
+    },
+    NodeNotFound(NodeId),
+    Refused(String),
+}

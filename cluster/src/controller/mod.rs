@@ -1,0 +1,187 @@
+//! The tasks that make several nodes a cluster. Each node with a peer listener runs them; the leader of the metadata quorum is the active
+//! controller. They only propose commands: [`crate::metadata::state`] decides.
+//!
+//! | module | runs on | subject |
+//! |---|---|---|
+//! | `member` | each node | founding or joining a cluster, heartbeats |
+//! | `duties` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
+//! | `members` | the controller | joins, and an operator's changes of the members |
+//! | `sessions`, `voters` | | the decisions of `duties`, without I/O |
+//! | `suspects` | each node | refused connections |
+//! | `messages` | | the calls between them |
+
+mod duties;
+mod member;
+mod members;
+mod messages;
+mod sessions;
+mod suspects;
+mod voters;
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidegate_types::{ClusterId, NodeId};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+pub use self::messages::MemberChange;
+use self::messages::{Heartbeat, Introduction};
+use self::sessions::Sessions;
+use self::suspects::Suspects;
+pub use self::suspects::WatchedTransport;
+use crate::metadata::image::{ClusterSecret, VersionedImage};
+use crate::metadata::quorum::{MetadataQuorum as _, QuorumError, RaftQuorum};
+use crate::metadata::version::Versions;
+use crate::peer::client::{CallError, PeerClient};
+use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
+
+/// The timeout of a call that only asks who is at an address.
+const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// How a node finds its cluster.
+#[derive(Debug, Clone)]
+pub struct MemberConfig {
+    /// The address of this node for its peers.
+    pub peer_address: String,
+    /// The cluster that the node is configured for, or that its data directory belongs to.
+    pub cluster_id: Option<ClusterId>,
+    /// The id and the secret of a cluster that this node founds. `None` if its data directory has belonged to a cluster.
+    pub new_cluster: Option<(ClusterId, ClusterSecret)>,
+    /// The nodes that found a cluster together, with their peer addresses. The first one founds it when all have empty stores.
+    pub founders: BTreeMap<NodeId, String>,
+    /// Peer addresses of other nodes of the cluster.
+    pub seeds: Vec<String>,
+    /// Whether nodes prove a secret when they connect. Without one, only the founders join by themselves.
+    pub has_secret: bool,
+    /// Whether this node joins without an operator.
+    pub joins_itself: bool,
+}
+
+/// Whether a node is a member of a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum MemberStatus {
+    /// The controller does not answer the node's heartbeats, for this reason.
+    Waiting(String),
+    /// The controller answers the node's heartbeats.
+    Member,
+    /// The cluster does not accept the node, for this reason. The node has given up.
+    Refused(String),
+}
+
+/// The cluster's tasks on one node.
+#[derive(Debug)]
+pub struct Controller {
+    config: MemberConfig,
+    quorum: Arc<RaftQuorum>,
+    transport: Arc<WatchedTransport>,
+    status: watch::Sender<MemberStatus>,
+    /// When the controller has last answered a heartbeat of this node.
+    answered_at: Mutex<Option<Instant>>,
+    sessions: Mutex<Sessions>,
+    /// The nodes that heartbeats have reported.
+    reported: Suspects,
+    /// Held while the members are changed.
+    changing: tokio::sync::Mutex<()>,
+    stopped: CancellationToken,
+    tasks: TaskTracker,
+}
+
+impl Controller {
+    /// Starts the tasks. `transport` must be the one that the quorum and the broker use.
+    pub fn start(config: MemberConfig, quorum: Arc<RaftQuorum>, transport: Arc<WatchedTransport>) -> Arc<Self> {
+        let controller = Arc::new(Self {
+            config,
+            quorum,
+            transport,
+            status: watch::Sender::new(MemberStatus::Waiting("the node looks for its cluster".to_owned())),
+            answered_at: Mutex::default(),
+            sessions: Mutex::new(Sessions::new(Instant::now())),
+            reported: Suspects::default(),
+            changing: tokio::sync::Mutex::default(),
+            stopped: CancellationToken::new(),
+            tasks: TaskTracker::new(),
+        });
+        controller.spawn(Arc::clone(&controller).send_heartbeats());
+        controller.spawn(Arc::clone(&controller).stay_member());
+        controller.spawn(Arc::clone(&controller).control());
+        controller
+    }
+
+    /// Ends the tasks.
+    pub async fn stop(&self) {
+        self.stopped.cancel();
+        self.tasks.close();
+        self.tasks.wait().await;
+    }
+
+    /// Whether this node is a member of a cluster, now and after each change.
+    pub fn status(&self) -> watch::Receiver<MemberStatus> {
+        self.status.subscribe()
+    }
+
+    /// Answers a call about the metadata or the members.
+    pub(crate) async fn answer(self: &Arc<Self>, request: &PeerRequest) -> Result<Bytes, PeerError> {
+        let stopped = |error: QuorumError| PeerError::Stopped(error.to_string());
+        match request.kind {
+            Kind::Hello => Ok(json(&self.introduction().await.map_err(stopped)?)),
+            Kind::Join => Ok(json(&self.answer_join(request.from, parse(&request.body)?).await)),
+            Kind::Heartbeat | Kind::ChangeMembers if !self.quorum.is_member(request.from) => Err(PeerError::UnknownStore),
+            Kind::Heartbeat => Ok(json(&self.take_heartbeat(request.from.node_id, &parse(&request.body)?))),
+            Kind::ChangeMembers => Ok(json(&self.change_here(parse(&request.body)?).await)),
+            _ => self.quorum.answer(request).await,
+        }
+    }
+
+    /// This node, with the id of its metadata store.
+    pub(crate) fn identity(&self) -> NodeIdentity {
+        self.quorum.identity()
+    }
+
+    fn take_heartbeat(&self, node: NodeId, heartbeat: &Heartbeat) -> Result<(), QuorumError> {
+        self.quorum.check_leading()?;
+        let version = self.metadata().version;
+        self.sessions().heard(node, heartbeat.applied, version, Instant::now());
+        heartbeat.suspects.iter().for_each(|suspect| self.reported.add(*suspect));
+        Ok(())
+    }
+
+    async fn introduction(&self) -> Result<Introduction, QuorumError> {
+        Ok(Introduction {
+            node: self.identity(),
+            peer_address: self.config.peer_address.clone(),
+            cluster_id: self.metadata().image.cluster_id.or(self.config.cluster_id),
+            is_empty: self.quorum.is_empty().await?,
+            versions: Versions::SUPPORTED,
+            joins_itself: self.config.joins_itself,
+        })
+    }
+
+    /// Asks who is at an address. `node` is the node that is expected there.
+    async fn hello(&self, node: Option<NodeId>, address: &str) -> Result<Introduction, CallError> {
+        Ok(self.client_at(node, address).call_any(Kind::Hello, &(), HELLO_TIMEOUT).await?.1)
+    }
+
+    fn client_at(&self, node: Option<NodeId>, address: &str) -> PeerClient {
+        let transport = Arc::clone(&self.transport) as _;
+        PeerClient { transport, from: self.identity(), to: NodeIdentity::any(node), address: Some(address.to_owned()) }
+    }
+
+    fn metadata(&self) -> VersionedImage {
+        self.quorum.watch().borrow().clone()
+    }
+
+    fn sessions(&self) -> MutexGuard<'_, Sessions> {
+        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Runs a task until it ends or the node stops. It does not end with its caller.
+    fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> tokio::task::JoinHandle<Option<T>> {
+        let (stopped, task) = (self.stopped.clone(), Box::pin(task));
+        self.tasks.spawn(async move { stopped.run_until_cancelled(task).await })
+    }
+}

@@ -1,0 +1,116 @@
+//! The sessions of the nodes, as the active controller keeps them in memory. This module has no clock and does no I/O.
+//!
+//! A new controller gives every node a full session.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use tidegate_types::NodeId;
+use tokio::time::Instant;
+
+/// A node that needs this many session timeouts to apply a change of the metadata counts as silent.
+const STALE_SESSIONS: u32 = 5;
+
+#[derive(Debug)]
+struct Session {
+    /// The `since` of the node in the metadata. A new value begins a new session.
+    since: u64,
+    heard_at: Instant,
+    /// A metadata version that the node has not applied yet, and since when that is known.
+    behind: Option<(u64, Instant)>,
+}
+
+/// When each node was last heard.
+#[derive(Debug)]
+pub(super) struct Sessions {
+    sessions: BTreeMap<NodeId, Session>,
+    checked_at: Instant,
+}
+
+impl Sessions {
+    pub(super) fn new(now: Instant) -> Self {
+        Self { sessions: BTreeMap::new(), checked_at: now }
+    }
+
+    /// Takes the heartbeat of a node that has `applied` the metadata up to a version, while the controller has `version`.
+    pub(super) fn heard(&mut self, node: NodeId, applied: u64, version: u64, now: Instant) {
+        if let Some(session) = self.sessions.get_mut(&node) {
+            session.heard_at = now;
+            let still_behind = session.behind.filter(|(version, _)| applied < *version);
+            session.behind = still_behind.or((applied < version).then_some((version, now)));
+        }
+    }
+
+    /// Sets the nodes, each with its `since`. Call this at short intervals: if half of `timeout` has passed since the last call, this node
+    /// was paused and has missed heartbeats, and all sessions begin again.
+    pub(super) fn track(&mut self, nodes: impl IntoIterator<Item = (NodeId, u64)>, timeout: Duration, now: Instant) {
+        let mut known = std::mem::take(&mut self.sessions);
+        if now > self.checked_at + timeout / 2 {
+            known.clear();
+        }
+        self.checked_at = now;
+        for (node, since) in nodes {
+            let session = known.remove(&node).filter(|session| session.since == since);
+            self.sessions.insert(node, session.unwrap_or(Session { since, heard_at: now, behind: None }));
+        }
+    }
+
+    /// The nodes that have sent no heartbeat for `timeout`, or whose metadata is stale, each with its `since`.
+    pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
+        let is_stale = move |session: &Session| session.behind.is_some_and(|(_, since)| now > since + STALE_SESSIONS * timeout);
+        let expired = self.sessions.iter().filter(move |(_, session)| now > session.heard_at + timeout || is_stale(session));
+        expired.map(|(node, session)| (*node, session.since))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NODE: NodeId = NodeId::new(2);
+    const TIMEOUT: Duration = Duration::from_secs(2);
+
+    /// The first time in ms at which the node has expired, if the controller checks every 100 ms unless `step` returns false.
+    fn expires_at(mut step: impl FnMut(&mut Sessions, u64, Instant) -> Option<u64>) -> Option<u64> {
+        let start = Instant::now();
+        let mut sessions = Sessions::new(start);
+        (0..30_000).step_by(100).find(|ms| {
+            let now = start + Duration::from_millis(*ms);
+            let Some(since) = step(&mut sessions, *ms, now) else { return false };
+            sessions.track([(NODE, since)], TIMEOUT, now);
+            sessions.expired(TIMEOUT, now).eq([(NODE, since)])
+        })
+    }
+
+    /// A session ends after the timeout, counted from the last heartbeat, from the last change of the node, or from the controller's start.
+    #[test]
+    fn silent_nodes_expire() {
+        assert_eq!(expires_at(|_, _, _| Some(1)), Some(2_100));
+        assert_eq!(expires_at(|_, ms, _| Some(if ms < 1_500 { 1 } else { 9 })), Some(3_600));
+        let beats_for_5_s = |sessions: &mut Sessions, ms, now| {
+            if ms <= 5_000 {
+                sessions.heard(NODE, 7, 7, now);
+            }
+            Some(1)
+        };
+        assert_eq!(expires_at(beats_for_5_s), Some(7_100));
+    }
+
+    /// A controller that was paused does not fence the nodes whose heartbeats it has missed.
+    #[test]
+    fn a_paused_controller_fences_nobody() {
+        assert_eq!(expires_at(|_, ms, _| (!(1_000..9_000).contains(&ms)).then_some(1)), Some(11_100));
+    }
+
+    /// A node that receives no metadata expires although it sends heartbeats. A node that is always a little behind does not.
+    #[test]
+    fn stale_nodes_expire() {
+        let with_applied = |applied: fn(u64) -> u64| {
+            expires_at(|sessions, ms, now| {
+                sessions.heard(NODE, applied(ms), ms + 50, now);
+                Some(1)
+            })
+        };
+        assert_eq!((with_applied(|_| 0), with_applied(|ms| ms)), (Some(10_200), None));
+    }
+}

@@ -1,0 +1,64 @@
+//! Chooses the voters of the metadata quorum. Their number goes from 1 to 3 to 5 and back, never to an even number.
+
+use std::collections::BTreeSet;
+
+use tidegate_types::NodeId;
+
+/// A member that is fit to vote: it has the role `controller`, is online, and has nearly the whole log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Fit<'a> {
+    pub(super) node_id: NodeId,
+    pub(super) rack: Option<&'a str>,
+}
+
+/// The voters that the quorum should have next. `size` is `controller.quorum.size`.
+///
+/// Voters stay unless there are more than `size`; a voter that is down is not exchanged. The number is even only after a voter was removed
+/// to be replaced, and until a learner is fit.
+pub(super) fn next_voters(voters: &BTreeSet<NodeId>, leader: NodeId, fit: &[Fit<'_>], size: usize) -> BTreeSet<NodeId> {
+    if voters.len() > size {
+        let fit_voters: Vec<_> = fit.iter().copied().filter(|fit| voters.contains(&fit.node_id)).collect();
+        return fill(BTreeSet::from([leader]), &fit_voters, size).unwrap_or_else(|| voters.clone());
+    }
+    let odd_sizes = (voters.len() + 1..=size).rev().filter(|size| size % 2 == 1);
+    odd_sizes.into_iter().find_map(|size| fill(voters.clone(), fit, size)).unwrap_or_else(|| voters.clone())
+}
+
+/// Adds fit members to `chosen` until there are `size`, first from racks with the fewest voters. `None` if there are too few.
+pub(super) fn fill(mut chosen: BTreeSet<NodeId>, fit: &[Fit<'_>], size: usize) -> Option<BTreeSet<NodeId>> {
+    while chosen.len() < size {
+        let in_rack =
+            |rack| fit.iter().filter(|other| chosen.contains(&other.node_id) && other.rack.is_some() && other.rack == rack).count();
+        let next = fit.iter().filter(|fit| !chosen.contains(&fit.node_id)).min_by_key(|fit| in_rack(fit.rack))?;
+        chosen.insert(next.node_id);
+    }
+    Some(chosen)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn next(voters: &[u64], fit: &[u64], size: usize) -> Vec<u64> {
+        let racks = ["a", "a", "b", "b", "c", "c"];
+        let fit: Vec<_> =
+            fit.iter().map(|id| Fit { node_id: NodeId::new(*id), rack: Some(racks[usize::try_from(*id).unwrap() - 1]) }).collect();
+        let voters: BTreeSet<_> = voters.iter().copied().map(NodeId::new).collect();
+        next_voters(&voters, *voters.last().unwrap(), &fit, size).into_iter().map(NodeId::get).collect()
+    }
+
+    #[test]
+    fn the_number_of_voters_stays_odd() {
+        assert_eq!(next(&[1], &[1, 2], 3), [1], "two voters are no better than one");
+        assert_eq!(next(&[1], &[1, 2, 3], 3), [1, 2, 3]);
+        assert_eq!(next(&[1], &[1, 2, 3], 1), [1]);
+        assert_eq!(next(&[1], &[1, 2, 3, 4, 5, 6], 3), [1, 3, 5], "one in each rack");
+        assert_eq!(next(&[1, 2, 3], &[1, 2, 3, 4], 5), [1, 2, 3]);
+        assert_eq!(next(&[1, 2, 3], &[1, 2, 3, 4, 5], 5), [1, 2, 3, 4, 5]);
+        assert_eq!(next(&[1, 2, 3], &[2, 3, 4], 3), [1, 2, 3], "a voter that is down stays");
+        assert_eq!(next(&[1, 2], &[1, 2], 3), [1, 2], "a replacement is not fit yet");
+        assert_eq!(next(&[1, 2], &[1, 2, 3], 5), [1, 2, 3]);
+        assert_eq!(next(&[1, 2, 3, 4, 5], &[2, 4, 5], 3), [2, 4, 5], "the leader and the fit voters stay");
+        assert_eq!(next(&[1, 2, 3, 4, 5], &[4, 5], 3), [1, 2, 3, 4, 5]);
+    }
+}

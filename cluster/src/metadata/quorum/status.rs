@@ -1,0 +1,112 @@
+//! The state of the quorum, and its errors.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::NodeId;
+use uuid::Uuid;
+
+use crate::error::Error;
+
+/// Why the quorum did not carry out a call.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum QuorumError {
+    /// No leader of the quorum was reached, or the call needs the leader and this node is not it. Nothing was changed.
+    #[error("{}", .leader.map_or_else(|| "no node leads the metadata quorum".to_owned(), |leader| format!("node {leader} leads the metadata quorum")))]
+    NotLeader {
+        /// The leader, if it is known.
+        leader: Option<NodeId>,
+    },
+    /// The call took too long. A proposed command may still be carried out.
+    #[error("no majority of the voters answered in time")]
+    Timeout,
+    /// The node is stopping, or its metadata store has failed. A proposed command may have been carried out.
+    #[error("the metadata store has stopped: {0}")]
+    Stopped(String),
+    /// The quorum could not be started.
+    #[error("the metadata cannot be opened: {0}")]
+    Start(String),
+}
+
+impl From<QuorumError> for Error {
+    fn from(error: QuorumError) -> Self {
+        match error {
+            QuorumError::NotLeader { .. } => Self::NoController,
+            QuorumError::Timeout | QuorumError::Stopped(_) | QuorumError::Start(_) => Self::Quorum(error.to_string()),
+        }
+    }
+}
+
+/// The members of the quorum.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct QuorumMembership {
+    /// The nodes that vote, by id.
+    pub voters: Vec<NodeId>,
+    /// The nodes that receive the metadata without voting, by id.
+    pub learners: Vec<NodeId>,
+    /// The new voters, while the voters are being changed. `voters` has the old and the new ones then.
+    pub next_voters: Option<Vec<NodeId>>,
+    /// The voters and the learners.
+    pub members: BTreeMap<NodeId, QuorumMember>,
+}
+
+/// A voter or a learner.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuorumMember {
+    /// The address for its peers; `None` if it accepts no peers.
+    pub peer_address: Option<String>,
+    /// The id of its metadata store.
+    pub store_id: Uuid,
+    /// The last entry of the log that it is known to have. Only the leader knows this.
+    pub matched_index: Option<u64>,
+}
+
+/// The role of this node in the quorum.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum QuorumRole {
+    /// The node receives the metadata and does not vote.
+    Learner,
+    /// The node votes.
+    Follower,
+    /// The node has called an election.
+    Candidate,
+    /// The node leads the quorum: it is the controller.
+    Leader,
+    /// The node has left the quorum, because it stops or because its store has failed.
+    Stopped,
+}
+
+impl QuorumRole {
+    /// The name in the API.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Learner => "learner",
+            Self::Follower => "follower",
+            Self::Candidate => "candidate",
+            Self::Leader => "leader",
+            Self::Stopped => "stopped",
+        }
+    }
+}
+
+/// The state of the quorum, as this node sees it. Indexes are those of the metadata log; `None` means that there is no such entry.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct QuorumMetrics {
+    /// The role of this node.
+    pub role: QuorumRole,
+    /// The active controller: a leader that this node has heard from recently, or this node if a majority answers it.
+    pub leader: Option<NodeId>,
+    /// The Raft term.
+    pub term: u64,
+    /// The last entry of the log.
+    pub last_log_index: Option<u64>,
+    /// The last entry that was applied.
+    pub applied_index: Option<u64>,
+    /// The last entry that the newest snapshot contains.
+    pub snapshot_index: Option<u64>,
+    /// The last entry that was removed from the log.
+    pub purged_index: Option<u64>,
+    /// The error that has stopped the quorum on this node, if there was one. Only a restart of the node helps.
+    pub failure: Option<String>,
+}

@@ -1,0 +1,86 @@
+//! The state as records and as a snapshot.
+
+use std::sync::Arc;
+
+use tidegate_storage::kv::MetadataKey;
+
+use super::MetadataState;
+use crate::metadata::codec::{self, CodecError};
+use crate::metadata::image::MetadataImage;
+use crate::metadata::records::{self, NodeRecord, ProducerRecord, StateRecord, TopicRecord};
+use crate::metadata::version;
+
+impl MetadataState {
+    /// The record of `key`; `None` if there is none.
+    pub fn record(&self, key: &MetadataKey) -> Option<Vec<u8>> {
+        match key {
+            MetadataKey::Cluster => records::cluster_record(&self.image).map(|record| codec::encode_as(record.version, &record)),
+            MetadataKey::Node(id) => self.image.nodes.get(id).map(|node| codec::encode(&NodeRecord::from(node))),
+            MetadataKey::Topic(id) => self.topic(*id).map(|topic| codec::encode(&TopicRecord::from(topic.as_ref()))),
+            MetadataKey::Producer(name) => {
+                self.image.producers.get(name).map(|producer| codec::encode(&ProducerRecord::of(name, producer)))
+            }
+        }
+    }
+
+    /// All keys that have a record.
+    pub fn keys(&self) -> Vec<MetadataKey> {
+        let cluster = self.image.cluster_id.map(|_| MetadataKey::Cluster);
+        let nodes = self.image.nodes.keys().copied().map(MetadataKey::Node);
+        let producers = self.image.producers.iter().map(|(name, _)| MetadataKey::Producer(name.clone()));
+        cluster.into_iter().chain(nodes).chain(self.names.keys().copied().map(MetadataKey::Topic)).chain(producers).collect()
+    }
+
+    /// Restores the state from its records.
+    ///
+    /// # Errors
+    /// [`CodecError`] if a record is damaged or comes from a newer version.
+    pub fn from_records(stored: &[(MetadataKey, Vec<u8>)]) -> Result<Self, CodecError> {
+        let mut state = Self::default();
+        for (key, record) in stored {
+            match key {
+                MetadataKey::Cluster => state.restore_cluster(&codec::decode("the cluster's record", record)?),
+                MetadataKey::Node(_) => {
+                    let record: NodeRecord = codec::decode("a node's record", record)?;
+                    state.put_node(record.into());
+                }
+                MetadataKey::Topic(_) => {
+                    let record: TopicRecord = codec::decode("a topic's record", record)?;
+                    state.put_topic(Arc::new(record.topic(&state.image.topic_defaults)));
+                }
+                MetadataKey::Producer(_) => {
+                    let record: ProducerRecord = codec::decode("a producer's record", record)?;
+                    state.put_producer(&record);
+                }
+            }
+        }
+        Ok(state)
+    }
+
+    /// Encodes an image as a snapshot.
+    pub fn snapshot_of(image: &MetadataImage) -> Vec<u8> {
+        codec::encode_as(image.cluster_version.max(version::FIRST), &StateRecord::of(image))
+    }
+
+    /// Restores the state from a snapshot that [`MetadataState::snapshot_of`] has made.
+    ///
+    /// # Errors
+    /// [`CodecError`] if the snapshot is damaged or comes from a newer version.
+    pub fn from_snapshot(snapshot: &[u8]) -> Result<Self, CodecError> {
+        let record: StateRecord = codec::decode("a metadata snapshot", snapshot)?;
+        let mut state = Self::default();
+        if let Some(cluster) = &record.cluster {
+            state.restore_cluster(cluster);
+        }
+        for node in record.nodes {
+            state.put_node(node.into());
+        }
+        for topic in record.topics {
+            state.put_topic(Arc::new(topic.topic(&state.image.topic_defaults)));
+        }
+        for producer in &record.producers {
+            state.put_producer(producer);
+        }
+        Ok(state)
+    }
+}

@@ -1,0 +1,58 @@
+//! Cluster versions. The version is part of the metadata, and decides which commands and formats the nodes write.
+//!
+//! A program supports a range of versions. A new program writes nothing that its predecessor cannot read until an operator raises the
+//! version, so until then the predecessor can be started again.
+//!
+//! | version | adds |
+//! |---|---|
+//! | 1 | one node: topics, configs, producers |
+//! | 2 | several nodes: fencing, elections, in-sync replicas, reassignments |
+//!
+//! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must reach the same state.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+
+/// The version of clusters with one node.
+pub const FIRST: u8 = 1;
+/// The first version that allows several nodes.
+pub const NODES: u8 = 2;
+
+/// A range of versions, including both ends.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Versions {
+    /// The lowest version.
+    pub min: u8,
+    /// The highest version.
+    pub max: u8,
+}
+
+impl Versions {
+    /// The cluster versions of this program. A new cluster gets the highest one.
+    pub const SUPPORTED: Self = Self { min: FIRST, max: NODES };
+
+    /// Whether the range has this version.
+    pub fn contains(self, version: u8) -> bool {
+        (self.min..=self.max).contains(&version)
+    }
+
+    /// The highest version that both ranges have.
+    pub fn highest_common(self, other: Self) -> Option<u8> {
+        Some(self.max.min(other.max)).filter(|highest| *highest >= self.min.max(other.min))
+    }
+}
+
+impl fmt::Display for Versions {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.min, self.max)
+    }
+}
+
+pub(super) const fn first() -> u8 {
+    FIRST
+}
+
+pub(super) const fn is_first(version: &u8) -> bool {
+    *version == FIRST
+}

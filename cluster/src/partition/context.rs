@@ -1,0 +1,37 @@
+//! What the partitions of a node share.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_storage::DiskPool;
+use tidegate_types::Clock;
+use tokio::sync::{Semaphore, watch};
+
+use super::counts::Counts;
+use super::in_sync::Proposals;
+use crate::idempotence::MemoryBudget;
+use crate::metadata::image::VersionedImage;
+use crate::peer::link::Links;
+
+/// What a partition uses of its node.
+#[derive(Debug, Clone)]
+pub(crate) struct PartitionContext {
+    pub(crate) disk: Arc<DiskPool>,
+    pub(crate) clock: Arc<dyn Clock>,
+    /// Producers are forgotten after so long without a write.
+    pub(crate) producer_expiration: Duration,
+    /// The pause between two attempts to repair a log after a disk error.
+    pub(crate) mending_backoff: Duration,
+    /// The limit on the memory for producers and keys.
+    pub(crate) memory: Arc<MemoryBudget>,
+    pub(crate) metadata: watch::Receiver<VersionedImage>,
+    pub(crate) counts: Counts,
+    /// The sessions with the leaders of the partitions that this node follows.
+    pub(crate) links: Arc<Links>,
+    /// The changes of in-sync replicas that wait for the controller.
+    pub(crate) proposals: Arc<Proposals>,
+    /// The permit to delete files on this node.
+    pub(crate) trims: Arc<Semaphore>,
+    /// Counts the changes of roles on this node, and wakes up those who wait for one.
+    pub(crate) role_changes: watch::Sender<u64>,
+}

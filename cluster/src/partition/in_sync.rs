@@ -1,0 +1,174 @@
+//! The followers of a leader: how much each has copied, and which should be in sync.
+//!
+//! The leader proposes a change, and the controller makes it. Until the metadata shows a new partition epoch, the high watermark waits for
+//! both the leaving and the joining followers: the controller may elect either.
+
+use std::collections::BTreeMap;
+use std::sync::{Mutex, PoisonError};
+
+use tidegate_types::topic_config::Durability;
+use tidegate_types::{NodeId, Offset};
+use tokio::sync::{Notify, watch};
+use tokio::time::Instant;
+
+use super::role::{Assignment, OnlineNode};
+use crate::metadata::command::{InSyncChange, PartitionId};
+use crate::metadata::image::VersionedImage;
+use crate::peer::replication::LogEnds;
+
+/// The most changes in one command.
+const CHANGES_MAX: usize = 2_000;
+
+/// What a review depends on. Neither is used for a partition without followers.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Review<'a> {
+    pub(super) now: fn() -> Instant,
+    pub(super) metadata: &'a watch::Receiver<VersionedImage>,
+}
+
+/// A change of the in-sync replicas.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Proposal {
+    partition_epoch: u32,
+    leaving: Vec<NodeId>,
+    joining: Vec<OnlineNode>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Follower {
+    is_in_sync: bool,
+    /// Whether a proposal adds it.
+    is_joining: bool,
+    /// The ends of its log, and the metadata entry that had put its node online when it reported them.
+    reported: Option<(LogEnds, u64)>,
+    /// An end of the leader's log that it has not reached, and since when.
+    behind: Option<(Offset, Instant)>,
+}
+
+impl Follower {
+    fn end(&self, durability: Durability) -> Offset {
+        self.reported.map_or(Offset::ZERO, |(ends, _)| counted(ends, durability))
+    }
+}
+
+fn counted(ends: LogEnds, durability: Durability) -> Offset {
+    match durability {
+        Durability::Fsync => ends.synced_end,
+        Durability::Replicated => ends.log_end,
+    }
+}
+
+/// The followers of one leader in one epoch.
+#[derive(Debug, Default)]
+pub(super) struct InSync {
+    followers: BTreeMap<NodeId, Follower>,
+    in_sync_min: usize,
+    partition_epoch: u32,
+    /// Whether a proposal was made in this partition epoch.
+    has_proposed: bool,
+}
+
+impl InSync {
+    /// Takes the replicas from the metadata.
+    pub(super) fn assign(&mut self, assignment: &Assignment) {
+        self.has_proposed &= assignment.partition_epoch == self.partition_epoch;
+        let follower = |node: &NodeId| {
+            let known = self.followers.get(node).copied().unwrap_or_default();
+            (*node, Follower { is_in_sync: assignment.in_sync.contains(node), is_joining: known.is_joining && self.has_proposed, ..known })
+        };
+        self.followers = assignment.followers.iter().map(follower).collect();
+        (self.in_sync_min, self.partition_epoch) = (assignment.in_sync_min, assignment.partition_epoch);
+    }
+
+    /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
+    pub(super) fn report(&mut self, (node, online_since): OnlineNode, ends: LogEnds) {
+        if let Some(follower) = self.followers.get_mut(&node) {
+            follower.reported = Some((ends, online_since));
+        }
+    }
+
+    pub(super) fn has_any(&self) -> bool {
+        !self.followers.is_empty()
+    }
+
+    /// The number of in-sync replicas and their minimum, if there are too few.
+    pub(super) fn shortage(&self) -> Option<(usize, usize)> {
+        let in_sync = 1 + self.followers.values().filter(|follower| follower.is_in_sync).count();
+        (in_sync < self.in_sync_min).then_some((in_sync, self.in_sync_min))
+    }
+
+    /// The offset below which the leader and all followers that may be elected have the records; `None` if too few are in sync.
+    pub(super) fn replicated(&self, own: LogEnds, durability: Durability) -> Option<Offset> {
+        let electable = self.followers.values().filter(|follower| follower.is_in_sync || follower.is_joining);
+        self.shortage().is_none().then(|| electable.map(|follower| follower.end(durability)).fold(counted(own, durability), Offset::min))
+    }
+
+    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what was the end of the leader's log. A follower joins if its
+    /// node is online and it has reached `complete`, below which all acknowledged records are.
+    ///
+    /// Also returns when to ask again, unless something happens before.
+    pub(super) fn review(
+        &mut self,
+        review: Review<'_>,
+        durability: Durability,
+        complete: Offset,
+        log_end: Offset,
+    ) -> (Option<Proposal>, Option<Instant>) {
+        if self.followers.is_empty() || self.has_proposed {
+            return (None, None);
+        }
+        let (now, published) = ((review.now)(), review.metadata.borrow());
+        let (mut leaving, mut joining, mut next) = (Vec::new(), Vec::new(), None::<Instant>);
+        for (node, follower) in &mut self.followers {
+            let end = follower.end(durability);
+            let still_behind = follower.behind.filter(|(target, _)| end < *target);
+            follower.behind = still_behind.or((end < log_end).then_some((log_end, now))).filter(|_| follower.is_in_sync);
+            match follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max) {
+                Some(deadline) if deadline <= now => leaving.push(*node),
+                deadline => next = next.into_iter().chain(deadline).min(),
+            }
+            let online = follower.reported.map(|(_, since)| since).filter(|since| published.image.online_since(*node) == Some(*since));
+            if let Some(since) = online.filter(|_| !follower.is_in_sync && end >= complete) {
+                follower.is_joining = true;
+                joining.push((*node, since));
+            }
+        }
+        self.has_proposed = !(leaving.is_empty() && joining.is_empty());
+        if self.has_proposed { (Some(Proposal { partition_epoch: self.partition_epoch, leaving, joining }), None) } else { (None, next) }
+    }
+}
+
+/// The proposals of a node's partitions that wait for the controller: at most one for each partition.
+#[derive(Debug, Default)]
+pub(crate) struct Proposals {
+    waiting: Mutex<BTreeMap<PartitionId, Proposal>>,
+    added: Notify,
+}
+
+impl Proposals {
+    pub(super) fn add(&self, partition: PartitionId, proposal: Option<Proposal>) {
+        if let Some(proposal) = proposal {
+            self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, proposal);
+            self.added.notify_one();
+        }
+    }
+
+    /// Waits for proposals, and takes as many as one command can have.
+    pub(crate) async fn take(&self) -> Vec<InSyncChange> {
+        let change =
+            |(partition, Proposal { partition_epoch, leaving, joining })| InSyncChange { partition, partition_epoch, leaving, joining };
+        loop {
+            let changes: Vec<_> = {
+                let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                std::iter::from_fn(|| waiting.pop_first()).take(CHANGES_MAX).map(change).collect()
+            };
+            if !changes.is_empty() {
+                return changes;
+            }
+            self.added.notified().await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

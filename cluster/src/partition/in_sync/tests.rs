@@ -1,0 +1,89 @@
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::LeaderEpoch;
+
+use super::*;
+use crate::metadata::image::{MetadataImage, Node, NodeState};
+use crate::partition::role::RoleChange;
+
+const TWO: NodeId = NodeId::new(2);
+const THREE: NodeId = NodeId::new(3);
+/// The entry that has put both followers online.
+const SINCE: u64 = 7;
+
+fn ends(end: u64) -> LogEnds {
+    LogEnds { log_end: Offset::new(end + 1).unwrap(), synced_end: Offset::new(end).unwrap() }
+}
+
+fn assignment(in_sync: &[NodeId], partition_epoch: u32) -> Assignment {
+    let all = Assignment::all_in_sync(RoleChange::Leading { epoch: LeaderEpoch::ZERO }, &[TWO, THREE]);
+    Assignment { in_sync: in_sync.to_vec(), in_sync_min: 2, partition_epoch, ..all }
+}
+
+fn leader_of(in_sync: &[NodeId]) -> InSync {
+    let mut followers = InSync::default();
+    followers.assign(&assignment(in_sync, 0));
+    followers
+}
+
+/// Reviews with the leader's log ending at `log_end`, and all acknowledged records below `complete`.
+fn review(followers: &mut InSync, now: fn() -> Instant, complete: u64, log_end: u64) -> Option<(Vec<NodeId>, Vec<OnlineNode>)> {
+    let node = |node_id| Node {
+        node_id,
+        client_address: String::new(),
+        peer_address: None,
+        rack: None,
+        directory_id: uuid::Uuid::nil(),
+        broker_epoch: 1,
+        process: None,
+        state: NodeState::Online,
+        since: SINCE,
+        is_drained: false,
+    };
+    let image = MetadataImage { nodes: [TWO, THREE].map(|id| (id, node(id))).into(), ..MetadataImage::default() };
+    let metadata = &watch::channel(VersionedImage { version: 9, image: Arc::new(image) }).1;
+    let (proposal, _) = followers.review(Review { now, metadata }, Durability::Fsync, ends(complete).synced_end, ends(log_end).synced_end);
+    proposal.map(|proposal| (proposal.leaving, proposal.joining))
+}
+
+fn much_later() -> Instant {
+    Instant::now() + Duration::from_secs(60)
+}
+
+fn replicated(followers: &InSync) -> Option<u64> {
+    followers.replicated(ends(100), Durability::Fsync).map(Offset::get)
+}
+
+/// A follower that does not reach an earlier end of the leader's log in time leaves, but counts until the controller has decided. One that
+/// is always a little behind stays.
+#[test]
+fn lagging_followers_leave() {
+    let mut followers = leader_of(&[TWO, THREE]);
+    assert_eq!(review(&mut followers, Instant::now, 0, 10), None);
+    followers.report((TWO, SINCE), ends(10));
+    followers.report((THREE, SINCE), ends(9));
+    assert_eq!(review(&mut followers, much_later, 9, 20), Some((vec![THREE], vec![])));
+    assert_eq!((review(&mut followers, much_later, 9, 20), replicated(&followers)), (None, Some(9)));
+    followers.assign(&assignment(&[TWO], 1));
+    assert_eq!(replicated(&followers), Some(10));
+    followers.assign(&assignment(&[], 2));
+    assert_eq!((replicated(&followers), followers.shortage()), (None, Some((1, 2))));
+}
+
+/// A follower joins when it has synced all acknowledged records, as the process that is online. It counts from the proposal on.
+#[test]
+fn followers_join_when_they_have_caught_up() {
+    let mut followers = leader_of(&[TWO]);
+    followers.report((TWO, SINCE), ends(50));
+    for (since, end) in [(SINCE, 9), (SINCE - 1, 10)] {
+        followers.report((THREE, since), ends(end));
+        assert_eq!((review(&mut followers, Instant::now, 10, 50), replicated(&followers)), (None, Some(50)));
+    }
+    followers.report((THREE, SINCE), ends(10));
+    assert_eq!(review(&mut followers, Instant::now, 10, 50), Some((vec![], vec![(THREE, SINCE)])));
+    followers.assign(&assignment(&[TWO], 0));
+    assert_eq!(replicated(&followers), Some(10), "the controller may have added it");
+    followers.assign(&assignment(&[TWO], 1));
+    assert_eq!(replicated(&followers), Some(50), "it has not");
+}

@@ -1,0 +1,116 @@
+//! The leader's side of a replication session: the calls of one other node that wait, and those that are ready.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tidegate_types::NodeId;
+use tokio::sync::watch;
+use tokio::time::timeout;
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::metadata::command::PartitionId;
+use crate::partition::{OnlineNode, Partition};
+use crate::peer::replication::{EXCHANGE_WAIT_MAX, ReplicaRequest, ReplicaResponse, SessionId};
+
+/// A call that can be answered.
+#[derive(Debug)]
+pub(super) struct Ready {
+    pub(super) call: u64,
+    pub(super) request: ReplicaRequest,
+    /// `None` if the log has to be read for it.
+    pub(super) response: Option<ReplicaResponse>,
+}
+
+#[derive(Debug, Default)]
+struct Calls {
+    /// The latest call for each partition, with the task that waits for its partition.
+    open: HashMap<PartitionId, (u64, AbortOnDropHandle<()>)>,
+    ready: VecDeque<Ready>,
+    /// The number of exchanges so far.
+    exchanges: u64,
+}
+
+/// One session. Dropping it ends its calls.
+#[derive(Debug)]
+pub(super) struct Session {
+    follower: OnlineNode,
+    calls: Mutex<Calls>,
+    /// Wakes up the exchange that waits.
+    changes: watch::Sender<()>,
+}
+
+/// The current session of each follower.
+#[derive(Debug, Default)]
+pub(super) struct Sessions(Mutex<BTreeMap<NodeId, (SessionId, Arc<Session>)>>);
+
+impl Sessions {
+    /// Finds or begins a session; `None` if the follower has a later one.
+    pub(super) fn get(&self, follower: NodeId, id: SessionId) -> Option<Arc<Session>> {
+        let mut sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if sessions.get(&follower).is_none_or(|(known, _)| *known < id) {
+            let session = Session { follower: (follower, id.online_since), calls: Mutex::default(), changes: watch::Sender::new(()) };
+            sessions.insert(follower, (id, Arc::new(session)));
+        }
+        sessions.get(&follower).filter(|(known, _)| *known == id).map(|(_, session)| Arc::clone(session))
+    }
+
+    /// Ends all sessions.
+    pub(super) fn clear(&self) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    }
+}
+
+impl Session {
+    /// Takes a call. `partition` is `None` if it is not open on this node.
+    pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Option<Arc<Partition>>) {
+        let (session, follower) = (Arc::downgrade(self), self.follower);
+        let mut calls = self.calls();
+        let open = calls.open.entry((request.topic, request.partition));
+        // Exchanges can overtake each other.
+        if matches!(&open, std::collections::hash_map::Entry::Occupied(later) if later.get().0 > call) {
+            return;
+        }
+        let task = tokio::spawn(async move {
+            let response = match partition {
+                Some(partition) => partition.wait_for_follower(follower, request.leader_epoch, request.call).await,
+                None => Some(ReplicaResponse::NotLeading),
+            };
+            if let Some(session) = session.upgrade() {
+                session.calls().ready.push_back(Ready { call, request, response });
+                session.changes.send_replace(());
+            }
+        });
+        open.insert_entry((call, AbortOnDropHandle::new(task)));
+    }
+
+    /// Waits until a call is ready, until the next exchange arrives, or for [`EXCHANGE_WAIT_MAX`].
+    pub(super) async fn wait(&self) {
+        let number = {
+            let mut calls = self.calls();
+            calls.exchanges += 1;
+            calls.exchanges
+        };
+        self.changes.send_replace(());
+        let mut changes = self.changes.subscribe();
+        let is_over = |(): &()| {
+            let calls = self.calls();
+            calls.exchanges != number || !calls.ready.is_empty()
+        };
+        let _ = timeout(EXCHANGE_WAIT_MAX, changes.wait_for(is_over)).await;
+    }
+
+    /// Takes the call that has been ready for the longest time.
+    pub(super) fn take(&self) -> Option<Ready> {
+        let mut calls = self.calls();
+        let ready = calls.ready.pop_front()?;
+        let id = (ready.request.topic, ready.request.partition);
+        if calls.open.get(&id).is_some_and(|(call, _)| *call == ready.call) {
+            calls.open.remove(&id);
+        }
+        Some(ready)
+    }
+
+    fn calls(&self) -> MutexGuard<'_, Calls> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

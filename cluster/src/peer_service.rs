@@ -1,0 +1,42 @@
+//! Answers the calls of other nodes: passes each to the part of this node that it concerns.
+
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+
+use crate::broker::Broker;
+use crate::controller::Controller;
+use crate::peer::message::{Kind, MessageError, PeerError, PeerRequest, PeerResponse};
+
+/// What the peer listener calls. Calls about the metadata are answered while the broker starts.
+#[derive(Debug)]
+pub struct PeerService {
+    controller: Arc<Controller>,
+    broker: OnceLock<Broker>,
+}
+
+impl PeerService {
+    /// The service of a node whose broker has not started yet.
+    pub fn new(controller: Arc<Controller>) -> Arc<Self> {
+        Arc::new(Self { controller, broker: OnceLock::new() })
+    }
+
+    /// Answers calls about partitions too from now on. Only the first call has an effect.
+    pub fn set_broker(&self, broker: &Broker) {
+        self.broker.get_or_init(|| broker.clone());
+    }
+
+    /// Answers an encoded request with an encoded response.
+    ///
+    /// # Errors
+    /// [`MessageError`] if the request cannot be decoded.
+    pub async fn answer(&self, request: &Bytes) -> Result<Bytes, MessageError> {
+        let (request, from) = (PeerRequest::decode(request)?, self.controller.identity());
+        let response = match (request.kind, self.broker.get()) {
+            (Kind::Replicate, Some(broker)) => broker.answer_peer(&request).await,
+            (Kind::Replicate, None) => PeerResponse { from, result: Err(PeerError::Stopped("it is starting".to_owned())) },
+            _ => PeerResponse { from, result: Box::pin(self.controller.answer(&request)).await },
+        };
+        Ok(response.encode())
+    }
+}

@@ -1,0 +1,246 @@
+//! `dev`: runs a cluster on this machine. Each node is a process of its own, with a folder:
+//!
+//! ```text
+//!   DIR/secret        cluster.secret
+//!   DIR/<n>/node.toml written at the first start; `tidegate serve --config` starts the node with it
+//!           pid       the process id, written by the node
+//!           log       standard error of the node
+//!           data/     the data directory
+//! ```
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tidegate_cli::output::Output;
+use tidegate_cli::signals::Signals;
+use tidegate_cli::{Failure, Session, status_text};
+use tidegate_client::{Client, ClusterDescription};
+
+use super::serve::keep_files_private;
+use crate::start::random_uuid;
+
+/// The distance between the ports of a node's client listener and its peer listener.
+const PEER_PORT_OFFSET: u16 = 10;
+/// The time between two looks at the nodes.
+const INTERVAL: Duration = Duration::from_millis(100);
+/// Looks between two updates of the status view.
+const LOOKS_PER_VIEW: u32 = 5;
+/// The time for a node's answer. A paused node must not stop the view.
+const CALL_TIMEOUT: Duration = Duration::from_millis(500);
+/// The time after which a node that has not stopped is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(15);
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  tidegate dev\n  tidegate dev --nodes 5 --port 9000 --data-dir /tmp/cluster")]
+pub(crate) struct DevArguments {
+    /// The number of nodes
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(PEER_PORT_OFFSET)))]
+    nodes: u16,
+    /// The client port of node 1; the next nodes have the next ports, and each peer port is 10 higher
+    #[arg(long, default_value_t = 8080, value_parser = clap::value_parser!(u16).range(1..=i64::from(u16::MAX - 2 * PEER_PORT_OFFSET)))]
+    port: u16,
+    /// The folder for the configurations and the data of all nodes
+    #[arg(long, value_name = "DIR", default_value = "./tidegate-cluster")]
+    data_dir: PathBuf,
+}
+
+/// A node of the cluster.
+#[derive(Debug)]
+struct Node {
+    id: u16,
+    folder: PathBuf,
+    client: Client,
+    /// The process that this command has started, until it ends.
+    child: Option<Child>,
+    /// Whether that process has served. If not, the folder may belong to the nodes of another `dev`.
+    was_ready: bool,
+}
+
+pub(super) fn run(arguments: &DevArguments, session: &Session) -> Result<(), Failure> {
+    keep_files_private();
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let (mut signals, mut nodes) = (runtime.block_on(async { Signals::listen() })?, Vec::new());
+    let outcome = start(arguments, &session.output, &mut nodes).and_then(|()| {
+        runtime.block_on(async {
+            tokio::select! {
+                failure = watch(&mut nodes, arguments, &session.output) => failure,
+                _ = signals.next() => Ok(()),
+            }
+        })
+    });
+    // This closes the connections to the nodes, which would wait for that.
+    drop(runtime);
+    stop(&mut nodes);
+    outcome
+}
+
+fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Result<(), Failure> {
+    let root = std::path::absolute(&arguments.data_dir).map_err(failed(&arguments.data_dir))?;
+    fs::create_dir_all(&root).map_err(failed(&root))?;
+    let secret = random_uuid().map_err(|error| Failure::Local(error.to_string()))?;
+    keep_or_write(&root.join("secret"), &format!("{}\n", secret.simple()))?;
+    for id in 1..=arguments.nodes {
+        let (folder, port) = (root.join(id.to_string()), arguments.port + id - 1);
+        let (file, log) = (folder.join("node.toml"), folder.join("log"));
+        fs::create_dir_all(&folder).map_err(failed(&folder))?;
+        if !keep_or_write(&file, &configuration(arguments, id, &root))?.contains(&format!("CLIENT://127.0.0.1:{port},")) {
+            return Err(Failure::Usage(format!("{} has another port than {port}; give the --port of the first start", file.display())));
+        }
+        let client = Client::new(&format!("http://127.0.0.1:{port}"))?;
+        let mut command = Command::new(std::env::current_exe()?);
+        command.arg("serve").arg("--config").arg(&file).stdin(Stdio::null()).stdout(Stdio::null());
+        command.stderr(fs::File::options().create(true).append(true).open(&log).map_err(failed(&log))?);
+        if output.is_screen() {
+            // Ctrl-C then reaches only this process. A node that got two signals would stop without closing its logs.
+            std::os::unix::process::CommandExt::process_group(&mut command, 0);
+        }
+        nodes.push(Node { id, folder, client, child: Some(command.spawn()?), was_ready: false });
+    }
+    Ok(())
+}
+
+fn configuration(arguments: &DevArguments, id: u16, root: &Path) -> String {
+    let peer = |id: u16| format!("127.0.0.1:{}", arguments.port + id - 1 + PEER_PORT_OFFSET);
+    let path = |path: &str| root.join(path).to_string_lossy().into_owned();
+    let founders: Vec<_> = (1..=arguments.nodes).map(|id| format!("{id}@{}", peer(id))).collect();
+    let texts = [
+        ("listeners", format!("CLIENT://127.0.0.1:{},PEER://{}", arguments.port + id - 1, peer(id))),
+        ("controller.quorum.voters", founders.join(",")),
+        ("cluster.secret.file", path("secret")),
+        ("log.dirs", path(&format!("{id}/data"))),
+        ("pid.file", path(&format!("{id}/pid"))),
+    ];
+    let lines = texts.into_iter().map(|(key, value)| format!("{key} = {}\n", toml::Value::from(value)));
+    format!("node.id = {id}\n{}", lines.collect::<String>())
+}
+
+/// Writes a file unless it exists. Returns its content.
+fn keep_or_write(path: &Path, content: &str) -> Result<String, Failure> {
+    if !path.exists() {
+        tidegate_storage::io::write_atomically(&tidegate_storage::io::RealIo, path, content.as_bytes()).map_err(failed(path))?;
+    }
+    fs::read_to_string(path).map_err(failed(path))
+}
+
+fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
+    move |error| Failure::Local(format!("{}: {error}", path.display()))
+}
+
+/// Prints `ready` when the cluster is, and then shows its status. Returns only after an error.
+async fn watch(nodes: &mut [Node], arguments: &DevArguments, output: &Output) -> Result<(), Failure> {
+    let mut said = String::new();
+    for look in 1_u32.. {
+        if let Some(node) = nodes.iter_mut().find_map(|node| node.has_ended().then_some(&*node)) {
+            let log = fs::read_to_string(node.folder.join("log")).unwrap_or_default();
+            let last: Vec<_> = log.lines().rev().take(3).collect();
+            return Err(Failure::Local(format!(
+                "node {} did not start:\n{}",
+                node.id,
+                last.into_iter().rev().collect::<Vec<_>>().join("\n")
+            )));
+        }
+        let Some(reason) = why_not_ready(nodes).await else { break };
+        if look % 50 == 0 && reason != said {
+            output.note(&reason);
+            said = reason;
+        }
+        tokio::time::sleep(INTERVAL).await;
+    }
+    for node in nodes.iter_mut() {
+        node.was_ready = true;
+        output.text(&format!("node {}  http://127.0.0.1:{}  {}", node.id, arguments.port + node.id - 1, node.folder.display()))?;
+    }
+    output.text("ready")?;
+    let mut rows = 0;
+    loop {
+        for node in nodes.iter_mut().filter_map(|node| node.has_ended().then_some(&*node)).filter(|_| !output.is_screen()) {
+            output.note(&format!("node {} has ended; to start it again: {}", node.id, node.command()));
+        }
+        if output.is_screen() {
+            rows = output.redraw(rows, &view(nodes, output).await)?;
+        }
+        tokio::time::sleep(LOOKS_PER_VIEW * INTERVAL).await;
+    }
+}
+
+/// `None` if each node sees a controller, all nodes online, and the voters.
+async fn why_not_ready(nodes: &[Node]) -> Option<String> {
+    for node in nodes {
+        // The ports may belong to the nodes of another `dev`, while these are about to fail.
+        let own = node.child.as_ref().map(|child| format!("{}\n", child.id()));
+        if fs::read_to_string(node.folder.join("pid")).ok() != own {
+            return Some(format!("waiting for node {} to start", node.id));
+        }
+        let cluster = match node.describe().await {
+            Ok(cluster) => cluster,
+            Err(reason) => return Some(format!("waiting for node {}: {reason}", node.id)),
+        };
+        let is_online = |node: &Node| cluster.nodes.iter().any(|known| known.node_id == u64::from(node.id) && known.state != "fenced");
+        let size = node.client.cluster_config().await.ok().and_then(|config| config.get("controller.quorum.size")?.value.parse().ok());
+        let voters = ((nodes.len() - 1) / 2 * 2 + 1).min(size.unwrap_or(1));
+        if cluster.controller.is_none() || !nodes.iter().all(is_online) || cluster.voters.len() < voters {
+            return Some(format!("waiting for the cluster to form; see {}", node.folder.join("log").display()));
+        }
+    }
+    None
+}
+
+async fn view(nodes: &[Node], output: &Output) -> String {
+    let (mut cluster, mut hints) = (None::<ClusterDescription>, String::new());
+    for node in nodes {
+        match node.describe().await {
+            Ok(seen) if cluster.as_ref().is_none_or(|known| known.metadata_version < seen.metadata_version) => cluster = Some(seen),
+            Ok(_) => {}
+            Err(_) if node.process().is_none() => hints += &format!("node {} has ended; to start it again: {}\n", node.id, node.command()),
+            Err(reason) => hints += &format!("node {}: {reason}\n", node.id),
+        }
+    }
+    let status = cluster.map_or_else(|| "no node answers".to_owned(), |cluster| status_text(output.look(), &cluster));
+    format!("\n{status}\n\n{hints}Ctrl-C stops all nodes.")
+}
+
+fn stop(nodes: &mut [Node]) {
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    let signal = |nodes: &[Node], signal| nodes.iter().filter_map(Node::process).for_each(|pid| _ = kill_process(pid, signal));
+    signal(nodes, Signal::TERM);
+    // A paused node handles no other signal.
+    signal(nodes, Signal::CONT);
+    while nodes.iter().any(|node| node.process().is_some()) {
+        if Instant::now() >= deadline {
+            signal(nodes, Signal::KILL);
+        }
+        std::thread::sleep(INTERVAL / 5);
+        nodes.iter_mut().for_each(|node| _ = node.has_ended());
+    }
+}
+
+impl Node {
+    /// Returns true once, when the process that this command has started has ended.
+    fn has_ended(&mut self) -> bool {
+        self.child.take_if(|child| !matches!(child.try_wait(), Ok(None))).is_some()
+    }
+
+    /// The node's process: the one that this command has started or, after its end, one that was started by hand.
+    fn process(&self) -> Option<Pid> {
+        if let Some(child) = &self.child {
+            return Some(Pid::from_child(child));
+        }
+        let pid: i32 = fs::read_to_string(self.folder.join("pid")).ok().filter(|_| self.was_ready)?.trim().parse().ok()?;
+        // The id may belong to another program by now. The node has the lock of its data directory open.
+        let lock = fs::canonicalize(self.folder.join("data/.lock")).ok()?;
+        let mut files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();
+        Pid::from_raw(pid).filter(|_| files.any(|file| fs::read_link(file.path()).is_ok_and(|target| target == lock)))
+    }
+
+    fn command(&self) -> String {
+        format!("tidegate serve --config {}", self.folder.join("node.toml").display())
+    }
+
+    async fn describe(&self) -> Result<ClusterDescription, String> {
+        let answer = tokio::time::timeout(CALL_TIMEOUT, self.client.describe_cluster()).await;
+        answer.map_err(|_| "it does not answer".to_owned())?.map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,180 @@
+//! A node's part in its cluster: the metadata quorum and, if the node has peers, their listener and the controller's tasks.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_api::listen;
+use tidegate_api::peer::{self, HttpTransport, PeerSecret};
+use tidegate_cluster::Broker;
+use tidegate_cluster::controller::{Controller, MemberConfig, MemberStatus, WatchedTransport};
+use tidegate_cluster::metadata::image::{ClusterSecret, VersionedImage};
+use tidegate_cluster::metadata::quorum::{Bootstrap, MetadataQuorum, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
+use tidegate_cluster::peer::{NoPeers, Transport};
+use tidegate_cluster::peer_service::PeerService;
+use tidegate_storage::Store;
+use tidegate_storage::kv::KvStore;
+use tidegate_types::{ClusterId, NodeId};
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use crate::config::{Config, PeerConfig};
+use crate::start::{StartError, advertised_address, off_runtime, random, random_uuid};
+
+/// How long a founder of a new cluster waits for the others before it serves clients.
+const FOUNDERS_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The running parts.
+#[derive(Debug)]
+pub(crate) struct Membership {
+    quorum: Arc<RaftQuorum>,
+    transport: Arc<dyn Transport>,
+    peers: Option<Peers>,
+}
+
+/// The parts of a node that has a peer listener.
+#[derive(Debug)]
+struct Peers {
+    address: String,
+    /// The founders, if this is the first start of one of them.
+    awaited: BTreeSet<NodeId>,
+    controller: Arc<Controller>,
+    service: Arc<PeerService>,
+    stop: oneshot::Sender<()>,
+    listener: JoinHandle<()>,
+}
+
+impl Membership {
+    /// Opens the metadata store. A node with an empty one founds a cluster at once unless its configuration names other nodes.
+    pub(crate) async fn start(config: &Config, store: &Store) -> Result<Self, StartError> {
+        let belongs_to = store.identity().cluster_id;
+        if let Some((configured, actual)) = config.cluster_id.zip(belongs_to).filter(|(configured, actual)| configured != actual) {
+            return Err(StartError::Refused(format!("cluster.id is {configured}, but the data directory belongs to cluster {actual}")));
+        }
+        let new_cluster = (config.cluster_id.unwrap_or(ClusterId::new(random_uuid()?)), ClusterSecret::new(random()?));
+        let Some(peers) = &config.peers else {
+            let transport: Arc<dyn Transport> = Arc::new(NoPeers);
+            let quorum = start_quorum(config, store, None, Some(new_cluster), Arc::clone(&transport)).await?;
+            return Ok(Self { quorum, transport, peers: None });
+        };
+        Box::pin(Self::with_peers(config, peers, store, new_cluster)).await
+    }
+
+    async fn with_peers(
+        config: &Config,
+        peers: &PeerConfig,
+        store: &Store,
+        new_cluster: (ClusterId, ClusterSecret),
+    ) -> Result<Self, StartError> {
+        let refuse = |source| StartError::Listen { address: peers.listener.clone(), source };
+        let listener = listen(&peers.listener.host, peers.listener.port).await.map_err(refuse)?;
+        let address = advertised_address(peers.advertised.as_ref(), &peers.listener, listener.local_addr().map_err(refuse)?);
+        let secret = PeerSecret::new(peers.secret.as_ref().map_or("", |secret| &secret.0));
+        let transport = WatchedTransport::new(Arc::new(HttpTransport::new(secret.clone(), peers.routes.clone())));
+        let alone = Some(new_cluster).filter(|_| !peers.knows_others(config.node_id));
+        let quorum = start_quorum(config, store, Some(address.clone()), alone, Arc::clone(&transport) as _).await?;
+        let belongs_to = store.identity().cluster_id;
+        let member = MemberConfig {
+            peer_address: address.clone(),
+            cluster_id: belongs_to.or(config.cluster_id),
+            new_cluster: belongs_to.is_none().then_some(new_cluster),
+            founders: peers.founders.clone(),
+            seeds: peers.seeds.clone(),
+            has_secret: peers.secret.is_some(),
+            joins_itself: peers.joins_itself,
+        };
+        let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport));
+        let (service, (stop, stopped)) = (PeerService::new(Arc::clone(&controller)), oneshot::channel());
+        let listener = tokio::spawn(peer::serve(listener, secret, Arc::clone(&service), async { _ = stopped.await }));
+        tracing::info!(%address, "listening for other nodes");
+        let is_new_founder = belongs_to.is_none() && peers.founders.contains_key(&config.node_id);
+        let awaited = peers.founders.keys().copied().filter(|_| is_new_founder).collect();
+        Ok(Self { quorum, transport, peers: Some(Peers { address, awaited, controller, service, stop, listener }) })
+    }
+
+    /// Waits until the node is a member of a cluster with a controller. `waiting` gets each new reason for the wait, and `None` at its end.
+    pub(crate) async fn join(&self, waiting: impl Fn(Option<String>)) -> Result<(), StartError> {
+        let Some(peers) = &self.peers else { return Ok(()) };
+        let mut statuses = peers.controller.status();
+        loop {
+            match statuses.borrow_and_update().clone() {
+                MemberStatus::Waiting(reason) => waiting(Some(reason)),
+                MemberStatus::Member => break,
+                MemberStatus::Refused(reason) => return Err(StartError::Refused(reason)),
+            }
+            // An error is impossible: the sender belongs to the controller.
+            let _ = statuses.changed().await;
+        }
+        waiting(None);
+        Ok(())
+    }
+
+    /// Answers the followers of the broker's partitions from now on. In a new cluster it then waits for the other founders, because a topic
+    /// that is created before they have registered gets fewer replicas.
+    pub(crate) async fn serve_partitions(&self, broker: &Broker) {
+        let Some(peers) = &self.peers else { return };
+        peers.service.set_broker(broker);
+        let has_all = |published: &VersionedImage| peers.awaited.iter().all(|node| published.image.nodes.contains_key(node));
+        let mut metadata = self.quorum.watch();
+        let _ = tokio::time::timeout(FOUNDERS_TIMEOUT, metadata.wait_for(has_all)).await;
+    }
+
+    /// Waits until the cluster no longer accepts the node. Returns the reason.
+    pub(crate) async fn until_refused(&self) -> String {
+        if let Some(mut statuses) = self.peers.as_ref().map(|peers| peers.controller.status()) {
+            while statuses.changed().await.is_ok() {
+                if let MemberStatus::Refused(reason) = &*statuses.borrow() {
+                    return reason.clone();
+                }
+            }
+        }
+        std::future::pending().await
+    }
+
+    pub(crate) fn quorum(&self) -> Arc<dyn MetadataQuorum> {
+        Arc::clone(&self.quorum) as _
+    }
+
+    pub(crate) fn controller(&self) -> Option<Arc<Controller>> {
+        self.peers.as_ref().map(|peers| Arc::clone(&peers.controller))
+    }
+
+    pub(crate) fn transport(&self) -> Arc<dyn Transport> {
+        Arc::clone(&self.transport)
+    }
+
+    /// The address that other nodes are told to use.
+    pub(crate) fn peer_address(&self) -> Option<String> {
+        self.peers.as_ref().map(|peers| peers.address.clone())
+    }
+
+    /// Stops all parts, and closes the metadata store.
+    pub(crate) async fn stop(self) {
+        if let Some(peers) = self.peers {
+            peers.controller.stop().await;
+            drop(peers.stop);
+            // The task is never cancelled, and a panic would end the process.
+            let _ = peers.listener.await;
+        }
+        self.quorum.shutdown().await;
+    }
+}
+
+/// With `new_cluster`, an empty store founds that cluster.
+async fn start_quorum(
+    config: &Config,
+    store: &Store,
+    peer_address: Option<String>,
+    new_cluster: Option<(ClusterId, ClusterSecret)>,
+    transport: Arc<dyn Transport>,
+) -> Result<Arc<RaftQuorum>, StartError> {
+    let (path, node_id, store_id) = (store.metadata_path(), config.node_id, random_uuid()?);
+    let kv = off_runtime(move || KvStore::open(&path, node_id, store_id)).await?;
+    let raft = RaftConfig {
+        peer_address,
+        first_start: new_cluster.map_or(Bootstrap::WaitToBeAdded, |(cluster_id, secret)| Bootstrap::Found { cluster_id, secret }),
+        timings: RaftTimeouts::with_election(config.election_timeout),
+        compaction: RaftSnapshotPolicy::default(),
+    };
+    Ok(Arc::new(RaftQuorum::start(raft, Arc::new(kv), transport).await?))
+}

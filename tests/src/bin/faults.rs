@@ -1,0 +1,107 @@
+//! `make faults`: measures failovers of three nodes with default settings, and fails if something that was acknowledged is lost.
+//!
+//! Arguments: any of `kill`, `pause`, `partition` and `scale`; by default all. Environment variables: `ROUNDS` for each fault and kind of
+//! node, `TOPICS` with 10 partitions each for `scale`.
+
+#![expect(clippy::print_stdout, reason = "this is what whoever runs it reads")]
+
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, bail, ensure};
+use serde_json::{Value, json};
+use tidegate_tests::failover::{self, Account, Fault, load};
+use tidegate_tests::nodes::Nodes;
+use tidegate_tests::usage::{cpu_seconds, resident_mib};
+
+/// The time over which the processor time of idle nodes is measured.
+const IDLE: Duration = Duration::from_secs(10);
+
+fn setting(name: &str, otherwise: usize) -> anyhow::Result<usize> {
+    std::env::var(name)
+        .ok()
+        .filter(|text| !text.is_empty())
+        .map_or(Ok(otherwise), |text| text.parse().with_context(|| format!("{name}={text}")))
+}
+
+fn main() -> anyhow::Result<()> {
+    let mut runs: Vec<String> = std::env::args().skip(1).collect();
+    if runs.is_empty() {
+        runs = ["kill", "pause", "partition", "scale"].map(str::to_owned).into();
+    }
+    for run in runs {
+        let fault = match run.as_str() {
+            "kill" => Fault::Kill,
+            "pause" => Fault::Pause,
+            "partition" => Fault::Partition,
+            "scale" => {
+                scale(setting("TOPICS", 1_000)?)?;
+                continue;
+            }
+            other => bail!("there is no run '{other}'"),
+        };
+        let account = failover::run(fault, setting("ROUNDS", 100)?)?;
+        let load::Checked { changes, records, terms } = account.checked;
+        println!(
+            "{}\n{account}\n{changes} changes and {records} records acknowledged, none lost; {terms} terms, one controller each\n",
+            Account::HEAD
+        );
+    }
+    Ok(())
+}
+
+/// Creates many topics with three replicas, and kills the controller three times.
+fn scale(topics: usize) -> anyhow::Result<()> {
+    let mut nodes = Nodes::new(3)?;
+    // Each partition keeps a file open.
+    nodes.set_all("limit.connections", "1000").start_all()?;
+    let (at, begun) = (nodes.at, Instant::now());
+    for topic in 0..topics {
+        let answer = at.call(2, "PUT", &format!("/v1/topics/t{topic}"), &json!({"partitions": 10}))?;
+        ensure!(answer.status == 201, "{}", answer.text());
+    }
+    println!("{topics} topics of 10 partitions with 3 replicas, created one after the other: {:.1} s", begun.elapsed().as_secs_f64());
+    let last = format!("t{}", topics - 1);
+    write_to_all(&nodes, 2, &last)?;
+    nodes.healthy()?;
+    let cpu = |nodes: &Nodes| [1, 2, 3].into_iter().map(|node| cpu_seconds(nodes.pid(node))).sum::<anyhow::Result<f64>>();
+    let before = cpu(&nodes)?;
+    std::thread::sleep(IDLE);
+    let memory = [1, 2, 3].into_iter().map(|node| resident_mib(nodes.pid(node))).collect::<anyhow::Result<Vec<_>>>()?;
+    let (load, quorum) = ((cpu(&nodes)? - before) / 3.0 / IDLE.as_secs_f64(), at.look(1, "/v1/cluster/quorum").context("no quorum")?);
+    println!(
+        "memory {memory:?} MiB; idle {:.1} % of a core for each node; snapshot {} bytes; term {}",
+        100.0 * load,
+        quorum["metadata_bytes"],
+        quorum["term"]
+    );
+    for _ in 0..3 {
+        let victim = nodes.healthy()?;
+        let (other, begun) = (victim % 3 + 1, Instant::now());
+        nodes.kill(victim)?;
+        nodes.shows(other, "/v1/cluster", |cluster| cluster["controller"].as_u64().is_some_and(|node| node != u64::from(victim)))?;
+        let controller = begun.elapsed();
+        let cluster = nodes.shows(other, "/v1/cluster", |cluster| cluster["nodes"][usize::from(victim) - 1]["state"] == "fenced")?;
+        let leaders = begun.elapsed();
+        ensure!(cluster["offline_partitions"] == 0, "{cluster}");
+        write_to_all(&nodes, other, &last)?;
+        let (written, begun) = (begun.elapsed(), Instant::now());
+        nodes.start_all()?;
+        let (back, term) = (begun.elapsed(), at.look(other, "/v1/cluster/quorum").unwrap_or_default()["term"].clone());
+        println!(
+            "controller killed: new controller {controller:.2?}, new leaders {leaders:.2?}, last topic written {written:.2?}; back in sync after {back:.2?}; term {term}"
+        );
+        at.call(other, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
+        write_to_all(&nodes, other, &last)?;
+    }
+    nodes.same_metadata()
+}
+
+/// Writes a record to each partition of a topic.
+fn write_to_all(nodes: &Nodes, node: u8, topic: &str) -> anyhow::Result<()> {
+    let body: Value = json!({"records": [{"value": 1}]});
+    (0..10).try_for_each(|partition| {
+        let target = format!("/v1/topics/{topic}/partitions/{partition}/records");
+        let write = || nodes.at.call(load::leader(nodes.at, node, topic, partition)?, "POST", &target, &body).ok();
+        nodes.until(&target, || write().filter(|answer| answer.status == 200)).map(|_| ())
+    })
+}

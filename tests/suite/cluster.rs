@@ -1,0 +1,90 @@
+//! Clusters of real processes: failovers, and what the tests of their other subjects share.
+
+mod dev;
+mod joins;
+mod members;
+mod partitions;
+mod power_cuts;
+mod upgrades;
+
+use serde_json::{Value, json};
+use tidegate_tests::failover::load::{self, Load};
+use tidegate_tests::failover::{self, Fault};
+use tidegate_tests::http::Answer;
+use tidegate_tests::nodes::Nodes;
+use tidegate_tests::process;
+
+/// Sends a request, and again while the cluster has no controller: a busy machine can cause an election at any time.
+#[track_caller]
+fn call(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Answer {
+    let is_decided = |answer: &Answer| !["leader-unavailable", "metadata-unavailable", "starting"].contains(&answer.code().as_str());
+    nodes.until(target, || nodes.at.call(node, method, target, body).ok().filter(is_decided)).unwrap()
+}
+
+/// As [`call`], for a request that must succeed.
+#[track_caller]
+fn must(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Value {
+    let answer = call(nodes, node, method, target, body);
+    assert!(answer.status < 300, "{method} {target}: {}", answer.text());
+    answer.json()
+}
+
+/// Runs a command against a node, and again while the cluster has no controller. Returns the exit code and all output.
+fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
+    let server = format!("http://{}", nodes.at.client(node));
+    let arguments: Vec<_> = words.split(' ').chain(["--server", &server]).collect();
+    let run = || process::run(&arguments).ok().map(|(code, out, err)| (code.unwrap_or(-1), out + &err));
+    nodes.until(words, || run().filter(|(_, said)| !said.contains("no controller that") && !said.contains("did not answer"))).unwrap()
+}
+
+/// Writes a record to the leader of partition 0, until it is acknowledged.
+#[track_caller]
+fn write(nodes: &Nodes, node: u8, topic: &str, value: &Value) {
+    let (target, body) = (format!("/v1/topics/{topic}/partitions/0/records"), json!({"records": [{"value": value}]}));
+    let write = || nodes.at.call(load::leader(nodes.at, node, topic, 0)?, "POST", &target, &body).ok();
+    nodes.until(&target, || write().filter(|answer| answer.status == 200)).unwrap();
+}
+
+/// The values of partition 0. A write that was repeated counts once.
+fn values(nodes: &Nodes, node: u8, topic: &str) -> Vec<Value> {
+    let mut values: Vec<_> = load::read(nodes, node, topic, 0).unwrap().into_iter().map(|(_, value)| value).collect();
+    values.dedup();
+    values
+}
+
+/// `make faults` does each of these 100 times, and measures them.
+#[test]
+fn a_killed_node_is_survived() {
+    failover::run(Fault::Kill, 3).unwrap();
+}
+
+#[test]
+fn a_paused_node_is_survived() {
+    failover::run(Fault::Pause, 1).unwrap();
+}
+
+#[test]
+fn a_node_that_is_cut_off_is_survived() {
+    failover::run(Fault::Partition, 1).unwrap();
+}
+
+/// After all nodes were killed and started in any order, they have the same metadata, and every partition has a leader and all replicas.
+#[test]
+fn all_nodes_are_killed_and_started_in_every_order() {
+    let mut nodes = Nodes::running(3).unwrap();
+    let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
+    let orders = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
+    for (killed, [first, second, third]) in orders.into_iter().rev().cycle().skip(1).zip(orders) {
+        load.progresses(&nodes).unwrap();
+        killed.into_iter().try_for_each(|node| nodes.kill(node)).unwrap();
+        nodes.start(first).unwrap();
+        let is_waiting = |answer: &Answer| answer.code() == "starting" && answer.text().contains("without a majority");
+        nodes.until("one node alone waits", || nodes.at.call(first, "GET", "/readyz", &Value::Null).ok().filter(is_waiting)).unwrap();
+        nodes.start(second).unwrap();
+        nodes.shows(second, "/readyz", |_| true).unwrap();
+        nodes.start(third).unwrap();
+        nodes.healthy().unwrap();
+    }
+    load.check(&nodes, 1).unwrap();
+    nodes.same_metadata().unwrap();
+}

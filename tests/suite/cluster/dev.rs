@@ -1,0 +1,70 @@
+//! `tidegate dev`.
+
+use std::io::{BufRead, BufReader};
+use std::net::{SocketAddr, TcpListener};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use tidegate_tests::http::{self, Request};
+use tidegate_tests::process;
+
+/// A child that gets SIGTERM when the test ends.
+struct Running(Child);
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        if matches!(self.0.try_wait(), Ok(None)) {
+            let _ = (kill_process(Pid::from_child(&self.0), Signal::TERM), self.0.wait());
+        }
+    }
+}
+
+fn start(arguments: &[&str]) -> Running {
+    Running(Command::new(process::binary().unwrap()).args(arguments).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
+}
+
+fn until_ready(dev: &mut Running) {
+    assert!(BufReader::new(dev.0.stdout.as_mut().unwrap()).lines().any(|line| line.unwrap() == "ready"));
+}
+
+fn pid(folder: &Path, node: u16) -> Pid {
+    Pid::from_raw(std::fs::read_to_string(folder.join(format!("{node}/pid"))).unwrap().trim().parse().unwrap()).unwrap()
+}
+
+/// Three nodes start on the ports and in the folders that were asked for. A killed one starts again from its file. Ctrl-C ends all, and the
+/// next start finds the data.
+#[test]
+fn dev_runs_three_nodes() {
+    // Below the ports that the system assigns.
+    let is_free = |port: &u16| [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpListener::bind(("127.0.0.1", port + offset)).is_ok());
+    let (port, folder) = ((23_000..30_000).step_by(20).find(is_free).unwrap(), tempfile::tempdir().unwrap());
+    let (text, path, at) =
+        (port.to_string(), folder.path().to_str().unwrap(), |node: u16| SocketAddr::from(([127, 0, 0, 1], port + node - 1)));
+    let arguments = ["dev", "--nodes", "3", "--port", &text, "--data-dir", path];
+    let mut dev = start(&arguments);
+    until_ready(&mut dev);
+    let cluster = http::get(at(3), "/v1/cluster").unwrap().json();
+    assert_eq!((&cluster["voters"], &cluster["nodes"][2]["peer_address"]), (&serde_json::json!([1, 2, 3]), &at(13).to_string().into()));
+    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(at(2)).unwrap().json()["replication_factor"], 3);
+    let (code, _, said) = process::run(&arguments).unwrap();
+    assert!(code == Some(1) && said.contains("another process has it open"), "a second one fails, and ends no node: {said}");
+
+    kill_process(pid(folder.path(), 2), Signal::KILL).unwrap();
+    let begun = Instant::now();
+    while http::get(at(1), "/v1/nodes/2").unwrap().json()["state"] != "fenced" {
+        assert!(begun.elapsed() < Duration::from_secs(60));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    let mut again = start(&["serve", "--config", &format!("{path}/2/node.toml")]);
+    let (code, out, err) = process::run(&["cluster", "health", "--exit-when-healthy", "--server", &format!("http://{}", at(1))]).unwrap();
+    assert_eq!((code, pid(folder.path(), 2)), (Some(0), Pid::from_child(&again.0)), "{out}{err}");
+    kill_process(Pid::from_child(&dev.0), Signal::INT).unwrap();
+    assert!(dev.0.wait().unwrap().success() && again.0.wait().unwrap().success());
+    assert!((1..=3).all(|node| http::get(at(node), "/livez").is_err()));
+
+    let mut dev = start(&arguments);
+    until_ready(&mut dev);
+    assert_eq!(http::get(at(1), "/v1/topics/t").unwrap().status, 200);
+}

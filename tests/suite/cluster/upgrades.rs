@@ -1,0 +1,73 @@
+//! Data directories of each cluster version, and nodes of two programs together.
+
+use std::path::{Path, PathBuf};
+
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tidegate_tests::failover::load::Load;
+use tidegate_tests::nodes::Nodes;
+use tidegate_tests::process::copy_directory;
+
+use super::{call, command, must, values, write};
+
+fn fixture(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures").join(path)
+}
+
+/// A node of cluster version 1 keeps that version, and takes no other nodes, until an operator finalizes the upgrade.
+#[test]
+fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-1"), &nodes.data(1));
+    nodes.start_all().unwrap();
+    let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 2"), "{plan}");
+    assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
+    nodes.start(2).unwrap();
+    nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
+    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 2; there is nothing to finalize"));
+    nodes.healthy().unwrap();
+    must(&nodes, 2, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "prices", "partition": 0, "replicas": [2]}]}));
+    nodes.shows(2, "/v1/topics/prices", |topic| topic["partitions"][0]["leader"] == 2).unwrap();
+    assert_eq!(values(&nodes, 2, "prices"), [3, 4]);
+}
+
+/// The directories of three nodes of cluster version 2 are opened. They were made at other addresses, so the nodes find each other by
+/// `peer.routes`, and then store their new addresses.
+#[test]
+fn directories_of_cluster_version_2_are_opened() {
+    let mut nodes = Nodes::new(3).unwrap();
+    let routes = (1..=3).map(|node| format!("{node}@{}", nodes.at.peer(node))).collect::<Vec<_>>().join(",");
+    (1..=3).for_each(|node| copy_directory(&fixture(&format!("cluster-2/{node}")), &nodes.data(node)));
+    nodes.set_all("peer.routes", &routes).start_all().unwrap();
+    assert_eq!(must(&nodes, 1, "GET", "/v1/reassignments", &Value::Null)["items"][0]["state"], "completed");
+    (1..=3).for_each(|node| nodes.kill(node).unwrap());
+    nodes.set_all("peer.routes", "").start_all().unwrap();
+    write(&nodes, 1, "orders", &json!("new"));
+    assert_eq!(values(&nodes, 1, "orders"), ["first", "second", "new"]);
+    nodes.same_metadata().unwrap();
+}
+
+/// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way.
+#[test]
+fn the_previous_program_works_beside_this_one() {
+    let Some(previous) = std::env::var_os("PREVIOUS").filter(|path| !path.is_empty()).map(PathBuf::from) else {
+        eprintln!("SKIPPED: PREVIOUS is not the path of an earlier `tidegate`, so no cluster has had two programs");
+        return;
+    };
+    let mut nodes = Nodes::new(3).unwrap();
+    let current = std::mem::replace(&mut nodes.program, previous.clone());
+    nodes.start_all().unwrap();
+    let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
+    for program in [current, previous] {
+        nodes.program = program;
+        for node in 1..=3 {
+            nodes.signal(node, Signal::TERM).unwrap();
+            assert!(nodes.ended(node).unwrap().success());
+            nodes.start_all().unwrap();
+            load.progresses(&nodes).unwrap();
+        }
+    }
+    load.check(&nodes, 1).unwrap();
+    nodes.same_metadata().unwrap();
+}
