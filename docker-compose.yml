@@ -3,7 +3,20 @@
 #   Grafana     http://127.0.0.1:3000  opens with the node's dashboard
 #   Prometheus  http://127.0.0.1:9090  has the alerts
 # There are no accounts yet, so every port is published on 127.0.0.1 only.
+# Three nodes instead, on the ports 8091 to 8093: `docker compose --profile cluster up -d node1 node2 node3`
 name: tidegate
+x-node: &node
+  profiles: [cluster]
+  build: .
+  image: tidegate
+  command: [serve, --data-dir, /var/lib/tidegate, --listen, "0.0.0.0:8080", --peer-listen, "0.0.0.0:8081", --insecure-listen]
+  ulimits: {nofile: 65536}
+  stop_grace_period: 1m
+  restart: unless-stopped
+x-cluster: &cluster
+  TIDEGATE_CONTROLLER_QUORUM_VOTERS: 1@node1:8081,2@node2:8081,3@node3:8081
+  # The peer ports are not published. Use a secret of your own if other containers share the network.
+  TIDEGATE_CLUSTER_SECRET: only for trying it out
 services:
   tidegate:
     build: .
@@ -17,6 +30,30 @@ services:
     # A stop answers the requests under way first.
     stop_grace_period: 1m
     restart: unless-stopped
+  node1:
+    <<: *node
+    environment:
+      <<: *cluster
+      TIDEGATE_NODE_ID: "1"
+      TIDEGATE_ADVERTISED_LISTENERS: CLIENT://127.0.0.1:8091,PEER://node1:8081
+    ports: ["127.0.0.1:8091:8080"]
+    volumes: ["node1-data:/var/lib/tidegate"]
+  node2:
+    <<: *node
+    environment:
+      <<: *cluster
+      TIDEGATE_NODE_ID: "2"
+      TIDEGATE_ADVERTISED_LISTENERS: CLIENT://127.0.0.1:8092,PEER://node2:8081
+    ports: ["127.0.0.1:8092:8080"]
+    volumes: ["node2-data:/var/lib/tidegate"]
+  node3:
+    <<: *node
+    environment:
+      <<: *cluster
+      TIDEGATE_NODE_ID: "3"
+      TIDEGATE_ADVERTISED_LISTENERS: CLIENT://127.0.0.1:8093,PEER://node3:8081
+    ports: ["127.0.0.1:8093:8080"]
+    volumes: ["node3-data:/var/lib/tidegate"]
   prometheus:
     image: prom/prometheus:v3.5.0
     ports: ["127.0.0.1:9090:9090"]
@@ -38,5 +75,8 @@ services:
     restart: unless-stopped
 volumes:
   tidegate-data:
+  node1-data:
+  node2-data:
+  node3-data:
   prometheus-data:
   grafana-data:

@@ -138,6 +138,11 @@ impl ApiState {
         })
     }
 
+    /// The gateway; `None` while the node starts.
+    pub(crate) fn started(&self) -> Option<&Gateway> {
+        self.inner.gateway.get()
+    }
+
     /// Sets the reason that 503 `starting` gives.
     pub fn set_waiting(&self, reason: Option<String>) {
         *self.inner.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = reason;

@@ -75,6 +75,7 @@ pub mod group_consumer;
 pub mod headers;
 pub mod identity;
 mod members;
+mod moves;
 pub mod partitioner;
 pub mod produce;
 pub mod producer;
@@ -99,6 +100,7 @@ pub use group_consumer::{GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPol
 pub use headers::RequestHeaders;
 pub use identity::{BoundProducer, ProducerIdentity};
 pub use members::{NodeVersions, UpgradePlan};
+pub use moves::{Election, MovePlan, MovingPartition, PlannedMove, Reassignment};
 pub use partitioner::Partitioner;
 pub use produce::{Acks, AppendedBatches, Lines, ProduceOptions, Produced, ProducedLines, RecordPosition};
 pub use producer::{Delivery, Producer, ProducerBuilder, ProducerConfig, ProducerError, ProducerMetrics};

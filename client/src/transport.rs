@@ -4,7 +4,8 @@
 //! and fails then, the call fails, and the next call starts with another server.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
 use reqwest::header::{CONTENT_TYPE, LOCATION};
@@ -16,6 +17,9 @@ use crate::error::{Error, Problem};
 use crate::headers::RequestHeaders;
 use crate::tls;
 
+const METADATA_VERSION: &str = "metadata-version";
+/// How long a metadata version is sent on. The address may later belong to a new cluster, which would not reach it.
+const VERSION_AGE_MAX: Duration = Duration::from_secs(10);
 /// The time limit for a new connection.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most memory that is reserved for a response because of its `Content-Length`.
@@ -28,6 +32,8 @@ pub(crate) struct Transport {
     /// The index of the server that gets the next call: the last one that answered, or the one behind it if that failed.
     current: AtomicUsize,
     timeout: Duration,
+    /// The highest `Metadata-Version` of a response, and when that has arrived. A node waits for this version before it answers.
+    metadata_version: Mutex<Option<(u64, Instant)>>,
 }
 
 impl Transport {
@@ -56,7 +62,7 @@ impl Transport {
             http = http.no_proxy();
         }
         let http = http.build().map_err(|error| Error::Input(format!("the HTTP client cannot be created: {}", causes(&error))))?;
-        Ok(Self { http, servers, current: AtomicUsize::new(0), timeout })
+        Ok(Self { http, servers, current: AtomicUsize::new(0), timeout, metadata_version: Mutex::default() })
     }
 
     /// Sends `call` and reads the whole response.
@@ -89,7 +95,7 @@ impl Transport {
     /// Sends `call` to `server` only; `None` means any server.
     pub(crate) async fn send_to(&self, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
         let Some(server) = server else { return self.send(call).await };
-        let answer = match self.request(server, call)?.send().await {
+        let answer = match self.request(server, call)?.header("route", "direct").send().await {
             Ok(response) => self.read(call, response).await,
             Err(error) if error.is_connect() => Err(tls::explain(server.as_str(), &error)
                 .unwrap_or_else(|| Error::Connect { addresses: server.to_string(), reason: causes(&error.without_url()) })),
@@ -132,6 +138,10 @@ impl Transport {
     async fn read(&self, call: &Call, response: Response) -> Result<Answer, Error> {
         let (status, headers) = (response.status().as_u16(), response.headers().clone());
         let is_success = (200..300).contains(&status);
+        if let Some(version) = headers.get(METADATA_VERSION).and_then(|value| value.to_str().ok()?.parse().ok()) {
+            let mut known = self.metadata_version();
+            *known = known.filter(|(known, _)| *known > version).or(Some((version, Instant::now())));
+        }
         let limit = if is_success { call.bound } else { ResponseLimit::Bytes(ANSWER_BYTES) };
         let body = self.read_body(call, response, limit).await?;
         if is_success {
@@ -202,6 +212,9 @@ impl Transport {
         if let Some((content_type, body)) = &call.body {
             request = request.header(CONTENT_TYPE, content_type).body(body.clone());
         }
+        if let Some((version, _)) = *self.metadata_version() {
+            request = request.header(METADATA_VERSION, version);
+        }
         for (name, value) in &call.headers {
             request = request.header(*name, value);
         }
@@ -209,6 +222,12 @@ impl Transport {
             request = request.timeout(timeout);
         }
         Ok(request)
+    }
+
+    fn metadata_version(&self) -> MutexGuard<'_, Option<(u64, Instant)>> {
+        let mut known = self.metadata_version.lock().unwrap_or_else(PoisonError::into_inner);
+        known.take_if(|(_, since)| since.elapsed() > VERSION_AGE_MAX);
+        known
     }
 
     fn broken(&self, call: &Call, error: &reqwest::Error) -> Error {

@@ -2,15 +2,17 @@
 
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{Offset, ProducerStamp, RecordBatch, RecordSet, Timestamp};
+use tidegate_types::{BatchBuilder, Offset, ProducerStamp, RecordBatch, RecordSet, Timestamp};
 use tokio::sync::oneshot;
 
 use crate::admission::Permit;
 use crate::error::Error;
 
 /// When a produce is answered.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Acks {
     /// When it is queued. The write may still fail.
     None,
@@ -54,6 +56,20 @@ impl Payload {
         }
     }
 
+    /// The batches that a leader would write if no other request shared them.
+    pub(crate) fn into_batches(self) -> Vec<RecordBatch> {
+        let (set, producer) = match self {
+            Self::Records { set, producer } => (set, producer),
+            Self::Batches(batches) => return batches,
+        };
+        let mut builder = BatchBuilder::with_capacity(set.bytes());
+        builder.push(&set);
+        vec![match producer {
+            Some(stamp) => builder.finish_for(stamp),
+            None => builder.finish(),
+        }]
+    }
+
     /// The number of offsets that the payload takes.
     pub(crate) fn offset_count(&self) -> u64 {
         match self {
@@ -64,7 +80,7 @@ impl Payload {
 }
 
 /// The result of an append.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppendReceipt {
     /// Offset of the first record. The others follow without a gap.
     pub base_offset: Offset,
@@ -89,7 +105,8 @@ impl AppendReceipt {
 }
 
 /// Which request has written the records of an [`AppendReceipt`].
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum DuplicateStatus {
     /// This request.
     Written,

@@ -17,7 +17,8 @@ use crate::config::BrokerConfig;
 use crate::controller::Controller;
 use crate::error::Error;
 use crate::faults::Health;
-use crate::groups::Groups;
+use crate::forward::{AppendQueues, Leaders, Logs, PartitionRef, reply};
+use crate::groups::{GroupCall, GroupReply, Groups};
 use crate::idempotence::ProducerIds;
 use crate::metadata::command::{Command, CommandRejection, CommandResult};
 use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
@@ -26,7 +27,7 @@ use crate::metadata::version::Versions;
 use crate::partition::Partition;
 use crate::partitions::{PartitionRegistry, RoleChanges};
 use crate::peer::Transport;
-use crate::peer::message::{PeerRequest, PeerResponse};
+use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::rates::RateHistory;
 use crate::subscription::{FetchContext, KeyIndexes};
 
@@ -70,6 +71,9 @@ struct Inner {
     /// Cancelled when the node begins to stop: fetches that wait for records return at once.
     draining: CancellationToken,
     fetch_context: Arc<FetchContext>,
+    leaders: Arc<Leaders>,
+    logs: Logs,
+    appends: Arc<AppendQueues>,
     groups: Groups,
     key_indexes: KeyIndexes,
     rates: Mutex<RateHistory>,
@@ -102,7 +106,12 @@ impl Broker {
             metadata: metadata.clone(),
         };
         let fetch_context = Arc::new(fetch_context);
+        let leaders =
+            Leaders::new(Arc::clone(&partitions), metadata.clone(), fetch_context.in_flight.clone(), fetch_context.draining.clone());
         let inner = Inner {
+            logs: Logs::new(Arc::clone(&leaders)),
+            appends: AppendQueues::new(Arc::clone(&leaders), config.limits.in_flight_bytes),
+            leaders,
             groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
             key_indexes: KeyIndexes::new(),
             rates: Mutex::default(),
@@ -227,6 +236,41 @@ impl Broker {
         self.inner.controller.as_ref()
     }
 
+    /// Answers a call that another node makes for a client. It is never passed on.
+    pub(crate) async fn answer_for_client(&self, request: &PeerRequest) -> PeerResponse {
+        let result = match request.kind {
+            Kind::Group => match self.leaders().receive(request).await {
+                Ok(((of, call), _)) => Ok(reply(self.coordinate(&of, call).await)),
+                Err(error) => Err(error),
+            },
+            _ => self.leaders().answer(request).await,
+        };
+        PeerResponse { from: self.partitions().links().node(), result }
+    }
+
+    /// Has the coordinator of a partition of `__consumer_offsets` answer a call, if it is on this node.
+    pub(crate) async fn coordinate(&self, of: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
+        if self.is_draining() || !self.leaders().is_me(self.leaders().of(of)?.0) {
+            return Err(Error::LeaderUnavailable);
+        }
+        self.groups().coordinator(of.partition).await?.answer(call).await
+    }
+
+    /// The way to the leaders of all partitions.
+    pub(crate) fn leaders(&self) -> &Leaders {
+        &self.inner.leaders
+    }
+
+    /// The logs of all partitions.
+    pub(crate) fn logs(&self) -> &Logs {
+        &self.inner.logs
+    }
+
+    /// The appends that wait for other nodes.
+    pub(crate) fn appends(&self) -> &Arc<AppendQueues> {
+        &self.inner.appends
+    }
+
     /// The coordinators of consumer groups on this node.
     pub(crate) fn groups(&self) -> &Groups {
         &self.inner.groups
@@ -261,7 +305,7 @@ impl Broker {
             return Err(Error::PartitionNotFound { topic: topic.name.clone(), partition, partitions: topic.partition_count() });
         };
         match state.leader {
-            Some(leader) if leader == self.inner.config.node_id => self.inner.partitions.get(topic, partition),
+            Some(leader) if leader == self.inner.config.node_id => self.inner.partitions.get(topic.id, partition),
             Some(leader) => Err(Error::NotLeader { leader }),
             None => Err(Error::LeaderUnavailable),
         }

@@ -189,6 +189,14 @@ pub enum Error {
     /// The metadata quorum did not decide in time; it may still do so.
     #[error("the metadata quorum did not answer: {0}")]
     Quorum(String),
+    /// The leader of a partition has refused a call, for a reason without fields.
+    #[error("{detail}")]
+    OnLeader {
+        /// The code of the leader's error.
+        code: ErrorCode,
+        /// Its text.
+        detail: String,
+    },
     /// A promise of our own was broken.
     #[error("internal: {0}")]
     Internal(String),
@@ -242,6 +250,7 @@ impl Error {
             Self::Commit(CommitError::NotAssigned { .. }) => ErrorCode::PartitionNotAssigned,
             Self::Cursor(_) => ErrorCode::InvalidCursor,
             Self::Quorum(_) => ErrorCode::MetadataUnavailable,
+            Self::OnLeader { code, .. } => *code,
             Self::Internal(_) => ErrorCode::Internal,
         }
     }

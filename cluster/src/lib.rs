@@ -9,6 +9,7 @@
 //! | [`admission`] | how many bytes may be under way |
 //! | [`metadata`] | topics, nodes and configs, replicated by Raft |
 //! | [`controller`] | joining a cluster, heartbeats, and the duties of the controller |
+//! | [`forward`] | calls to the leaders of partitions on other nodes |
 //! | [`groups`] | consumer groups |
 //! | [`partitions`] | the partitions of this node, and their maintenance |
 //! | [`idempotence`] | recognising repeated requests |
@@ -30,6 +31,7 @@ pub mod cursor;
 pub mod error;
 pub mod faults;
 pub mod fetch_wait;
+pub mod forward;
 pub mod gateway;
 pub mod groups;
 pub mod idempotence;

@@ -34,7 +34,9 @@ impl PeerService {
         let (request, from) = (PeerRequest::decode(request)?, self.controller.identity());
         let response = match (request.kind, self.broker.get()) {
             (Kind::Replicate, Some(broker)) => broker.answer_peer(&request).await,
-            (Kind::Replicate, None) => PeerResponse { from, result: Err(PeerError::Stopped("it is starting".to_owned())) },
+            (Kind::Partition | Kind::Group, Some(broker)) => Box::pin(broker.answer_for_client(&request)).await,
+            // The caller expects the store of the partitions, which is not open yet.
+            (Kind::Replicate | Kind::Partition | Kind::Group, None) => PeerResponse { from, result: Err(PeerError::NotMe) },
             _ => PeerResponse { from, result: Box::pin(self.controller.answer(&request)).await },
         };
         Ok(response.encode())

@@ -22,6 +22,9 @@ tests:
       - {series: 'process_start_time_seconds{job="tidegate",instance="a"}', values: "0x30 1800x30"}
       - {series: 'tidegate_recovery_lost_records_total{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_compaction_uncleanable_partitions{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_cluster_active_controller{job="tidegate",instance="a"}', values: "1x60"}
+      - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "0x60"}
     promql_expr_test:
       - {expr: "count(ALERTS)", eval_time: 20m, exp_samples: []}
       - {expr: "count(ALERTS)", eval_time: 59m, exp_samples: []}
@@ -45,8 +48,11 @@ tests:
       - {series: 'process_start_time_seconds{job="tidegate",instance="a"}', values: "0+60x60"}
       - {series: 'tidegate_recovery_lost_records_total{job="tidegate",instance="a"}', values: "7x60"}
       - {series: 'tidegate_compaction_uncleanable_partitions{job="tidegate",instance="a"}', values: "1x60"}
+      - {series: 'tidegate_cluster_active_controller{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "1x60"}
+      - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "1x60"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 12}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 15}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m

@@ -108,3 +108,27 @@ groups:
           summary: "{{ $value }} partitions on {{ $labels.instance }} are not compacted any more"
           description: "They grow until the node restarts. The node's log says why (`not compacted any more`); `tidegate log verify` checks the files of a stopped node."
           runbook: docs/guide/alerts.md#tidegatecompactionfailed
+      - alert: TidegateNoController
+        expr: sum by (job) (tidegate_cluster_active_controller) == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "The cluster has no controller"
+          description: "Topics cannot be changed, and no leaders are elected. Start a majority of the voters; `tidegate cluster status` names them."
+          runbook: docs/guide/alerts.md#tidegatenocontroller
+      - alert: TidegateTooFewReplicas
+        expr: max by (job) (tidegate_cluster_under_min_isr_partitions) > 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $value }} partitions have too few replicas in sync"
+          description: "They refuse writes with `acks=all`. `tidegate partition list` shows which replicas are missing; start their nodes."
+          runbook: docs/guide/alerts.md#tidegatetoofewreplicas
+      - alert: TidegateUnderReplicated
+        expr: max by (job) (tidegate_cluster_under_replicated_partitions) > 0
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $value }} partitions have a replica that is not in sync"
+          description: "Another failure may stop them. `tidegate node list` shows fenced nodes; a node that is online may have a slow disk or network."
+          runbook: docs/guide/alerts.md#tidegateunderreplicated

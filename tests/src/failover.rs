@@ -101,7 +101,7 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
 }
 
 /// The median, the 99th percentile and the maximum, in ms.
-fn percentiles(times: &[Duration]) -> String {
+pub(crate) fn percentiles(times: &[Duration]) -> String {
     let mut times = times.to_vec();
     times.sort_unstable();
     let at = |percent: usize| times.get((times.len() * percent).div_ceil(100).saturating_sub(1)).map_or(0, Duration::as_millis);

@@ -9,6 +9,7 @@
 //! | [`process`] | the real binary as a child: start, signal, kill, start again |
 //! | [`nodes`] | a cluster of real processes, and a network between them that can be cut |
 //! | [`failover`] | nodes of such a cluster that fail again and again while clients write |
+//! | [`histories`] | writers and readers on all its nodes during faults, and the anomalies in what they saw |
 //! | [`proxy`] | a bad network in front of a node |
 //! | [`later`] | a later release of the server, for clients of today |
 //! | [`ledger`] | what clients were told, held against what is in the log |
@@ -25,6 +26,7 @@ pub mod churn;
 pub mod cluster;
 pub mod failover;
 pub mod flights;
+pub mod histories;
 pub mod http;
 pub mod later;
 pub mod ledger;

@@ -103,6 +103,12 @@ fn nodes() {
     check("nodes.txt");
 }
 
+/// Commands for partitions.
+#[test]
+fn partitions() {
+    check("partitions.txt");
+}
+
 /// Commands for consumer groups.
 #[test]
 fn groups() {

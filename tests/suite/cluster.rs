@@ -1,5 +1,6 @@
 //! Clusters of real processes: failovers, and what the tests of their other subjects share.
 
+mod any_node;
 mod dev;
 mod joins;
 mod members;

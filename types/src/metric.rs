@@ -132,6 +132,9 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_leader_elections_total", &[Label { name: "kind", values: &["offline", "reassignment", "preferred", "shutdown", "unclean"] }], Unit::Count, "Leaders of partitions that were elected while this node was the controller, by cause."),
     counter("tidegate_isr_shrinks_total", &[], Unit::Count, "Replicas that left the in-sync replicas while this node was the controller."),
     counter("tidegate_isr_expands_total", &[], Unit::Count, "Replicas that joined the in-sync replicas while this node was the controller."),
+    gauge("tidegate_cluster_under_min_isr_partitions", &[], Unit::Count, "Partitions of the cluster with fewer in-sync replicas than `min.insync.replicas`; they refuse `acks=all`."),
+    counter("tidegate_replication_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has copied from leaders."),
+    counter("tidegate_forwarded_calls_total", &[], Unit::Count, "Calls to the leaders of partitions on other nodes, made for the clients of this node."),
     counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused: no node, a wrong secret, or no common message version."),
     // Writing and reading.
     histogram("tidegate_log_append_seconds", &[], Unit::Seconds, "Duration of a write to a log, without its sync."),

@@ -8,6 +8,8 @@
 //!   sequence      counts records, 0 … 2^31-1, then 0 again; with an Idempotency-Key: 31 bits of a hash of the request body
 //! ```
 
+use serde::{Deserialize, Serialize};
+
 /// The bit of ids that are derived from producer names.
 pub const NAMED_IDS: i64 = 1 << 61;
 /// The bit of ids that are derived from idempotency keys. Each such id belongs to one request, or to one chunk of a request.
@@ -63,7 +65,7 @@ impl ProducerId {
 }
 
 /// A producer with its epoch, and the sequence of a batch's first record. No field is negative.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct ProducerStamp {
     /// The producer id.
     pub id: i64,

@@ -67,7 +67,7 @@ impl From<tidegate_cluster::Error> for ApiError {
             Error::OffsetMismatch { expected, end } => problem.with("expected_offset", expected.get()).with("log_end_offset", end.get()),
             Error::NotLeader { leader } => problem.with("leader", leader.get()),
             // Paths and messages of the operating system are for the log. Operators find them there by the request id.
-            Error::Storage(_) | Error::Internal(_) => Self::fault(problem.code(), problem.detail()),
+            Error::Storage(_) | Error::OnLeader { .. } | Error::Internal(_) => Self::fault(problem.code(), problem.detail()),
         }
     }
 }

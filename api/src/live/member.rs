@@ -205,7 +205,7 @@ impl Member {
         for start in &mut logs {
             let at = start.log.position(start.next);
             match before.remove(&(at.topic, at.partition)) {
-                Some((_, known)) => start.next = start.log.resume_at(known),
+                Some((_, known)) => start.next = start.log.resume_at(known).unwrap_or(known.next_offset),
                 None => add.push((start.log.id().clone(), start.next)),
             }
         }

@@ -117,7 +117,7 @@ impl LiveStart {
             let named = |error| ApiError::from(error).with("partition", partition);
             let log = gateway.open_log(&topic, PartitionIndex::new(partition)).await.map_err(named)?;
             let next = match resumed.get(&partition) {
-                Some(at) => log.resume_at(*at),
+                Some(at) => log.resume_at(*at).map_err(named)?,
                 None => log.resolve(*offsets.get(&partition).unwrap_or(&position)).await.map_err(named)?,
             };
             logs.push(LogStart { log, next, rewound_from: resumed.get(&partition).copied().filter(|was| was.next_offset > next) });

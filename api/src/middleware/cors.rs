@@ -13,8 +13,9 @@ const REQUEST_PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-cont
 const ALLOW_PRIVATE_NETWORK: HeaderName = HeaderName::from_static("access-control-allow-private-network");
 
 const METHODS: &str = "GET, HEAD, POST, PUT, PATCH, DELETE";
-const ALLOWED_HEADERS: &str = "authorization, content-type, content-encoding, idempotency-key, if-match, if-none-match, last-event-id, prefer, \
-    producer-epoch, producer-id, producer-seq, record-key, record-key-base64, record-partition, record-timestamp, request-id, route, traceparent";
+const ALLOWED_HEADERS: &str = "authorization, content-type, content-encoding, idempotency-key, if-match, if-none-match, last-event-id, \
+    metadata-version, prefer, producer-epoch, producer-id, producer-seq, record-key, record-key-base64, record-partition, \
+    record-timestamp, request-id, route, traceparent";
 /// Clients choose the rest of these names (`Record-Header-Unit`), so they cannot be listed.
 const ALLOWED_PREFIXES: [&str; 2] = ["record-header-", "ce-"];
 const EXPOSED_HEADERS: &str = "next-offset, high-watermark, log-start-offset, caught-up, leader-epoch, etag, location, retry-after, ratelimit, \

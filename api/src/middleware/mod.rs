@@ -1,7 +1,7 @@
 //! What applies to every request and response, in one tower layer.
 //!
 //! ```text
-//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ handler
+//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ metadata version, route ─ handler
 //!   response ─ body of a problem ─ ignored fields ─ compression ─ headers ─ metrics, log
 //! ```
 
@@ -11,6 +11,7 @@ mod cors;
 mod host_check;
 mod request_id;
 mod request_metrics;
+mod routing;
 mod webhook;
 
 use std::convert::Infallible;
@@ -35,6 +36,7 @@ use self::cors::Cors;
 use self::host_check::HostAndOriginCheck;
 use self::request_id::RequestIds;
 use self::request_metrics::{OperationMetrics, RequestMetrics};
+use self::routing::Demands;
 use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
 use crate::hints;
@@ -114,13 +116,19 @@ where
         }
         // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the id themselves.
         let span = tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
-        let handled = match config.refuse(&request) {
-            Some(refusal) => Err(refusal),
-            None => Ok(self.inner.call(request)),
+        let handled = match (config.refuse(&request), Demands::of(&request)) {
+            (Some(refusal), _) => Err(refusal),
+            (None, Err(error)) => Err(error.into_response()),
+            (None, Ok(demands)) => Ok((demands, self.inner.call(request))),
         };
         let finished = async move {
             let response = match handled {
-                Ok(response) => {
+                Ok((demands, response)) => {
+                    if let Some(demands) = demands
+                        && let Err(error) = demands.check(&config.state).await
+                    {
+                        return Ok(config.finish(context, error.into_response()).await);
+                    }
                     let (response, waited) = measured(response).await;
                     context.waited = waited;
                     response?
@@ -219,6 +227,7 @@ impl MiddlewareConfig {
         headers.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
         headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
         headers.insert(REQUEST_ID, context.id.clone());
+        routing::add_version(headers, &self.state);
         if self.cors.is_on() {
             headers.append(VARY, HeaderValue::from_static("origin"));
             if let Some(origin) = &context.origin {

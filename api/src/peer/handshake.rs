@@ -30,6 +30,11 @@ pub(super) const VERSIONS: Versions = Versions { min: message::VERSION, max: mes
 /// The size of the largest message, in bytes: the batches of a replication exchange, and one batch of the largest size.
 pub(super) const MESSAGE_BYTES_MAX: usize = 64 << 20;
 
+/// The flow control window of HTTP/2, in bytes.
+pub(super) const WINDOW_BYTES: u32 = 4 << 20;
+/// The largest frame of HTTP/2, in bytes.
+pub(super) const FRAME_BYTES: u32 = 256 << 10;
+
 /// The time for connecting and for both proofs.
 pub(super) const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 

@@ -9,17 +9,21 @@ use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper::server::conn::http1;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::server::conn::auto;
 use tidegate_cluster::peer_service::PeerService;
 use tokio::net::{TcpListener, TcpStream};
 
-use super::handshake::{self, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side, VERSIONS};
+use super::handshake::{
+    self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side, VERSIONS, WINDOW_BYTES,
+};
 use crate::listener::{self, ConnectionGuard, ListenerConfig};
 
 /// Open connections. A node needs about five to each other node.
 const CONNECTIONS_MAX: usize = 1_024;
+/// Calls at a time on one connection with HTTP/2.
+const STREAMS_MAX: u32 = 100_000;
 /// The time for receiving a message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -45,6 +49,7 @@ enum Stage {
     New,
     Greeted(Nonces),
     Proved,
+    Refused,
 }
 
 struct Connection {
@@ -60,8 +65,17 @@ impl Connection {
             let this = Arc::clone(&this);
             async move { Ok::<_, Infallible>(this.answer(request).await) }
         });
-        let mut builder = http1::Builder::new();
-        let served = builder.timer(TokioTimer::new()).header_read_timeout(2 * IDLE_MAX).serve_connection(TokioIo::new(stream), service);
+        let mut builder = auto::Builder::new(TokioExecutor::new());
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(2 * IDLE_MAX);
+        let mut shared = builder.http2();
+        shared.timer(TokioTimer::new()).keep_alive_interval(IDLE_MAX).keep_alive_timeout(IDLE_MAX);
+        shared.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES).max_frame_size(FRAME_BYTES);
+        // Each long poll of a client can have a call, and cancels it when it ends.
+        shared
+            .max_concurrent_streams(STREAMS_MAX)
+            .max_pending_accept_reset_streams(STREAMS_MAX as usize)
+            .max_local_error_reset_streams(None);
+        let served = builder.serve_connection(TokioIo::new(stream), service);
         let is_late = async {
             tokio::time::sleep(HANDSHAKE_TIMEOUT).await;
             *this.stage() != Stage::Proved
@@ -99,6 +113,7 @@ impl Connection {
 
     fn proof(&self, nonces: &Nonces, headers: &HeaderMap) -> Answer {
         if !self.secret.is_proved(Side::Caller, nonces, headers) {
+            *self.stage() = Stage::Refused;
             return refuse(StatusCode::FORBIDDEN, "the nodes have different values of cluster.secret");
         }
         *self.stage() = Stage::Proved;

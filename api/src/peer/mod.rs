@@ -1,4 +1,4 @@
-//! Calls between nodes over HTTP/1.1: the peer listener, and the transport that calls it.
+//! Calls between nodes over HTTP: the peer listener, and the transport that calls it.
 //!
 //! ```text
 //!   POST /peer/hello   the caller's message versions and nonce   ──>   the listener's versions and nonce

@@ -1,8 +1,12 @@
-//! The [`Transport`] over HTTP: a pool of proved connections to each address. A connection carries one call at a time.
+//! The [`Transport`] over HTTP: proved connections to each address.
+//!
+//! The cluster's own calls use a pool of connections with HTTP/1.1, one call at a time, so that a heartbeat never waits behind records.
+//! All calls for clients share one connection with HTTP/2.
 
 use std::collections::{BTreeMap, HashMap};
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use axum::http::header::HOST;
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, Uri};
@@ -10,25 +14,60 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{self, SendRequest};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::{TrySendError, http1, http2};
+use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 use tidegate_types::NodeId;
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::handshake::{self, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, PROOF_HEADER, PeerSecret, Side, VERSIONS};
+use super::handshake::{
+    self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, PROOF_HEADER, PeerSecret, Side, VERSIONS, WINDOW_BYTES,
+};
 
 /// Idle connections that are kept for one address.
 const IDLE_CONNECTIONS_MAX: usize = 8;
 /// Connections that are being made to one address.
 const CONNECTING_MAX: usize = 8;
+/// The time for getting the shared connection. It ends before a silent node is fenced, so that a call is known not to have been sent.
+const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of the largest response in a handshake, in bytes.
 const PROBLEM_BYTES_MAX: usize = 4_096;
 
-type Connection = SendRequest<Full<Bytes>>;
 type Failed = (CallFailure, String);
+type Call = Request<Full<Bytes>>;
+type Shared = http2::SendRequest<Full<Bytes>>;
+
+#[derive(Debug)]
+enum Connection {
+    Own(http1::SendRequest<Full<Bytes>>),
+    Shared(Shared),
+}
+
+impl Connection {
+    /// If the connection is closed, the error has the request.
+    async fn send(&mut self, mut request: Call) -> Result<Response<Incoming>, TrySendError<Call>> {
+        match self {
+            Self::Own(connection) => {
+                let _ = connection.ready().await;
+                connection.try_send_request(request).await
+            }
+            Self::Shared(connection) => {
+                let uri = Uri::builder().scheme("http").authority(handshake::HOST).path_and_query(request.uri().path()).build();
+                *request.uri_mut() = uri.unwrap_or_default();
+                connection.try_send_request(request).await
+            }
+        }
+    }
+
+    fn is_closed(&self) -> bool {
+        match self {
+            Self::Own(connection) => connection.is_closed(),
+            Self::Shared(connection) => connection.is_closed(),
+        }
+    }
+}
 
 /// The connections to one address.
 #[derive(Debug)]
@@ -36,6 +75,8 @@ struct Pool {
     /// Each with the time at which it became idle, the latest last.
     idle: Mutex<Vec<(Connection, Instant)>>,
     connecting: Arc<Semaphore>,
+    /// Locked while the connection is being made.
+    shared: tokio::sync::Mutex<Option<Shared>>,
 }
 
 /// Calls the peer listeners of other nodes.
@@ -52,16 +93,18 @@ impl HttpTransport {
         Self { secret, routes, pools: Mutex::default() }
     }
 
-    async fn send(&self, address: &str, message: Bytes) -> Result<Bytes, Failed> {
+    async fn send(&self, address: &str, message: Bytes, is_shared: bool) -> Result<Bytes, Failed> {
         let (pool, mut request) = (self.pool(address), post(handshake::CALL, HeaderMap::new(), message));
         loop {
-            let (mut connection, is_new) = match pool.take() {
-                Some(connection) => (connection, false),
-                None => (self.connect(&pool, address).await?, true),
+            let (mut connection, is_new) = if is_shared {
+                // It is not tried twice: the caller repeats what was not sent.
+                (timeout(SHARED_TIMEOUT, self.shared(&pool, address)).await.map_err(|_| late())??, true)
+            } else if let Some(connection) = pool.take() {
+                (connection, false)
+            } else {
+                (self.connect(&pool, address).await?, true)
             };
-            // If the connection is closed, sending fails and returns the request.
-            let _ = connection.ready().await;
-            match connection.try_send_request(request).await {
+            match connection.send(request).await {
                 Ok(response) => {
                     let (_, body) = read(response, MESSAGE_BYTES_MAX).await?;
                     pool.put(connection);
@@ -69,20 +112,32 @@ impl HttpTransport {
                 }
                 Err(mut error) => match error.take_message() {
                     Some(unsent) if !is_new => request = unsent,
-                    _ => return Err(broken(error.into_error())),
+                    Some(_) => return Err((CallFailure::NotConnected, error.into_error().to_string())),
+                    None => return Err(broken(error.into_error())),
                 },
             }
         }
     }
 
+    async fn shared(&self, pool: &Pool, address: &str) -> Result<Connection, Failed> {
+        let mut shared = pool.shared.lock().await;
+        if let Some(connection) = shared.as_ref().filter(|connection| !connection.is_closed()) {
+            return Ok(Connection::Shared(connection.clone()));
+        }
+        let connection = Box::pin(open(address, &self.secret, true)).await?;
+        if let Connection::Shared(connection) = &connection {
+            *shared = Some(connection.clone());
+        }
+        Ok(connection)
+    }
+
     /// Makes a connection. If the caller stops waiting, the connection goes to the pool: on a slow network, a handshake can take longer
     /// than the timeout of a call.
     async fn connect(&self, pool: &Arc<Pool>, address: &str) -> Result<Connection, Failed> {
-        let late = || (CallFailure::NotConnected, format!("no connection within {} s", HANDSHAKE_TIMEOUT.as_secs()));
         let permit = Arc::clone(&pool.connecting).acquire_owned().await;
         let (pool, secret, address, (sender, connected)) = (Arc::clone(pool), self.secret.clone(), address.to_owned(), oneshot::channel());
         tokio::spawn(async move {
-            let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(&address, &secret))).await;
+            let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(&address, &secret, false))).await;
             if let Err(Ok(connection)) = sender.send(result.unwrap_or_else(|_| Err(late()))) {
                 pool.put(connection);
             }
@@ -98,7 +153,11 @@ impl HttpTransport {
         }
         // Addresses come from operators and from nodes that want to join, so pools that are not in use must not gather.
         pools.retain(|_, pool| Arc::strong_count(pool) > 1 || lock(&pool.idle).iter().any(|(_, since)| since.elapsed() < IDLE_MAX));
-        let pool = Arc::new(Pool { idle: Mutex::default(), connecting: Arc::new(Semaphore::new(CONNECTING_MAX)) });
+        let pool = Arc::new(Pool {
+            idle: Mutex::default(),
+            shared: tokio::sync::Mutex::default(),
+            connecting: Arc::new(Semaphore::new(CONNECTING_MAX)),
+        });
         pools.insert(address.to_owned(), Arc::clone(&pool));
         pool
     }
@@ -107,7 +166,7 @@ impl HttpTransport {
 impl Transport for HttpTransport {
     fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
         Box::pin(async move {
-            let sent = self.send(self.routes.get(&to.node_id).unwrap_or(&to.address), request).await;
+            let sent = self.send(self.routes.get(&to.node_id).unwrap_or(&to.address), request, to.is_for_client).await;
             sent.map_err(|(failure, reason)| Unreachable { node_id: to.node_id, failure, reason })
         })
     }
@@ -122,24 +181,21 @@ impl Pool {
 
     fn put(&self, connection: Connection) {
         let mut idle = lock(&self.idle);
-        if idle.len() < IDLE_CONNECTIONS_MAX {
+        if idle.len() < IDLE_CONNECTIONS_MAX && matches!(connection, Connection::Own(_)) {
             idle.push((connection, Instant::now()));
         }
     }
 }
 
 /// Connects, and checks the versions and the secret of the other node.
-async fn open(address: &str, secret: &PeerSecret) -> Result<Connection, Failed> {
+async fn open(address: &str, secret: &PeerSecret, is_shared: bool) -> Result<Connection, Failed> {
     let stream = TcpStream::connect(address).await.map_err(|error| match error.kind() {
         io::ErrorKind::ConnectionRefused => (CallFailure::Refused, "the connection was refused".to_owned()),
         _ => (CallFailure::NotConnected, error.to_string()),
     })?;
     // If the socket refuses the option, its first write fails as well.
     let _ = stream.set_nodelay(true);
-    let (mut connection, driver) =
-        http1::handshake(TokioIo::new(stream)).await.map_err(|error| (CallFailure::NotConnected, error.to_string()))?;
-    // It ends when `connection` is dropped.
-    tokio::spawn(driver);
+    let mut connection = begin(TokioIo::new(stream), is_shared).await.map_err(|error| (CallFailure::NotConnected, error.to_string()))?;
     let rejected = |reason: &str| (CallFailure::Rejected, reason.to_owned());
     let (nonce, hello) = handshake::hello();
     let hello = step(&mut connection, handshake::HELLO, hello).await?;
@@ -154,11 +210,30 @@ async fn open(address: &str, secret: &PeerSecret) -> Result<Connection, Failed> 
     }
 }
 
+/// Begins HTTP on a stream. Its task ends when the connection is dropped.
+async fn begin(stream: TokioIo<TcpStream>, is_shared: bool) -> hyper::Result<Connection> {
+    if !is_shared {
+        let (connection, driver) = http1::handshake(stream).await?;
+        tokio::spawn(driver);
+        return Ok(Connection::Own(connection));
+    }
+    let mut builder = http2::Builder::new(TokioExecutor::new());
+    builder
+        .timer(TokioTimer::new())
+        .keep_alive_interval(HANDSHAKE_TIMEOUT)
+        .keep_alive_timeout(HANDSHAKE_TIMEOUT)
+        .keep_alive_while_idle(true);
+    builder.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES).max_frame_size(FRAME_BYTES);
+    let (connection, driver) = builder.max_local_error_reset_streams(None).handshake(stream).await?;
+    tokio::spawn(driver);
+    Ok(Connection::Shared(connection))
+}
+
 /// One request of the handshake. Returns the headers of its response.
 async fn step(connection: &mut Connection, path: &'static str, headers: HeaderMap) -> Result<HeaderMap, Failed> {
     let answered = async {
-        connection.ready().await.map_err(broken)?;
-        read(connection.send_request(post(path, headers, Bytes::new())).await.map_err(broken)?, PROBLEM_BYTES_MAX).await
+        let response = connection.send(post(path, headers, Bytes::new())).await.map_err(|error| broken(error.into_error()))?;
+        read(response, PROBLEM_BYTES_MAX).await
     };
     match answered.await {
         Ok((headers, _)) => Ok(headers),
@@ -186,6 +261,10 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<(HeaderM
     let detail = problem.as_ref().and_then(|problem| problem["detail"].as_str());
     let failure = if head.status.is_client_error() { CallFailure::Rejected } else { CallFailure::Broken };
     Err((failure, detail.map_or_else(|| format!("this is no peer listener: it answers with status {}", head.status), str::to_owned)))
+}
+
+fn late() -> Failed {
+    (CallFailure::NotConnected, "no connection was made in time".to_owned())
 }
 
 fn broken(error: impl std::fmt::Display) -> Failed {

@@ -75,7 +75,7 @@ async fn fetch_records(
     if let Some(cursor) = cursor {
         let cursor = live::start::read_cursor(&cursor, &topic)?;
         let next = match cursor.positions.iter().find(|at| at.partition == path.partition) {
-            Some(at) => gateway.open_log(&topic, path.partition).await?.resume_at(*at),
+            Some(at) => gateway.open_log(&topic, path.partition).await?.resume_at(*at)?,
             // The partition was added later.
             None if cursor.is_whole => Offset::ZERO,
             None => return Err(ApiError::new(ErrorCode::InvalidCursor, "the cursor has no position in this partition")),
@@ -183,14 +183,33 @@ async fn fetch_batches(
     let fetch = query.into_request(state.limits())?;
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
-    let fetched = gateway.fetch_files(&topic, path.partition, fetch).await?;
-    let mut headers = position_headers(&topic, &fetched, fetched.next_offset);
-    if is_known(request.headers(), &headers) {
+    if gateway.has_files(&topic, path.partition) {
+        let fetched = gateway.fetch_files(&topic, path.partition, fetch).await?;
+        let bytes = fetched.batches.bytes();
+        return batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, files| {
+            Ok(stored_batches::response(headers, files, gateway.in_flight())?)
+        });
+    }
+    let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
+    let bytes = fetched.batches.len() as u64;
+    batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| Ok((headers, batches).into_response()))
+}
+
+/// The response with stored batches of so many bytes, unless the client has them.
+fn batches_response<T>(
+    gateway: &Gateway,
+    topic: &Topic,
+    (fetched, bytes): (Fetched<T>, u64),
+    request: &HeaderMap,
+    respond: impl FnOnce(HeaderMap, T) -> Result<Response, ApiError>,
+) -> Result<Response, ApiError> {
+    let mut headers = position_headers(topic, &fetched, fetched.next_offset);
+    if is_known(request, &headers) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
-    gateway.count_read(&topic, path.partition, fetched.next_offset.since(fetched.start), fetched.batches.bytes());
+    gateway.count_read(topic, fetched.partition.partition, fetched.next_offset.since(fetched.start), bytes);
     headers.insert(CONTENT_TYPE, HeaderValue::from_static(BATCHES));
-    Ok(stored_batches::response(headers, fetched.batches, gateway.in_flight())?)
+    respond(headers, fetched.batches)
 }
 
 /// The number of stored bytes below `next`, where the page ends. Only whole batches have a length, so the share is estimated by offsets.

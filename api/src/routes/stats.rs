@@ -124,7 +124,7 @@ async fn list_topic_stats(
 ) -> Result<JsonBody<TopicStatsPage>, ApiError> {
     let is_wanted = name_matcher(query.contains);
     let mut all =
-        state.gateway()?.topic_overviews(|name| (query.internal == Some(true) || !name.is_internal()) && is_wanted(name.as_str()));
+        state.gateway()?.topic_overviews(|name| (query.internal == Some(true) || !name.is_internal()) && is_wanted(name.as_str())).await;
     let size = |it: &TopicOverview| match query.sort.unwrap_or(TopicSort::Name) {
         TopicSort::Name => 0.0,
         TopicSort::Partitions => it.topic.partition_count().into(),

@@ -35,7 +35,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 async fn create_topic(State(state): State<ApiState>, _: Query<NoParameters>, body: Json<CreateTopic>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let topic = gateway.create_topic(NewTopic::try_from(body.value)?).await?;
-    Ok((body.ignored, created(gateway, topic.name.as_str(), "topics/")?).into_response())
+    Ok((body.ignored, created(gateway, topic.name.as_str(), "topics/").await?).into_response())
 }
 
 /// List topics
@@ -61,7 +61,7 @@ async fn list_topics(State(state): State<ApiState>, Query(query): Query<ListTopi
     responses((status = 200, description = "The topic", body = TopicDetail))
 )]
 async fn get_topic(State(state): State<ApiState>, path: TopicPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
-    Ok(JsonBody(described(state.gateway()?, path.topic.as_str())?).into_response())
+    Ok(JsonBody(described(state.gateway()?, path.topic.as_str()).await?).into_response())
 }
 
 /// Ensure a topic
@@ -84,8 +84,8 @@ async fn ensure_topic(
 ) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let answer = match gateway.ensure_topic(body.value.named(path.topic)).await? {
-        EnsureOutcome::Created(topic) => created(gateway, topic.name.as_str(), "")?,
-        EnsureOutcome::Unchanged(topic) => JsonBody(described(gateway, topic.name.as_str())?).into_response(),
+        EnsureOutcome::Created(topic) => created(gateway, topic.name.as_str(), "").await?,
+        EnsureOutcome::Unchanged(topic) => JsonBody(described(gateway, topic.name.as_str()).await?).into_response(),
     };
     Ok((body.ignored, answer).into_response())
 }
@@ -106,11 +106,11 @@ async fn alter_topic(
 ) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     if query.dry_run {
-        let planned = gateway.plan_topic_change(path.topic.as_str(), body.value.try_into()?)?;
+        let planned = gateway.plan_topic_change(path.topic.as_str(), body.value.try_into()?).await?;
         return Ok((body.ignored, JsonBody(TopicDetail::from(&planned))).into_response());
     }
     let topic = gateway.alter_topic(path.topic.as_str(), body.value.try_into()?).await?;
-    Ok((body.ignored, JsonBody(described(gateway, topic.name.as_str())?)).into_response())
+    Ok((body.ignored, JsonBody(described(gateway, topic.name.as_str()).await?)).into_response())
 }
 
 /// Delete a topic
@@ -125,13 +125,13 @@ async fn delete_topic(State(state): State<ApiState>, path: TopicPath, _: Query<N
     Ok(StatusCode::NO_CONTENT)
 }
 
-fn described(gateway: &Gateway, topic: &str) -> Result<TopicDetail, ApiError> {
-    Ok(TopicDetail::from(&gateway.describe_topic(topic)?))
+async fn described(gateway: &Gateway, topic: &str) -> Result<TopicDetail, ApiError> {
+    Ok(TopicDetail::from(&gateway.describe_topic(topic).await?))
 }
 
 /// `folder` leads from the request's URL to those of topics. A proxy may have put a prefix before the path, so no URL begins with `/`.
-fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Response, ApiError> {
-    let mut response = (StatusCode::CREATED, JsonBody(described(gateway, topic)?)).into_response();
+async fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Response, ApiError> {
+    let mut response = (StatusCode::CREATED, JsonBody(described(gateway, topic).await?)).into_response();
     // Topic names need no escapes in paths and headers.
     if let Ok(location) = HeaderValue::try_from(format!("{folder}{topic}")) {
         response.headers_mut().insert(LOCATION, location);

@@ -134,6 +134,10 @@ pub(crate) enum Command<L: Subcommand> {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate node list\n  tidegate node drain 2 --wait")]
     Node(node::NodeCommand),
+    /// List partitions, and move their leaders and replicas
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate partition list orders\n  tidegate partition move plan orders --raise 3")]
+    Partition(crate::partition::PartitionCommand),
     /// Manage contexts: names for servers
     #[command(subcommand)]
     #[command(

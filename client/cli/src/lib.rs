@@ -33,6 +33,7 @@ mod manual;
 mod node;
 pub mod numbers;
 pub mod output;
+mod partition;
 mod produce;
 mod ready;
 pub mod record;
@@ -95,6 +96,7 @@ fn execute<L: Subcommand>(command: &Command<L>, session: &Session, local: fn(&L,
         Command::Find(arguments) => find::run(arguments, session),
         Command::Group(command) => group::run(command, session),
         Command::Cluster(command) => cluster::run(command, session),
+        Command::Partition(command) => partition::run(command, session),
         Command::Node(command) => node::run(command, session),
         Command::Context(command) => context::run(command, session),
         Command::Ready => ready::run(session),

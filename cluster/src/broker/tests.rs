@@ -1,6 +1,7 @@
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures_util::FutureExt as _;
 use tidegate_storage::io::{Crash, Failure, FaultPlan, Faulty, Io, Operation};
 use tidegate_storage::kv::KvStore;
 use tidegate_types::batch::StoredBatches;

@@ -1,15 +1,22 @@
 //! Reading records and offsets.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidegate_types::{PartitionIndex, TopicPartition};
+use tokio::time::timeout;
 
 use super::Gateway;
 use crate::error::Error;
+use crate::forward::Log;
+use crate::metadata::command::Command;
 use crate::metadata::image::Topic;
 use crate::subscription::{
     FetchError, FetchLimits, Fetched, FileRanges, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription, answer,
 };
+
+/// How long a read waits for the controller to confirm a leader.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// One read of a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,7 +33,7 @@ impl Gateway {
     /// Reads on from a position in each of the partitions. If a log does not hold the next offset, now or later, `reset` applies.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::OffsetOutOfRange`], [`Error::NotLeader`],
+    /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::OffsetOutOfRange`],
     /// [`Error::LeaderUnavailable`], or the disk's.
     pub async fn subscribe(
         &self,
@@ -34,12 +41,45 @@ impl Gateway {
         reset: OffsetReset,
         bound: ReadBound,
     ) -> Result<Subscription, Error> {
-        let open = |(id, position): (TopicPartition, _)| {
-            let topic = self.broker.topic(id.topic.as_str())?;
-            Ok((self.broker.partition(&topic, id.partition)?, position))
-        };
-        let from = from.into_iter().map(open).collect::<Result<_, Error>>()?;
+        let from = self.open_all(from).await?;
         Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, bound).await?)
+    }
+
+    async fn open_all(&self, from: Vec<(TopicPartition, StartPosition)>) -> Result<Vec<(Log, StartPosition)>, FetchError> {
+        let logs = self.broker.logs().open(&Vec::from_iter(from.iter().map(|(id, _)| id.clone()))).await;
+        let mut opened = Vec::with_capacity(from.len());
+        for ((id, position), log) in from.into_iter().zip(logs) {
+            let log = async { self.confirmed(log?, position).await }.await;
+            opened.push((log.map_err(|error| FetchError { partition: Some(id), error })?, position));
+        }
+        Ok(opened)
+    }
+
+    /// The log in which `position` is looked for. An offset after its end may come from a later leader that this node does not know. So the
+    /// node first makes sure that its metadata is current, and opens the log again if the leader has changed.
+    async fn confirmed(&self, log: Log, position: StartPosition) -> Result<Log, Error> {
+        if !matches!(position, StartPosition::Offset(offset) if offset > log.marks().log_end.get()) || self.broker.leaders().is_alone() {
+            return Ok(log);
+        }
+        // The command changes nothing. When it is answered, this node has all earlier changes.
+        let barrier = self.broker.quorum().propose(Command::AlterInSync { changes: Vec::new() });
+        let _ = timeout(CONFIRM_TIMEOUT, barrier).await.ok().and_then(Result::ok).ok_or(Error::LeaderUnavailable)?;
+        Box::pin(self.broker.logs().open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+    }
+
+    async fn open(&self, topic: &Topic, partition: PartitionIndex) -> Result<Log, Error> {
+        match self.broker.partition(topic, partition) {
+            Err(Error::NotLeader { .. } | Error::LeaderUnavailable) if !self.broker.leaders().is_alone() => {
+                let wanted = [TopicPartition { topic: topic.name.clone(), partition }];
+                Box::pin(self.broker.logs().open(&wanted)).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+            }
+            local => local.map(Log::Local),
+        }
+    }
+
+    /// Whether [`Gateway::fetch_files`] can read a partition now: this node leads it, or no other node can.
+    pub fn has_files(&self, topic: &Topic, partition: PartitionIndex) -> bool {
+        self.broker.leaders().is_alone() || self.broker.partition(topic, partition).is_ok()
     }
 
     /// Reads on in one partition, up to the high watermark.
@@ -50,7 +90,7 @@ impl Gateway {
         position: StartPosition,
         reset: OffsetReset,
     ) -> Result<Subscription, Error> {
-        let from = vec![(self.broker.partition(topic, partition)?, position)];
+        let from = vec![(self.confirmed(self.open(topic, partition).await?, position).await?, position)];
         Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, ReadBound::HighWatermark).await?)
     }
 
@@ -74,11 +114,7 @@ impl Gateway {
         reset: OffsetReset,
         limits: FetchLimits,
     ) -> Result<Vec<Fetched>, FetchError> {
-        let open = |(id, position): (TopicPartition, _)| {
-            let partition = self.broker.topic(id.topic.as_str()).and_then(|topic| self.broker.partition(&topic, id.partition));
-            partition.map(|partition| (partition, position)).map_err(|error| FetchError { partition: Some(id), error })
-        };
-        let from = from.into_iter().map(open).collect::<Result<_, _>>()?;
+        let from = self.open_all(from).await?;
         let context = Arc::clone(self.broker.fetch_context());
         Subscription::new(context, from, reset, ReadBound::HighWatermark).await?.begin_by_offsets().fetch_each(limits).await
     }
@@ -97,7 +133,7 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::subscribe`], without [`Error::OffsetOutOfRange`].
     pub async fn offsets(&self, topic: &Topic, partition: PartitionIndex, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
-        let partition = self.broker.partition(topic, partition)?;
+        let partition = self.open(topic, partition).await?;
         answer(&partition, query).await.map_err(|error| self.broker.fetch_context().explain(&partition, error))
     }
 }

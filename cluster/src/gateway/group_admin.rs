@@ -4,12 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicPartition};
+use tidegate_types::{GroupId, MemberId, Offset, TopicPartition};
 
 use super::Gateway;
+use super::group_coordinator::unexpected;
 use super::topics::violation;
 use crate::error::Error;
-use crate::groups::{CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupSummary, OFFSETS_TOPIC, OffsetCommit};
+use crate::forward::Patience;
+use crate::groups::{
+    CommitError, CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
+};
 
 /// How far a group is in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,12 +40,13 @@ impl Gateway {
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, Error> {
         let mut all = Vec::new();
         let Ok(topic) = self.topic(OFFSETS_TOPIC) else { return Ok(all) };
-        if let Some(error) = self.broker.partitions().first_failure(&topic) {
+        if let Some(error) = self.broker.partitions().first_failure(&topic).filter(|_| self.broker.leaders().is_alone()) {
             return Err(error);
         }
-        for index in (0..topic.partition_count()).map(PartitionIndex::new) {
-            let coordinator = self.broker.groups().coordinator(index).await?;
-            all.extend(coordinator.run(|groups, _| groups.list()).await?);
+        let coordinators = self.coordinators();
+        for listed in join_all(coordinators.iter().map(|coordinator| self.ask(coordinator, GroupCall::List)).collect::<Vec<_>>()).await {
+            let GroupReply::Listed(groups) = listed? else { return Err(unexpected()) };
+            all.extend(groups);
         }
         all.sort_by(|a, b| a.group.cmp(&b.group));
         Ok(all)
@@ -56,8 +61,8 @@ impl Gateway {
         if self.topic(OFFSETS_TOPIC).is_err() {
             return Err(not_found());
         }
-        let id = group.clone();
-        self.coordinator(group).await?.run(move |groups, _| groups.describe(&id)).await?.ok_or_else(not_found)
+        let described = self.ask(&self.coordinator(group).await?, GroupCall::Describe { group: group.clone() }).await?;
+        if let GroupReply::Described(description) = described { description.ok_or_else(not_found) } else { Err(unexpected()) }
     }
 
     /// How far a group is in each partition that it reads or has committed offsets for.
@@ -67,14 +72,20 @@ impl Gateway {
         let committed: BTreeMap<_, _> = description.offsets.iter().map(|(partition, offset)| (partition, offset)).collect();
         let mut all: BTreeSet<&TopicPartition> = owners.keys().copied().collect();
         all.extend(committed.keys().copied());
+        let logs = self.broker.logs().describe(all.iter().copied().cloned().collect(), Patience::None).await;
         let lag = async |partition: &TopicPartition| {
             let topic = self.topic(partition.topic.as_str()).ok()?;
             let index = partition.partition;
-            let latest = self.broker.partition(&topic, index).ok().map(|open| open.marks().high_watermark);
+            let log = logs.get(partition).ok();
+            let latest = log.map(|log| log.high_watermark);
             let committed = committed.get(partition).map(|offset| (*offset).clone());
-            let next_offset = committed.as_ref().map_or(Offset::ZERO, |at| self.resume_at(&topic.name, index, at.into()));
-            let records = self.unread(&topic, index, next_offset);
-            let age = if records == Some(0) { Some(Duration::ZERO) } else { self.unread_age(&topic, index, next_offset).await };
+            let next_offset =
+                committed.as_ref().map_or(Offset::ZERO, |at| logs.resume_at(&topic.name, index, at.next_offset, at.leader_epoch));
+            let records = log.map(|log| log.unread(next_offset));
+            let age = match records {
+                Some(1..) => self.unread_age(&topic, index, next_offset).await,
+                _ => records.map(|_| Duration::ZERO),
+            };
             let member = owners.get(partition).map(|member| (*member).clone());
             Some(PartitionLag { partition: partition.clone(), committed, latest, records, age, member })
         };
@@ -93,23 +104,23 @@ impl Gateway {
         commits: Vec<OffsetCommit>,
     ) -> Result<(), Error> {
         let mut checked = Vec::with_capacity(commits.len());
+        let logs = self.broker.logs().describe(commits.iter().map(|commit| commit.partition.clone()).collect(), Patience::Wait).await;
         for (index, mut commit) in commits.into_iter().enumerate() {
             let topic = self.topic(commit.partition.topic.as_str())?;
-            let open = self.broker.partition(&topic, commit.partition.partition)?;
-            let end = open.marks().log_end;
+            let open = logs.get(&commit.partition)?;
+            let end = open.log_end;
             // If the log has lost records that the member has read, the offset means those, not the ones that took their place.
             let read = member.as_ref().and_then(|(_, cursor)| cursor.positions.get(&(topic.id, commit.partition.partition)));
             let lost_in = read.filter(|at| open.resume_at(at.next_offset, at.leader_epoch) < at.next_offset).and_then(|at| at.leader_epoch);
-            commit.leader_epoch = commit.leader_epoch.or(lost_in).or(Some(open.epoch()));
+            commit.leader_epoch = commit.leader_epoch.or(lost_in).or(Some(open.epoch));
             if commit.next_offset > end {
                 let detail = format!("{} ends at offset {end}", commit.partition);
                 return Err(violation(&format!("/offsets/{index}/next_offset"), "out-of-range", detail));
             }
             checked.push((topic.id, commit));
         }
-        let (id, member) = (group.clone(), member.map(|(member, cursor)| (member, cursor.presented)));
-        self.coordinator(group).await?.run(move |groups, step| groups.commit_offsets(step, (&id, member.as_ref()), &checked)).await??;
-        Ok(())
+        let member = member.map(|(member, cursor)| (member, cursor.presented));
+        self.ask(&self.coordinator(group).await?, GroupCall::Commit { group: group.clone(), member, commits: checked }).await.map(|_| ())
     }
 
     /// Deletes a group without members, and its offsets.
@@ -121,7 +132,6 @@ impl Gateway {
         if self.topic(OFFSETS_TOPIC).is_err() {
             return Err(CommitError::GroupNotFound(id).into());
         }
-        self.coordinator(group).await?.run(move |groups, step| groups.delete_group(step, &id)).await??;
-        Ok(())
+        self.ask(&self.coordinator(group).await?, GroupCall::Delete { group: id }).await.map(|_| ())
     }
 }

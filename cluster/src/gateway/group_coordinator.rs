@@ -1,4 +1,4 @@
-//! Finds the coordinator of a consumer group.
+//! Calls the coordinator of a consumer group, on whichever node it is.
 
 use std::sync::Arc;
 
@@ -7,13 +7,15 @@ use tidegate_types::{GroupId, PartitionIndex, TopicName};
 use super::Gateway;
 use super::description::NewTopic;
 use crate::error::Error;
-use crate::groups::{CoordinatorHandle, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
+use crate::forward::{PartitionRef, Retry};
+use crate::groups::{GroupCall, GroupReply, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
 use crate::metadata::image::Topic;
+use crate::peer::message::Kind;
 use crate::principal::Principal;
 
 impl Gateway {
-    /// The coordinator of a group. The topic with the groups' state is created at the first use.
-    pub(super) async fn coordinator(&self, group: &GroupId) -> Result<CoordinatorHandle, Error> {
+    /// The partition whose leader coordinates a group. The topic with the groups' state is created at the first use.
+    pub(super) async fn coordinator(&self, group: &GroupId) -> Result<PartitionRef, Error> {
         if self.is_draining() {
             return Err(Error::Draining);
         }
@@ -21,7 +23,53 @@ impl Gateway {
             Ok(topic) => topic,
             Err(_) => self.create_offsets_topic().await?,
         };
-        self.broker.groups().coordinator(PartitionIndex::new(group.partition(topic.partition_count()))).await
+        Ok(PartitionRef::new(&topic, PartitionIndex::new(group.partition(topic.partition_count()))))
+    }
+
+    /// Calls a coordinator. While its partition has no leader, the call waits for one.
+    pub(super) async fn ask(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
+        let (leaders, mut retry, mut may_be_done) = (self.broker.leaders(), Retry::new(), false);
+        if leaders.is_alone() {
+            return self.ask_once(coordinator, call).await;
+        }
+        loop {
+            match self.ask_once(coordinator, call.clone()).await {
+                Err(Error::LeaderUnavailable | Error::NotLeader { .. }) => {}
+                Err(Error::WriteTimeout | Error::WriteOutcomeUnknown) if call.is_repeatable() => may_be_done = true,
+                result => return result,
+            }
+            if !retry.again(leaders).await {
+                return Err(if may_be_done { Error::WriteTimeout } else { Error::LeaderUnavailable });
+            }
+        }
+    }
+
+    pub(super) async fn ask_once(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
+        let (leaders, leader) = (self.broker.leaders(), self.broker.leaders().of(coordinator)?);
+        if leaders.is_me(leader.0) {
+            return self.broker.coordinate(coordinator, call).await;
+        }
+        Ok(Box::pin(leaders.call_node(coordinator, leader, Kind::Group, &(coordinator, call), &[])).await?.0)
+    }
+
+    /// Sends a call whose answer does not matter, and that may be lost.
+    pub(super) fn tell(&self, coordinator: &PartitionRef, call: GroupCall) {
+        if self.coordinates(coordinator) {
+            return self.broker.groups().notify(coordinator.partition, call);
+        }
+        let (gateway, coordinator) = (self.clone(), coordinator.clone());
+        tokio::spawn(async move { gateway.ask_once(&coordinator, call).await.is_ok() });
+    }
+
+    /// Whether a coordinator is on this node.
+    pub(super) fn coordinates(&self, coordinator: &PartitionRef) -> bool {
+        self.broker.leaders().of(coordinator).is_ok_and(|(node, _)| self.broker.leaders().is_me(node))
+    }
+
+    /// The partitions of all coordinators.
+    pub(super) fn coordinators(&self) -> Vec<PartitionRef> {
+        let Ok(topic) = self.topic(OFFSETS_TOPIC) else { return Vec::new() };
+        (0..topic.partition_count()).map(|index| PartitionRef::new(&topic, PartitionIndex::new(index))).collect()
     }
 
     async fn create_offsets_topic(&self) -> Result<Arc<Topic>, Error> {
@@ -35,4 +83,9 @@ impl Gateway {
             created => created,
         }
     }
+}
+
+/// The error for a reply that does not belong to its call.
+pub(super) fn unexpected() -> Error {
+    Error::Internal("a coordinator has given the reply of another call".to_owned())
 }

@@ -1,6 +1,6 @@
 //! How far consumer groups are behind, as a time and for the metrics.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +9,8 @@ use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName};
 use tokio::time::{Instant, timeout_at};
 
 use super::{FetchRequest, Gateway, Work};
+use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::groups::{GroupCall, GroupReply};
 use crate::metadata::image::Topic;
 use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
 
@@ -17,6 +19,14 @@ pub(super) const STATS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The next offsets of a group in the partitions of one topic.
 pub(super) type Positions = Vec<(PartitionIndex, Offset)>;
+
+/// The positions of groups in their topics, and the logs of those.
+pub(super) struct GroupPositions {
+    pub(super) positions: BTreeMap<(GroupId, TopicName), Positions>,
+    pub(super) logs: LogStates,
+    /// Whether every coordinator has answered.
+    pub(super) is_complete: bool,
+}
 
 /// How far a group is behind in a topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,12 +54,15 @@ impl Gateway {
     /// The lag of each group in each topic, for at most `max` of them. Coordinators and partitions that do not answer in time are left out.
     pub async fn group_stats(&self, max: usize) -> GroupStats {
         let deadline = Instant::now() + STATS_TIMEOUT;
-        let (positions, _) = self.group_positions(deadline).await;
+        let own = self.coordinators().into_iter().filter(|coordinator| self.coordinates(coordinator));
+        let GroupPositions { positions, logs, .. } = self.group_positions(own.collect(), deadline).await;
         let unlisted = positions.len().saturating_sub(max);
         let mut listed = Vec::with_capacity(positions.len() - unlisted);
         for ((group, topic), positions) in positions.into_iter().take(max) {
             let Ok(found) = self.topic(topic.as_str()) else { continue };
-            let lags = positions.into_iter().filter_map(|(partition, next)| Some((partition, next, self.unread(&found, partition, next)?)));
+            let lags = positions
+                .into_iter()
+                .filter_map(|(partition, next)| Some((partition, next, logs.of(&topic, partition).ok()?.unread(next))));
             let lags: Vec<_> = lags.filter(|(.., records)| *records > 0).collect();
             let records = lags.iter().map(|(.., records)| records).sum();
             let ages = join_all(lags.into_iter().map(|(partition, next, _)| self.unread_age(&found, partition, next)));
@@ -60,23 +73,20 @@ impl Gateway {
         GroupStats { listed, unlisted }
     }
 
-    /// The positions of all groups in their topics, and whether every coordinator has answered before `deadline`.
-    pub(super) async fn group_positions(&self, deadline: Instant) -> (BTreeMap<(GroupId, TopicName), Positions>, bool) {
-        let coordinators = self.broker.groups().all();
-        let offsets = coordinators.iter().map(|coordinator| timeout_at(deadline, coordinator.run(|groups, _| groups.offsets())));
-        let answers: Vec<_> = join_all(offsets).await.into_iter().flatten().flatten().collect();
+    /// The positions of the groups of these coordinators, as far as they answer before `deadline`.
+    pub(super) async fn group_positions(&self, coordinators: Vec<PartitionRef>, deadline: Instant) -> GroupPositions {
+        let calls = coordinators.iter().map(|coordinator| timeout_at(deadline, self.ask_once(coordinator, GroupCall::Offsets)));
+        let replies = join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().flatten();
+        let answers: Vec<_> =
+            replies.filter_map(|reply| if let GroupReply::Offsets(offsets) = reply { Some(offsets) } else { None }).collect();
+        let wanted: BTreeSet<_> = answers.iter().flatten().map(|(_, partition, _)| partition.clone()).collect();
+        let logs = self.broker.logs().describe(wanted.into_iter().collect(), Patience::None).await;
         let (is_complete, mut positions) = (answers.len() == coordinators.len(), BTreeMap::<_, Positions>::new());
         for (group, partition, at) in answers.into_iter().flatten() {
-            let next_offset = self.resume_at(&partition.topic, partition.partition, at);
+            let next_offset = logs.resume_at(&partition.topic, partition.partition, at.next_offset, at.leader_epoch);
             positions.entry((group, partition.topic)).or_default().push((partition.partition, next_offset));
         }
-        (positions, is_complete)
-    }
-
-    /// The number of records from `next_offset` on. Deleted records do not count. `None` if the partition is not available.
-    pub(super) fn unread(&self, topic: &Topic, partition: PartitionIndex, next_offset: Offset) -> Option<u64> {
-        let open = self.broker.partition(topic, partition).ok()?;
-        Some(open.marks().high_watermark.since(next_offset.max(open.reader().log_start())))
+        GroupPositions { positions, logs, is_complete }
     }
 
     /// The age of the first record from `next_offset` on, by its timestamp. `None` if there is none, or it cannot be read.

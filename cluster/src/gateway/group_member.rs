@@ -1,11 +1,14 @@
 //! The positions of a group's member in its partitions.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 
 use super::Gateway;
+use crate::forward::LogStates;
 use crate::groups::{CursorPosition, GroupCursor, GroupSubscription, MemberState, OwnedPartition, Position, Presented};
+use crate::metadata::image::Topic;
 use crate::subscription::Fetched;
 
 /// A member after a call.
@@ -94,26 +97,24 @@ impl MemberPosition {
 }
 
 impl Gateway {
-    /// As [`Partition::resume_at`](crate::partition::Partition::resume_at). The offset is unchanged if the partition is not available.
-    pub(super) fn resume_at(&self, topic: &TopicName, partition: PartitionIndex, at: CursorPosition) -> Offset {
-        let open = self.topic(topic.as_str()).and_then(|topic| self.broker.partition(&topic, partition));
-        open.map_or(at.next_offset, |open| open.resume_at(at.next_offset, at.leader_epoch))
-    }
-
     /// Determines the position in each partition of a member: where its cursor is, else what the group has committed, else the earliest
     /// record.
-    pub(super) fn member(&self, state: MemberState, known: &BTreeMap<(TopicId, PartitionIndex), CursorPosition>) -> GroupMember {
+    pub(super) fn member(
+        &self,
+        state: MemberState,
+        known: &BTreeMap<(TopicId, PartitionIndex), CursorPosition>,
+        logs: &LogStates,
+    ) -> GroupMember {
         let (mut assignment, mut gaps) = (Vec::with_capacity(state.owned.len()), Vec::new());
         for OwnedPartition { id, topic, partition, committed } in state.owned {
             let known = known.get(&(id, partition)).copied().or(committed);
             let mut next_offset = known.map(|known| known.next_offset);
             let mut leader_epoch = known.and_then(|known| known.leader_epoch);
-            let open = self.topic(topic.as_str()).and_then(|topic| self.broker.partition(&topic, partition));
             let partition = TopicPartition { topic, partition };
-            if let Ok(open) = open {
-                let earliest = open.reader().log_start();
+            if let Ok(open) = logs.get(&partition) {
+                let earliest = open.log_start;
                 next_offset = next_offset.map(|next| open.resume_at(next, leader_epoch));
-                leader_epoch = Some(open.epoch());
+                leader_epoch = Some(open.epoch);
                 if let Some(from) = next_offset.filter(|next| *next < earliest) {
                     gaps.push(Gap { partition: partition.clone(), from, to: earliest });
                 }
@@ -127,9 +128,12 @@ impl Gateway {
 
     pub(super) fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {
         let image = self.metadata().image;
+        // Positions are in the order of their topics, so each topic is looked for once.
+        let mut last: Option<&Arc<Topic>> = None;
         let name = |position: &Position| {
-            let topic = image.topics.values().find(|topic| topic.id == position.topic)?;
-            Some(TopicPartition { topic: topic.name.clone(), partition: position.partition })
+            last =
+                last.filter(|topic| topic.id == position.topic).or_else(|| image.topics.values().find(|topic| topic.id == position.topic));
+            Some(TopicPartition { topic: last?.name.clone(), partition: position.partition })
         };
         positions.iter().filter_map(name).collect()
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_types::{GroupId, Offset, PartitionIndex, TopicName, TopicPartition};
+use tidegate_types::{GroupId, Offset, TopicName, TopicPartition};
 
 use super::Gateway;
 use super::topics::violation;
@@ -54,9 +54,9 @@ impl Gateway {
             if plan.len() + topic.partitions.len() > PARTITIONS_MAX {
                 return Err(violation("/topics", "out-of-range", format!("a reset changes at most {PARTITIONS_MAX} partitions")));
             }
-            for index in (0..topic.partition_count()).map(PartitionIndex::new) {
-                let open = self.broker.partition(&topic, index)?;
-                let (earliest, latest) = (open.reader().log_start(), open.marks().high_watermark);
+            for open in self.broker.logs().open(&Vec::from_iter(topic.partition_names())).await {
+                let open = open?;
+                let (earliest, latest) = (open.log_start(), open.marks().high_watermark);
                 let before = committed.get(open.id());
                 let within = |offset: u64| Offset::new(offset).unwrap_or(latest).min(latest).max(earliest);
                 let after = match to {

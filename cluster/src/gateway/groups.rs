@@ -1,6 +1,6 @@
 //! Members of consumer groups: joining, reading, leaving.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +8,20 @@ use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicNa
 use tokio::time::Instant;
 
 use super::Gateway;
+use super::group_call::DisconnectGuard;
+use super::group_coordinator::unexpected;
 use super::group_member::{GroupMember, MemberPosition};
 use super::topics::violation;
 use crate::error::{Error, RangeReason};
-use crate::groups::{Coordinator, CoordinatorHandle, CursorPosition, GroupCursor, GroupSubscription, Position, Silence, Step, compile};
+use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::groups::{CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress, compile};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
+
+/// The longest wait of a poll while one of its partitions has no leader.
+const UNAVAILABLE_WAIT: Duration = Duration::from_millis(500);
+
+type Positions = BTreeMap<(TopicId, PartitionIndex), CursorPosition>;
 
 /// Where a group begins in topics that it has not read before.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -36,31 +44,6 @@ pub struct GroupPoll {
     pub paused: BTreeSet<TopicPartition>,
     /// The limits of the records.
     pub limits: FetchLimits,
-}
-
-/// Tells the coordinator that the client has disconnected during a call: from now on its session timeout runs.
-struct DisconnectGuard {
-    coordinator: CoordinatorHandle,
-    /// The group, the member and the number of its call.
-    call: Option<(GroupId, MemberId, u64)>,
-}
-
-impl DisconnectGuard {
-    /// Ends the call with an answer.
-    fn answer(mut self, has_records: bool) {
-        if let Some((group, member, call)) = self.call.take().filter(|_| has_records) {
-            self.coordinator.notify(move |groups, step| groups.end_call(step.now, &group, &member, call, Silence::Processing));
-        }
-    }
-}
-
-impl Drop for DisconnectGuard {
-    fn drop(&mut self) {
-        if let Some((group, member, call)) = self.call.take() {
-            let silence = Silence::Session { wait: Duration::ZERO };
-            self.coordinator.notify(move |groups, step| groups.end_call(step.now, &group, &member, call, silence));
-        }
-    }
 }
 
 /// Reads the partitions that can be read.
@@ -97,22 +80,14 @@ impl Gateway {
             return Err(violation("/topic_regex", "invalid-pattern", error.to_string()));
         }
         let coordinator = self.coordinator(group).await?;
-        let ids = (group.clone(), member.clone());
-        let (known, is_full) = coordinator.run(move |groups, _| (groups.known_topics(&ids.0), groups.is_full(&ids.0, &ids.1))).await?;
-        if is_full {
-            return Err(Error::Overloaded { what: "members and offsets of groups" });
-        }
-        let starts = self.starts(&subscription, start, &known)?;
-        let (ids, presented) = ((group.clone(), member.clone()), cursor.map(|cursor| cursor.presented));
-        let join = move |groups: &mut Coordinator, step: &mut Step| {
-            let ids = (&ids.0, &ids.1);
-            if takes_over && presented.is_none() {
-                groups.take_over(step, ids, &subscription)?;
-            }
-            groups.join(step, ids, presented, &subscription, &starts)
-        };
-        let joined = coordinator.run(join).await?;
-        Ok(self.member(joined?, &cursor.map(|cursor| cursor.positions.clone()).unwrap_or_default()))
+        let (group, member, presented) = (group.clone(), member.clone(), cursor.map(|cursor| cursor.presented));
+        let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };
+        let GroupReply::Prepared(known) = self.ask(&coordinator, prepare).await? else { return Err(unexpected()) };
+        let starts = self.starts(&subscription, start, &known).await?;
+        let state = self.ask_member(&coordinator, GroupCall::Join { group, member, presented, subscription, starts, takes_over }).await?;
+        let known = cursor.map(|cursor| cursor.positions.clone()).unwrap_or_default();
+        let logs = self.logs_of(&state, &known).await;
+        Ok(self.member(state, &known, &logs))
     }
 
     /// Shows that a member is alive, and commits its positions if `acknowledges`. Waits until the member's partitions change, for at most
@@ -155,21 +130,52 @@ impl Gateway {
     /// [`Error::LeaderUnavailable`], and the errors of a write.
     pub async fn leave_group(&self, group: &GroupId, member: &MemberId, cursor: Option<&GroupCursor>, holds: bool) -> Result<bool, Error> {
         let coordinator = self.coordinator(group).await?;
-        let (group, member, gateway) = (group.clone(), member.clone(), self.clone());
-        let last = cursor.map(|cursor| (cursor.presented, positions(cursor)));
-        coordinator
-            .run(move |groups, step| {
-                if let Some((presented, acknowledged)) = last {
-                    // A member that is fenced has nothing to commit, and another client may go on under its name.
-                    let resume_at = |topic: &_, partition, at| gateway.resume_at(topic, partition, at);
-                    let called = groups.call(step, (&group, &member), presented, (&acknowledged, &resume_at), Duration::ZERO);
-                    if called.is_err() && !groups.is_held(&group, &member) {
-                        return false;
-                    }
-                }
-                if holds { groups.hold(step, &group, &member) } else { groups.leave(step, &group, &member) }
-            })
-            .await
+        let progress = match cursor {
+            Some(cursor) => Some(self.progress(cursor, true).await),
+            None => None,
+        };
+        let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, holds };
+        if let GroupReply::Left(was_there) = self.ask(&coordinator, leave).await? { Ok(was_there) } else { Err(unexpected()) }
+    }
+
+    async fn ask_member(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<MemberState, Error> {
+        if let GroupReply::Member(state) = self.ask(coordinator, call).await? { Ok(*state) } else { Err(unexpected()) }
+    }
+
+    /// What a cursor tells the coordinator.
+    async fn progress(&self, cursor: &GroupCursor, acknowledges: bool) -> Progress {
+        let acknowledged = if acknowledges { positions(cursor) } else { Vec::new() };
+        let logs = self.current_logs(self.names(&acknowledged), &cursor.positions).await;
+        Progress { presented: cursor.presented, acknowledged, logs }
+    }
+
+    async fn logs_of(&self, state: &MemberState, known: &Positions) -> LogStates {
+        let owned = state.owned.iter().map(|owned| TopicPartition { topic: owned.topic.clone(), partition: owned.partition });
+        self.current_logs(owned.collect(), known).await
+    }
+
+    /// Describes logs. One counts as unavailable if the member has read it from a later leader than this node knows.
+    async fn current_logs(&self, wanted: Vec<TopicPartition>, known: &Positions) -> LogStates {
+        let mut logs = self.broker.logs().describe(wanted, Patience::None).await;
+        if !self.broker.leaders().is_alone() {
+            logs.forget_stale(|at| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch);
+        }
+        logs
+    }
+
+    /// The positions of a cursor after the seeks of a poll.
+    async fn sought(&self, cursor: &GroupCursor, poll: &GroupPoll) -> Result<Positions, Error> {
+        let mut known = cursor.positions.clone();
+        let logs = self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), Patience::Wait).await;
+        for (at, next_offset) in &poll.seek {
+            let (topic, log) = (self.topic(at.topic.as_str())?, logs.get(at)?);
+            if *next_offset > log.log_end {
+                let (requested, reason) = (next_offset.get(), RangeReason::Future);
+                return Err(Error::OffsetOutOfRange { requested, earliest: log.log_start, latest: log.log_end, reason });
+            }
+            known.insert((topic.id, at.partition), CursorPosition { next_offset: *next_offset, leader_epoch: None });
+        }
+        Ok(known)
     }
 
     async fn call(
@@ -182,51 +188,37 @@ impl Gateway {
         let limits = poll.limits;
         let deadline = Instant::now() + limits.max_wait;
         let coordinator = self.coordinator(group).await?;
-        let mut acknowledged = if poll.acknowledges { positions(cursor) } else { Vec::new() };
-        let mut rejected = Vec::new();
-        let (mut known, mut before) = (cursor.positions.clone(), None);
-        for (at, next_offset) in &poll.seek {
-            let topic = self.topic(at.topic.as_str())?;
-            let (earliest, end) =
-                self.broker.partition(&topic, at.partition).map(|open| (open.reader().log_start(), open.marks().log_end))?;
-            if *next_offset > end {
-                let (requested, reason) = (next_offset.get(), RangeReason::Future);
-                return Err(Error::OffsetOutOfRange { requested, earliest, latest: end, reason });
-            }
-            known.insert((topic.id, at.partition), CursorPosition { next_offset: *next_offset, leader_epoch: None });
-        }
-        let mut guard = DisconnectGuard { coordinator: coordinator.clone(), call: None };
+        let (mut known, mut before, mut rejected) = (self.sought(cursor, poll).await?, None, Vec::new());
+        let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, ids: (group, member), call: None };
         loop {
+            let progress = self.progress(cursor, poll.acknowledges && before.is_none()).await;
             let wait = deadline.saturating_duration_since(Instant::now());
-            let (ids, presented, positions) = ((group.clone(), member.clone()), cursor.presented, std::mem::take(&mut acknowledged));
-            let gateway = self.clone();
-            let resume_at = move |topic: &_, partition, at| gateway.resume_at(topic, partition, at);
-            let called =
-                coordinator.run(move |groups, step| groups.call(step, (&ids.0, &ids.1), presented, (&positions, &resume_at), wait)).await;
-            let state = match (called, before.take()) {
-                (Ok(Ok(state)), _) => state,
+            let call = GroupCall::Call { group: group.clone(), member: member.clone(), progress, wait };
+            let mut state = match (self.ask_member(&coordinator, call).await, before.take()) {
                 // The positions are committed, so this call has succeeded. The next one returns the error.
-                (Ok(Err(_)), Some(before)) => return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new())),
+                (Err(Error::Member(_)), Some(before)) => return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new())),
                 (Err(_), Some(before)) => return Ok((before, Vec::new())),
-                (called, None) => called??,
+                (called, _) => called?,
             };
-            guard.call = Some((group.clone(), member.clone(), state.call));
+            guard.call = Some(state.call);
             rejected.extend(state.rejected.iter().copied());
-            let mut news = state.news.clone();
-            let mut now = self.member(state, &known);
+            let (news, logs) = (state.news.take(), self.logs_of(&state, &known).await);
+            let mut now = self.member(state, &known, &logs);
             now.rejected = self.names(&rejected);
             now.reject_foreign(poll.seek.iter().map(|(at, _)| at));
             // A client that has to give up partitions confirms that with its next call, so it gets the answer at once.
             let has_to_confirm = now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
             let is_heartbeat = limits.max_bytes == 0;
             let has_changed = !now.assignment.iter().map(MemberPosition::key).eq(cursor.positions.keys().copied());
-            let max_wait = if has_to_confirm || has_changed || !now.gaps.is_empty() { Duration::ZERO } else { wait };
-            let mut log = self.positions_of(&now, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
+            let (mut log, is_whole) = self.positions_of(&now, &logs, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
+            let max_wait = match deadline.saturating_duration_since(Instant::now()) {
+                _ if has_to_confirm || has_changed || !now.gaps.is_empty() => Duration::ZERO,
+                left if is_whole || self.broker.leaders().is_alone() => left,
+                left => left.min(UNAVAILABLE_WAIT),
+            };
             let fetched = tokio::select! {
                 biased;
-                changed = news.changed(), if !max_wait.is_zero() => {
-                    // Without the sender the member was removed, which the next call reports.
-                    let _ = changed;
+                () = guard.until_news(news), if !max_wait.is_zero() => {
                     known = now.cursor().positions;
                     before = Some(now);
                     continue;
@@ -243,34 +235,42 @@ impl Gateway {
     ///
     /// # Errors
     /// If a partition is not available and its end is needed.
-    fn starts(
+    async fn starts(
         &self,
         subscription: &GroupSubscription,
         start: GroupStart,
         known: &HashSet<TopicId>,
     ) -> Result<Vec<(Position, TopicName)>, Error> {
         let image = self.metadata().image;
+        let new: Vec<_> = subscription.topics_in(&image).filter(|topic| !known.contains(&topic.id)).collect();
+        let patience = if start == GroupStart::Latest { Patience::Wait } else { Patience::None };
+        let logs = self.broker.logs().describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), patience).await;
         let mut starts = Vec::new();
-        for topic in subscription.topics_in(&image).filter(|topic| !known.contains(&topic.id)) {
-            for index in (0..topic.partition_count()).map(PartitionIndex::new) {
-                let partition = self.broker.partition(topic, index);
-                let leader_epoch = partition.as_ref().ok().map(|partition| partition.epoch());
-                let next_offset = match start {
-                    GroupStart::Earliest => partition.map_or(Offset::ZERO, |partition| partition.reader().log_start()),
-                    GroupStart::Latest => partition?.marks().high_watermark,
-                };
-                starts.push((Position { topic: topic.id, partition: index, next_offset, leader_epoch }, topic.name.clone()));
-            }
+        for (topic, at) in new.iter().flat_map(|topic| topic.partition_names().map(|at| (topic.id, at))) {
+            let log = logs.get(&at);
+            let leader_epoch = log.as_ref().ok().map(|log| log.epoch);
+            let next_offset = match start {
+                GroupStart::Earliest => log.map_or(Offset::ZERO, |log| log.log_start),
+                GroupStart::Latest => log?.high_watermark,
+            };
+            starts.push((Position { topic, partition: at.partition, next_offset, leader_epoch }, at.topic));
         }
         Ok(starts)
     }
 
-    /// Reads on at the positions of a member. Partitions that are not available now are left out.
-    async fn positions_of(&self, member: &GroupMember, is_read: impl Fn(&TopicPartition) -> bool) -> Result<Subscription, Error> {
+    /// Reads on at the positions of a member. Partitions that are not available now are left out. Also returns whether none was.
+    async fn positions_of(
+        &self,
+        member: &GroupMember,
+        logs: &LogStates,
+        is_read: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<(Subscription, bool), Error> {
         let open = |position: &&MemberPosition| {
-            let topic = self.topic(position.partition.topic.as_str()).ok()?;
-            let partition = self.broker.partition(&topic, position.partition.partition).ok()?;
-            Some((partition, StartPosition::Offset(position.next_offset.get())))
+            let log = self.broker.logs().described(&position.partition, logs).ok()?;
+            // The position was checked against the described log. That of another leader may have other records there.
+            let is_checked =
+                self.broker.leaders().is_alone() || logs.get(&position.partition).is_ok_and(|state| state.epoch == log.epoch());
+            is_checked.then_some((log, StartPosition::Offset(position.next_offset.get())))
         };
         let positions: Vec<_> = member.assignment.iter().filter(|position| is_read(&position.partition)).collect();
         let mut readable: Vec<_> = positions.iter().filter_map(open).collect();
@@ -279,8 +279,8 @@ impl Gateway {
             self.broker.partitions().wait_for_version(self.metadata().version).await;
             readable = positions.iter().filter_map(open).collect();
         }
-        let context = Arc::clone(self.broker.fetch_context());
-        Ok(Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark).await?.begin_by_offsets())
+        let (context, is_whole) = (Arc::clone(self.broker.fetch_context()), readable.len() == positions.len());
+        Ok((Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark).await?.begin_by_offsets(), is_whole))
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_types::{Offset, PartitionIndex};
+use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 
 use super::{Gateway, Work};
 use crate::error::Error;
@@ -13,15 +13,16 @@ use crate::subscription::{LatestOffsets, LogHandle};
 const INDEX_STEP_BYTES: usize = 1 << 20;
 
 impl Gateway {
-    /// Opens the log of a partition. Waits for a partition that has just been created.
+    /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created.
     ///
     /// # Errors
-    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition is closed.
+    /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], or why the partition is closed.
     pub async fn open_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
         if let Err(Error::LeaderUnavailable) = self.broker.partition(topic, partition) {
             self.broker.partitions().wait_for_version(self.metadata().version).await;
         }
-        Ok(LogHandle::new(topic.id, self.broker.partition(topic, partition)?, Arc::clone(self.broker.fetch_context())))
+        let log = Box::pin(self.broker.logs().follow(&TopicPartition { topic: topic.name.clone(), partition })).await?;
+        Ok(LogHandle::new(topic.id, log, Arc::clone(self.broker.fetch_context())))
     }
 
     /// Waits until a topic has more partitions, and returns it.

@@ -5,6 +5,7 @@ mod cpu;
 mod description;
 mod fetch;
 mod group_admin;
+mod group_call;
 mod group_coordinator;
 mod group_lag;
 mod group_member;
@@ -29,8 +30,9 @@ mod trim;
 mod written_timestamps;
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use tidegate_types::{Timestamp, TopicName};
+use tidegate_types::{PartitionIndex, Timestamp, TopicName};
 
 pub use self::cpu::Work;
 pub use self::description::{
@@ -55,9 +57,14 @@ pub use self::topic_rules::{NewRecord, RecordError, RecordErrors, RecordField, R
 use crate::admission::Admission;
 use crate::broker::Broker;
 use crate::error::{Error, Violation};
+use crate::forward::PartitionRef;
 use crate::idempotence::ProducerIdentity;
 use crate::metadata::image::{Topic, VersionedImage};
+use crate::partition::Partition;
 use crate::principal::Principal;
+
+/// How long a request waits for the metadata that its client has seen on another node.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 /// All operations of a node, on behalf of one caller. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -93,6 +100,37 @@ impl Gateway {
     /// The current metadata on this node.
     pub fn metadata(&self) -> VersionedImage {
         self.broker.metadata()
+    }
+
+    /// The version of the metadata on this node; `None` if the cluster has no other node.
+    pub fn shared_version(&self) -> Option<u64> {
+        (!self.broker.leaders().is_alone()).then(|| self.metadata().version)
+    }
+
+    /// Waits for some seconds at most until this node has the metadata of `version`. Returns whether it has, or is alone.
+    pub async fn catch_up(&self, version: u64) -> bool {
+        if self.shared_version().is_none_or(|own| own >= version) {
+            return true;
+        }
+        let mut metadata = self.broker.fetch_context().metadata.clone();
+        tokio::time::timeout(CATCH_UP_WAIT, metadata.wait_for(|now| now.version >= version)).await.is_ok()
+    }
+
+    /// # Errors
+    /// [`Error::NotLeader`] if the partition exists and another node leads it.
+    pub fn check_leader(&self, topic: &str, partition: PartitionIndex) -> Result<(), Error> {
+        let leader = self.topic(topic).ok().and_then(|topic| topic.partition(partition)?.leader);
+        leader.filter(|leader| !self.broker.leaders().is_me(*leader)).map_or(Ok(()), |leader| Err(Error::NotLeader { leader }))
+    }
+
+    /// A partition, if this node leads it; `None` if its calls are forwarded.
+    fn led_here(&self, topic: &Topic, partition: PartitionIndex) -> Result<Option<Arc<Partition>>, Error> {
+        match self.broker.partition(topic, partition) {
+            local if self.broker.leaders().is_alone() => local.map(Some),
+            Err(Error::NotLeader { .. } | Error::LeaderUnavailable) => Ok(None),
+            _ if self.broker.appends().has(&PartitionRef::new(topic, partition)) => Ok(None),
+            local => local.map(Some),
+        }
     }
 
     /// The limit on the bytes of all requests that the node is handling. Take the bytes of a body before reading it.

@@ -10,9 +10,10 @@ use tidegate_types::{GroupId, NodeId, PartitionIndex, Timestamp, TopicId, TopicN
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use super::Gateway;
-use super::group_lag::{Positions, STATS_TIMEOUT};
+use super::group_lag::{GroupPositions, Positions, STATS_TIMEOUT};
 use crate::error::Error;
 use crate::faults::Availability;
+use crate::forward::{LogStates, Patience};
 use crate::groups::GroupSummary;
 use crate::metadata::image::Topic;
 use crate::rates::{GroupPace, GroupReading, Rates, Reading, SAMPLE_INTERVAL, TopicReaders};
@@ -45,6 +46,7 @@ pub struct GroupOverview {
     pub stalled: Duration,
     /// The partitions that the lag lacks, because they are not available.
     pub unavailable_partitions: usize,
+    /// For each topic, the positions that have a lag.
     positions: BTreeMap<TopicName, Positions>,
 }
 
@@ -87,12 +89,12 @@ impl Gateway {
     }
 
     async fn read_counters(&self) -> Reading {
-        let (positions, has_all_groups) = self.group_positions(Instant::now() + STATS_TIMEOUT).await;
+        let GroupPositions { positions, logs, is_complete: has_all_groups } = self.all_positions().await;
         let (mut groups, mut readers) = (BTreeMap::<_, GroupReading>::new(), BTreeMap::<_, TopicReaders>::new());
         for ((group, topic), positions) in positions {
             let Ok(topic) = self.topic(topic.as_str()) else { continue };
             let (sums, readers) = (groups.entry(group).or_default(), readers.entry(topic.id).or_default());
-            let lag = self.add_positions(sums, &topic, &positions);
+            let lag = add_positions(sums, &topic.name, &positions, &logs);
             *readers = TopicReaders { groups: readers.groups + 1, lag: readers.lag.max(lag) };
         }
         let topics = self.topic_stats().into_iter().map(|it| (it.id, [it.records_in, it.bytes_in, it.records_out, it.bytes_out]));
@@ -105,28 +107,20 @@ impl Gateway {
         }
     }
 
-    /// Adds the available partitions to `sums`. Returns the lag in them.
-    fn add_positions(&self, sums: &mut GroupReading, topic: &Topic, positions: &Positions) -> u64 {
-        let before = sums.lag;
-        for &(partition, next) in positions {
-            let Ok(open) = self.broker.partition(topic, partition) else { continue };
-            let latest = open.marks().high_watermark;
-            sums.partitions += 1;
-            sums.committed += u128::from(next.get());
-            sums.latest += u128::from(latest.get());
-            sums.lag = sums.lag.saturating_add(latest.since(next.max(open.reader().log_start())));
-        }
-        sums.lag - before
+    async fn all_positions(&self) -> GroupPositions {
+        self.group_positions(self.coordinators(), Instant::now() + STATS_TIMEOUT).await
     }
 
     /// The numbers of the topics whose names `is_wanted` accepts, by name.
-    pub fn topic_overviews(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<TopicOverview> {
+    pub async fn topic_overviews(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<TopicOverview> {
         let (image, readers) = (self.metadata().image, self.broker.rates().readers());
+        let topics: Vec<_> = image.topics.values().filter(|topic| is_wanted(&topic.name)).collect();
+        let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
         let overview = |topic: &Arc<Topic>| {
             let (rates, readers) = (self.broker.rates().current_rates(Some(topic.id)), readers.get(&topic.id).copied().unwrap_or_default());
             let mut sums = TopicOverview { topic: Arc::clone(topic), offsets: 0, size_bytes: 0, unwritable_partitions: 0, rates, readers };
             for index in (0..topic.partition_count()).map(PartitionIndex::new) {
-                let partition = self.describe_partition(topic, index);
+                let partition = self.describe_partition(topic, index, &logs);
                 let offsets = partition.latest.zip(partition.earliest).map_or(0, |(latest, earliest)| latest.since(earliest));
                 sums.offsets = sums.offsets.saturating_add(offsets);
                 sums.size_bytes += partition.size_bytes.unwrap_or(0);
@@ -134,7 +128,7 @@ impl Gateway {
             }
             sums
         };
-        image.topics.values().filter(|topic| is_wanted(&topic.name)).map(overview).collect()
+        topics.into_iter().map(overview).collect()
     }
 
     /// The numbers of all groups, by name.
@@ -143,16 +137,20 @@ impl Gateway {
     /// As [`Gateway::list_groups`].
     pub async fn group_overviews(&self) -> Result<Vec<GroupOverview>, Error> {
         let summaries = self.list_groups().await?;
-        let (all, true) = self.group_positions(Instant::now() + STATS_TIMEOUT).await else { return Err(Error::LeaderUnavailable) };
+        let GroupPositions { positions: all, logs, is_complete: true } = self.all_positions().await else {
+            return Err(Error::LeaderUnavailable);
+        };
         let mut by_group = BTreeMap::<_, BTreeMap<_, _>>::new();
         for ((group, topic), positions) in all {
             by_group.entry(group).or_default().insert(topic, positions);
         }
         let overview = |summary: GroupSummary| {
-            let (positions, mut sums, mut partitions) = (by_group.remove(&summary.group).unwrap_or_default(), GroupReading::default(), 0);
-            for (topic, positions) in positions.iter().filter_map(|(name, positions)| Some((self.topic(name.as_str()).ok()?, positions))) {
-                self.add_positions(&mut sums, &topic, positions);
+            let (mut positions, mut sums, mut partitions) =
+                (by_group.remove(&summary.group).unwrap_or_default(), GroupReading::default(), 0);
+            for (topic, positions) in positions.iter_mut().filter(|(name, _)| self.topic(name.as_str()).is_ok()) {
+                add_positions(&mut sums, topic, positions, &logs);
                 partitions += positions.len();
+                positions.retain(|(partition, next)| logs.of(topic, *partition).is_ok_and(|log| log.unread(*next) > 0));
             }
             let pace = self.broker.rates().current_pace(&summary.group, sums.lag);
             let stalled = self.broker.rates().stalled(&summary.group);
@@ -169,12 +167,10 @@ impl Gateway {
             for (name, positions) in &group.positions {
                 let topic = self.topic(name.as_str()).ok()?;
                 for &(partition, next) in positions {
-                    if self.unread(&topic, partition, next)? > 0 {
-                        oldest = oldest.max(self.unread_age(&topic, partition, next).await?);
-                    }
+                    oldest = oldest.max(self.unread_age(&topic, partition, next).await?);
                 }
             }
-            Some(oldest)
+            (group.unavailable_partitions == 0).then_some(oldest)
         };
         join_all(groups.iter().map(|group| timeout_at(deadline, age(group)))).await.into_iter().map(|age| age.ok().flatten()).collect()
     }
@@ -207,4 +203,17 @@ impl Gateway {
         let history = self.broker.rates();
         (history.current_pace(group, 0), history.stalled(group), history.paces(group))
     }
+}
+
+/// Adds the available partitions to `sums`. Returns the lag in them.
+fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &Positions, logs: &LogStates) -> u64 {
+    let before = sums.lag;
+    for &(partition, next) in positions {
+        let Ok(log) = logs.of(topic, partition) else { continue };
+        sums.partitions += 1;
+        sums.committed += u128::from(next.get());
+        sums.latest += u128::from(log.high_watermark.get());
+        sums.lag = sums.lag.saturating_add(log.unread(next));
+    }
+    sums.lag - before
 }

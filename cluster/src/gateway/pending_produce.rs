@@ -1,7 +1,6 @@
 //! A produce that has been submitted: its records are queued, or its partitions are asked whether they have them already.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -11,8 +10,9 @@ use tokio::time::{Instant, timeout_at};
 use super::produce_error::{PartialWrite, ProduceError};
 use super::produce_response::{PartitionResult, ProduceResponse, RecordPlacement};
 use crate::append::{Acks, AppendReceipt, BatchStamps, PendingAppend};
+use crate::broker::Broker;
 use crate::error::Error;
-use crate::partition::Partition;
+use crate::forward::{PartitionCall, PartitionRef};
 
 /// A produce that has been submitted. Its writes run to their end whether or not the result is awaited.
 #[derive(Debug)]
@@ -41,8 +41,9 @@ pub(super) enum State {
     Writing(Vec<(PartitionIndex, PendingAppend)>),
     /// They look for the records, and write nothing: a retry may break a rule that was added after the first try.
     Searching {
+        broker: Broker,
         /// The partitions, and what they look for.
-        partitions: Vec<(Arc<Partition>, BatchStamps)>,
+        partitions: Vec<(PartitionRef, BatchStamps)>,
         /// The result if no partition has the records.
         refusal: Box<ProduceError>,
     },
@@ -73,12 +74,15 @@ impl PendingProduce {
             State::Writing(appends) => {
                 let mut results = Vec::with_capacity(appends.len());
                 for (partition, append) in appends {
-                    results.push((partition, append.wait(deadline.saturating_duration_since(Instant::now())).await));
+                    let result = append.wait(deadline.saturating_duration_since(Instant::now())).await;
+                    // The leadership has moved while the append was queued. A retry is forwarded.
+                    let is_moved = matches!(result, Err(Error::NotLeader { .. }));
+                    results.push((partition, if is_moved { Err(Error::LeaderUnavailable) } else { result }));
                 }
                 results
             }
-            State::Searching { partitions, refusal } => {
-                let results = search(partitions, deadline).await;
+            State::Searching { broker, partitions, refusal } => {
+                let results = Box::pin(search(&broker, partitions, deadline)).await;
                 if results.iter().all(|(_, result)| matches!(result, Err(Error::NotWritten))) {
                     return Err(*refusal);
                 }
@@ -95,10 +99,12 @@ impl PendingProduce {
 type PartitionResults = Vec<(PartitionIndex, Result<AppendReceipt, Error>)>;
 
 /// Asks each partition for its copy of the records. A partition without one gives [`Error::NotWritten`].
-async fn search(partitions: Vec<(Arc<Partition>, BatchStamps)>, deadline: Instant) -> PartitionResults {
+async fn search(broker: &Broker, partitions: Vec<(PartitionRef, BatchStamps)>, deadline: Instant) -> PartitionResults {
     let searches = partitions.into_iter().map(|(partition, stamps)| async move {
-        let found = timeout_at(deadline, partition.find_duplicate(stamps)).await.unwrap_or(Err(Error::WriteTimeout));
-        (partition.id().partition, found.and_then(|receipt| receipt.ok_or(Error::NotWritten)))
+        let found =
+            broker.leaders().call::<Option<AppendReceipt>>(&partition, PartitionCall::Lookup { of: partition.clone(), stamps }, false);
+        let found = timeout_at(deadline, found).await.unwrap_or(Err(Error::WriteTimeout));
+        (partition.partition, found.and_then(|receipt| receipt.ok_or(Error::NotWritten)))
     });
     join_all(searches).await
 }

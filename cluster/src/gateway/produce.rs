@@ -18,6 +18,7 @@ use super::request_identity::{RequestIdentity, RequestStamp};
 use super::topic_rules::{NewRecord, RecordError, RecordErrors, TopicRules, limit_error};
 use crate::append::{Acks, BatchStamps, Payload};
 use crate::error::Error;
+use crate::forward::{PartitionRef, Slot};
 use crate::idempotence::stamp_of_key;
 use crate::metadata::image::Topic;
 use crate::partition::Partition;
@@ -178,7 +179,7 @@ impl<'g> Produce<'g> {
     /// Queues the records in all partitions, or in none. They are written in the order of these calls.
     ///
     /// # Errors
-    /// The broken rules; [`Error::IdempotencyKeyReused`], [`Error::Overloaded`], [`Error::NotLeader`], [`Error::LeaderUnavailable`],
+    /// The broken rules; [`Error::IdempotencyKeyReused`], [`Error::Overloaded`], [`Error::LeaderUnavailable`],
     /// [`Error::Draining`], or what has stopped a partition's writer. Nothing was written.
     pub fn submit(mut self) -> Result<PendingProduce, ProduceError> {
         let broker = &self.gateway.broker;
@@ -198,10 +199,14 @@ impl<'g> Produce<'g> {
         let (next_sequence, is_keyed, now) = (self.next_sequence(stamp), self.options.identity.is_key(), broker.now());
         let mut slots = Vec::with_capacity(self.parts.len().max(1));
         for (partition, payload) in payloads(self.parts, &stamps, self.batches, self.options.partition) {
-            let open = broker.partition(&self.topic, partition)?;
-            check_keys(&open, payload.stamps(), now)?;
             let bytes = payload_bytes(&payload);
-            slots.push((partition, open.reserve(bytes, broker.in_flight())?, payload, bytes));
+            let slot = match self.gateway.led_here(&self.topic, partition)? {
+                Some(open) => {
+                    check_keys(&open, payload.stamps(), now).and_then(|()| open.reserve(bytes, broker.in_flight()).map(Slot::Local))
+                }
+                None => broker.appends().reserve(PartitionRef::new(&self.topic, partition), bytes),
+            };
+            slots.push((partition, slot?, payload, bytes));
         }
         let acks = self.options.acks;
         let appends = slots.into_iter().map(|(partition, slot, payload, bytes)| (partition, slot.send(payload, bytes, acks)));
@@ -236,11 +241,12 @@ impl<'g> Produce<'g> {
         let stored = self.options.partition.filter(|_| self.batches.count > 0).map(|partition| (partition, self.batches.stamps));
         let mut partitions = Vec::with_capacity(self.parts.len().max(1));
         for (partition, stamps) in records.chain(stored) {
-            let open = broker.partition(&self.topic, partition)?;
-            check_keys(&open, stamps.iter().copied(), broker.now())?;
-            partitions.push((open, stamps));
+            if let Some(open) = self.gateway.led_here(&self.topic, partition)? {
+                check_keys(&open, stamps.iter().copied(), broker.now())?;
+            }
+            partitions.push((PartitionRef::new(&self.topic, partition), stamps));
         }
-        let state = State::Searching { partitions, refusal: Box::new(refusal) };
+        let state = State::Searching { broker: broker.clone(), partitions, refusal: Box::new(refusal) };
         Ok(PendingProduce { acks: self.options.acks, state, records: self.records, next_sequence, is_keyed })
     }
 

@@ -1,7 +1,7 @@
 //! The records of one request for one partition: one batch, or several if the request may be divided.
 
 use tidegate_types::limits::{BATCH_HEADER_BYTES, COALESCE_BYTES_MAX};
-use tidegate_types::{BatchBuilder, PartitionIndex, ProducerStamp, RecordSet, RecordSetBuilder};
+use tidegate_types::{PartitionIndex, ProducerStamp, RecordSet, RecordSetBuilder};
 
 use super::topic_rules::TopicRules;
 use crate::append::Payload;
@@ -55,14 +55,6 @@ impl<'l> Part<'l> {
             return Payload::Records { set: self.set.finish(), producer: stamps.next() };
         }
         let sets = self.full.into_iter().map(|(set, _)| set).chain([self.set.finish()]);
-        let batch = |set: RecordSet| {
-            let mut builder = BatchBuilder::with_capacity(set.bytes());
-            builder.push(&set);
-            match stamps.next() {
-                Some(stamp) => builder.finish_for(stamp),
-                None => builder.finish(),
-            }
-        };
-        Payload::Batches(sets.map(batch).collect())
+        Payload::Batches(sets.flat_map(|set| Payload::Records { set, producer: stamps.next() }.into_batches()).collect())
     }
 }

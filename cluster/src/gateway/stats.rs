@@ -71,8 +71,8 @@ impl Gateway {
 
     /// Counts what was sent to a reader of a partition: records, and bytes as they are stored.
     pub fn count_read(&self, topic: &Topic, partition: PartitionIndex, records: u64, bytes: u64) {
-        // A partition that was closed meanwhile counts nothing.
-        if let Ok(partition) = self.broker.partition(topic, partition) {
+        // A node without a replica counts nothing.
+        if let Some(partition) = self.broker.partitions().replica(topic.id, partition) {
             partition.counts().read(records, bytes);
         }
     }

@@ -11,6 +11,7 @@ use super::Gateway;
 use super::description::{EnsureOutcome, NewTopic, PartitionDescription, TopicChange, TopicDescription};
 use crate::error::{Difference, Error, Violation};
 use crate::faults::Availability;
+use crate::forward::{LogStates, Patience};
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::placement::Placement;
@@ -113,8 +114,8 @@ impl Gateway {
     ///
     /// # Errors
     /// As [`Gateway::alter_topic`].
-    pub fn plan_topic_change(&self, name: &str, change: TopicChange) -> Result<TopicDescription, Error> {
-        let mut description = self.describe_topic(name)?;
+    pub async fn plan_topic_change(&self, name: &str, change: TopicChange) -> Result<TopicDescription, Error> {
+        let mut description = self.describe_topic(name).await?;
         let topic = Arc::make_mut(&mut description.topic);
         self.check_access(&topic.name)?;
         let added = added_partitions(topic.partition_count(), change.partitions)?;
@@ -153,21 +154,26 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::TopicNotFound`].
-    pub fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
+    pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
         let topic = self.topic(name)?;
-        let partitions = (0..topic.partition_count()).map(|index| self.describe_partition(&topic, PartitionIndex::new(index)));
+        let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::None).await;
+        let partitions = (0..topic.partition_count()).map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
         let (partitions, health) = (partitions.collect(), self.broker.topic_health(&topic));
         Ok(TopicDescription { topic, defaults: self.metadata().image.topic_defaults.clone(), partitions, health })
     }
 
-    pub(super) fn describe_partition(&self, topic: &Topic, index: PartitionIndex) -> PartitionDescription {
-        let has_leader = topic.partition(index).is_some_and(|state| state.leader.is_some());
-        let availability = if has_leader { self.broker.partitions().faults().availability(topic.id, index) } else { Availability::Offline };
-        let open = self.broker.partition(topic, index).ok();
+    pub(super) fn describe_partition(&self, topic: &Topic, index: PartitionIndex, logs: &LogStates) -> PartitionDescription {
+        let log = logs.of(&topic.name, index);
+        let availability = match (topic.partition(index).and_then(|state| state.leader), &log) {
+            (None, _) | (_, Err(Error::OnLeader { .. })) => Availability::Offline,
+            (Some(leader), _) if self.broker.leaders().is_me(leader) => self.broker.partitions().faults().availability(topic.id, index),
+            _ => Availability::Online,
+        };
+        let log = log.ok();
         PartitionDescription {
-            earliest: open.as_ref().map(|open| open.reader().log_start()),
-            latest: open.as_ref().map(|open| open.marks().high_watermark),
-            size_bytes: open.as_ref().map(|open| open.reader().size_bytes()),
+            earliest: log.map(|log| log.log_start),
+            latest: log.map(|log| log.high_watermark),
+            size_bytes: log.map(|log| log.size_bytes),
             availability,
         }
     }

@@ -9,6 +9,7 @@ use tokio::time::timeout;
 use super::Gateway;
 use super::topics::violation;
 use crate::error::Error;
+use crate::forward::{PartitionCall, PartitionRef};
 use crate::metadata::image::Topic;
 
 /// How long a trim waits for other trims, and then for the disk.
@@ -20,7 +21,7 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::Invalid`] for an internal topic and for one that is only compacted;
-    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], [`Error::Draining`]; [`Error::Overloaded`] if
+    /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], [`Error::Draining`]; [`Error::Overloaded`] if
     /// other trims take too long. Nothing was deleted then. After [`Error::WriteTimeout`], or an error of the disk, the records may have
     /// been deleted.
     pub async fn trim(&self, topic: &Topic, partition: PartitionIndex, before: u64) -> Result<Offset, Error> {
@@ -30,11 +31,14 @@ impl Gateway {
         // The request may have taken long to arrive: the topic's current configuration applies.
         let topic = &self.topic(topic.name.as_str())?;
         self.check_access(&topic.name)?;
-        let partition = self.broker.partition(topic, partition)?;
+        let (of, partition) = (PartitionRef::new(topic, partition), self.led_here(topic, partition)?);
         if !topic.config.cleanup_policy.delete {
             let detail = "the topic is compacted: its records are deleted by their keys, unless cleanup.policy has 'delete' as well";
             return Err(violation("/before_offset", "compacted-topic", detail));
         }
+        let Some(partition) = partition else {
+            return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, false).await;
+        };
         let permit = tokio::select! {
             permit = timeout(TIMEOUT, Arc::clone(self.broker.partitions().trims()).acquire_owned()) => permit,
             () = self.until_draining() => return Err(Error::Draining),

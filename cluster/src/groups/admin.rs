@@ -1,16 +1,19 @@
 //! Looking at groups, and changing their offsets from outside.
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
 
 use super::assignor::Assignment;
-use super::coordinator::{Coordinator, Position, Step};
+use super::coordinator::{Coordinator, Step};
 use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
+use super::member_state::Position;
 use super::membership::{MemberError, Presented};
 use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
 
 /// The state of a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum GroupState {
     /// No member; only offsets.
     Empty,
@@ -21,7 +24,7 @@ pub enum GroupState {
 }
 
 /// A group in a list.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupSummary {
     /// The group's name.
     pub group: GroupId,
@@ -32,7 +35,7 @@ pub struct GroupSummary {
 }
 
 /// A group with its members and offsets.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupDescription {
     /// The summary.
     pub summary: GroupSummary,
@@ -45,7 +48,7 @@ pub struct GroupDescription {
 }
 
 /// A member of a group.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberDescription {
     /// The member's name.
     pub member: MemberId,
@@ -62,7 +65,7 @@ pub struct MemberDescription {
 }
 
 /// An offset to commit.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OffsetCommit {
     /// The partition.
     pub partition: TopicPartition,
@@ -77,7 +80,8 @@ pub struct OffsetCommit {
 }
 
 /// Why offsets were not committed. Nothing was changed.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum CommitError {
     /// The group does not exist.
     #[error("there is no group '{0}'")]

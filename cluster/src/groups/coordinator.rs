@@ -5,12 +5,13 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
+use tidegate_types::{GroupId, MemberId, Timestamp, TopicId, TopicName};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
+use super::member_state::{MemberState, OwnedPartition, Position, ResumeAt, Silence};
 use super::membership::{GroupChange, MemberError, Presented};
 use super::state::{Group, Subscription, has, partitions};
 use crate::metadata::image::MetadataImage;
@@ -58,57 +59,15 @@ struct Session {
     call: u64,
     /// Waiting requests go on when it is dropped.
     news: watch::Sender<()>,
+    /// Has seen the news before the member's last call.
+    seen: watch::Receiver<()>,
 }
 
 impl Session {
     fn begin(now: Instant, subscription: &Subscription) -> Self {
-        Self { deadline: now + session_timeout(subscription), call: 0, news: watch::Sender::new(()) }
+        let (news, seen) = watch::channel(());
+        Self { deadline: now + session_timeout(subscription), call: 0, news, seen }
     }
-}
-
-/// A position in a partition: the offset of the next record to read.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Position {
-    pub(crate) topic: TopicId,
-    pub(crate) partition: PartitionIndex,
-    pub(crate) next_offset: Offset,
-    pub(crate) leader_epoch: Option<LeaderEpoch>,
-}
-
-/// The offset that a position means now. It is lower than the position's own if the log has lost its end.
-pub(crate) type ResumeAt<'a> = &'a dyn Fn(&TopicName, PartitionIndex, CursorPosition) -> Offset;
-
-/// A partition that a member may read.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct OwnedPartition {
-    pub(crate) id: TopicId,
-    pub(crate) topic: TopicName,
-    pub(crate) partition: PartitionIndex,
-    /// The offset that the group has committed; `None` to begin at the earliest record.
-    pub(crate) committed: Option<CursorPosition>,
-}
-
-/// The answer to a member's call.
-#[derive(Debug)]
-pub(crate) struct MemberState {
-    pub(crate) presented: Presented,
-    pub(crate) owned: Vec<OwnedPartition>,
-    /// The acknowledged positions that were refused, because the member no longer has their partitions.
-    pub(crate) rejected: Vec<Position>,
-    /// Changes when the member has to call again: it has to give up a partition, or can get one.
-    pub(crate) news: watch::Receiver<()>,
-    /// The number of this call, for [`Coordinator::end_call`].
-    pub(crate) call: u64,
-    pub(crate) subscription: Subscription,
-}
-
-/// How long a member may be silent.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Silence {
-    /// The session timeout, after the wait that the request has asked for.
-    Session { wait: Duration },
-    /// The time for processing records.
-    Processing,
 }
 
 impl Coordinator {
@@ -277,6 +236,7 @@ impl Coordinator {
         self.silence(step.now, group, member, Silence::Session { wait });
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             session.call += 1;
+            session.seen = session.news.subscribe();
         }
         self.member_state(group, member, rejected)
     }
@@ -287,6 +247,11 @@ impl Coordinator {
         if self.sessions.get(&(group.clone(), member.clone())).is_some_and(|session| session.call == call) {
             self.silence(now, group, member, silence);
         }
+    }
+
+    /// Changes when a member has news since its last call. `None` if its session has not had the call with this number.
+    pub(super) fn news(&self, group: GroupId, member: MemberId, call: u64) -> Option<watch::Receiver<()>> {
+        self.sessions.get(&(group, member)).filter(|session| session.call >= call).map(|session| session.seen.clone())
     }
 
     /// The name of a topic, if it exists.
@@ -379,7 +344,7 @@ impl Coordinator {
             presented: Presented { epoch: ownership.epoch, revocation: ownership.revocation },
             owned: owned.collect(),
             rejected,
-            news: session.news.subscribe(),
+            news: Some(session.news.subscribe()),
             call: session.call,
             subscription: subscription.clone(),
         })

@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
@@ -15,7 +16,7 @@ use crate::cursor::{InvalidCursor, LogPosition, number, put, seal, take, unseal}
 const VERSION: u8 = 1;
 
 /// The next offset in a partition.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct CursorPosition {
     pub(crate) next_offset: Offset,
     /// The leader epoch in which the offset was read.

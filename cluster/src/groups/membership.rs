@@ -9,6 +9,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::{MemberId, TopicId, TopicName};
 
 use super::assignor::{Assignment, Assignor, MemberInput, TopicInput, assign};
@@ -17,7 +18,8 @@ use super::state::{Group, Ownership, Subscription, has, partitions};
 use crate::metadata::image::MetadataImage;
 
 /// Why a member's request was refused.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum MemberError {
     /// The group has no such member: it left, or it was silent for too long.
     #[error("the group has no member '{0}'")]
@@ -45,7 +47,7 @@ pub enum MemberError {
 }
 
 /// What a member's request says of the member's state.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Presented {
     /// The epoch that the member knows.
     pub(crate) epoch: i32,

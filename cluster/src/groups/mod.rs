@@ -13,13 +13,16 @@
 //! | [`admin`] | looking at groups, and changing offsets from outside |
 //! | [`cursor`] | a member's positions, which the client keeps |
 //! | [`log_record`] | the records in the log |
+//! | [`calls`], [`member_state`] | the calls to a coordinator, from this node or another one |
 //! | [`task`] | writes the records, and answers |
 
 mod admin;
 pub mod assignor;
+mod calls;
 mod coordinator;
 mod cursor;
 mod log_record;
+mod member_state;
 mod membership;
 mod offsets;
 mod state;
@@ -34,13 +37,14 @@ use tokio::sync::watch;
 use tokio::task::AbortHandle;
 
 pub use self::admin::{CommitError, GroupDescription, GroupState, GroupSummary, MemberDescription, OffsetCommit};
-pub(crate) use self::coordinator::{Coordinator, MemberState, OwnedPartition, Position, Silence, Step};
+pub(crate) use self::calls::{GroupCall, GroupReply, Progress};
 pub(crate) use self::cursor::CursorPosition;
 pub use self::cursor::GroupCursor;
+pub(crate) use self::member_state::{MemberState, OwnedPartition, Position, Silence};
 pub use self::membership::MemberError;
 pub(crate) use self::membership::{Presented, compile};
 pub use self::state::{CommittedOffset, Subscription as GroupSubscription};
-pub(crate) use self::task::CoordinatorHandle;
+use self::task::CoordinatorHandle;
 use crate::error::Error;
 use crate::partition::RoleChange;
 use crate::partitions::PartitionRegistry;
@@ -80,7 +84,7 @@ impl Groups {
                 }
                 let topic = context.metadata.borrow().image.topic(topic.as_str()).cloned();
                 let is_leading = matches!(role, RoleChange::Leading { .. });
-                let partition = topic.filter(|_| is_leading).and_then(|topic| registry.get(&topic, index).ok());
+                let partition = topic.filter(|_| is_leading).and_then(|topic| registry.get(topic.id, index).ok());
                 if let Some(partition) = partition {
                     lock(&own).insert(index, CoordinatorHandle::start(partition, Arc::clone(&context), limits.clone()));
                     changed.send_modify(|count| *count += 1);
@@ -114,9 +118,11 @@ impl Groups {
         lock(&self.coordinators).values().for_each(|(_, task)| task.abort());
     }
 
-    /// All coordinators of this node.
-    pub(crate) fn all(&self) -> Vec<CoordinatorHandle> {
-        lock(&self.coordinators).values().map(|(handle, _)| handle.clone()).collect()
+    /// Queues a call without an answer for the coordinator of a partition, if this node has it.
+    pub(crate) fn notify(&self, index: PartitionIndex, call: GroupCall) {
+        if let Some((coordinator, _)) = lock(&self.coordinators).get(&index) {
+            coordinator.notify(call);
+        }
     }
 }
 

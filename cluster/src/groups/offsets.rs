@@ -4,8 +4,9 @@ use std::collections::HashSet;
 
 use tidegate_types::{GroupId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::coordinator::{Coordinator, Position, ResumeAt};
+use super::coordinator::Coordinator;
 use super::cursor::CursorPosition;
+use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;
 use super::state::{CommittedOffset, GroupRecord};
 use crate::metadata::image::MetadataImage;

@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::assignor::{Assignment, Assignor};
 
 /// What a member has subscribed to, and its time limits.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Subscription {
     /// The name of the instance. A member that joins with it gets the partitions of the one that has left.
     pub instance_id: Option<String>,
@@ -76,7 +77,7 @@ impl Ownership {
 }
 
 /// An offset that a group has committed for a partition.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommittedOffset {
     /// The offset of the next record to read.
     pub next_offset: Offset,

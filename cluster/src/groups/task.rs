@@ -16,10 +16,12 @@ use tidegate_types::{Encoding, Limits, RecordSetBuilder, StoredBatches};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep_until};
 
+use super::calls::{GroupCall, GroupReply};
 use super::coordinator::{Coordinator, Step};
 use super::log_record::{decode, encode};
 use crate::append::{Acks, Payload};
 use crate::error::Error;
+use crate::forward::Log;
 use crate::metadata::image::VersionedImage;
 use crate::partition::Partition;
 use crate::subscription::{FetchContext, FetchLimits, OffsetReset, ReadBound, StartPosition, Subscription};
@@ -58,15 +60,20 @@ impl CoordinatorHandle {
         (Self { operations }, tokio::spawn(task.run(queue)).abort_handle())
     }
 
-    /// Runs `decide`. Returns its result when the records that it has made are acknowledged.
+    /// Answers a call when the records that it has made are acknowledged.
     ///
     /// # Errors
-    /// [`Error::Overloaded`]: nothing was changed. [`Error::LeaderUnavailable`] if this node no longer leads the partition, or
-    /// [`Error::WriteTimeout`] and the errors of an append: the change may have been made.
-    pub(crate) async fn run<T: Send + 'static>(
-        &self,
-        decide: impl FnOnce(&mut Coordinator, &mut Step) -> T + Send + 'static,
-    ) -> Result<T, Error> {
+    /// The call's own, [`Error::Overloaded`] and [`Error::LeaderUnavailable`]: nothing was changed. After [`Error::WriteTimeout`] the
+    /// change may have been made.
+    pub(crate) async fn answer(&self, call: GroupCall) -> Result<GroupReply, Error> {
+        let GroupCall::News { group, member, call, wait } = call else { return self.run(|groups, step| groups.answer(step, call)).await? };
+        if let Some(mut news) = self.run(move |groups, _| groups.news(group, member, call)).await? {
+            let _ = tokio::time::timeout(wait, news.changed()).await;
+        }
+        Ok(GroupReply::Done)
+    }
+
+    async fn run<T: Send + 'static>(&self, decide: impl FnOnce(&mut Coordinator, &mut Step) -> T + Send + 'static) -> Result<T, Error> {
         let (sender, mut result) = oneshot::channel();
         let is_begun = Arc::new(AtomicBool::new(false));
         let begins = Arc::clone(&is_begun);
@@ -84,8 +91,7 @@ impl CoordinatorHandle {
         })?;
         match tokio::time::timeout(OPERATION_TIMEOUT, &mut result).await {
             Ok(Ok(result)) => result,
-            Ok(Err(_)) => Err(Error::LeaderUnavailable),
-            Err(_) => {
+            Ok(Err(_)) | Err(_) => {
                 // From here on the operation does not begin any more.
                 result.close();
                 Err(if is_begun.load(Ordering::SeqCst) { Error::WriteTimeout } else { Error::LeaderUnavailable })
@@ -94,9 +100,9 @@ impl CoordinatorHandle {
     }
 
     /// Queues an operation without an answer. It is left out if the queue is full.
-    pub(crate) fn notify(&self, decide: impl FnOnce(&mut Coordinator, &mut Step) + Send + 'static) {
+    pub(super) fn notify(&self, call: GroupCall) {
         let operation: Operation = Box::new(move |coordinator, step| {
-            decide(coordinator, step);
+            let _ = coordinator.answer(step, call);
             Some(Box::new(|_| {}))
         });
         // The session timeout has the same effect later.
@@ -195,7 +201,7 @@ impl CoordinatorTask {
     /// Reads the groups from the log.
     async fn load(&mut self) -> Result<(), Error> {
         let end = self.settled_end().await?;
-        let from = vec![(Arc::clone(&self.partition), StartPosition::Earliest)];
+        let from = vec![(Log::Local(Arc::clone(&self.partition)), StartPosition::Earliest)];
         let context = Arc::clone(&self.context);
         let mut log = Subscription::new(context, from, OffsetReset::Earliest, ReadBound::HighWatermark).await?;
         let mut coordinator = Coordinator::default();

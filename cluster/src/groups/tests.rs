@@ -12,8 +12,9 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::assignor::Assignor;
-use super::coordinator::{Coordinator, MemberState, Position, Step};
+use super::coordinator::{Coordinator, Step};
 use super::log_record::{decode, encode};
+use super::member_state::{MemberState, Position};
 use super::membership::{MemberError, Presented};
 use super::state::Subscription;
 use crate::metadata::image::{MetadataImage, PartitionState, Topic};

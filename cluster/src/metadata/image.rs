@@ -141,6 +141,12 @@ impl Topic {
     pub fn partition(&self, partition: PartitionIndex) -> Option<&PartitionState> {
         self.partitions.get(usize::try_from(partition.get()).ok()?)
     }
+
+    /// The names of all partitions, in their order.
+    pub(crate) fn partition_names(&self) -> impl Iterator<Item = tidegate_types::TopicPartition> {
+        (0..self.partition_count())
+            .map(|index| tidegate_types::TopicPartition { topic: self.name.clone(), partition: PartitionIndex::new(index) })
+    }
 }
 
 /// The replicas of a partition, and its leader.

@@ -134,6 +134,7 @@ impl Follower {
                 let bytes = received.batches.len();
                 if bytes > 0 {
                     self.append(received.batches).await?;
+                    metrics::counter!("tidegate_replication_bytes_total").increment(bytes as u64);
                 }
                 drop(received.memory);
                 *known = KnownOffsets { log_start: log_start.get(), high_watermark: high_watermark.get() };

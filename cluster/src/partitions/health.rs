@@ -74,6 +74,8 @@ impl PartitionRegistry {
             metrics::gauge!("tidegate_cluster_nodes", "state" => state.as_str()).set(nodes as f64);
         }
         let count = |is_counted: fn(&PartitionState) -> bool| image.partitions().filter(|(.., state)| is_counted(state)).count() as f64;
+        let short = image.partitions().filter(|(topic, _, state)| state.in_sync.len() < state.in_sync_min(&topic.config)).count();
+        metrics::gauge!("tidegate_cluster_under_min_isr_partitions").set(short as f64);
         metrics::gauge!("tidegate_cluster_offline_partitions").set(count(|partition| partition.leader.is_none()));
         metrics::gauge!("tidegate_cluster_under_replicated_partitions").set(count(PartitionState::is_under_replicated));
     }

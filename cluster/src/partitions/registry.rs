@@ -161,12 +161,22 @@ impl PartitionRegistry {
     ///
     /// # Errors
     /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does not lead yet.
-    pub(crate) fn get(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
-        match self.topics.load().get(&topic.id).and_then(|open| open.slots.get(&partition)) {
+    pub(crate) fn get(&self, topic: TopicId, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
+        match self.topics.load().get(&topic).and_then(|open| open.slots.get(&partition)) {
             Some(Slot::Open(partition)) if partition.marks().is_serving() => Ok(Arc::clone(partition)),
             Some(Slot::Open(_)) | None => Err(Error::LeaderUnavailable),
             Some(Slot::Failed(error)) => Err(error.clone()),
         }
+    }
+
+    /// Finds an open partition, whatever its role is.
+    pub(crate) fn replica(&self, topic: TopicId, partition: PartitionIndex) -> Option<Arc<Partition>> {
+        self.topics.load().get(&topic)?.slots.get(&partition)?.partition().cloned()
+    }
+
+    /// The way to other nodes.
+    pub(crate) fn links(&self) -> &Links {
+        &self.context.links
     }
 
     /// The partition for the next record without a key.

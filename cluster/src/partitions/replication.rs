@@ -58,6 +58,6 @@ impl PartitionRegistry {
     }
 
     fn find(&self, request: &ReplicaRequest) -> Option<Arc<Partition>> {
-        self.topics.load().get(&request.topic)?.slots.get(&request.partition)?.partition().cloned()
+        self.replica(request.topic, request.partition)
     }
 }

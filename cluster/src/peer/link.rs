@@ -78,6 +78,11 @@ pub(crate) struct Links {
 }
 
 impl Links {
+    /// The client for single calls to a node.
+    pub(crate) fn client(&self, node: NodeId) -> Result<PeerClient, CallError> {
+        self.shared.client(node)
+    }
+
     /// `node` is this node, with the id of its data directory.
     pub(crate) fn new(transport: Arc<dyn Transport>, node: NodeIdentity, metadata: watch::Receiver<VersionedImage>) -> Arc<Self> {
         let shared = Shared { transport, node, metadata, memory: Arc::new(Semaphore::new(RECEIVED_BYTES_MAX as usize)) };

@@ -77,6 +77,10 @@ pub enum Kind {
     ChangeMembers,
     /// A node asks for records of the partitions that it follows and that the called node leads.
     Replicate,
+    /// A node calls the leader of a partition on behalf of a client.
+    Partition,
+    /// A node calls the coordinator of groups on behalf of a client.
+    Group,
     /// A kind that only newer versions know.
     #[serde(other)]
     Unknown,

@@ -18,6 +18,8 @@ pub struct PeerAddress {
     pub node_id: NodeId,
     /// `host:port`.
     pub address: String,
+    /// Whether the call is made for a client. There can be thousands of those at once, and they must not delay the cluster's own.
+    pub is_for_client: bool,
 }
 
 /// A call without an answer.

@@ -5,7 +5,8 @@ use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use tokio::sync::watch;
 
-use crate::partition::{Partition, PartitionOffsets};
+use crate::forward::Log;
+use crate::partition::PartitionOffsets;
 
 /// A partition that has changed since it was last reported, or has been closed.
 #[derive(Debug, Clone, Copy)]
@@ -31,7 +32,7 @@ pub(super) struct PartitionChanges {
 
 impl PartitionChanges {
     /// Reports changes of `partition` from now on. Read the partition's offsets after this call, or a change in between is missed.
-    pub(super) fn add(&mut self, index: usize, partition: &Partition) {
+    pub(super) fn add(&mut self, index: usize, partition: &Log) {
         let mut offsets = partition.watch();
         offsets.mark_unchanged();
         self.idle.push(Watcher { index, offsets });

@@ -8,8 +8,8 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::Admission;
 use crate::error::Error;
+use crate::forward::Log;
 use crate::metadata::image::VersionedImage;
-use crate::partition::Partition;
 
 /// The parts of the node that reads use.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(crate) struct FetchContext {
 
 impl FetchContext {
     /// Replaces `error` if the partition has been closed: its files may have been removed during the read.
-    pub(crate) fn explain(&self, partition: &Partition, error: Error) -> Error {
+    pub(crate) fn explain(&self, partition: &Log, error: Error) -> Error {
         let topic = &partition.id().topic;
         match partition.watch().has_changed() {
             Ok(_) => error,

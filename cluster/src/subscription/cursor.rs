@@ -1,20 +1,19 @@
 //! The position of a subscription in one partition.
 
-use std::sync::Arc;
-
 use tidegate_types::Offset;
 
 use super::fetched::{Fetched, ReadBound};
 use super::position::StartPosition;
-use super::read::{Batches, read};
+use super::read::Batches;
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::partition::{Partition, PartitionOffsets};
+use crate::forward::Log;
+use crate::partition::PartitionOffsets;
 
 /// The next offset to read in a partition.
 #[derive(Debug)]
 pub(super) struct Cursor {
-    pub(super) partition: Arc<Partition>,
+    pub(super) partition: Log,
     /// The offset to read next.
     pub(super) next: Offset,
     /// What `next` stands for, if a trim overtakes it.
@@ -24,7 +23,7 @@ pub(super) struct Cursor {
 }
 
 impl Cursor {
-    pub(super) fn new(partition: Arc<Partition>, next: Offset, position: StartPosition) -> Self {
+    pub(super) fn new(partition: Log, next: Offset, position: StartPosition) -> Self {
         // A reader that starts at the end expects all later records: after a trim, those that are left.
         let position = if position == StartPosition::Latest { StartPosition::Earliest } else { position };
         Self { partition, next, position, available: 0 }
@@ -45,7 +44,7 @@ impl Cursor {
         let offsets = self.partition.marks();
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
         let before = self.without_batches(offsets);
-        let found = read(self.partition.reader(), self.next, bound.end(offsets), max_bytes, in_flight).await?;
+        let found = self.partition.read(self.next, bound.end(offsets), max_bytes, in_flight).await?;
         Ok(found.map(|(batches, next_offset)| Fetched { batches, next_offset, ..before }))
     }
 
@@ -56,7 +55,7 @@ impl Cursor {
             batches: T::default(),
             next_offset: self.next,
             high_watermark: offsets.high_watermark,
-            log_start: self.partition.reader().log_start(),
+            log_start: self.partition.log_start(),
             leader_epoch: self.partition.epoch(),
         }
     }

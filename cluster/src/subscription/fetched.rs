@@ -6,7 +6,8 @@ use bytes::Bytes;
 use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
 
 use crate::error::Error;
-use crate::partition::{Partition, PartitionOffsets};
+use crate::forward::Log;
+use crate::partition::PartitionOffsets;
 
 /// Up to where records are read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,7 +73,7 @@ pub struct FetchError {
 }
 
 impl FetchError {
-    pub(super) fn of(partition: &Partition, error: Error) -> Self {
+    pub(super) fn of(partition: &Log, error: Error) -> Self {
         Self { partition: Some(partition.id().clone()), error }
     }
 }

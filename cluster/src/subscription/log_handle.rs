@@ -11,10 +11,9 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartitio
 use super::changes::PartitionChanges;
 use super::context::FetchContext;
 use super::position::{OffsetReset, StartPosition, resolve};
-use super::read::read;
 use crate::cursor::LogPosition;
 use crate::error::Error;
-use crate::partition::Partition;
+use crate::forward::Log;
 
 /// Identifies a log for as long as each of its offsets keeps its record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -28,15 +27,15 @@ pub struct LogVersion {
 /// One version of a partition's log. Cheap to clone.
 #[derive(Debug, Clone)]
 pub struct LogHandle {
-    partition: Arc<Partition>,
+    partition: Log,
     context: Arc<FetchContext>,
     version: LogVersion,
 }
 
 impl LogHandle {
-    pub(crate) fn new(topic: TopicId, partition: Arc<Partition>, context: Arc<FetchContext>) -> Self {
-        let version =
-            LogVersion { topic, partition: partition.id().partition, epoch: partition.epoch(), repairs: partition.marks().repairs };
+    pub(crate) fn new(topic: TopicId, partition: Log, context: Arc<FetchContext>) -> Self {
+        let (epoch, repairs) = partition.generation().unwrap_or((partition.epoch(), u32::MAX));
+        let version = LogVersion { topic, partition: partition.id().partition, epoch, repairs };
         Self { partition, context, version }
     }
 
@@ -52,12 +51,20 @@ impl LogHandle {
 
     /// The position of a reader at `next_offset`.
     pub fn position(&self, next_offset: Offset) -> LogPosition {
-        LogPosition { topic: self.version.topic, partition: self.version.partition, next_offset, epoch: self.version.epoch }
+        // A routed log takes a new epoch only if it has kept all records.
+        let epoch = if let Log::Routed(_) = self.partition { self.partition.epoch() } else { self.version.epoch };
+        LogPosition { topic: self.version.topic, partition: self.version.partition, next_offset, epoch }
     }
 
     /// Where a reader continues. This is below its position if the log has lost its end since.
-    pub fn resume_at(&self, position: LogPosition) -> Offset {
-        self.partition.resume_at(position.next_offset, Some(position.epoch))
+    ///
+    /// # Errors
+    /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows.
+    pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
+        if matches!(self.partition, Log::Routed(_)) && position.epoch > self.partition.epoch() {
+            return Err(Error::LeaderUnavailable);
+        }
+        Ok(self.partition.resume_at(position.next_offset, Some(position.epoch)))
     }
 
     /// The offsets that can be read: from the log start to the high watermark.
@@ -65,8 +72,8 @@ impl LogHandle {
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the log has another version now.
     pub fn readable(&self) -> Result<Range<Offset>, Error> {
-        let (start, marks) = (self.partition.reader().log_start(), self.partition.marks());
-        if marks.role.epoch() != Some(self.version.epoch) || marks.repairs != self.version.repairs {
+        let (start, marks) = (self.partition.log_start(), self.partition.marks());
+        if self.partition.generation() != Some((self.version.epoch, self.version.repairs)) {
             return Err(self.explain(Error::LeaderUnavailable));
         }
         Ok(start..marks.high_watermark)
@@ -91,7 +98,7 @@ impl LogHandle {
     /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or the disk's.
     pub async fn read(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
         let end = self.readable()?.end;
-        let found = read::<Bytes>(self.partition.reader(), from, end, max_bytes, &self.context.in_flight).await;
+        let found = self.partition.read::<Bytes>(from, end, max_bytes, &self.context.in_flight).await;
         // Without batches, compaction has removed all records up to the end.
         let to_end = |(batches, next): (Bytes, Offset)| if batches.is_empty() { (batches, end.max(from)) } else { (batches, next) };
         Ok(found.map_err(|error| self.explain(error))?.map(to_end))
@@ -99,7 +106,7 @@ impl LogHandle {
 
     /// Counts records and bytes that were sent to a reader.
     pub fn count_read(&self, records: u64, bytes: u64) {
-        self.partition.counts().read(records, bytes);
+        self.partition.count_read(records, bytes);
     }
 
     /// Replaces `error` by [`Error::TopicNotFound`] if the topic was deleted, also if another one has its name now.

@@ -33,10 +33,10 @@ pub use self::key_index::LatestOffsets;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
 pub use self::position::{OffsetAnswer, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};
-pub(crate) use self::read::Batches;
+pub(crate) use self::read::{Batches, blocking, read};
 use crate::error::Error;
 use crate::fetch_wait::FetchWait;
-use crate::partition::Partition;
+use crate::forward::Log;
 
 /// Reads on from a position in each of its partitions.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Subscription {
     /// [`Error::OffsetOutOfRange`], or the disk's.
     pub(crate) async fn new(
         context: Arc<FetchContext>,
-        from: Vec<(Arc<Partition>, StartPosition)>,
+        from: Vec<(Log, StartPosition)>,
         reset: OffsetReset,
         bound: ReadBound,
     ) -> Result<Self, FetchError> {
@@ -240,14 +240,14 @@ impl Subscription {
         self.checks.push(index);
         let cursor = &mut self.cursors[index];
         let offsets = cursor.partition.marks();
-        let (log_start, end) = (cursor.partition.reader().log_start(), self.bound.end(offsets));
+        let (log_start, end) = (cursor.partition.log_start(), self.bound.end(offsets));
         if cursor.next > offsets.log_end && cursor.position == StartPosition::Earliest {
             // A repair has shortened the log. A reader that began at the end continues at the new end.
             cursor.next = end;
         } else if cursor.next < log_start || cursor.next > offsets.log_end {
             cursor.next = resolve(&cursor.partition, cursor.position, self.reset, end, self.context.clock.wall()).await?;
         }
-        Ok(if cursor.next < end { cursor.partition.reader().bytes_from(cursor.next) } else { 0 })
+        Ok(if cursor.next < end { cursor.partition.bytes_from(cursor.next) } else { 0 })
     }
 
     /// Reads readable partitions in turn until `max_bytes` are there, then moves their cursors.

@@ -2,12 +2,10 @@
 
 use std::time::Duration;
 
-use tidegate_storage::LogReader;
 use tidegate_types::{LeaderEpoch, Offset, Timestamp};
 
-use super::read::blocking;
 use crate::error::{Error, RangeReason};
-use crate::partition::Partition;
+use crate::forward::{Log, Search};
 
 /// Where reading starts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -70,15 +68,15 @@ pub struct OffsetAnswer {
 ///
 /// # Errors
 /// The disk's.
-pub(crate) async fn answer(partition: &Partition, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
+pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
     let latest = partition.marks().high_watermark;
-    let earliest = partition.reader().log_start();
+    let earliest = partition.log_start();
     let answer = match query {
         None => None,
         Some(OffsetQuery::Earliest) => Some((earliest, None)),
         Some(OffsetQuery::Latest) => Some((latest, None)),
-        Some(OffsetQuery::MaxTimestamp) => search(partition, move |reader| reader.find_max_timestamp(latest)).await?,
-        Some(OffsetQuery::Timestamp(millis)) => find_timestamp(partition, millis, latest).await?,
+        Some(OffsetQuery::MaxTimestamp) => find(partition, Search::MaxTimestamp, latest).await?,
+        Some(OffsetQuery::Timestamp(millis)) => find(partition, Search::Timestamp(millis), latest).await?,
     };
     Ok(OffsetAnswer { earliest, latest, last_stable: latest, leader_epoch: partition.epoch(), answer })
 }
@@ -88,13 +86,13 @@ pub(crate) async fn answer(partition: &Partition, query: Option<OffsetQuery>) ->
 /// # Errors
 /// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`]; else the disk's.
 pub(crate) async fn resolve(
-    partition: &Partition,
+    partition: &Log,
     position: StartPosition,
     reset: OffsetReset,
     end: Offset,
     now: Timestamp,
 ) -> Result<Offset, Error> {
-    let log_start = partition.reader().log_start();
+    let log_start = partition.log_start();
     let requested = match position {
         StartPosition::Earliest => return Ok(log_start),
         StartPosition::Latest => return Ok(end),
@@ -105,6 +103,8 @@ pub(crate) async fn resolve(
     let reason = match Offset::new(requested) {
         Some(offset) if offset < log_start => RangeReason::Trimmed,
         Some(offset) if offset <= partition.marks().log_end => return Ok(offset),
+        // A former leader has removed its last records, and has not copied those of the new one yet.
+        _ if matches!(partition, Log::Local(local) if !local.marks().is_serving()) => return Err(Error::LeaderUnavailable),
         _ => RangeReason::Future,
     };
     match reset {
@@ -118,20 +118,10 @@ pub(crate) async fn resolve(
     }
 }
 
-async fn first_since(partition: &Partition, millis: i64, end: Offset) -> Result<Offset, Error> {
-    Ok(find_timestamp(partition, millis, end).await?.map_or(end, |(offset, _)| offset))
+async fn first_since(partition: &Log, millis: i64, end: Offset) -> Result<Offset, Error> {
+    Ok(find(partition, Search::Timestamp(millis), end).await?.map_or(end, |(offset, _)| offset))
 }
 
-async fn find_timestamp(partition: &Partition, millis: i64, end: Offset) -> Result<Option<(Offset, Option<Timestamp>)>, Error> {
-    search(partition, move |reader| reader.find_timestamp(Timestamp::from_millis(millis), end)).await
-}
-
-/// Searches the log on a thread that may wait for the disk.
-async fn search(
-    partition: &Partition,
-    find: impl FnOnce(&LogReader) -> Result<Option<(Offset, Timestamp)>, tidegate_storage::Error> + Send + 'static,
-) -> Result<Option<(Offset, Option<Timestamp>)>, Error> {
-    let reader = partition.reader().clone();
-    let found = blocking(move || find(&reader)).await?;
-    Ok(found.map(|(offset, timestamp)| (offset, Some(timestamp))))
+async fn find(partition: &Log, search: Search, end: Offset) -> Result<Option<(Offset, Option<Timestamp>)>, Error> {
+    Ok(partition.search(search, end).await?.map(|(offset, timestamp)| (offset, Some(timestamp))))
 }

@@ -22,6 +22,9 @@ pub(crate) trait Batches: Default + Send + 'static {
         mode: ReadMode,
     ) -> Result<Found<Self>, tidegate_storage::Error>;
 
+    /// Takes batches that have come from another node; `None` if they have to be in files.
+    fn of_memory(batches: Bytes) -> Option<Self>;
+
     /// Length in bytes.
     fn length(&self) -> usize;
 
@@ -58,6 +61,10 @@ impl Batches for Bytes {
         })
     }
 
+    fn of_memory(batches: Bytes) -> Option<Self> {
+        Some(batches)
+    }
+
     fn length(&self) -> usize {
         self.len()
     }
@@ -87,6 +94,10 @@ impl Batches for FileRanges {
         })
     }
 
+    fn of_memory(_batches: Bytes) -> Option<Self> {
+        None
+    }
+
     fn length(&self) -> usize {
         usize::try_from(self.bytes()).unwrap_or(usize::MAX)
     }
@@ -112,7 +123,7 @@ impl AsRef<[u8]> for CountedBytes {
 ///
 /// # Errors
 /// [`Error::Overloaded`] if `in_flight` has no room for the bytes; else the disk's.
-pub(super) async fn read<T: Batches>(
+pub(crate) async fn read<T: Batches>(
     reader: &LogReader,
     start: Offset,
     upper: Offset,
@@ -139,7 +150,7 @@ pub(super) async fn read<T: Batches>(
 }
 
 /// Runs `work` on a thread that may wait for the disk.
-pub(super) async fn blocking<T: Send + 'static>(
+pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, tidegate_storage::Error> + Send + 'static,
 ) -> Result<T, Error> {
     match tokio::task::spawn_blocking(work).await {

@@ -1,7 +1,7 @@
 //! `make faults`: measures failovers of three nodes with default settings, and fails if something that was acknowledged is lost.
 //!
-//! Arguments: any of `kill`, `pause`, `partition` and `scale`; by default all. Environment variables: `ROUNDS` for each fault and kind of
-//! node, `TOPICS` with 10 partitions each for `scale`.
+//! Arguments: any of `kill`, `pause`, `partition`, `scale`, `leaders` and `records`; by default all. Environment variables: `ROUNDS` for
+//! each fault and kind of node, `TOPICS` with 10 partitions each for `scale`.
 
 #![expect(clippy::print_stdout, reason = "this is what whoever runs it reads")]
 
@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
 use tidegate_tests::failover::{self, Account, Fault, load};
+use tidegate_tests::histories::{self, Event};
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::usage::{cpu_seconds, resident_mib};
 
@@ -26,7 +27,7 @@ fn setting(name: &str, otherwise: usize) -> anyhow::Result<usize> {
 fn main() -> anyhow::Result<()> {
     let mut runs: Vec<String> = std::env::args().skip(1).collect();
     if runs.is_empty() {
-        runs = ["kill", "pause", "partition", "scale"].map(str::to_owned).into();
+        runs = ["kill", "pause", "partition", "scale", "leaders", "records"].map(str::to_owned).into();
     }
     for run in runs {
         let fault = match run.as_str() {
@@ -35,6 +36,11 @@ fn main() -> anyhow::Result<()> {
             "partition" => Fault::Partition,
             "scale" => {
                 scale(setting("TOPICS", 1_000)?)?;
+                continue;
+            }
+            "leaders" | "records" => {
+                let events = if run == "leaders" { &[Event::Kill][..] } else { &Event::ALL };
+                println!("{}\n", histories::run(events, setting("ROUNDS", 100)?)?);
                 continue;
             }
             other => bail!("there is no run '{other}'"),

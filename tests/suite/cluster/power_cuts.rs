@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use tidegate_api::peer::{HttpTransport, PeerSecret};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity, PeerRequest, PeerResponse};
 use tidegate_cluster::peer::{PeerAddress, Transport};
-use tidegate_tests::failover::load::Load;
+use tidegate_tests::failover::load::{self, Load};
 use tidegate_tests::nodes::{Nodes, SECRET};
 use tidegate_types::NodeId;
 
@@ -92,13 +92,31 @@ fn the_log_survives_power_cuts() {
     nodes.same_metadata().unwrap();
 }
 
+/// Acknowledged records are on the disks of the followers too: they survive a power cut after which the leader does not return.
+#[test]
+fn followers_have_synced_what_is_acknowledged() {
+    let Some(mut disks) = (0..3).map(|_| Disk::new()).collect::<Option<Vec<_>>>() else { return };
+    let mut nodes = Nodes::new(3).unwrap();
+    start_on(&mut nodes, &disks);
+    nodes.healthy().unwrap();
+    super::must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
+    let written: Vec<_> = (0..20).map(Value::from).collect();
+    for value in &written {
+        super::write(&nodes, 1, "t", value);
+    }
+    let leader = load::leader(nodes.at, 1, "t", 0).unwrap();
+    cut_power(&mut nodes, &mut disks);
+    nodes.kill(leader).unwrap();
+    assert_eq!(super::values(&nodes, leader % 3 + 1, "t"), written);
+}
+
 /// A node that has voted does not vote for a lesser candidate of the same term after a power cut. The candidates are this test, because a
 /// real winner would send an entry at once, whose sync covers the vote too.
 #[test]
 fn a_vote_survives_a_power_cut() {
     let Some(disk) = Disk::new() else { return };
     let (mut disks, mut nodes, runtime) = ([disk], Nodes::new(2).unwrap(), tokio::runtime::Runtime::new().unwrap());
-    let to = PeerAddress { node_id: NodeId::new(1), address: nodes.at.peer(1).to_string() };
+    let to = PeerAddress { node_id: NodeId::new(1), address: nodes.at.peer(1).to_string(), is_for_client: false };
     let transport = HttpTransport::new(PeerSecret::new(SECRET), BTreeMap::new());
     let send = |kind, from: NodeIdentity, node: NodeIdentity, body: Value| {
         let request = PeerRequest { kind, from, to: node, body: body.to_string().into() }.encode();

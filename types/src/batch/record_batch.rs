@@ -30,6 +30,15 @@ impl RecordBatch {
         Self { header, bytes: bytes.into(), keeps_offset: false }
     }
 
+    /// Takes a batch that another node of the cluster has checked or built. `keeps_offset` says that it is a copy from another log.
+    ///
+    /// # Errors
+    /// [`BatchError::Crc`] if the bytes have changed since.
+    pub fn from_peer(batch: &StoredBatch, keeps_offset: bool) -> Result<Self, BatchError> {
+        batch.verify()?;
+        Ok(Self { header: batch.header, bytes: batch.bytes.clone(), keeps_offset })
+    }
+
     /// The number of records.
     pub fn record_count(&self) -> u64 {
         u64::from(self.header.record_count.unsigned_abs())

@@ -61,7 +61,7 @@ fn checked(fetched: &Fetched) -> Vec<u64> {
 }
 
 async fn size(node: &Node, name: &str) -> u64 {
-    node.gateway.describe_topic(name).unwrap().partitions[0].size_bytes.unwrap()
+    node.gateway.describe_topic(name).now_or_never().unwrap().unwrap().partitions[0].size_bytes.unwrap()
 }
 
 /// A log is compacted while clients append and fetch. A reader from the start sees rising offsets and the last value of every key. After

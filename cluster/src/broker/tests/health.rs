@@ -10,7 +10,7 @@ fn found(node: &Node) -> Vec<(FaultKind, Option<String>)> {
 
 /// Whether each partition of the topic can be used.
 fn availability(node: &Node, topic: &str) -> Vec<Availability> {
-    node.gateway.describe_topic(topic).unwrap().partitions.iter().map(|partition| partition.availability).collect()
+    node.gateway.describe_topic(topic).now_or_never().unwrap().unwrap().partitions.iter().map(|partition| partition.availability).collect()
 }
 
 /// When a client gets the error of a failed write, the node's health already has the cause with the path. Other topics are not affected.

@@ -217,7 +217,7 @@ impl Cluster {
 
     /// Starts an append to one broker, if it believes that it leads the partition.
     fn send(&self, node: usize, index: PartitionIndex, value: &str, producer: Option<ProducerStamp>) -> Result<PendingAppend, Error> {
-        self.send_to(&*self.brokers[node].inner.partitions.get(&self.topic, index)?, node, value, producer)
+        self.send_to(&*self.brokers[node].inner.partitions.get(self.topic.id, index)?, node, value, producer)
     }
 
     fn send_to(&self, partition: &Partition, node: usize, value: &str, producer: Option<ProducerStamp>) -> Result<PendingAppend, Error> {

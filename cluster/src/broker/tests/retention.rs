@@ -76,7 +76,7 @@ async fn a_topic_with_only_old_records_becomes_empty() {
         async move { gateway.fetch(&topic, FIRST, request).await }
     });
     node.broker.inner.partitions.apply_retention().await;
-    let described = node.gateway.describe_topic("t").unwrap().partitions[0];
+    let described = node.gateway.describe_topic("t").now_or_never().unwrap().unwrap().partitions[0];
     assert_eq!((described.earliest.unwrap().get(), described.latest.unwrap().get(), described.size_bytes), (4, 4, Some(0)));
     assert_eq!(produce_large(&node, &topic).await, 4);
     assert_eq!(waiting.await.unwrap().unwrap().next_offset.get(), 5);
@@ -96,7 +96,7 @@ async fn records_above_retention_bytes_are_removed() {
     for _ in 0..10 {
         produce_large(&node, &topic).await;
     }
-    let size = || node.gateway.describe_topic("t").unwrap().partitions[0].size_bytes.unwrap();
+    let size = || node.gateway.describe_topic("t").now_or_never().unwrap().unwrap().partitions[0].size_bytes.unwrap();
     let set = |pairs: &[(&str, &str)]| {
         let config = pairs.iter().map(|(key, value)| ((*key).to_owned(), Some((*value).to_owned()))).collect();
         TopicChange { partitions: None, config }

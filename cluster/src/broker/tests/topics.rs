@@ -89,7 +89,16 @@ async fn topics_are_created_altered_and_compared() {
     assert_eq!(code(broker.alter_topic("a", change(Some(2), &[])).await), Err(ErrorCode::ValidationFailed));
     let grown = broker.alter_topic("a", change(Some(5), &[("segment.bytes", Some("1048576"))])).await.unwrap();
     assert_eq!((grown.partition_count(), grown.config.segment_bytes), (5, 1 << 20));
-    assert!(broker.describe_topic("a").unwrap().partitions.iter().all(|partition| partition.latest == Some(Offset::ZERO)));
+    assert!(
+        broker
+            .describe_topic("a")
+            .now_or_never()
+            .unwrap()
+            .unwrap()
+            .partitions
+            .iter()
+            .all(|partition| partition.latest == Some(Offset::ZERO))
+    );
     let reset = broker.alter_topic("a", change(None, &[("segment.bytes", None)])).await.unwrap();
     assert_eq!(reset.config.segment_bytes, 1 << 30);
     let cluster = broker.describe_cluster();

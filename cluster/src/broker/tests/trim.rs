@@ -48,7 +48,7 @@ async fn trimmed_records_are_gone() {
     }
     let offsets = node.gateway.offsets(&topic, FIRST, Some(OffsetQuery::Timestamp(0))).await.unwrap();
     assert_eq!((offsets.earliest.get(), offsets.answer.unwrap().0.get()), (7, 7));
-    let described = node.gateway.describe_topic("t").unwrap().partitions[0];
+    let described = node.gateway.describe_topic("t").now_or_never().unwrap().unwrap().partitions[0];
     assert_eq!((described.earliest.unwrap().get(), described.latest.unwrap().get()), (7, 20));
     assert_eq!(trim(&node, &topic, 20).await.unwrap(), 20);
     assert!(node.read_all(&topic).await.is_empty());
@@ -165,7 +165,7 @@ async fn trims_and_appends_run_concurrently() {
     for worker in workers {
         worker.await.unwrap();
     }
-    let described = node.gateway.describe_topic("t").unwrap().partitions;
+    let described = node.gateway.describe_topic("t").now_or_never().unwrap().unwrap().partitions;
     assert!(described.iter().all(|p| p.earliest.unwrap().get() == 11 && p.size_bytes.unwrap() <= 3 << 20), "{described:?}");
     let node = Arc::into_inner(node).unwrap();
     let disk = node.disk.clone();

@@ -2,13 +2,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde::{Deserialize, Serialize};
 use tidegate_types::{PartitionIndex, TopicId};
 
 /// The partitions of a member, by topic. It has no topic without partitions.
 pub type Assignment = BTreeMap<TopicId, BTreeSet<PartitionIndex>>;
 
 /// How the partitions of the subscribed topics are divided among the members of a group.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum Assignor {
     /// Each topic is cut into ranges, one for each member: {0, 1} {2, 3} {4, 5}.
     Range,

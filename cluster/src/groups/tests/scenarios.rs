@@ -8,7 +8,8 @@ use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, Timestamp, Topic
 use tokio::time::Instant;
 
 use super::super::admin::{CommitError, OffsetCommit};
-use super::super::coordinator::{Coordinator, Silence, Step};
+use super::super::coordinator::{Coordinator, Step};
+use super::super::member_state::Silence;
 use super::super::membership::{MemberError, Presented};
 use super::super::state::Subscription;
 use super::{Act, Simulation, id, image, member, subscription};

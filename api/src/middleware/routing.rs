@@ -1,0 +1,61 @@
+//! The request headers that concern a cluster: `Metadata-Version` and `Route`.
+
+use axum::extract::{MatchedPath, Request};
+use axum::http::{HeaderMap, HeaderName};
+use tidegate_types::{ErrorCode, PartitionIndex};
+
+use crate::error::ApiError;
+use crate::state::ApiState;
+
+/// In a response, the version of the metadata on the node. In a request, the version that the node must have before it begins.
+const METADATA_VERSION: HeaderName = HeaderName::from_static("metadata-version");
+/// With the value `direct`, a request for one partition is refused unless the node leads it.
+const ROUTE: HeaderName = HeaderName::from_static("route");
+
+/// What a request demands of the node.
+#[derive(Debug)]
+pub(super) struct Demands {
+    version: Option<u64>,
+    /// The partition that the node has to lead.
+    led: Option<(String, PartitionIndex)>,
+}
+
+impl Demands {
+    /// `None` if the request demands nothing.
+    ///
+    /// # Errors
+    /// 400 `malformed-header`.
+    pub(super) fn of(request: &Request) -> Result<Option<Self>, ApiError> {
+        let headers = request.headers();
+        let version = headers.get(METADATA_VERSION).map(|value| value.to_str().ok().and_then(|text| text.parse().ok()));
+        let version = version.map(|read| read.ok_or_else(|| ApiError::malformed_header("Metadata-Version", "it is not a number")));
+        let is_direct = headers.get(ROUTE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"direct"));
+        let demands = Self { version: version.transpose()?, led: is_direct.then(|| partition_in_path(request)).flatten() };
+        Ok((demands.version.is_some() || demands.led.is_some()).then_some(demands))
+    }
+
+    /// Waits for the metadata, and checks the leader. A node that is starting leaves the answer to the handler.
+    ///
+    /// # Errors
+    /// 503 `leader-unavailable` if the node does not get the version in time; 421 `not-leader`.
+    pub(super) async fn check(self, state: &ApiState) -> Result<(), ApiError> {
+        let Some(gateway) = state.started() else { return Ok(()) };
+        if let Some(version) = self.version
+            && !gateway.catch_up(version).await
+        {
+            return Err(ApiError::new(ErrorCode::LeaderUnavailable, format!("this node does not have metadata version {version} yet")));
+        }
+        Ok(self.led.map_or(Ok(()), |(topic, partition)| gateway.check_leader(&topic, partition))?)
+    }
+}
+
+/// Adds the metadata version to a response, unless the node is alone.
+pub(super) fn add_version(headers: &mut HeaderMap, state: &ApiState) {
+    headers.extend(state.started().and_then(tidegate_cluster::Gateway::shared_version).map(|version| (METADATA_VERSION, version.into())));
+}
+
+fn partition_in_path(request: &Request) -> Option<(String, PartitionIndex)> {
+    let pattern = request.extensions().get::<MatchedPath>()?.as_str();
+    let part = |name: &str| pattern.split('/').zip(request.uri().path().split('/')).find(|(part, _)| *part == name).map(|(_, value)| value);
+    Some((part("{topic}")?.to_owned(), PartitionIndex::new(part("{partition}")?.parse().ok()?)))
+}

@@ -1,0 +1,144 @@
+//! The leader's side of a [`PartitionCall`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidegate_types::{Offset, RecordBatch, StoredBatches, Timestamp};
+use tokio::time::{Instant, timeout};
+
+use super::log_state::LogState;
+use super::messages::{AppendHead, Generation, PartitionCall, PartitionRef, Search, encode, reply};
+use super::remote_error::RemoteError;
+use crate::admission::Admission;
+use crate::append::{AppendReceipt, Payload};
+use crate::error::Error;
+use crate::partition::{Partition, PartitionOffsets};
+use crate::partitions::PartitionRegistry;
+use crate::subscription::{blocking, read};
+
+/// How long a watch waits for a change.
+pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
+/// How long appends and trims may take.
+pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
+/// The most bytes of one read, unless its only batch is larger.
+const READ_BYTES_MAX: usize = 16 << 20;
+
+/// The partitions that this node leads.
+#[derive(Debug)]
+pub(super) struct OwnPartitions {
+    pub(super) registry: Arc<PartitionRegistry>,
+    pub(super) in_flight: Admission,
+}
+
+impl OwnPartitions {
+    /// Answers a call with an encoded response.
+    pub(super) async fn answer(&self, call: PartitionCall, batches: Bytes) -> Bytes {
+        match call {
+            PartitionCall::Describe { partitions } => {
+                reply(Ok(Vec::from_iter(partitions.iter().map(|of| self.describe(of).map_err(RemoteError::from)))))
+            }
+            PartitionCall::Watch { of, generation, log_start, high_watermark } => {
+                reply(self.watch(&of, generation, log_start, high_watermark).await)
+            }
+            PartitionCall::Read { of, generation, from, to, max_bytes } => match self.read(&of, generation, from, to, max_bytes).await {
+                Ok(Some((batches, next))) => encode(&Ok::<_, RemoteError>(Some(next)), &[batches]),
+                other => reply(other.map(|_| None::<Offset>)),
+            },
+            PartitionCall::Search { of, search: wanted, end } => reply(async { search(&*self.get(&of)?, wanted, end).await }.await),
+            PartitionCall::Append { of, appends } => reply(self.append(&of, &appends, batches).await),
+            PartitionCall::Lookup { of, stamps } => reply(async { self.get(&of)?.find_duplicate(stamps).await }.await),
+            PartitionCall::Trim { of, before } => reply(self.trim(&of, before).await),
+        }
+    }
+
+    /// # Errors
+    /// [`Error::LeaderUnavailable`] unless this node leads the partition, or why it could not be opened.
+    pub(super) fn get(&self, of: &PartitionRef) -> Result<Arc<Partition>, Error> {
+        self.registry.get(of.id, of.partition)
+    }
+
+    pub(super) fn describe(&self, of: &PartitionRef) -> Result<LogState, Error> {
+        let state = LogState::of(&*self.get(of)?);
+        // The state is the leader's only if the epoch has not ended meanwhile.
+        if self.get(of)?.epoch() == state.epoch { Ok(state) } else { Err(Error::LeaderUnavailable) }
+    }
+
+    async fn watch(&self, of: &PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset) -> Result<LogState, Error> {
+        let partition = self.get(of)?;
+        let has_news = |now: &PartitionOffsets| {
+            !is_of(now, generation) || now.high_watermark > high_watermark || partition.reader().log_start() > log_start
+        };
+        let _ = timeout(WATCH_WAIT, partition.watch().wait_for(has_news)).await;
+        self.describe(of)
+    }
+
+    async fn read(
+        &self,
+        of: &PartitionRef,
+        generation: Generation,
+        from: Offset,
+        to: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<(Bytes, Offset)>, Error> {
+        let partition = self.get(of)?;
+        let to = to.min(partition.marks().high_watermark);
+        let found = read(partition.reader(), from, to, max_bytes.min(READ_BYTES_MAX), &self.in_flight).await;
+        if is_of(&self.get(of)?.marks(), generation) { found } else { Err(Error::LeaderUnavailable) }
+    }
+
+    /// Queues appends until one does not fit. That one and all later ones are refused, so that none overtakes another.
+    async fn append(
+        &self,
+        of: &PartitionRef,
+        heads: &[AppendHead],
+        bytes: Bytes,
+    ) -> Result<Vec<Result<AppendReceipt, RemoteError>>, Error> {
+        let (partition, mut stored) = (self.get(of)?, StoredBatches::new(bytes));
+        let mut payloads = Vec::new();
+        for head in heads {
+            let batches = stored.by_ref().take(head.batches).map(|batch| RecordBatch::from_peer(&batch?, head.are_copies));
+            let batches = batches.collect::<Result<Vec<_>, _>>().ok().filter(|batches| batches.len() == head.batches.max(1));
+            payloads.push((head.acks, batches.ok_or_else(|| Error::Internal("another node has sent damaged batches".to_owned()))?));
+        }
+        let (mut pending, mut refusal) = (Vec::new(), None);
+        for (acks, batches) in payloads {
+            let bytes = batches.iter().map(RecordBatch::len).sum();
+            match partition.reserve(bytes, &self.in_flight) {
+                Ok(slot) => pending.push(slot.send(Payload::Batches(batches), bytes, acks)),
+                Err(error) => {
+                    refusal = Some(RemoteError::from(error));
+                    break;
+                }
+            }
+        }
+        let (deadline, mut results) = (Instant::now() + WRITE_WAIT, Vec::new());
+        for append in pending {
+            results.push(append.wait(deadline.saturating_duration_since(Instant::now())).await.map_err(RemoteError::from));
+        }
+        refusal.into_iter().for_each(|refusal| results.resize(heads.len(), Err(refusal)));
+        Ok(results)
+    }
+
+    async fn trim(&self, of: &PartitionRef, before: u64) -> Result<Offset, Error> {
+        let trim = async {
+            let turn = Arc::clone(self.registry.trims()).acquire_owned().await.map_err(|_| Error::LeaderUnavailable)?;
+            self.get(of)?.trim(before, turn).await
+        };
+        timeout(WRITE_WAIT, trim).await.unwrap_or(Err(Error::WriteTimeout))
+    }
+}
+
+fn is_of(offsets: &PartitionOffsets, (epoch, repairs): Generation) -> bool {
+    offsets.is_serving() && offsets.role.epoch() == Some(epoch) && offsets.repairs == repairs
+}
+
+/// Searches a log on a thread that may wait for the disk.
+pub(super) async fn search(partition: &Partition, search: Search, end: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
+    let reader = partition.reader().clone();
+    let find = move || match search {
+        Search::Timestamp(millis) => reader.find_timestamp(Timestamp::from_millis(millis), end),
+        Search::MaxTimestamp => reader.find_max_timestamp(end),
+    };
+    blocking(find).await
+}

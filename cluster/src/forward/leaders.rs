@@ -1,0 +1,210 @@
+//! Finds the leader of a partition and calls it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tidegate_types::{LeaderEpoch, NodeId};
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::answers::{OwnPartitions, WRITE_WAIT};
+use super::messages::{Envelope, PartitionCall, PartitionRef, decode, encode};
+use super::remote_error::RemoteError;
+use crate::admission::Admission;
+use crate::error::Error;
+use crate::metadata::image::{MetadataImage, PartitionState, VersionedImage};
+use crate::partitions::PartitionRegistry;
+use crate::peer::message::{Kind, PeerError, PeerRequest};
+
+/// How long a request waits for a partition to get a leader.
+pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);
+/// How long a node that has lost the leadership may still take to answer. A running one does so at once, and knows what it has written.
+const FORMER_LEADER_WAIT: Duration = Duration::from_millis(250);
+/// How long a called node waits for the metadata that its caller has.
+const VERSION_WAIT: Duration = Duration::from_secs(1);
+/// The timeout of a call. It is longer than any wait of the leader.
+const CALL_TIMEOUT: Duration = WRITE_WAIT.saturating_add(Duration::from_secs(5));
+const PAUSE_MIN: Duration = Duration::from_millis(5);
+const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// The way to the leaders of all partitions.
+#[derive(Debug)]
+pub(crate) struct Leaders {
+    pub(super) own: OwnPartitions,
+    pub(super) metadata: watch::Receiver<VersionedImage>,
+    draining: CancellationToken,
+}
+
+/// The pauses between the attempts of one request.
+#[derive(Debug)]
+pub(crate) struct Retry {
+    /// Set when the first attempt has failed. That attempt may be a long poll.
+    deadline: Option<Instant>,
+    pause: Duration,
+}
+
+impl Retry {
+    pub(crate) fn new() -> Self {
+        Self { deadline: None, pause: PAUSE_MIN }
+    }
+
+    /// Waits until another attempt may succeed. Returns false at once if there is none: the time is over, or the node is alone or stops.
+    pub(crate) async fn again(&mut self, leaders: &Leaders) -> bool {
+        let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
+        let is_worthwhile = Instant::now() < deadline && !leaders.is_alone() && !leaders.draining.is_cancelled();
+        if is_worthwhile {
+            self.pause(leaders).await;
+        }
+        is_worthwhile
+    }
+
+    /// Waits for a pause that grows, or until the metadata changes.
+    pub(super) async fn pause(&mut self, leaders: &Leaders) {
+        let mut metadata = leaders.metadata.clone();
+        metadata.mark_unchanged();
+        tokio::select! {
+            Ok(()) = metadata.changed() => self.pause = PAUSE_MIN,
+            () = sleep(self.pause) => self.pause = PAUSE_MAX.min(2 * self.pause),
+        }
+    }
+}
+
+impl Leaders {
+    pub(crate) fn new(
+        registry: Arc<PartitionRegistry>,
+        metadata: watch::Receiver<VersionedImage>,
+        in_flight: Admission,
+        draining: CancellationToken,
+    ) -> Arc<Self> {
+        Arc::new(Self { own: OwnPartitions { registry, in_flight }, metadata, draining })
+    }
+
+    /// Whether the cluster has no other node. Nothing is forwarded then, and no request waits for a leader.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.metadata.borrow().image.nodes.len() <= 1
+    }
+
+    pub(crate) fn is_me(&self, node: NodeId) -> bool {
+        self.own.registry.links().node().node_id == node
+    }
+
+    /// The leader of a partition, and its epoch.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`].
+    pub(crate) fn of(&self, partition: &PartitionRef) -> Result<(NodeId, LeaderEpoch), Error> {
+        leader_in(&self.metadata.borrow().image, partition)
+    }
+
+    /// Calls the leader of a partition, which may be this node. While nothing is done because there is no leader, the call is repeated.
+    /// `is_repeatable` says that it is also repeated if its answer is lost.
+    ///
+    /// # Errors
+    /// As [`Leaders::of`] and [`Leaders::call_node`].
+    pub(crate) async fn call<T: DeserializeOwned>(&self, of: &PartitionRef, call: PartitionCall, is_repeatable: bool) -> Result<T, Error> {
+        let mut retry = Retry::new();
+        loop {
+            match self.call_once(of, call.clone(), &[]).await {
+                Err(Error::LeaderUnavailable) => {}
+                Err(Error::WriteTimeout) if is_repeatable => {}
+                result => return Ok(result?.0),
+            }
+            if !retry.again(self).await {
+                return Err(Error::LeaderUnavailable);
+            }
+        }
+    }
+
+    /// One attempt of [`Leaders::call`], with batches in both directions.
+    pub(super) async fn call_once<T: DeserializeOwned>(
+        &self,
+        of: &PartitionRef,
+        call: PartitionCall,
+        batches: &[Bytes],
+    ) -> Result<(T, Bytes), Error> {
+        let leader = self.of(of)?;
+        if self.is_me(leader.0) {
+            return read_reply(&Box::pin(self.own.answer(call, batches.concat().into())).await);
+        }
+        self.call_node(of, leader, Kind::Partition, &call, batches).await
+    }
+
+    /// Calls another node, until it answers or leads the partition no more.
+    ///
+    /// # Errors
+    /// [`Error::LeaderUnavailable`] if nothing was done, [`Error::WriteTimeout`] if the answer is lost, or the leader's error.
+    pub(crate) async fn call_node<T: DeserializeOwned>(
+        &self,
+        of: &PartitionRef,
+        leader: (NodeId, LeaderEpoch),
+        kind: Kind,
+        call: &(impl Serialize + Sync),
+        batches: &[Bytes],
+    ) -> Result<(T, Bytes), Error> {
+        let client = self.own.registry.links().client(leader.0).map_err(|_| Error::LeaderUnavailable)?;
+        let mut metadata = self.metadata.clone();
+        let body = encode(&Envelope { version: metadata.borrow().version, call }, batches);
+        let replaced = async {
+            let _ = metadata.wait_for(|now| leader_in(&now.image, of).ok() != Some(leader)).await;
+            sleep(FORMER_LEADER_WAIT).await;
+        };
+        metrics::counter!("tidegate_forwarded_calls_total").increment(1);
+        tokio::select! {
+            answer = Box::pin(client.call(kind, body, CALL_TIMEOUT)) => match answer {
+                Ok(answer) => read_reply(&answer),
+                Err(error) => {
+                    tracing::debug!(leader = %leader.0, %error, "a forwarded call has failed");
+                    Err(if error.may_have_effect() { Error::WriteTimeout } else { Error::LeaderUnavailable })
+                }
+            },
+            () = replaced => Err(Error::WriteTimeout),
+        }
+    }
+
+    /// Reads the call of another node. Returns when this node has the caller's metadata, or has waited long enough for it.
+    ///
+    /// # Errors
+    /// [`PeerError::NotMe`], [`PeerError::Malformed`].
+    pub(crate) async fn receive<C: DeserializeOwned>(&self, request: &PeerRequest) -> Result<(C, Bytes), PeerError> {
+        if request.to != self.own.registry.links().node() {
+            return Err(PeerError::NotMe);
+        }
+        let (Envelope { version, call }, batches) = decode(&request.body).map_err(PeerError::Malformed)?;
+        let mut metadata = self.metadata.clone();
+        let _ = timeout(VERSION_WAIT, metadata.wait_for(|now| now.version >= version)).await;
+        Ok((call, batches))
+    }
+
+    /// Answers a [`PartitionCall`] of another node.
+    ///
+    /// # Errors
+    /// As [`Leaders::receive`].
+    pub(crate) async fn answer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+        let (call, batches) = self.receive(request).await?;
+        Ok(self.own.answer(call, batches).await)
+    }
+}
+
+pub(super) fn state_in<'i>(image: &'i MetadataImage, of: &PartitionRef) -> Result<&'i PartitionState, Error> {
+    let topic =
+        image.topic(of.topic.as_str()).filter(|topic| topic.id == of.id).ok_or_else(|| Error::TopicNotFound(of.topic.to_string()))?;
+    let missing = || Error::PartitionNotFound { topic: of.topic.clone(), partition: of.partition, partitions: topic.partition_count() };
+    topic.partition(of.partition).ok_or_else(missing)
+}
+
+fn leader_in(image: &MetadataImage, of: &PartitionRef) -> Result<(NodeId, LeaderEpoch), Error> {
+    let state = state_in(image, of)?;
+    Ok((state.leader.ok_or(Error::LeaderUnavailable)?, state.leader_epoch))
+}
+
+fn read_reply<T: DeserializeOwned>(reply: &Bytes) -> Result<(T, Bytes), Error> {
+    let (result, batches) = decode::<Result<T, RemoteError>>(reply).map_err(|error| {
+        tracing::warn!(error, "the answer of a leader cannot be read");
+        Error::WriteTimeout
+    })?;
+    Ok((result?, batches))
+}

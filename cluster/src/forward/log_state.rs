@@ -1,0 +1,135 @@
+//! The offsets of logs, as their leaders have described them.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+
+use super::messages::Generation;
+use crate::error::Error;
+use crate::partition::Partition;
+
+/// One log at one moment.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LogState {
+    pub(crate) log_start: Offset,
+    pub(crate) high_watermark: Offset,
+    pub(crate) log_end: Offset,
+    pub(crate) epoch: LeaderEpoch,
+    pub(crate) size_bytes: u64,
+    pub(super) repairs: u32,
+    /// The first offset of each epoch that has begun, the leader's own included.
+    pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+}
+
+impl LogState {
+    pub(super) fn of(partition: &Partition) -> Self {
+        let (log_start, marks) = (partition.reader().log_start(), partition.marks());
+        let (epoch, mut epochs) = (marks.role.epoch().unwrap_or(LeaderEpoch::ZERO), partition.reader().epochs());
+        if epochs.last().is_none_or(|(last, _)| *last < epoch) {
+            epochs.push((epoch, marks.role_start));
+        }
+        let (high_watermark, log_end, size_bytes) = (marks.high_watermark, marks.log_end, partition.reader().size_bytes());
+        Self { log_start, high_watermark, log_end, epoch, size_bytes, repairs: marks.repairs, epochs }
+    }
+
+    pub(super) fn generation(&self) -> Generation {
+        (self.epoch, self.repairs)
+    }
+
+    /// As [`Partition::resume_at`].
+    pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
+        let later = epoch.and_then(|epoch| self.epochs.iter().find(|(known, _)| *known > epoch));
+        next.min(later.map_or(self.log_end, |(_, first)| *first))
+    }
+
+    /// The number of records from `next` on. Deleted records do not count.
+    pub(crate) fn unread(&self, next: Offset) -> u64 {
+        self.high_watermark.since(next.max(self.log_start))
+    }
+
+    /// The state that a reader has after it has heard of both; `None` if records that could be read are lost. Descriptions can arrive in
+    /// any order, and the offsets of the result never go back.
+    pub(super) fn merge(&self, other: &Self) -> Option<Self> {
+        let order = |state: &Self| (state.generation(), state.high_watermark, state.log_end);
+        let (earlier, later) = if order(self) <= order(other) { (self, other) } else { (other, self) };
+        let is_repaired = earlier.epoch == later.epoch && earlier.repairs != later.repairs;
+        let kept = later.resume_at(earlier.high_watermark, Some(earlier.epoch)).min(later.high_watermark);
+        let is_lost = is_repaired || kept < earlier.high_watermark;
+        // A stale description says nothing about what this reader has seen.
+        if is_lost && order(other) < order(self) {
+            return Some(self.clone());
+        }
+        (!is_lost).then(|| Self { log_start: earlier.log_start.max(later.log_start), ..later.clone() })
+    }
+}
+
+/// Logs that were described together. Only those without an error cross to another node.
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
+#[serde(from = "Vec<(TopicPartition, LogState)>", into = "Vec<(TopicPartition, LogState)>")]
+pub(crate) struct LogStates(pub(super) BTreeMap<TopicPartition, Result<LogState, Error>>);
+
+impl LogStates {
+    /// # Errors
+    /// Why the log was not described.
+    pub(crate) fn get(&self, partition: &TopicPartition) -> Result<&LogState, Error> {
+        self.0.get(partition).ok_or(Error::LeaderUnavailable)?.as_ref().map_err(Error::clone)
+    }
+
+    /// Forgets the logs that were described in an earlier epoch than `seen` returns: their leaders have been replaced.
+    pub(crate) fn forget_stale(&mut self, seen: impl Fn(&TopicPartition) -> Option<LeaderEpoch>) {
+        self.0.retain(|partition, state| !state.as_ref().is_ok_and(|state| Some(state.epoch) < seen(partition)));
+    }
+
+    /// As [`LogStates::get`].
+    pub(crate) fn of(&self, topic: &TopicName, partition: PartitionIndex) -> Result<&LogState, Error> {
+        self.get(&TopicPartition { topic: topic.clone(), partition })
+    }
+
+    /// As [`LogState::resume_at`]. The offset is unchanged if the log was not described.
+    pub(crate) fn resume_at(&self, topic: &TopicName, partition: PartitionIndex, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
+        self.of(topic, partition).map_or(next, |state| state.resume_at(next, epoch))
+    }
+}
+
+impl From<Vec<(TopicPartition, LogState)>> for LogStates {
+    fn from(states: Vec<(TopicPartition, LogState)>) -> Self {
+        Self(states.into_iter().map(|(partition, state)| (partition, Ok(state))).collect())
+    }
+}
+
+impl From<LogStates> for Vec<(TopicPartition, LogState)> {
+    fn from(states: LogStates) -> Self {
+        states.0.into_iter().filter_map(|(partition, state)| Some((partition, state.ok()?))).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A log from `start` to `end` whose epochs begin at these offsets.
+    fn log(start: u64, end: u64, epochs: &[u64]) -> LogState {
+        let offset = |n| Offset::new(n).unwrap();
+        let epochs: Vec<_> = (0..).map(LeaderEpoch::new).zip(epochs.iter().copied().map(offset)).collect();
+        let (log_start, epoch) = (offset(start), epochs[epochs.len() - 1].0);
+        LogState { log_start, high_watermark: offset(end), log_end: offset(end), epoch, size_bytes: 0, repairs: 0, epochs }
+    }
+
+    /// A reader goes on with a new leader, unless that leader lacks records which could be read.
+    #[test]
+    fn readers_never_go_back() {
+        let known = log(2, 10, &[0, 4]);
+        for (heard, merged) in [
+            (log(2, 12, &[0, 4]), Some(log(2, 12, &[0, 4]))),
+            (log(2, 8, &[0, 4]), Some(known.clone())),
+            (log(0, 3, &[0]), Some(known.clone())),
+            (log(0, 20, &[0]), Some(known.clone())),
+            (log(0, 11, &[0, 4, 10]), Some(log(2, 11, &[0, 4, 10]))),
+            (log(2, 30, &[0, 4, 9]), None),
+            (LogState { repairs: 1, ..log(2, 12, &[0, 4]) }, None),
+        ] {
+            assert_eq!(known.merge(&heard), merged, "{heard:?}");
+        }
+    }
+}

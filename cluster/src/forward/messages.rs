@@ -1,0 +1,132 @@
+//! The calls to a partition's leader.
+//!
+//! ```text
+//!   length of the JSON (4, big-endian) │ JSON │ stored batches
+//! ```
+//!
+//! The JSON of a call is an [`Envelope`]. That of a response is `{"Ok": …}` or `{"Err": …}` with a [`RemoteError`].
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+
+use super::remote_error::RemoteError;
+use crate::append::{Acks, BatchStamps};
+use crate::error::Error;
+use crate::metadata::image::Topic;
+use crate::peer::message::json;
+
+/// A call, and the metadata version of its caller. The called node first catches up with that version.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Envelope<C> {
+    pub(super) version: u64,
+    pub(super) call: C,
+}
+
+/// A partition. The id tells a topic from a later one with the same name.
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct PartitionRef {
+    pub(crate) topic: TopicName,
+    pub(crate) id: TopicId,
+    pub(crate) partition: PartitionIndex,
+}
+
+impl PartitionRef {
+    pub(crate) fn new(topic: &Topic, partition: PartitionIndex) -> Self {
+        Self { topic: topic.name.clone(), id: topic.id, partition }
+    }
+
+    pub(super) fn name(&self) -> TopicPartition {
+        TopicPartition { topic: self.topic.clone(), partition: self.partition }
+    }
+}
+
+/// The leader epoch of a log, and how often a repair has shortened it.
+pub(super) type Generation = (LeaderEpoch, u32);
+
+/// A call to the leader of partitions.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum PartitionCall {
+    /// Returns the state of each log, or its error.
+    Describe { partitions: Vec<PartitionRef> },
+    /// Returns the state of a log when it is ahead of these values, or after some seconds.
+    Watch { of: PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset },
+    /// Returns stored batches and the offset after them, or `null` if `from` has been deleted.
+    Read { of: PartitionRef, generation: Generation, from: Offset, to: Offset, max_bytes: usize },
+    /// Returns the offset and the timestamp of a record below `end`, or `null`.
+    Search { of: PartitionRef, search: Search, end: Offset },
+    /// Queues appends in their order, and returns the receipt or the error of each. Their batches follow the JSON.
+    Append { of: PartitionRef, appends: Vec<AppendHead> },
+    /// Returns the receipt of an earlier append with these stamps, or `null`.
+    Lookup { of: PartitionRef, stamps: BatchStamps },
+    /// Deletes the records before an offset, and returns the log start.
+    Trim { of: PartitionRef, before: u64 },
+}
+
+/// The record that a search looks for.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Search {
+    /// The first one with at least this timestamp, in ms.
+    Timestamp(i64),
+    MaxTimestamp,
+}
+
+/// One append of [`PartitionCall::Append`].
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub(crate) struct AppendHead {
+    pub(super) acks: Acks,
+    /// The number of its batches.
+    pub(super) batches: usize,
+    /// Whether they keep their offsets.
+    pub(super) are_copies: bool,
+}
+
+pub(super) fn encode(value: &impl Serialize, batches: &[Bytes]) -> Bytes {
+    let text = json(value);
+    let mut message = BytesMut::with_capacity(4 + text.len() + batches.iter().map(Bytes::len).sum::<usize>());
+    message.put_u32(u32::try_from(text.len()).unwrap_or(u32::MAX));
+    message.extend_from_slice(&text);
+    batches.iter().for_each(|batch| message.extend_from_slice(batch));
+    message.freeze()
+}
+
+/// Returns the value and the batches, or what is wrong with the message.
+pub(super) fn decode<T: DeserializeOwned>(message: &Bytes) -> Result<(T, Bytes), String> {
+    let (length, rest) = message.split_first_chunk().ok_or("the message is cut short")?;
+    let text = rest.get(..u32::from_be_bytes(*length) as usize).ok_or("the message is cut short")?;
+    Ok((serde_json::from_slice(text).map_err(|error| error.to_string())?, message.slice(4 + text.len()..)))
+}
+
+/// Encodes a response without batches.
+pub(crate) fn reply<T: Serialize>(result: Result<T, Error>) -> Bytes {
+    encode(&result.map_err(RemoteError::from), &[])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nodes of different releases exchange these bytes. No part of a message is a message.
+    #[test]
+    fn calls_keep_their_bytes() {
+        let of = r#""of":{"topic":"t","id":"00000000-0000-0000-0000-000000000001","partition":2}"#;
+        for call in [
+            r#"{"describe":{"partitions":[]}}"#.to_owned(),
+            format!(r#"{{"watch":{{{of},"generation":[3,0],"log_start":0,"high_watermark":7}}}}"#),
+            format!(r#"{{"read":{{{of},"generation":[3,0],"from":5,"to":7,"max_bytes":1024}}}}"#),
+            format!(r#"{{"search":{{{of},"search":{{"timestamp":9}},"end":7}}}}"#),
+            format!(r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":2,"are_copies":false}}]}}}}"#),
+            format!(r#"{{"lookup":{{{of},"stamps":[[{{"id":1,"epoch":0,"sequence":4}},10]]}}}}"#),
+            format!(r#"{{"trim":{{{of},"before":5}}}}"#),
+        ] {
+            let text = format!(r#"{{"version":8,"call":{call}}}"#);
+            let message = Bytes::from([&u32::try_from(text.len()).unwrap().to_be_bytes(), text.as_bytes(), b"batches"].concat());
+            let (envelope, batches): (Envelope<PartitionCall>, _) = decode(&message).unwrap();
+            assert_eq!(encode(&envelope, &[batches]), message);
+            assert!((0..4 + text.len()).all(|end| decode::<Envelope<PartitionCall>>(&message.slice(..end)).is_err()));
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! An error on its way from the node that has made it to the node that answers the client.
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::{ErrorCode, Offset};
+
+use crate::error::{Error, RangeReason};
+use crate::groups::{CommitError, MemberError};
+
+/// The errors whose fields a client sees, and all others by their code.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum RemoteError {
+    /// Nothing was done, and another node or a later call may succeed.
+    NotLeading,
+    /// The call may have had its effect.
+    OutcomeUnknown,
+    Overloaded,
+    KeyReused,
+    OutOfRange {
+        requested: u64,
+        earliest: Offset,
+        latest: Offset,
+    },
+    SequenceGap {
+        expected: i32,
+        received: i32,
+    },
+    ProducerFenced {
+        current: i64,
+    },
+    OffsetMismatch {
+        expected: Offset,
+        end: Offset,
+    },
+    NotEnoughReplicas {
+        in_sync: usize,
+        needed: usize,
+    },
+    Member(MemberError),
+    Commit(CommitError),
+    Other {
+        code: String,
+        detail: String,
+    },
+}
+
+impl From<Error> for RemoteError {
+    fn from(error: Error) -> Self {
+        match error {
+            // Whether a topic exists is decided by the caller's metadata.
+            Error::TopicNotFound(_) | Error::PartitionNotFound { .. } => Self::NotLeading,
+            Error::NotLeader { .. } | Error::LeaderUnavailable | Error::Draining => Self::NotLeading,
+            Error::WriteTimeout | Error::WriteOutcomeUnknown => Self::OutcomeUnknown,
+            Error::Overloaded { .. } => Self::Overloaded,
+            Error::IdempotencyKeyReused => Self::KeyReused,
+            Error::OffsetOutOfRange { requested, earliest, latest, .. } => Self::OutOfRange { requested, earliest, latest },
+            Error::SequenceGap { expected, received } => Self::SequenceGap { expected, received },
+            Error::ProducerFenced { current } => Self::ProducerFenced { current },
+            Error::OffsetMismatch { expected, end } => Self::OffsetMismatch { expected, end },
+            Error::NotEnoughReplicas { in_sync, needed } => Self::NotEnoughReplicas { in_sync, needed },
+            Error::Member(error) => Self::Member(error),
+            Error::Commit(error) => Self::Commit(error),
+            other => Self::Other { code: other.code().as_str().to_owned(), detail: other.to_string() },
+        }
+    }
+}
+
+impl From<RemoteError> for Error {
+    fn from(error: RemoteError) -> Self {
+        match error {
+            RemoteError::NotLeading => Self::LeaderUnavailable,
+            RemoteError::OutcomeUnknown => Self::WriteTimeout,
+            RemoteError::Overloaded => Self::Overloaded { what: "requests on the partition's leader" },
+            RemoteError::KeyReused => Self::IdempotencyKeyReused,
+            RemoteError::OutOfRange { requested, earliest, latest } => {
+                let reason = if requested < earliest.get() { RangeReason::Trimmed } else { RangeReason::Future };
+                Self::OffsetOutOfRange { requested, earliest, latest, reason }
+            }
+            RemoteError::SequenceGap { expected, received } => Self::SequenceGap { expected, received },
+            RemoteError::ProducerFenced { current } => Self::ProducerFenced { current },
+            RemoteError::OffsetMismatch { expected, end } => Self::OffsetMismatch { expected, end },
+            RemoteError::NotEnoughReplicas { in_sync, needed } => Self::NotEnoughReplicas { in_sync, needed },
+            RemoteError::Member(error) => Self::Member(error),
+            RemoteError::Commit(error) => Self::Commit(error),
+            RemoteError::Other { code, detail } => {
+                let code = ErrorCode::ALL.iter().copied().find(|known| known.as_str() == code);
+                Self::OnLeader { code: code.unwrap_or(ErrorCode::Internal), detail }
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_types::{MemberId, NodeId};
+
+    use super::*;
+
+    fn crossed(error: Error) -> Error {
+        serde_json::from_str::<RemoteError>(&serde_json::to_string(&RemoteError::from(error)).unwrap()).unwrap().into()
+    }
+
+    /// A client gets the same problem from any node. Only that the leader is gone, or stops, is no news about the node that answers.
+    #[test]
+    fn errors_keep_their_meaning() {
+        let (earliest, latest) = (Offset::new(3).unwrap(), Offset::new(9).unwrap());
+        for error in [
+            Error::IdempotencyKeyReused,
+            Error::OffsetOutOfRange { requested: 12, earliest, latest, reason: RangeReason::Future },
+            Error::SequenceGap { expected: 1, received: 5 },
+            Error::ProducerFenced { current: 2 },
+            Error::OffsetMismatch { expected: earliest, end: latest },
+            Error::NotEnoughReplicas { in_sync: 1, needed: 2 },
+            Error::Commit(CommitError::Member(MemberError::Unknown(MemberId::new("m").unwrap()))),
+            Error::WriteTimeout,
+        ] {
+            assert_eq!(format!("{:?}", crossed(error.clone())), format!("{error:?}"));
+        }
+        for error in [Error::NotLeader { leader: NodeId::new(2) }, Error::Draining, Error::TopicNotFound("t".to_owned())] {
+            assert!(matches!(crossed(error), Error::LeaderUnavailable));
+        }
+        assert_eq!(crossed(Error::UnknownProducerId(7)).code(), ErrorCode::UnknownProducerId);
+    }
+}

@@ -1,0 +1,158 @@
+//! A log that is read wherever it is led. All readers of a partition on this node share one, and with it one watch of the leader.
+//!
+//! It outlasts its leaders. It is closed if records that could be read are lost, or if the partition stays without a leader.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use bytes::Bytes;
+use tidegate_types::{Offset, Timestamp, TopicPartition};
+use tokio::sync::watch;
+
+use super::leaders::{Leaders, Retry, state_in};
+use super::log_state::LogState;
+use super::messages::{Generation, PartitionCall, PartitionRef, Search};
+use crate::error::Error;
+use crate::partition::{Partition, PartitionOffsets, RoleChange};
+use crate::subscription::{Batches as _, read};
+
+/// The logs that have readers.
+#[derive(Debug, Default)]
+pub(super) struct RoutedLogs(Mutex<HashMap<PartitionRef, Weak<RoutedLog>>>);
+
+#[derive(Debug)]
+pub(crate) struct RoutedLog {
+    leaders: Arc<Leaders>,
+    of: PartitionRef,
+    pub(super) id: TopicPartition,
+    /// That of the first description.
+    pub(super) generation: Generation,
+    /// The sender is dropped when the log is closed.
+    state: Mutex<(Arc<LogState>, Option<watch::Sender<PartitionOffsets>>)>,
+    pub(super) offsets: watch::Receiver<PartitionOffsets>,
+}
+
+impl RoutedLogs {
+    /// The log of a partition whose leader has just described it.
+    pub(super) fn open(self: &Arc<Self>, leaders: &Arc<Leaders>, of: PartitionRef, state: &LogState) -> Arc<RoutedLog> {
+        let mut logs = lock(&self.0);
+        if let Some(log) = logs.get(&of).and_then(Weak::upgrade).filter(|log| log.update(state)) {
+            return log;
+        }
+        let (sender, offsets) = watch::channel(offsets_of(state));
+        let (id, generation, state) = (of.name(), state.generation(), Mutex::new((Arc::new(state.clone()), Some(sender))));
+        let log = Arc::new(RoutedLog { leaders: Arc::clone(leaders), of: of.clone(), id, generation, state, offsets });
+        logs.insert(of, Arc::downgrade(&log));
+        tokio::spawn(Arc::clone(self).watch(Arc::clone(&log)));
+        log
+    }
+
+    /// Keeps the state of a log current while it has readers.
+    async fn watch(self: Arc<Self>, log: Arc<RoutedLog>) {
+        loop {
+            let (state, of) = (log.state(), log.of.clone());
+            let call = PartitionCall::Watch {
+                of,
+                generation: state.generation(),
+                log_start: state.log_start,
+                high_watermark: state.high_watermark,
+            };
+            let is_open = log.leaders.call(&log.of, call, true).await.is_ok_and(|state| log.update(&state));
+            // Under this lock no reader is added.
+            let mut logs = lock(&self.0);
+            if !is_open || Arc::strong_count(&log) == 1 {
+                lock(&log.state).1 = None;
+                if logs.get(&log.of).is_some_and(|listed| listed.as_ptr() == Arc::as_ptr(&log)) {
+                    logs.remove(&log.of);
+                }
+                return;
+            }
+        }
+    }
+}
+
+impl RoutedLog {
+    pub(super) fn state(&self) -> Arc<LogState> {
+        Arc::clone(&lock(&self.state).0)
+    }
+
+    /// Takes a description. Returns whether the log is still open.
+    fn update(&self, described: &LogState) -> bool {
+        let (state, sender) = &mut *lock(&self.state);
+        match state.merge(described).zip(sender.as_ref()) {
+            Some((merged, _)) if merged == **state => {}
+            Some((merged, sender)) => {
+                *state = Arc::new(merged);
+                sender.send_replace(offsets_of(state));
+            }
+            None => *sender = None,
+        }
+        sender.is_some()
+    }
+
+    /// An estimate of the bytes from `next` to the end, by the mean size of a record. It is never 0.
+    pub(super) fn bytes_from(&self, next: Offset) -> u64 {
+        let state = self.state();
+        let share = u128::from(state.size_bytes) * u128::from(state.unread(next)) / u128::from(state.log_end.since(state.log_start).max(1));
+        u64::try_from(share).unwrap_or(state.size_bytes).max(1)
+    }
+
+    /// This node's replica, if it has one.
+    pub(super) fn replica(&self) -> Option<Arc<Partition>> {
+        self.leaders.own.registry.replica(self.of.id, self.of.partition)
+    }
+
+    /// Reads from this node's replica if that is in sync and has the records, else from the leader.
+    pub(super) async fn read(&self, from: Offset, to: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
+        let (in_flight, mut retry) = (&self.leaders.own.in_flight, Retry::new());
+        if from < self.state().log_start {
+            return Ok(None);
+        }
+        if let Some(replica) = self.replica().filter(|replica| self.has_records(replica, to))
+            && let Ok(Some(found)) = read(replica.reader(), from, to, max_bytes, in_flight).await
+            && self.has_records(&replica, to)
+        {
+            return Ok(Some(found));
+        }
+        let mut permit = in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
+        while self.offsets.has_changed().is_ok() {
+            let call = PartitionCall::Read { of: self.of.clone(), generation: self.state().generation(), from, to, max_bytes };
+            match self.leaders.call_once::<Option<Offset>>(&self.of, call, &[]).await {
+                Ok((Some(next), batches)) => {
+                    permit.grow(batches.len().saturating_sub(permit.amount()))?;
+                    return Ok(Some((batches.counted(permit), next)));
+                }
+                Ok((None, _)) if from < self.state().log_start => return Ok(None),
+                // The watch brings the new log start, or the new epoch.
+                Ok((None, _)) | Err(Error::LeaderUnavailable | Error::WriteTimeout) => {}
+                Err(error) => return Err(error),
+            }
+            if !retry.again(&self.leaders).await {
+                break;
+            }
+        }
+        Err(Error::LeaderUnavailable)
+    }
+
+    /// Whether a replica has the leader's records below `to`. One that is not in sync may still have those of an earlier leader.
+    fn has_records(&self, replica: &Partition, to: Offset) -> bool {
+        let (marks, epoch) = (replica.marks(), self.state().epoch);
+        let is_in_sync = state_in(&self.leaders.metadata.borrow().image, &self.of)
+            .is_ok_and(|state| state.leader_epoch == epoch && state.in_sync.iter().any(|node| self.leaders.is_me(*node)));
+        is_in_sync && marks.role.epoch() == Some(epoch) && marks.high_watermark >= to
+    }
+
+    pub(super) async fn search(&self, search: Search, end: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
+        self.leaders.call(&self.of, PartitionCall::Search { of: self.of.clone(), search, end }, true).await
+    }
+}
+
+fn offsets_of(state: &LogState) -> PartitionOffsets {
+    let LogState { high_watermark, log_end, epoch, repairs, .. } = *state;
+    let role = RoleChange::Following { leader: None, epoch };
+    PartitionOffsets { high_watermark, log_end, synced_end: high_watermark, role, role_start: high_watermark, repairs }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,157 @@
+//! The calls to a coordinator. They are the same whether they come from this node or from another one.
+
+use std::collections::HashSet;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicId, TopicName, TopicPartition};
+
+use super::admin::{GroupDescription, GroupSummary, OffsetCommit};
+use super::coordinator::{Coordinator, Step};
+use super::cursor::CursorPosition;
+use super::member_state::{MemberState, Position, Silence};
+use super::membership::{MemberError, Presented};
+use super::state::Subscription;
+use crate::error::Error;
+use crate::forward::LogStates;
+
+/// A call to the coordinator of one partition of `__consumer_offsets`.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum GroupCall {
+    /// Asks what a member has to know before it joins.
+    Prepare {
+        group: GroupId,
+        member: MemberId,
+    },
+    Join {
+        group: GroupId,
+        member: MemberId,
+        presented: Option<Presented>,
+        subscription: Subscription,
+        starts: Vec<(Position, TopicName)>,
+        takes_over: bool,
+    },
+    /// A heartbeat or a poll that may wait for `wait`.
+    Call {
+        group: GroupId,
+        member: MemberId,
+        progress: Progress,
+        wait: Duration,
+    },
+    /// Waits for at most `wait` until the member has news since its call with this number.
+    News {
+        group: GroupId,
+        member: MemberId,
+        call: u64,
+        wait: Duration,
+    },
+    EndCall {
+        group: GroupId,
+        member: MemberId,
+        call: u64,
+        silence: Silence,
+    },
+    Leave {
+        group: GroupId,
+        member: MemberId,
+        progress: Option<Progress>,
+        holds: bool,
+    },
+    Commit {
+        group: GroupId,
+        member: Option<(MemberId, Presented)>,
+        commits: Vec<(TopicId, OffsetCommit)>,
+    },
+    Describe {
+        group: GroupId,
+    },
+    Delete {
+        group: GroupId,
+    },
+    List,
+    Offsets,
+}
+
+/// The state that a member presents, and the positions that it acknowledges.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    pub(crate) presented: Presented,
+    pub(crate) acknowledged: Vec<Position>,
+    /// The logs of these positions. A coordinator calls no other node.
+    pub(crate) logs: LogStates,
+}
+
+/// The reply to a [`GroupCall`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum GroupReply {
+    /// The topics in which the group goes on.
+    Prepared(HashSet<TopicId>),
+    Member(Box<MemberState>),
+    /// Whether the member was there.
+    Left(bool),
+    Described(Option<GroupDescription>),
+    Listed(Vec<GroupSummary>),
+    Offsets(Vec<(GroupId, TopicPartition, CursorPosition)>),
+    Done,
+}
+
+impl GroupCall {
+    /// Whether a second copy has the same result as the first.
+    pub(crate) fn is_repeatable(&self) -> bool {
+        !matches!(self, Self::Leave { .. } | Self::Commit { .. } | Self::Delete { .. })
+    }
+}
+
+impl Coordinator {
+    /// Decides a call. [`GroupCall::News`] is answered at once.
+    pub(super) fn answer(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
+        Ok(match call {
+            GroupCall::Prepare { group, member } if self.is_full(&group, &member) => {
+                return Err(Error::Overloaded { what: "members and offsets of groups" });
+            }
+            GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
+            GroupCall::Join { group, member, presented, subscription, starts, takes_over } => {
+                if takes_over && presented.is_none() {
+                    self.take_over(step, (&group, &member), &subscription)?;
+                }
+                GroupReply::Member(self.join(step, (&group, &member), presented, &subscription, &starts)?.into())
+            }
+            GroupCall::Call { group, member, progress, wait } => {
+                GroupReply::Member(self.progress(step, (&group, &member), &progress, wait)?.into())
+            }
+            GroupCall::News { .. } => GroupReply::Done,
+            GroupCall::EndCall { group, member, call, silence } => {
+                self.end_call(step.now, &group, &member, call, silence);
+                GroupReply::Done
+            }
+            GroupCall::Leave { group, member, progress, holds } => {
+                // A member that is fenced has nothing to commit, and another client may go on under its name.
+                let is_fenced = progress.is_some_and(|last| self.progress(step, (&group, &member), &last, Duration::ZERO).is_err());
+                let may_leave = !is_fenced || self.is_held(&group, &member);
+                GroupReply::Left(may_leave && if holds { self.hold(step, &group, &member) } else { self.leave(step, &group, &member) })
+            }
+            GroupCall::Commit { group, member, commits } => {
+                self.commit_offsets(step, (&group, member.as_ref()), &commits).map(|()| GroupReply::Done)?
+            }
+            GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
+            GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
+            GroupCall::List => GroupReply::Listed(self.list()),
+            GroupCall::Offsets => GroupReply::Offsets(self.offsets()),
+        })
+    }
+
+    fn progress(
+        &mut self,
+        step: &mut Step,
+        ids: (&GroupId, &MemberId),
+        progress: &Progress,
+        wait: Duration,
+    ) -> Result<MemberState, MemberError> {
+        let resume_at = |topic: &TopicName, partition: PartitionIndex, at: CursorPosition| {
+            progress.logs.resume_at(topic, partition, at.next_offset, at.leader_epoch)
+        };
+        self.call(step, ids, progress.presented, (&progress.acknowledged, &resume_at), wait)
+    }
+}

@@ -1,0 +1,58 @@
+//! What a member tells its coordinator in a call, and what it gets.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicName};
+use tokio::sync::watch;
+
+use super::cursor::CursorPosition;
+use super::membership::Presented;
+use super::state::Subscription;
+
+/// A position in a partition: the offset of the next record to read.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Position {
+    pub(crate) topic: TopicId,
+    pub(crate) partition: PartitionIndex,
+    pub(crate) next_offset: Offset,
+    pub(crate) leader_epoch: Option<LeaderEpoch>,
+}
+
+/// The offset that a position means now. It is lower than the position's own if the log has lost its end.
+pub(crate) type ResumeAt<'a> = &'a dyn Fn(&TopicName, PartitionIndex, CursorPosition) -> Offset;
+
+/// A partition that a member may read.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct OwnedPartition {
+    pub(crate) id: TopicId,
+    pub(crate) topic: TopicName,
+    pub(crate) partition: PartitionIndex,
+    /// The offset that the group has committed; `None` to begin at the earliest record.
+    pub(crate) committed: Option<CursorPosition>,
+}
+
+/// The answer to a member's call.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct MemberState {
+    pub(crate) presented: Presented,
+    pub(crate) owned: Vec<OwnedPartition>,
+    /// The acknowledged positions that were refused, because the member no longer has their partitions.
+    pub(crate) rejected: Vec<Position>,
+    /// Changes when the member has to call again: it has to give up a partition, or can get one. `None` on another node.
+    #[serde(skip)]
+    pub(crate) news: Option<watch::Receiver<()>>,
+    /// The number of this call, for [`Coordinator::end_call`](super::coordinator::Coordinator::end_call).
+    pub(crate) call: u64,
+    pub(crate) subscription: Subscription,
+}
+
+/// How long a member may be silent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Silence {
+    /// The session timeout, after the wait that the request has asked for.
+    Session { wait: Duration },
+    /// The time for processing records.
+    Processing,
+}

@@ -1,0 +1,51 @@
+#!/bin/bash
+# `make bench-replicas`: one partition with one and with three replicas, written at its leader and through another node, in turn.
+# With KAFKA_HOME (a folder with Kafka's `libs`), three Kafka nodes take the same load in each round.
+set -euo pipefail
+tidegate=$1 folder=$(mktemp -d) port=${PORT:-18080} pids=()
+trap 'kill "${pids[@]}"; wait; rm -rf "$folder"' EXIT
+"$tidegate" dev --nodes 3 --port "$port" --data-dir "$folder/ours" >"$folder/out" & pids+=($!)
+export TIDEGATE_SERVER=http://127.0.0.1:$port
+"$tidegate" cluster health --exit-when-healthy --timeout 30s -q >/dev/null
+
+# The processor time of these processes, in ticks of 10 ms.
+ticks() { for pid; do cut -d ' ' -f 14,15 "/proc/$pid/stat"; done | awk '{ sum += $1 + $2 } END { print sum }'; }
+
+# Arguments: the replicas, how many nodes after the leader the client calls, and the options of the load.
+ours() {
+    local replicas=$1 step=$2 leader before; shift 2
+    "$tidegate" topic create t -p 1 -r "$replicas" >/dev/null
+    leader=$("$tidegate" partition list t | awk 'NR == 2 { print $3 }') before=$(ticks $(cat "$folder"/ours/*/pid | xargs))
+    echo "tidegate, $replicas replicas, $([ "$step" = 0 ] && echo 'at the leader' || echo forwarded), $*"
+    "$tidegate" bench produce --topic t --duration 4s --no-verify -q "$@" --server "http://127.0.0.1:$((port + (leader - 1 + step) % 3))"
+    echo "nodes: $(($(ticks $(cat "$folder"/ours/*/pid | xargs)) - before))0 ms of processor time"
+    "$tidegate" topic delete t --yes >/dev/null
+}
+
+kafka() { java -Xmx768m -cp "$KAFKA_HOME/libs/*" "$@"; }
+if [ -n "${KAFKA_HOME:-}" ]; then
+    at() { echo "127.0.0.1:$((port + 100 + $1))"; }
+    for node in 1 2 3; do
+        printf '%s\n' process.roles=broker,controller "node.id=$node" "log.dirs=$folder/kafka$node" controller.listener.names=CONTROLLER \
+            "listeners=PLAINTEXT://$(at "$node"),CONTROLLER://$(at "1$node")" "controller.quorum.voters=1@$(at 11),2@$(at 12),3@$(at 13)" \
+            default.replication.factor=3 min.insync.replicas=2 log.retention.bytes=268435456 log.segment.bytes=268435456 \
+            log.retention.check.interval.ms=5000 log.segment.delete.delay.ms=0 >"$folder/$node.properties"
+        kafka kafka.tools.StorageTool format -t AAAAAAAAAAAAAAAAAAAAAg -c "$folder/$node.properties" >/dev/null 2>&1
+        java -Xmx768m -cp "$KAFKA_HOME/libs/*" kafka.Kafka "$folder/$node.properties" >/dev/null 2>&1 & pids+=($!)
+    done
+fi
+theirs() {
+    [ -n "${KAFKA_HOME:-}" ] || return 0
+    echo "kafka, 3 replicas$1"
+    kafka org.apache.kafka.tools.ProducerPerformance --topic t --num-records 600000 --record-size 1024 --throughput -1 \
+        --bootstrap-server "$(at 1)" --command-property acks=all batch.size=100000 linger.ms=5 2>/dev/null | tail -1
+}
+
+theirs ", to warm up"
+for _ in $(seq "${ROUNDS:-2}"); do
+    sync
+    for load in "--form batches" "--form raw --connections 64 --record-bytes 256"; do
+        for where in "1 0" "3 0" "3 1"; do ours $where $load; done
+    done
+    theirs ""
+done
