@@ -13,7 +13,7 @@ use crate::error::Error;
 #[serde(rename_all = "snake_case")]
 pub enum QuorumError {
     /// No leader of the quorum was reached, or the call needs the leader and this node is not it. Nothing was changed.
-    #[error("{}", .leader.map_or_else(|| "no node leads the metadata quorum".to_owned(), |leader| format!("node {leader} leads the metadata quorum")))]
+    #[error("{} leads the metadata quorum", .leader.map_or_else(|| "no node".to_owned(), |leader| format!("node {leader}")))]
     NotLeader {
         /// The leader, if it is known.
         leader: Option<NodeId>,
