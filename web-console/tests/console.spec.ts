@@ -1,29 +1,12 @@
 // What concerns all pages: health, the keyboard, preferences, and how the pages look.
-//
-// With SCREENSHOTS, each view is saved in that folder.
 
 import { readdirSync, readFileSync, truncateSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from '@playwright/test';
-import axe from 'axe-core';
 import { zh } from '../src/lib/zh';
 import { button, expect, field, LONG_NAME, rows, test } from './fixtures';
+import { expectGoodLooks, LOOKS } from './looks';
 import { Site } from './site';
-
-/** The page is not wider than the window, and axe finds no serious fault. */
-async function expectGoodLooks(page: Page, name: string) {
-  if (process.env.SCREENSHOTS) await page.screenshot({ path: join(process.env.SCREENSHOTS, `${name}.png`), animations: 'disabled' });
-  expect.soft(await page.evaluate(() => document.documentElement.scrollWidth - innerWidth), name).toBeLessThanOrEqual(0);
-  await page.evaluate(axe.source);
-  const { violations }: axe.AxeResults = await page.evaluate('axe.run({ resultTypes: ["violations"] })');
-  const serious = violations.filter((it) => it.impact === 'serious' || it.impact === 'critical');
-  expect
-    .soft(
-      serious.map((it) => `${it.id}: ${it.nodes[0]?.html.slice(0, 200)} ${it.nodes[0]?.failureSummary}`),
-      name,
-    )
-    .toEqual([]);
-}
 
 /** Each view, and something that it has when it is loaded. */
 const VIEWS = {
@@ -47,13 +30,6 @@ const VIEWS = {
   defaults: ['cluster/configs', '.configs'],
   error: ['topics/none', '[role=alert]'],
   lost: ['no/such/page', 'h1'],
-} as const;
-
-const LOOKS = {
-  light: {},
-  dark: { colorScheme: 'dark' },
-  narrow: { viewport: { width: 390, height: 800 } },
-  chinese: { locale: 'zh-CN' },
 } as const;
 
 for (const [look, options] of Object.entries(LOOKS)) {
@@ -86,6 +62,7 @@ test('a new node is empty, and a damaged partition is shown with its advice', as
     await expectGoodLooks(page, `empty-${view}`);
   }
   await expect(rows(page, 'Nodes')).toContainText(/free of \d/);
+  await expect(button(page, /Drain|Move replicas|Elect/)).toHaveCount(0);
   await page.route('**/v1/stats/topics*', () => {});
   await page.getByRole('link', { name: 'Topics' }).click();
   await expect(page.getByRole('status', { name: 'Loading' })).toBeVisible();

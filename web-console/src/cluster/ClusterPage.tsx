@@ -1,18 +1,23 @@
-// The cluster: its faults, its nodes, and its rates of the last hour.
+// The cluster: its faults, its nodes, its moves, and its rates of the last hour.
 
 import { Alert, Badge, Button, Group, Progress, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Link } from '@tanstack/react-router';
-import { call, type ClusterDetail, clusterQuery, type ClusterStats, getClusterStats, type NodeStats } from '../api';
+import { call, type ClusterDetail, clusterQuery, type ClusterStats, getClusterStats, type NodeDetail, type NodeStats } from '../api';
 import { bytes, count, perSecond } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
+import { useDialog } from '../lib/url';
 import { TrafficCharts } from '../ui/Chart';
 import { CopyMenu } from '../ui/Copy';
 import { Amount, DataTable } from '../ui/DataTable';
 import { Loaded } from '../ui/Failure';
 import { Figures, Page, Section } from '../ui/Page';
 import { Faults } from './Faults';
+import { ElectDialog, SpreadButtons } from './leaders';
+import { SpreadDialog } from './moveDialogs';
+import { Moves, useMoves } from './Moves';
+import { DrainDialog, isDrained, NodeState, useBrokers } from './nodes';
 
 export function ClusterPage() {
   const cluster = useQuery(clusterQuery);
@@ -38,6 +43,10 @@ export function ClusterPage() {
 
 function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterStats }) {
   const { current } = stats.traffic;
+  const dialog = useDialog<'spread' | 'elect' | `${'drain' | 'undrain'}-${number}`>();
+  const [kind, id] = dialog.name?.split('-') ?? [];
+  const isCluster = useBrokers().length > 1;
+  const moves = useMoves(isCluster);
   const rows = cluster.nodes.map((node) => ({ ...node, stats: stats.nodes.find((it) => it.node_id === node.node_id) }));
   /** How far a node is from the mean of all nodes. */
   const skew = (value: (node: NodeStats) => number) => (row: (typeof rows)[number]) => {
@@ -46,13 +55,16 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
     return <Amount value={percent} format={(percent) => `${percent > 0 ? '+' : ''}${percent} %`} />;
   };
   const fault = (value: number) => <span className={value ? 'bad' : undefined}>{count(value)}</span>;
+  const drain = (row: NodeDetail) =>
+    row.roles.includes('broker') &&
+    (row.state === 'online' || isDrained(row)) && (
+      <Button size="compact-sm" variant="default" onClick={() => dialog.open(`${isDrained(row) ? 'undrain' : 'drain'}-${row.node_id}`)}>
+        {isDrained(row) ? t('Undrain') : t('Drain')}
+      </Button>
+    );
   return (
     <>
-      {cluster.health.fault_count === 0 && !cluster.offline_partitions && (
-        <Alert color="green" role="status" py="xs">
-          {t('Healthy. All partitions take writes.')}
-        </Alert>
-      )}
+      <Summary cluster={cluster} />
       <Faults health={cluster.health} />
       <Figures
         items={[
@@ -66,7 +78,7 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
         ]}
       />
       <TrafficCharts history={stats.traffic} />
-      <Section title={t('Nodes')}>
+      <Section title={t('Nodes')} actions={isCluster && <SpreadButtons />}>
         <DataTable
           label={t('Nodes')}
           rows={rows}
@@ -85,6 +97,7 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
                 </Group>
               ),
             },
+            ...(rows.length > 1 ? [{ title: t('State'), cell: (node: NodeDetail) => <NodeState node={node} /> }] : []),
             { title: t('Address'), isMinor: true, cell: (row) => <span className="mono">{row.client_address}</span> },
             { title: t('Rack'), isMinor: true, cell: (row) => row.rack ?? <span className="dimmed">–</span> },
             { title: t('Leaders'), isNumber: true, cell: (row) => <Amount value={row.stats?.leader_count} format={count} /> },
@@ -96,15 +109,44 @@ function Cluster({ cluster, stats }: { cluster: ClusterDetail; stats: ClusterSta
               cell: (row) => <Amount value={row.stats?.replica_count} format={count} />,
             },
             { title: t('Replica skew'), isNumber: true, isMinor: true, cell: skew((node) => node.replica_count) },
-            { title: t('Size'), isNumber: true, cell: (row) => <Amount value={row.stats?.size_bytes} format={bytes} /> },
-            { title: t('Disk'), cell: (row) => <Disk {...row.stats} /> },
+            {
+              title: t('Size'),
+              isNumber: true,
+              isMinor: isCluster,
+              cell: (row) => <Amount value={row.stats?.size_bytes} format={bytes} />,
+            },
+            { title: t('Disk'), isMinor: isCluster, cell: (row) => <Disk {...row.stats} /> },
+            ...(isCluster ? [{ title: t('Action'), isNumber: true, cell: drain }] : []),
           ]}
         />
       </Section>
+      <Moves moves={moves} />
+      {isCluster && kind === 'spread' && <SpreadDialog />}
+      {isCluster && kind === 'elect' && <ElectDialog />}
+      {isCluster && (kind === 'drain' || kind === 'undrain') && <DrainDialog node={Number(id)} undo={kind === 'undrain'} />}
       <Text size="xs" c="dimmed">
         {t('Cluster id {id} · metadata version {version}', { id: cluster.cluster_id ?? '–', version: String(cluster.metadata_version) })}
       </Text>
     </>
+  );
+}
+
+/** Faults are those of disks and logs. A cluster without faults can still lack a node or replicas. */
+function Summary({ cluster }: { cluster: ClusterDetail }) {
+  const { under_replicated_partitions: late, offline_partitions: offline } = cluster;
+  const warnings = [
+    cluster.controller === undefined && t('There is no controller.'),
+    ...cluster.nodes.map(
+      ({ node_id, state }) => state === 'fenced' && t('Node {id} is starting or does not answer.', { id: String(node_id) }),
+    ),
+    offline > 0 && t('{n} {n|partition is|partitions are} offline.', { n: offline }),
+    late > 0 && t('{n} {n|partition has|partitions have} replicas that are not in sync.', { n: late }),
+  ].filter(Boolean);
+  if (warnings.length === 0 && cluster.health.fault_count > 0) return null;
+  return (
+    <Alert color={offline ? 'red' : warnings.length ? 'yellow' : 'green'} role="status" py="xs">
+      {warnings.join(' ') || t('Healthy. All partitions take writes.')}
+    </Alert>
   );
 }
 

@@ -1,6 +1,9 @@
 // The texts of the console in Simplified Chinese, by their English text.
 
+import { replication } from './replication.zh';
+
 export const zh = {
+  ...replication,
   'Follow this topic live': '实时跟踪此主题',
   'Produce a record': '写入记录',
   'Change configs': '修改配置',
@@ -238,7 +241,6 @@ export const zh = {
   Retention: '保留时间',
   Compacted: '压实',
   Leader: '主副本',
-  'In sync': '同步副本',
   Start: '开头',
   Share: '占比',
   Manage: '管理',
