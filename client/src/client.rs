@@ -30,6 +30,7 @@ pub struct ClientBuilder {
     headers: RequestHeaders,
     authorities: Option<Vec<u8>>,
     timeout: Duration,
+    rack: Option<String>,
 }
 
 /// How to reach the first server of a client, for programs that open connections of their own.
@@ -75,13 +76,20 @@ impl ClientBuilder {
         self
     }
 
+    /// Sets the client's rack. Consumers then read each partition from an in-sync replica in this rack, if there is one.
+    #[must_use]
+    pub fn rack(mut self, rack: &str) -> Self {
+        self.rack = Some(rack.to_owned());
+        self
+    }
+
     /// Returns the client. No request is sent yet.
     ///
     /// # Errors
     /// [`Error::Address`] if an address is not an `http://` or `https://` URL, [`Error::Input`] if the authorities are invalid.
     pub fn build(self) -> Result<Client, Error> {
         let transport = Transport::new(&self.servers, &self.headers, self.authorities.as_deref(), self.timeout)?;
-        Ok(Client { router: Arc::new(Router::new(transport)) })
+        Ok(Client { router: Arc::new(Router::new(transport, self.rack)) })
     }
 
     /// Returns what a connection to the first server needs.
@@ -106,7 +114,13 @@ impl Client {
 
     /// Returns a builder, which can add servers and headers, and set the time limit.
     pub fn builder(server: &str) -> ClientBuilder {
-        ClientBuilder { servers: vec![server.to_owned()], headers: RequestHeaders::default(), authorities: None, timeout: TIMEOUT_DEFAULT }
+        ClientBuilder {
+            servers: vec![server.to_owned()],
+            headers: RequestHeaders::default(),
+            authorities: None,
+            timeout: TIMEOUT_DEFAULT,
+            rack: None,
+        }
     }
 
     /// Sends `call` to any server and reads the whole response.

@@ -37,6 +37,8 @@ pub(crate) struct TopicRoute {
     pub(crate) name: Arc<str>,
     /// The leader's address by partition; `None` means any server.
     leaders: Vec<Option<Url>>,
+    /// The address of an in-sync follower in the client's rack, for the partitions whose leader is elsewhere.
+    followers: HashMap<u32, Url>,
     /// The topic's `max.message.bytes`.
     pub(crate) max_batch_bytes: usize,
     pub(crate) learned: Instant,
@@ -54,7 +56,7 @@ impl TopicRoute {
         self.leaders.get(partition as usize)?.as_ref()
     }
 
-    fn new(name: &Arc<str>, topic: &TopicDescription, cluster: &ClusterDescription, servers: &[Url], now: Instant) -> Self {
+    fn new(name: &Arc<str>, topic: &TopicDescription, cluster: &ClusterDescription, servers: &[Url], rack: Option<&str>) -> Self {
         let mut nodes = HashMap::new();
         if cluster.nodes.len() > 1 {
             // Calls to a node without a usable address go to any server.
@@ -62,12 +64,16 @@ impl TopicRoute {
             nodes.extend(cluster.nodes.iter().filter_map(|node| Some((node.node_id, address(node)?))));
         }
         let leaders = topic.partitions.iter().map(|partition| nodes.get(&partition.leader?).cloned()).collect();
+        let is_near = |id: &&u64| rack.is_some() && cluster.nodes.iter().any(|node| node.node_id == **id && node.rack.as_deref() == rack);
+        let far = topic.partitions.iter().filter(|partition| partition.leader.iter().all(|leader| !is_near(&leader)));
+        let followers = far.filter_map(|of| Some((of.partition, nodes.get(of.in_sync_replicas.iter().find(is_near)?)?.clone()))).collect();
         let limit = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
         Self {
             name: Arc::clone(name),
             leaders,
+            followers,
             max_batch_bytes: limit.unwrap_or(BATCH_BYTES_DEFAULT),
-            learned: now,
+            learned: Instant::now(),
             is_doubtful: AtomicBool::new(false),
         }
     }
@@ -77,14 +83,15 @@ impl TopicRoute {
 #[derive(Debug)]
 pub(crate) struct Router {
     transport: Transport,
+    rack: Option<String>,
     topics: RwLock<HashMap<Arc<str>, Arc<TopicRoute>>>,
     /// Held during a refresh. Others wait for its result instead of sending the same requests.
     refreshing: tokio::sync::Mutex<()>,
 }
 
 impl Router {
-    pub(crate) fn new(transport: Transport) -> Self {
-        Self { transport, topics: RwLock::default(), refreshing: tokio::sync::Mutex::default() }
+    pub(crate) fn new(transport: Transport, rack: Option<String>) -> Self {
+        Self { transport, rack, topics: RwLock::default(), refreshing: tokio::sync::Mutex::default() }
     }
 
     pub(crate) const fn transport(&self) -> &Transport {
@@ -140,7 +147,7 @@ impl Router {
             return Err(Error::Answer { call: format!("GET /v1/topics/{topic}"), reason: reason.to_owned() });
         }
         let name: Arc<str> = old.map_or_else(|| topic.into(), |old| Arc::clone(&old.name));
-        let route = Arc::new(TopicRoute::new(&name, &described, &cluster, self.transport.servers(), Instant::now()));
+        let route = Arc::new(TopicRoute::new(&name, &described, &cluster, self.transport.servers(), self.rack.as_deref()));
         self.topics.write().unwrap_or_else(PoisonError::into_inner).insert(Arc::clone(&route.name), Arc::clone(&route));
         Ok(route)
     }
@@ -197,6 +204,21 @@ impl Router {
         let Ok(fresh) = self.refresh_within(topic, Some(&route), end - Deadline::now()).await else { return Err(error) };
         let Some(server) = redirect(&error, leader, fresh.leader(partition)) else { return Err(error) };
         self.send_until(end, server, call).await
+    }
+
+    /// Sends a read to the follower in the client's rack, or else to the leader. After a failure of the follower, reads go to the leader
+    /// until the route is refreshed.
+    pub(crate) async fn send_to_replica(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
+        let route = self.known(topic).filter(|route| !route.is_doubtful.load(Ordering::Relaxed));
+        let Some((route, follower)) = route.as_ref().and_then(|route| Some((route, route.followers.get(&partition)?))) else {
+            return self.send_to_leader(topic, partition, call).await;
+        };
+        let answer = self.transport.send_to_follower(follower, call).await;
+        if answer.as_ref().is_err_and(|error| reaction(error, true) != Reaction::Fail) {
+            route.is_doubtful.store(true, Ordering::Relaxed);
+            return self.send_to_leader(topic, partition, call).await;
+        }
+        answer
     }
 
     async fn send_until(&self, end: Deadline, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
@@ -259,6 +281,7 @@ impl TopicRoute {
         Self {
             name: name.into(),
             leaders: vec![None; partitions],
+            followers: HashMap::new(),
             max_batch_bytes: BATCH_BYTES_DEFAULT,
             learned: Instant::now(),
             is_doubtful: AtomicBool::new(false),
@@ -303,15 +326,15 @@ mod tests {
     fn leaders_are_found() {
         let nodes = [(1, "10.0.0.1:80"), (2, "http://10.0.0.2:8080"), (3, "no address"), (4, "ftp://x")];
         let leaders = [Some(1), Some(2), Some(3), Some(4), Some(9), None];
-        let route = TopicRoute::new(&"t".into(), &described(&leaders, &json!({})), &cluster(&nodes), &[], Instant::now());
+        let route = TopicRoute::new(&"t".into(), &described(&leaders, &json!({})), &cluster(&nodes), &[], None);
         let found: Vec<_> = (0..7).map(|partition| route.leader(partition).map(Url::as_str)).collect();
         assert_eq!(found, [Some("http://10.0.0.1/"), Some("http://10.0.0.2:8080/"), None, None, None, None, None]);
         assert_eq!((route.partitions(), route.max_batch_bytes), (6, BATCH_BYTES_DEFAULT));
         let small = json!({"max.message.bytes": {"value": "5000", "source": "topic"}});
-        let alone = TopicRoute::new(&"t".into(), &described(&leaders, &small), &cluster(&nodes[..1]), &[], Instant::now());
+        let alone = TopicRoute::new(&"t".into(), &described(&leaders, &small), &cluster(&nodes[..1]), &[], None);
         assert_eq!((alone.leader(0), alone.max_batch_bytes), (None, 5_000));
         let odd = json!({"max.message.bytes": {"value": "many", "source": "topic"}});
-        let odd = TopicRoute::new(&"t".into(), &described(&leaders, &odd), &cluster(&[]), &[], Instant::now());
+        let odd = TopicRoute::new(&"t".into(), &described(&leaders, &odd), &cluster(&[]), &[], None);
         assert_eq!(odd.max_batch_bytes, BATCH_BYTES_DEFAULT);
     }
 

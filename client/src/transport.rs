@@ -95,7 +95,16 @@ impl Transport {
     /// Sends `call` to `server` only; `None` means any server.
     pub(crate) async fn send_to(&self, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
         let Some(server) = server else { return self.send(call).await };
-        let answer = match self.request(server, call)?.header("route", "direct").send().await {
+        self.send_built(server, self.request(server, call)?.header("route", "direct"), call).await
+    }
+
+    /// Sends `call` to `server` only, which need not lead the partition.
+    pub(crate) async fn send_to_follower(&self, server: &Url, call: &Call) -> Result<Answer, Error> {
+        self.send_built(server, self.request(server, call)?, call).await
+    }
+
+    async fn send_built(&self, server: &Url, request: reqwest::RequestBuilder, call: &Call) -> Result<Answer, Error> {
+        let answer = match request.send().await {
             Ok(response) => self.read(call, response).await,
             Err(error) if error.is_connect() => Err(tls::explain(server.as_str(), &error)
                 .unwrap_or_else(|| Error::Connect { addresses: server.to_string(), reason: causes(&error.without_url()) })),

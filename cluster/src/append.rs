@@ -162,15 +162,29 @@ pub(crate) struct Append {
     /// Whether the append has waited long enough for earlier records of its producer.
     pub(crate) was_held: bool,
     pub(crate) reply: AppendReply,
+    pub(crate) redirect: Option<Box<dyn Redirect>>,
+}
+
+/// Takes an append that a partition has not written when its leadership ends.
+pub(crate) trait Redirect: std::fmt::Debug + Send {
+    fn forward(self: Box<Self>, payload: Payload, bytes: usize, reply: AppendReply);
 }
 
 impl Append {
     pub(crate) fn new(payload: Payload, bytes: usize, reply: AppendReply) -> Self {
-        Self { stamps: payload.stamps().collect(), payload: Some(payload), bytes, was_held: false, reply }
+        Self { stamps: payload.stamps().collect(), payload: Some(payload), bytes, was_held: false, reply, redirect: None }
+    }
+
+    /// Passes the append on to the next leader if it may be, or else answers it with `error`.
+    pub(crate) fn turn_away(self, error: &Error) {
+        match self.redirect.zip(self.payload) {
+            Some((redirect, payload)) => redirect.forward(payload, self.bytes, self.reply),
+            None => self.reply.send(Err(error.clone())),
+        }
     }
 
     pub(crate) fn lookup(stamps: BatchStamps, reply: AppendReply) -> Self {
-        Self { stamps, payload: None, bytes: 0, was_held: false, reply }
+        Self { stamps, payload: None, bytes: 0, was_held: false, reply, redirect: None }
     }
 }
 

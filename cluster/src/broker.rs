@@ -27,6 +27,7 @@ use crate::metadata::version::Versions;
 use crate::partition::Partition;
 use crate::partitions::{PartitionRegistry, RoleChanges};
 use crate::peer::Transport;
+use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::rates::RateHistory;
 use crate::subscription::{FetchContext, KeyIndexes};
@@ -154,7 +155,7 @@ impl Broker {
     }
 
     /// Answers another node that follows partitions of this node.
-    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerResponse {
+    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerBody {
         self.inner.partitions.answer_peer(request).await
     }
 

@@ -21,6 +21,8 @@ use crate::metadata::image::MetadataImage;
 pub enum FaultKind {
     /// The partition's log could not be opened: it can be neither read nor written.
     PartitionOffline,
+    /// No replica that can be elected is online: the partition can be neither read nor written.
+    NoLeader,
     /// A write or a sync has failed: the partition can be read, but accepts no records.
     PartitionReadOnly,
     /// The disk has no space for records: no partition accepts any.
@@ -34,6 +36,7 @@ impl FaultKind {
     pub const fn as_str(self) -> &'static str {
         match self {
             Self::PartitionOffline => "partition-offline",
+            Self::NoLeader => "no-leader",
             Self::PartitionReadOnly => "partition-read-only",
             Self::DiskFull => "disk-full",
             Self::CompactionFailed => "compaction-failed",
@@ -46,6 +49,7 @@ impl FaultKind {
             Self::PartitionOffline => {
                 "repair the file that the detail names (for a damaged log, run `tidegate log repair` on the stopped node); a running node retries every 30 seconds"
             }
+            Self::NoLeader => "start a node with all records; if none can return, an unclean election goes on without the missing records",
             Self::PartitionReadOnly => {
                 "check the disk and the kernel's log; the node copies the partition's last segment, and then accepts records again"
             }
@@ -168,6 +172,20 @@ impl Faults {
     pub(crate) fn set_disk_full(&self, cause: Option<String>) {
         let full = &mut self.lock().disk_full;
         *full = cause.map(|cause| (full.as_ref().map_or_else(|| self.clock.wall(), |(since, _)| *since), cause));
+    }
+
+    /// Sets the partitions without a leader to those of `image`.
+    pub(crate) fn set_leaderless(&self, image: &MetadataImage) {
+        let leaderless = Vec::from_iter(image.partitions().filter(|(.., state)| state.leader.is_none()));
+        self.retain(FaultKind::NoLeader, &leaderless.iter().map(|(topic, index, _)| (topic.id, *index)).collect());
+        let (since, mut state) = (self.clock.wall(), self.lock());
+        for (topic, index, of) in leaderless {
+            let nodes = Vec::from_iter(of.eligible.iter().map(ToString::to_string)).join(", ");
+            let detail =
+                if nodes.is_empty() { "no replica has all records".to_owned() } else { format!("nodes with all records: {nodes}") };
+            let new = || Entry { partition: TopicPartition { topic: topic.name.clone(), partition: index }, since, detail: String::new() };
+            state.partitions.entry((FaultKind::NoLeader, topic.id, index)).or_insert_with(new).detail = detail;
+        }
     }
 
     /// Whether a partition that has a leader can be used.

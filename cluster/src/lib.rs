@@ -56,10 +56,10 @@ pub use error::Error;
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{
     ClusterDescription, EnsureOutcome, FetchRequest, Gap, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupStart, GroupStats,
-    MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview, OffsetChange, PartialWrite, PartitionDescription, PartitionLag,
-    PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse, RecordError, RecordErrors,
-    RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription, TopicOverview,
-    TopicStats, Work,
+    MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite, PartitionDescription,
+    PartitionLag, PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse, RecordError,
+    RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription,
+    TopicOverview, TopicStats, Work,
 };
 pub use gateway::{ElectionOutcome, NewMove, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription};
 pub use groups::assignor::Assignor;

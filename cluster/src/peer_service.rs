@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::broker::Broker;
 use crate::controller::Controller;
+use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, MessageError, PeerError, PeerRequest, PeerResponse};
 
 /// What the peer listener calls. Calls about the metadata are answered while the broker starts.
@@ -30,15 +31,15 @@ impl PeerService {
     ///
     /// # Errors
     /// [`MessageError`] if the request cannot be decoded.
-    pub async fn answer(&self, request: &Bytes) -> Result<Bytes, MessageError> {
+    pub async fn answer(&self, request: &Bytes) -> Result<PeerBody, MessageError> {
         let (request, from) = (PeerRequest::decode(request)?, self.controller.identity());
         let response = match (request.kind, self.broker.get()) {
-            (Kind::Replicate, Some(broker)) => broker.answer_peer(&request).await,
+            (Kind::Replicate, Some(broker)) => return Ok(broker.answer_peer(&request).await),
             (Kind::Partition | Kind::Group, Some(broker)) => Box::pin(broker.answer_for_client(&request)).await,
             // The caller expects the store of the partitions, which is not open yet.
             (Kind::Replicate | Kind::Partition | Kind::Group, None) => PeerResponse { from, result: Err(PeerError::NotMe) },
             _ => PeerResponse { from, result: Box::pin(self.controller.answer(&request)).await },
         };
-        Ok(response.encode())
+        Ok(response.encode().into())
     }
 }

@@ -25,6 +25,7 @@ tests:
       - {series: 'tidegate_cluster_active_controller{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "0x60"}
     promql_expr_test:
       - {expr: "count(ALERTS)", eval_time: 20m, exp_samples: []}
       - {expr: "count(ALERTS)", eval_time: 59m, exp_samples: []}
@@ -51,8 +52,9 @@ tests:
       - {series: 'tidegate_cluster_active_controller{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "1x60"}
+      - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "5x60"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 15}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 16}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m

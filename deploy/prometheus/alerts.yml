@@ -132,3 +132,11 @@ groups:
           summary: "{{ $value }} partitions have a replica that is not in sync"
           description: "Another failure may stop them. `tidegate node list` shows fenced nodes; a node that is online may have a slow disk or network."
           runbook: docs/guide/alerts.md#tidegateunderreplicated
+      - alert: TidegateFollowerSlow
+        expr: tidegate_replica_lag_max_seconds > 2
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "A follower of {{ $labels.instance }} is {{ $value }} seconds behind"
+          description: "Writes with `acks=all` wait for it while it is in sync. Check the disks and the network of the other nodes."
+          runbook: docs/guide/alerts.md#tidegatefollowerslow

@@ -6,6 +6,7 @@ mod joins;
 mod members;
 mod partitions;
 mod power_cuts;
+mod replicas;
 mod upgrades;
 
 use serde_json::{Value, json};

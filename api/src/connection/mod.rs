@@ -33,10 +33,11 @@ use tokio::net::TcpStream;
 
 use self::activity::Activity;
 pub(crate) use self::activity::{IdleAllowed, RequestConnection};
-use self::placeholders::SendfileQueue;
+pub(crate) use self::placeholders::{PlaceholderBody, SendfileQueue};
 use self::service::HttpService;
 use self::socket::Socket;
 use crate::listener::{ConnectionGuard, ShutdownStage};
+use crate::response::stored_batches::sendfile_bytes;
 
 /// A connection without traffic for this long is closed: between requests, or because its client stopped reading. This is longer than any
 /// request may wait for new records.
@@ -121,11 +122,21 @@ impl HttpServer {
             drive(self.http2.serve_connection(socket, service), &activity, guard).await
         } else {
             let queue = Arc::new(SendfileQueue::default());
-            let socket = socket.with_sendfile(Arc::clone(&queue));
+            let socket = socket.with_sendfile(Arc::clone(&queue), sendfile_bytes);
             let service = HttpService { sendfile_queue: Some(queue), ..service };
             drive(self.http1.serve_connection(socket, service).with_upgrades(), &activity, guard).await
         }
     }
+}
+
+/// A socket without time limits that sends the files of `queue` where hyper writes their placeholders.
+pub(crate) fn sendfile_socket(
+    stream: TcpStream,
+    guard: ConnectionGuard,
+    queue: Arc<SendfileQueue>,
+    counter: fn() -> metrics::Counter,
+) -> impl hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static {
+    Socket::new(stream, Bytes::new(), guard, Arc::new(Activity::new(IDLE_TIMEOUT)), None).with_sendfile(queue, counter)
 }
 
 /// Reads enough bytes to tell the protocol. Returns none if the client disconnected.

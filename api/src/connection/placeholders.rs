@@ -33,7 +33,7 @@ fn is_placeholder(slice: &[u8]) -> bool {
 }
 
 /// A part of a file in the queue. Tests use bytes in memory.
-pub(super) trait QueuedRange: Clone {
+pub(crate) trait QueuedRange: Clone {
     fn bytes(&self) -> u64;
     /// Removes bytes from the front.
     fn skip(&mut self, bytes: u64);
@@ -52,7 +52,7 @@ impl QueuedRange for FileRange {
 /// The files of one connection that are not sent yet. Hyper takes the next part of a body only when its buffer has room, so the queue stays
 /// short.
 #[derive(Debug)]
-pub(super) struct SendfileQueue<R = FileRange> {
+pub(crate) struct SendfileQueue<R = FileRange> {
     ranges: Mutex<VecDeque<R>>,
 }
 
@@ -124,14 +124,14 @@ fn mismatch() -> io::Error {
 
 /// A body of stored batches: it queues their files and gives hyper the placeholders.
 #[derive(Debug)]
-pub(super) struct PlaceholderBody {
+pub(crate) struct PlaceholderBody {
     pieces: Pieces,
     bytes_left: u64,
     queue: Arc<SendfileQueue>,
 }
 
 impl PlaceholderBody {
-    pub(super) fn new(ranges: &FileRanges, queue: Arc<SendfileQueue>) -> Self {
+    pub(crate) fn new(ranges: &FileRanges, queue: Arc<SendfileQueue>) -> Self {
         Self { pieces: ranges.pieces(PIECE_BYTES as u64), bytes_left: ranges.bytes(), queue }
     }
 
@@ -139,7 +139,7 @@ impl PlaceholderBody {
         self.bytes_left
     }
 
-    pub(super) fn next_frame(&mut self) -> Option<Frame<Bytes>> {
+    pub(crate) fn next_frame(&mut self) -> Option<Frame<Bytes>> {
         let piece = self.pieces.next()?;
         self.bytes_left -= piece.bytes();
         Some(Frame::data(self.queue.push(piece)))

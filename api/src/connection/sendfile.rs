@@ -19,7 +19,6 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
 use super::placeholders::SendfileQueue;
-use crate::response::stored_batches::sendfile_bytes;
 
 /// How long a part that was found in the page cache is expected to stay there.
 const FRESH: Duration = Duration::from_millis(200);
@@ -31,13 +30,15 @@ pub(super) struct FileSender {
     cached_at: Option<Instant>,
     /// Reads the range at the front into the page cache.
     loading: Option<JoinHandle<io::Result<()>>>,
+    counter: fn() -> Counter,
     /// Looked up when the connection sends its first file.
     sent_bytes: Option<Counter>,
 }
 
 impl FileSender {
-    pub(super) fn new(queue: Arc<SendfileQueue>) -> Self {
-        Self { queue, cached_at: None, loading: None, sent_bytes: None }
+    /// `counter` counts the bytes that are sent.
+    pub(super) fn new(queue: Arc<SendfileQueue>, counter: fn() -> Counter) -> Self {
+        Self { queue, counter, cached_at: None, loading: None, sent_bytes: None }
     }
 
     pub(super) fn queue(&self) -> &SendfileQueue {
@@ -66,7 +67,7 @@ impl FileSender {
                     if sent == length {
                         self.cached_at = None; // The next range has to be checked.
                     }
-                    self.sent_bytes.get_or_insert_with(sendfile_bytes).increment(sent as u64);
+                    self.sent_bytes.get_or_insert_with(self.counter).increment(sent as u64);
                     return Poll::Ready(Ok(sent));
                 }
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock || Errno::from_io_error(&error) == Some(Errno::INTR) => {}

@@ -78,8 +78,8 @@ impl Socket {
     }
 
     /// Sends the files in `queue` where hyper writes their placeholders.
-    pub(super) fn with_sendfile(self, queue: Arc<SendfileQueue>) -> Self {
-        Self { files: Some(FileSender::new(queue)), ..self }
+    pub(super) fn with_sendfile(self, queue: Arc<SendfileQueue>, counter: fn() -> metrics::Counter) -> Self {
+        Self { files: Some(FileSender::new(queue, counter)), ..self }
     }
 
     fn received(&mut self) {

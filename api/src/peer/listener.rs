@@ -5,19 +5,21 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use axum::http::header::{CONNECTION, CONTENT_TYPE, HOST};
-use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode};
+use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
+use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
-use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto;
 use tidegate_cluster::peer_service::PeerService;
 use tokio::net::{TcpListener, TcpStream};
 
+use super::body::AnswerBody;
 use super::handshake::{
     self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side, VERSIONS, WINDOW_BYTES,
 };
+use crate::connection::{SendfileQueue, sendfile_socket};
 use crate::listener::{self, ConnectionGuard, ListenerConfig};
 
 /// Open connections. A node needs about five to each other node.
@@ -27,7 +29,7 @@ const STREAMS_MAX: u32 = 100_000;
 /// The time for receiving a message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
-type Answer = Response<Full<Bytes>>;
+type Answer = Response<AnswerBody>;
 
 /// Answers other nodes until `shutdown` completes. Calls in progress are cut off then.
 pub async fn serve(listener: TcpListener, secret: PeerSecret, service: Arc<PeerService>, shutdown: impl Future<Output = ()>) {
@@ -39,7 +41,8 @@ pub async fn serve(listener: TcpListener, secret: PeerSecret, service: Arc<PeerS
         linger: Duration::ZERO,
         drain_timeout: Duration::from_secs(1),
     };
-    let connection = || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New) };
+    let connection =
+        || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New), files: Arc::default() };
     listener::run(listener, &config, shutdown, |stream, guard| connection().serve(stream, guard)).await;
 }
 
@@ -56,6 +59,7 @@ struct Connection {
     secret: PeerSecret,
     service: Arc<PeerService>,
     stage: Mutex<Stage>,
+    files: Arc<SendfileQueue>,
 }
 
 impl Connection {
@@ -66,7 +70,8 @@ impl Connection {
             async move { Ok::<_, Infallible>(this.answer(request).await) }
         });
         let mut builder = auto::Builder::new(TokioExecutor::new());
-        builder.http1().timer(TokioTimer::new()).header_read_timeout(2 * IDLE_MAX);
+        // The socket recognizes placeholders by their address, so hyper must not copy them into its own buffer.
+        builder.http1().timer(TokioTimer::new()).header_read_timeout(2 * IDLE_MAX).writev(true);
         let mut shared = builder.http2();
         shared.timer(TokioTimer::new()).keep_alive_interval(IDLE_MAX).keep_alive_timeout(IDLE_MAX);
         shared.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES).max_frame_size(FRAME_BYTES);
@@ -75,7 +80,8 @@ impl Connection {
             .max_concurrent_streams(STREAMS_MAX)
             .max_pending_accept_reset_streams(STREAMS_MAX as usize)
             .max_local_error_reset_streams(None);
-        let served = builder.serve_connection(TokioIo::new(stream), service);
+        let sent_bytes = || metrics::counter!("tidegate_replication_sent_bytes_total", "path" => "sendfile");
+        let served = builder.serve_connection(sendfile_socket(stream, guard.clone(), Arc::clone(&this.files), sent_bytes), service);
         let is_late = async {
             tokio::time::sleep(HANDSHAKE_TIMEOUT).await;
             *this.stage() != Stage::Proved
@@ -91,7 +97,7 @@ impl Connection {
         let is_of_node = request.method() == Method::POST && request.headers().get(HOST).is_some_and(|host| host == handshake::HOST);
         let stage = *self.stage();
         match (is_of_node, request.uri().path(), stage) {
-            (true, handshake::CALL, Stage::Proved) => Box::pin(self.call(request.into_body())).await,
+            (true, handshake::CALL, Stage::Proved) => Box::pin(self.call(request)).await,
             (true, handshake::HELLO, Stage::New) => self.hello(request.headers()),
             (true, handshake::PROOF, Stage::Greeted(nonces)) => self.proof(&nonces, request.headers()),
             _ => refuse(StatusCode::FORBIDDEN, "this is the peer listener of a Tidegate node; clients use the node's client listener"),
@@ -120,12 +126,16 @@ impl Connection {
         accept(HeaderMap::from_iter([(PROOF_HEADER, self.secret.prove(Side::Listener, nonces))]))
     }
 
-    async fn call(&self, body: Incoming) -> Answer {
+    async fn call(&self, request: Request<Incoming>) -> Answer {
+        let (files, body) = ((request.version() == Version::HTTP_11).then_some(&self.files), request.into_body());
         let Ok(Ok(message)) = tokio::time::timeout(MESSAGE_TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await else {
             return refuse(StatusCode::BAD_REQUEST, "the message is too large or incomplete");
         };
         match self.service.answer(&message.to_bytes()).await {
-            Ok(response) => Response::new(Full::new(response)),
+            Ok(response) => match AnswerBody::new(response, files).await {
+                Ok(body) => Response::new(body),
+                Err(error) => refuse(StatusCode::INTERNAL_SERVER_ERROR, &format!("stored batches cannot be read: {error}")),
+            },
             Err(error) => refuse(StatusCode::BAD_REQUEST, &error.to_string()),
         }
     }
@@ -145,7 +155,7 @@ fn accept(headers: HeaderMap) -> Answer {
 fn refuse(status: StatusCode, detail: &str) -> Answer {
     metrics::counter!("tidegate_peer_refusals_total").increment(1);
     let problem = serde_json::json!({"title": status.canonical_reason(), "status": status.as_u16(), "detail": detail});
-    let mut answer = Response::new(Full::from(format!("{problem}\n")));
+    let mut answer = Response::new(Bytes::from(format!("{problem}\n")).into());
     *answer.status_mut() = status;
     answer.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/problem+json"));
     answer.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));

@@ -9,6 +9,7 @@
 //! The proofs hold for one connection. The secret is never sent, and no message is read or sent before both proofs are checked. The
 //! connection is not encrypted, so the network between the nodes has to be trusted.
 
+mod body;
 mod handshake;
 mod listener;
 mod transport;

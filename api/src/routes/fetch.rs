@@ -15,7 +15,7 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use tidegate_cluster::error::RangeReason;
 use tidegate_cluster::{Error, FetchLimits, FetchRequest, Fetched, Gateway, OffsetReset, StartPosition, Topic, Work};
-use tidegate_types::{ErrorCode, Offset};
+use tidegate_types::{ErrorCode, Offset, PartitionIndex};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -35,6 +35,7 @@ const HIGH_WATERMARK: HeaderName = HeaderName::from_static("high-watermark");
 const LOG_START_OFFSET: HeaderName = HeaderName::from_static("log-start-offset");
 const CAUGHT_UP: HeaderName = HeaderName::from_static("caught-up");
 const LEADER_EPOCH: HeaderName = HeaderName::from_static("leader-epoch");
+const PREFERRED_REPLICA: HeaderName = HeaderName::from_static("preferred-replica");
 /// Records below the high watermark do not change, but a new topic may get the same name. A cache has to compare the tag with each use.
 const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
@@ -57,6 +58,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
             ("Caught-Up" = bool, description = "Whether `Next-Offset` has reached the high watermark"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
+            ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
             ("ETag" = String, description = "Identifies this page. Absent if the page can still change"),
         )),
         (status = 304, description = "The page matches `If-None-Match`"),
@@ -68,7 +70,7 @@ async fn fetch_records(
     Query(query): Query<FetchQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let cursor = query.cursor.clone();
+    let (cursor, rack) = (query.cursor.clone(), query.rack.clone());
     let (mut fetch, page_limits) = query.into_request(state.limits())?;
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
@@ -90,6 +92,7 @@ async fn fetch_records(
     };
     let page = gateway.compute(work, write).await??;
     let mut headers = position_headers(&topic, &fetched, page.next_offset);
+    headers.extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
     if is_known(request.headers(), &headers) {
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
     }
@@ -169,6 +172,7 @@ async fn fetch_value(
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
             ("Caught-Up" = bool, description = "Whether `Next-Offset` has reached the high watermark"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
+            ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
             ("ETag" = String, description = "Identifies these batches. Absent if the response can still change"),
         )),
         (status = 304, description = "The batches match `If-None-Match`"),
@@ -180,19 +184,30 @@ async fn fetch_batches(
     Query(query): Query<FetchBatchesQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
+    let rack = query.rack.clone();
     let fetch = query.into_request(state.limits())?;
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
-    if gateway.has_files(&topic, path.partition) {
+    let mut response = if gateway.has_files(&topic, path.partition) {
         let fetched = gateway.fetch_files(&topic, path.partition, fetch).await?;
         let bytes = fetched.batches.bytes();
-        return batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, files| {
+        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, files| {
             Ok(stored_batches::response(headers, files, gateway.in_flight())?)
-        });
-    }
-    let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
-    let bytes = fetched.batches.len() as u64;
-    batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| Ok((headers, batches).into_response()))
+        })?
+    } else {
+        let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
+        let bytes = fetched.batches.len() as u64;
+        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| Ok((headers, batches).into_response()))?
+    };
+    response.headers_mut().extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
+    Ok(response)
+}
+
+/// The header that names an in-sync replica in the client's rack.
+fn preferred_replica(gateway: &Gateway, topic: &Topic, partition: PartitionIndex, rack: Option<&str>) -> Option<(HeaderName, HeaderValue)> {
+    let (rack, image) = (rack?, gateway.metadata().image);
+    let node = image.replica_in(image.topic(topic.name.as_str())?.partition(partition)?, rack)?;
+    Some((PREFERRED_REPLICA, node.get().into()))
 }
 
 /// The response with stored batches of so many bytes, unless the client has them.

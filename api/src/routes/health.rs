@@ -36,7 +36,7 @@ pub(crate) fn defaults_of_load_balancers() -> Router<ApiState> {
 /// A page with links to the console and the documentation. It is no redirect, because many load balancers accept only status 200.
 async fn get_root(State(state): State<ApiState>) -> Result<impl IntoResponse, ApiError> {
     const PAGE: &str = "<!DOCTYPE html>\n<title>Tidegate</title>\n<p>The node is ready. <a href=\"console/\">Its console</a>, <a href=\"docs/\">its API</a></p>\n";
-    ready_cluster(&state)?;
+    ready_cluster(&state, false)?;
     let headers = [
         (CONTENT_TYPE, "text/html; charset=utf-8"),
         (CONTENT_SECURITY_POLICY, "default-src 'none'; frame-ancestors 'none'"),
@@ -48,23 +48,24 @@ async fn get_root(State(state): State<ApiState>) -> Result<impl IntoResponse, Ap
 
 /// The response to `OPTIONS`. Its status is that of readiness.
 pub(crate) async fn ask_readiness(State(state): State<ApiState>) -> Result<impl IntoResponse, ApiError> {
-    ready_cluster(&state)?;
+    ready_cluster(&state, false)?;
     Ok([(ALLOW, METHODS), (CACHE_CONTROL, NO_STORE)])
 }
 
 /// The cluster, if the node accepts requests.
-fn ready_cluster(state: &ApiState) -> Result<ClusterDescription, ApiError> {
+fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescription, ApiError> {
     let gateway = state.gateway().map_err(|error| {
         let check = if error.code() == ErrorCode::Starting { "started" } else { "not-draining" };
         error.with("checks", vec![check])
     })?;
-    let cluster = gateway.describe_cluster();
-    if cluster.controller.is_none() {
-        return Err(
-            ApiError::new(ErrorCode::LeaderUnavailable, "the metadata has no leader just now").with("checks", vec!["metadata-leader"])
-        );
-    }
-    Ok(cluster)
+    let (cluster, standing) = (gateway.describe_cluster(), gateway.standing());
+    let (check, detail) = match standing.lagging_replicas {
+        _ if cluster.controller.is_none() => ("metadata-leader", "the metadata has no leader just now".to_owned()),
+        _ if !standing.is_online => ("online", "the node is fenced, or the controller does not answer it".to_owned()),
+        lagging @ 1.. if must_be_in_sync => ("in-sync", format!("replicas of this node that are not in sync: {lagging}")),
+        _ => return Ok(cluster),
+    };
+    Err(ApiError::new(ErrorCode::LeaderUnavailable, detail).with("checks", vec![check]))
 }
 
 /// The state of the node.
@@ -92,9 +93,9 @@ async fn get_liveness() -> impl IntoResponse {
 
 /// Check that the node accepts requests
 ///
-/// The status is 503 while the node starts or stops, and while the metadata quorum has no leader; `checks` names the failed check. Faults,
-/// such as an offline partition or a full disk, do not cause a 503, because the node still serves all other requests. `verbose` lists the
-/// faults.
+/// The status is 503 while the node starts or stops, while the metadata quorum has no leader, and while the node is fenced or cut off from
+/// the controller; `checks` names the failed check. Faults, such as an offline partition or a full disk, do not cause a 503, because the
+/// node still serves all other requests. `verbose` lists the faults.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "getReadiness", tag = "health", params(ReadinessQuery),
     responses(
@@ -102,9 +103,9 @@ async fn get_liveness() -> impl IntoResponse {
     )
 )]
 async fn get_readiness(State(state): State<ApiState>, RawQuery(query): RawQuery) -> Result<impl IntoResponse, ApiError> {
-    let cluster = ready_cluster(&state)?;
-    let is_verbose = ReadinessQuery::read(&query.unwrap_or_default()).is_verbose();
-    let health = is_verbose.then(|| Health::from(&cluster.health));
+    let query = ReadinessQuery::read(&query.unwrap_or_default());
+    let cluster = ready_cluster(&state, query.demands_in_sync())?;
+    let health = query.is_verbose().then(|| Health::from(&cluster.health));
     Ok(([(CACHE_CONTROL, NO_STORE)], JsonBody(HealthReport { status: "ready", health })))
 }
 

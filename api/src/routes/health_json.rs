@@ -26,7 +26,8 @@ pub(crate) struct Health {
     "advice": "check the disk and the kernel's log"
 }))]
 pub(crate) struct FaultDetail {
-    /// The kind of fault: `partition-offline`, `partition-read-only`, `disk-full` or `compaction-failed`. Later versions may add kinds.
+    /// The kind of fault: `partition-offline`, `no-leader`, `partition-read-only`, `disk-full` or `compaction-failed`. Later versions may
+    /// add kinds.
     #[schema(value_type = String)]
     code: &'static str,
     /// The affected topic. Absent if the fault concerns the whole node.
@@ -78,13 +79,22 @@ pub(crate) struct ReadinessQuery {
     /// (`/readyz?verbose`).
     #[param(nullable = false)]
     pub(crate) verbose: Option<String>,
+    /// Also demands that all replicas of the node are in sync, unless the value is `false`. A rolling restart waits for this before it stops
+    /// the next node.
+    #[param(nullable = false)]
+    pub(crate) in_sync: Option<String>,
 }
 
 impl ReadinessQuery {
     /// Reads a query string. Other parameters are ignored: a probe with an unknown one must not take the node out of service.
     pub(crate) fn read(query: &str) -> Self {
-        let verbose = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, ""))).find(|(name, _)| *name == "verbose");
-        Self { verbose: verbose.map(|(_, value)| value.to_owned()) }
+        let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
+        let value = |wanted| pairs.clone().find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned());
+        Self { verbose: value("verbose"), in_sync: value("in_sync") }
+    }
+
+    pub(crate) fn demands_in_sync(&self) -> bool {
+        self.in_sync.as_ref().is_some_and(|value| value != "false")
     }
 
     pub(crate) fn is_verbose(&self) -> bool {

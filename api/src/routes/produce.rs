@@ -81,6 +81,11 @@ impl AckOptions {
         };
         Ok(Self { acks, timeout: Duration::from_millis(timeout_ms) })
     }
+
+    /// The options of a produce that waits so.
+    pub(crate) fn options(&self) -> ProduceOptions {
+        ProduceOptions { acks: self.acks, timeout: Some(self.timeout), ..ProduceOptions::default() }
+    }
 }
 
 /// Produce records
@@ -147,7 +152,7 @@ async fn produce_json(
     let (body, _permit) = read_body(state, &parts.headers, body).await?;
     let (gateway, request_bytes) = (state.gateway()?, body.len());
     let (pending, ignored) = {
-        let options = ProduceOptions { identity, partition, acks: waiting.acks, request_bytes, ..ProduceOptions::default() };
+        let options = ProduceOptions { identity, partition, request_bytes, ..waiting.options() };
         let (own_gateway, topic, json_depth) = (gateway.clone(), Arc::clone(&topic), state.limits().json_depth);
         let submit = move || submit_json(&own_gateway, &topic, options, &body, handling, json_depth);
         gateway.compute(Work::Bytes(request_bytes), submit).await??

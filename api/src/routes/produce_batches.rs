@@ -105,7 +105,8 @@ async fn produce_batches(
     let kind = query.kind(!identity.is_none(), acks)?;
     let gateway = state.gateway()?;
     let pending = {
-        let options = ProduceOptions { identity, partition: Some(path.partition), acks, ..ProduceOptions::default() };
+        let options =
+            ProduceOptions { identity, partition: Some(path.partition), acks, timeout: Some(timeout), ..ProduceOptions::default() };
         let (work, own_gateway, json_depth) = (Work::on_batches(&body), gateway.clone(), state.limits().json_depth);
         gateway.compute(work, move || submit(&own_gateway, &topic, options, &body, kind, json_depth)).await??
     };

@@ -109,7 +109,7 @@ pub(super) async fn produce_body(
     }
     let (body, _permit) = read_body(state, &parts.headers, body).await?;
     let (gateway, json_depth) = (state.gateway()?, state.limits().json_depth);
-    let options = ProduceOptions { identity, acks: waiting.acks, request_bytes: body.len(), ..ProduceOptions::default() };
+    let options = ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() };
     let (own_gateway, own_topic, work) = (gateway.clone(), Arc::clone(&topic), Work::Bytes(body.len()));
     let submit = move || {
         // The record borrows the headers, so it is read again where they are.

@@ -64,7 +64,7 @@ async fn produce_stream(
     } else {
         LineForm::Record(UnknownFields::new(Handling::of(&parts.headers)))
     };
-    let options = ProduceOptions { identity, acks: waiting.acks, ..ProduceOptions::default() };
+    let options = ProduceOptions { identity, ..waiting.options() };
     let lines = read_lines(&state, &parts, body, &options)?;
     write_lines(state, &parts, lines, LineStream { topic, options, waiting, form }).await
 }

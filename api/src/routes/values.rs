@@ -117,7 +117,7 @@ async fn produce_values(
     let fields = fields.keeping(&KeptHeaders::parse(query.keep_headers.as_deref())?, &parts.headers);
     let identity = read_identity(&parts.headers, RequestTarget::Topic, waiting.acks)?;
     let stated = stated_layout(&parts.headers)?;
-    let options = ProduceOptions { identity, partition, acks: waiting.acks, ..ProduceOptions::default() };
+    let options = ProduceOptions { identity, partition, ..waiting.options() };
     match read(&state, &parts, body, stated, &fields, &options).await? {
         Arrival::Whole(layout, text, _permit) => write_values(&state, &topic, options, waiting, ValueBody { text, layout, fields }).await,
         Arrival::Lines(layout, lines) => {

@@ -52,7 +52,15 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
     let body = frame.records.map_or(batches, |records| format!(r#"{{"records":{}}}"#, records.get()).into());
     // As over HTTP, the request counts until it is answered.
     let memory = gateway.in_flight().admit(body.len())?;
-    let options = ProduceOptions { identity, partition, acks, request_bytes: body.len(), ..ProduceOptions::default() };
+    let options = ProduceOptions {
+        identity,
+        partition,
+        acks,
+        timeout: Some(timeout),
+        is_pipelined: true,
+        request_bytes: body.len(),
+        ..ProduceOptions::default()
+    };
     let (work, form) = if has_batches { (Work::on_batches(&body), Form::Record) } else { (Work::Bytes(body.len()), Form::Envelope) };
     let (own, own_topic, depth) = (gateway.clone(), Arc::clone(&topic), limits.json_depth);
     let submit = move || match has_batches {

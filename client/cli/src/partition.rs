@@ -153,9 +153,14 @@ async fn partitions(client: &Client, topics: &[String]) -> Result<Vec<Listed>, F
 
 async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, output: &Output) -> Result<(), Failure> {
     let described = client.describe_topic(topic).await?.partitions.into_iter().find(|it| it.partition == partition);
-    let Some(PartitionDescription { mut replicas, .. }) = described.filter(|it| it.in_sync_replicas.contains(&node)) else {
+    let Some(PartitionDescription { mut replicas, in_sync_replicas, .. }) = described.filter(|it| it.in_sync_replicas.contains(&node))
+    else {
         return Err(Failure::Local(format!("node {node} has no in-sync replica of {topic}-{partition}")));
     };
+    // The new order of the replicas is a move, which ends only when all of them are in sync.
+    if let Some(behind) = replicas.iter().find(|replica| !in_sync_replicas.contains(replica)) {
+        return Err(Failure::Local(format!("the replica on node {behind} is not in sync; wait for it, or drain the leader's node")));
+    }
     replicas.sort_by_key(|replica| *replica != node);
     let partitions = vec![PlannedMove { topic: topic.to_owned(), partition, replicas }];
     client.reassign(&MovePlan { partitions, throttle_bytes_per_second: None }).await?;

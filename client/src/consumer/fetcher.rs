@@ -219,7 +219,7 @@ impl Fetcher {
     async fn request<T>(&self, call: Call, wait: Duration, read: impl FnOnce(crate::call::Answer) -> Result<T, Error>) -> Result<T, Error> {
         self.context.counts.requests.fetch_add(1, Ordering::Relaxed);
         let call = call.within(self.context.config.request_timeout.saturating_add(wait));
-        read(self.context.client.router().send_to_leader(&self.topic, self.partition, &call).await?)
+        read(self.context.client.router().send_to_replica(&self.topic, self.partition, &call).await?)
     }
 
     async fn offsets(&self, query: Option<OffsetQuery>) -> Result<Offsets, Error> {

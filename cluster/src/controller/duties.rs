@@ -33,8 +33,16 @@ const VOTER_LAG_MAX: u64 = 100;
 impl Controller {
     pub(super) async fn control(self: Arc<Self>) {
         let (mut leaders, me) = (self.quorum.leaders(), Some(self.identity().node_id));
-        while leaders.wait_for(|leader| *leader == me).await.is_ok() {
-            *self.sessions() = Sessions::new(Instant::now());
+        loop {
+            let mut previous = None;
+            let is_elected = |leader: &Option<NodeId>| {
+                previous = leader.filter(|_| *leader != me).or(previous);
+                *leader == me
+            };
+            if leaders.wait_for(is_elected).await.is_err() {
+                return;
+            }
+            *self.sessions() = Sessions::new(Instant::now(), previous);
             // The previous controller has probably died.
             self.metadata().image.nodes.keys().for_each(|node| self.reported.add(*node));
             let duties = async { tokio::join!(self.end_sessions(), self.probe_suspects(), self.keep_members(), self.keep_partitions()) };

@@ -81,7 +81,8 @@ impl Controller {
         }
     }
 
-    fn is_answered(&self) -> bool {
+    /// Whether the controller has answered a heartbeat within the session timeout.
+    pub(crate) fn is_answered(&self) -> bool {
         let session_timeout = self.metadata().image.controller_config.session_timeout;
         self.answered_at.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < session_timeout)
     }

@@ -100,7 +100,7 @@ impl Controller {
             transport,
             status: watch::Sender::new(MemberStatus::Waiting("the node looks for its cluster".to_owned())),
             answered_at: Mutex::default(),
-            sessions: Mutex::new(Sessions::new(Instant::now())),
+            sessions: Mutex::new(Sessions::new(Instant::now(), None)),
             reported: Suspects::default(),
             changing: tokio::sync::Mutex::default(),
             stopped: CancellationToken::new(),

@@ -1,6 +1,6 @@
 //! The sessions of the nodes, as the active controller keeps them in memory. This module has no clock and does no I/O.
 //!
-//! A new controller gives every node a full session.
+//! A new controller gives every node a full session. The previous controller has been silent for an election, and gets three quarters.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -25,11 +25,13 @@ struct Session {
 pub(super) struct Sessions {
     sessions: BTreeMap<NodeId, Session>,
     checked_at: Instant,
+    /// The previous controller, until it has a session.
+    previous: Option<NodeId>,
 }
 
 impl Sessions {
-    pub(super) fn new(now: Instant) -> Self {
-        Self { sessions: BTreeMap::new(), checked_at: now }
+    pub(super) fn new(now: Instant, previous: Option<NodeId>) -> Self {
+        Self { sessions: BTreeMap::new(), checked_at: now, previous }
     }
 
     /// Takes the heartbeat of a node that has `applied` the metadata up to a version, while the controller has `version`.
@@ -51,7 +53,8 @@ impl Sessions {
         self.checked_at = now;
         for (node, since) in nodes {
             let session = known.remove(&node).filter(|session| session.since == since);
-            self.sessions.insert(node, session.unwrap_or(Session { since, heard_at: now, behind: None }));
+            let heard_at = self.previous.take_if(|previous| *previous == node).and_then(|_| now.checked_sub(timeout / 4)).unwrap_or(now);
+            self.sessions.insert(node, session.unwrap_or(Session { since, heard_at, behind: None }));
         }
     }
 
@@ -73,7 +76,7 @@ mod tests {
     /// The first time in ms at which the node has expired, if the controller checks every 100 ms unless `step` returns false.
     fn expires_at(mut step: impl FnMut(&mut Sessions, u64, Instant) -> Option<u64>) -> Option<u64> {
         let start = Instant::now();
-        let mut sessions = Sessions::new(start);
+        let mut sessions = Sessions::new(start, None);
         (0..30_000).step_by(100).find(|ms| {
             let now = start + Duration::from_millis(*ms);
             let Some(since) = step(&mut sessions, *ms, now) else { return false };
@@ -94,6 +97,22 @@ mod tests {
             Some(1)
         };
         assert_eq!(expires_at(beats_for_5_s), Some(7_100));
+    }
+
+    /// The session of the previous controller is shorter, until its first heartbeat.
+    #[test]
+    fn the_previous_controller_expires_earlier() {
+        let heard_at = |heartbeat| {
+            expires_at(|sessions, ms, now| {
+                match ms {
+                    0 => *sessions = Sessions::new(now, Some(NODE)),
+                    _ if Some(ms) == heartbeat => sessions.heard(NODE, 7, 7, now),
+                    _ => {}
+                }
+                Some(1)
+            })
+        };
+        assert_eq!((heard_at(None), heard_at(Some(100))), (Some(1_600), Some(2_200)));
     }
 
     /// A controller that was paused does not fence the nodes whose heartbeats it has missed.

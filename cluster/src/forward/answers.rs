@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidegate_types::{Offset, RecordBatch, StoredBatches, Timestamp};
+use tidegate_types::{LeaderEpoch, Offset, RecordBatch, StoredBatches, Timestamp};
 use tokio::time::{Instant, timeout};
 
 use super::log_state::LogState;
-use super::messages::{AppendHead, Generation, PartitionCall, PartitionRef, Search, encode, reply};
+use super::messages::{AppendHead, Generation, PartitionCall, PartitionRef, Search, WRITE_WAIT, encode, reply};
 use super::remote_error::RemoteError;
 use crate::admission::Admission;
 use crate::append::{AppendReceipt, Payload};
@@ -19,8 +19,6 @@ use crate::subscription::{blocking, read};
 
 /// How long a watch waits for a change.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
-/// How long appends and trims may take.
-pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
 /// The most bytes of one read, unless its only batch is larger.
 const READ_BYTES_MAX: usize = 16 << 20;
 
@@ -34,6 +32,7 @@ pub(super) struct OwnPartitions {
 impl OwnPartitions {
     /// Answers a call with an encoded response.
     pub(super) async fn answer(&self, call: PartitionCall, batches: Bytes) -> Bytes {
+        let wait = call.wait();
         match call {
             PartitionCall::Describe { partitions } => {
                 reply(Ok(Vec::from_iter(partitions.iter().map(|of| self.describe(of).map_err(RemoteError::from)))))
@@ -46,7 +45,7 @@ impl OwnPartitions {
                 other => reply(other.map(|_| None::<Offset>)),
             },
             PartitionCall::Search { of, search: wanted, end } => reply(async { search(&*self.get(&of)?, wanted, end).await }.await),
-            PartitionCall::Append { of, appends } => reply(self.append(&of, &appends, batches).await),
+            PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
             PartitionCall::Lookup { of, stamps } => reply(async { self.get(&of)?.find_duplicate(stamps).await }.await),
             PartitionCall::Trim { of, before } => reply(self.trim(&of, before).await),
         }
@@ -81,10 +80,31 @@ impl OwnPartitions {
         to: Offset,
         max_bytes: usize,
     ) -> Result<Option<(Bytes, Offset)>, Error> {
-        let partition = self.get(of)?;
+        let max_bytes = max_bytes.min(READ_BYTES_MAX);
+        let Ok(partition) = self.get(of) else {
+            return self.read_replica(of, generation.0, from, to, max_bytes).await.map(Some).ok_or(Error::LeaderUnavailable);
+        };
         let to = to.min(partition.marks().high_watermark);
-        let found = read(partition.reader(), from, to, max_bytes.min(READ_BYTES_MAX), &self.in_flight).await;
+        let found = read(partition.reader(), from, to, max_bytes, &self.in_flight).await;
         if is_of(&self.get(of)?.marks(), generation) { found } else { Err(Error::LeaderUnavailable) }
+    }
+
+    /// Reads from this node's replica, if that has the records. The leader of `epoch` has reported a high watermark of at least `to`.
+    pub(super) async fn read_replica(
+        &self,
+        of: &PartitionRef,
+        epoch: LeaderEpoch,
+        from: Offset,
+        to: Offset,
+        max_bytes: usize,
+    ) -> Option<(Bytes, Offset)> {
+        let replica = self.registry.replica(of.id, of.partition).filter(|replica| replica.marks().has_records(epoch, to))?;
+        let found: (Bytes, _) = read(replica.reader(), from, to, max_bytes, &self.in_flight).await.ok()??;
+        let found = replica.marks().has_records(epoch, to).then_some(found)?;
+        if replica.marks().role.refusal().is_some() {
+            metrics::counter!("tidegate_follower_read_bytes_total").increment(found.0.len() as u64);
+        }
+        Some(found)
     }
 
     /// Queues appends until one does not fit. That one and all later ones are refused, so that none overtakes another.
@@ -93,6 +113,7 @@ impl OwnPartitions {
         of: &PartitionRef,
         heads: &[AppendHead],
         bytes: Bytes,
+        wait: Duration,
     ) -> Result<Vec<Result<AppendReceipt, RemoteError>>, Error> {
         let (partition, mut stored) = (self.get(of)?, StoredBatches::new(bytes));
         let mut payloads = Vec::new();
@@ -112,7 +133,7 @@ impl OwnPartitions {
                 }
             }
         }
-        let (deadline, mut results) = (Instant::now() + WRITE_WAIT, Vec::new());
+        let (deadline, mut results) = (Instant::now() + wait, Vec::new());
         for append in pending {
             results.push(append.wait(deadline.saturating_duration_since(Instant::now())).await.map_err(RemoteError::from));
         }
@@ -123,7 +144,7 @@ impl OwnPartitions {
     async fn trim(&self, of: &PartitionRef, before: u64) -> Result<Offset, Error> {
         let trim = async {
             let turn = Arc::clone(self.registry.trims()).acquire_owned().await.map_err(|_| Error::LeaderUnavailable)?;
-            self.get(of)?.trim(before, turn).await
+            self.get(of)?.trim_replicas(before, turn).await
         };
         timeout(WRITE_WAIT, trim).await.unwrap_or(Err(Error::WriteTimeout))
     }

@@ -2,19 +2,23 @@
 //!
 //! Each partition has one queue, and one call at a time with all appends that have gathered. So appends keep their order. Nothing is on any
 //! disk while an append waits here: the client is answered only with the leader's receipt.
+//!
+//! An append whose producer has a later sequence in the queue gets a queue of its own, because the leader holds the later one until then.
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 use bytes::Bytes;
-use tidegate_types::RecordBatch;
-use tokio::time::Instant;
+use tidegate_types::producer_id::sequences_behind;
+use tidegate_types::{ProducerStamp, RecordBatch};
+use tokio::time::{Instant, timeout_at};
 
 use super::leaders::{LEADER_WAIT, Leaders, Retry};
 use super::messages::{AppendHead, PartitionCall, PartitionRef};
 use super::remote_error::RemoteError;
 use crate::admission::{Admission, Permit};
-use crate::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend};
+use crate::append::{Acks, AppendReceipt, AppendReply, Payload, PendingAppend, Redirect};
 use crate::error::Error;
 use crate::partition::AppendSlot;
 
@@ -24,6 +28,11 @@ const WAITING_MAX: usize = 65_536;
 const CALL_APPENDS_MAX: usize = 256;
 /// Bytes of one call, unless its only append is larger.
 const CALL_BYTES_MAX: usize = 4 << 20;
+/// An append is given up this long before its request ends, at most, so that the client learns that nothing was written.
+const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
+
+/// A partition, and the first sequence of an append that has been overtaken.
+type QueueId = (PartitionRef, Option<(i64, i32)>);
 
 /// The queues of this node. A queue exists, and has a task, while it has appends that are not answered.
 #[derive(Debug)]
@@ -32,14 +41,32 @@ pub(crate) struct AppendQueues {
     waiting: Admission,
     /// Half of the node's limit. The rest stays free for the appends that other nodes forward to this one.
     bytes: Admission,
-    queues: Mutex<HashMap<PartitionRef, VecDeque<Queued>>>,
+    queues: Mutex<HashMap<QueueId, Queue>>,
+}
+
+#[derive(Debug, Default)]
+struct Queue {
+    unsent: VecDeque<Queued>,
+    /// The latest stamp of each producer that has appends without an answer.
+    latest: HashMap<i64, ProducerStamp>,
+}
+
+/// The way of one append to the leader of its partition.
+#[derive(Debug)]
+pub(crate) struct Forward {
+    queues: Arc<AppendQueues>,
+    of: PartitionRef,
+    /// When the request ends.
+    end: Instant,
+    /// When the append is not sent any more.
+    deadline: Instant,
 }
 
 /// The room for one append: in a partition of this node, or in a queue.
 #[derive(Debug)]
 pub(crate) enum Slot {
     Local(AppendSlot),
-    Queued(Arc<AppendQueues>, PartitionRef, Vec<Permit>),
+    Queued(Forward, Vec<Permit>),
 }
 
 #[derive(Debug)]
@@ -47,7 +74,10 @@ struct Queued {
     head: AppendHead,
     batches: Vec<Bytes>,
     bytes: usize,
+    /// The first stamp, if a producer numbers the records.
+    numbered: Option<ProducerStamp>,
     attempts: Attempts,
+    end: Instant,
     deadline: Instant,
     reply: AppendReply,
 }
@@ -68,29 +98,69 @@ impl Attempts {
         self.may_be_written |= matches!(error, Error::WriteTimeout);
         let may_pass = matches!(error, Error::LeaderUnavailable | Error::Overloaded { .. } | Error::WriteTimeout);
         let is_repeated = may_pass && !is_late && (self.is_repeatable || !self.may_be_written);
-        (!is_repeated).then_some(Err(if self.may_be_written { Error::WriteTimeout } else { error }))
+        (!is_repeated).then(|| Err(self.last_error(error)))
+    }
+
+    /// The error for the client if the last attempt has ended with `error`.
+    fn last_error(self, error: Error) -> Error {
+        if self.may_be_written { Error::WriteTimeout } else { error }
     }
 }
 
 impl Slot {
     /// As [`AppendSlot::send`].
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
-        let (queues, of, admitted) = match self {
-            Self::Local(slot) => return slot.send(payload, bytes, acks),
-            Self::Queued(queues, of, admitted) => (queues, of, admitted),
-        };
+        match self {
+            Self::Local(slot) => slot.send(payload, bytes, acks),
+            Self::Queued(forward, admitted) => {
+                let (reply, result) = AppendReply::new(acks, admitted);
+                forward.queue(payload, bytes, reply);
+                PendingAppend::new(result)
+            }
+        }
+    }
+}
+
+impl Forward {
+    /// Reserves room for an append of `bytes`.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`].
+    pub(crate) fn reserve(self, bytes: usize) -> Result<Slot, Error> {
+        let queues = &self.queues;
+        let admitted = vec![queues.leaders.own.in_flight.admit(bytes)?, queues.bytes.admit(bytes)?, queues.waiting.admit(1)?];
+        Ok(Slot::Queued(self, admitted))
+    }
+
+    fn queue(self, payload: Payload, bytes: usize, reply: AppendReply) {
+        let numbered = payload.stamps().next().map(|(stamp, _)| stamp).filter(|stamp| !stamp.is_idempotency_key());
         let (are_copies, batches) = (payload.required_offset().is_some(), payload.into_batches());
         let attempts = Attempts { is_repeatable: batches.iter().all(|batch| batch.producer().is_some()), may_be_written: false };
-        let (reply, result) = AppendReply::new(acks, admitted);
-        let head = AppendHead { acks, batches: batches.len(), are_copies };
+        let head = AppendHead { acks: reply.acks, batches: batches.len(), are_copies };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
-        let start = |of: &PartitionRef| {
-            tokio::spawn(Arc::clone(&queues).forward(of.clone()));
-            VecDeque::new()
+        let (mut queues, mut id) = (self.queues.queues(), (self.of, None));
+        id.1 =
+            numbered.filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp))).map(|stamp| (stamp.id, stamp.sequence));
+        let start = |id: &QueueId| {
+            tokio::spawn(Arc::clone(&self.queues).forward(id.clone()));
+            Queue::default()
         };
-        let queued = Queued { head, batches, bytes, attempts, deadline: Instant::now() + LEADER_WAIT, reply };
-        queues.queues().entry(of).or_insert_with_key(start).push_back(queued);
-        PendingAppend::new(result)
+        let queue = queues.entry(id).or_insert_with_key(start);
+        queue.latest.extend(numbered.map(|stamp| (stamp.id, stamp)));
+        queue.unsent.push_back(Queued { head, batches, bytes, numbered, attempts, end: self.end, deadline: self.deadline, reply });
+    }
+}
+
+impl Redirect for Forward {
+    fn forward(self: Box<Self>, payload: Payload, bytes: usize, reply: AppendReply) {
+        self.queue(payload, bytes, reply);
+    }
+}
+
+impl Queue {
+    fn has_later(&self, stamp: ProducerStamp) -> bool {
+        let is_later = |latest: &ProducerStamp| sequences_behind(stamp.sequence, latest.sequence).is_some_and(|behind| behind > 0);
+        self.latest.get(&stamp.id).is_some_and(|latest| latest.epoch == stamp.epoch && is_later(latest))
     }
 }
 
@@ -106,59 +176,71 @@ impl AppendQueues {
     }
 
     /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the leader.
-    pub(crate) fn has(&self, of: &PartitionRef) -> bool {
-        self.queues().contains_key(of)
+    pub(crate) fn has(&self, of: PartitionRef) -> bool {
+        self.queues().contains_key(&(of, None))
     }
 
-    /// Reserves room for an append of `bytes`.
-    ///
-    /// # Errors
-    /// [`Error::Overloaded`].
-    pub(crate) fn reserve(self: &Arc<Self>, of: PartitionRef, bytes: usize) -> Result<Slot, Error> {
-        Ok(Slot::Queued(
-            Arc::clone(self),
-            of,
-            vec![self.leaders.own.in_flight.admit(bytes)?, self.bytes.admit(bytes)?, self.waiting.admit(1)?],
-        ))
+    /// The way for an append whose request ends after `timeout`.
+    pub(crate) fn to(self: &Arc<Self>, of: PartitionRef, timeout: Option<Duration>) -> Forward {
+        let timeout = timeout.unwrap_or(LEADER_WAIT);
+        let end = Instant::now() + timeout;
+        Forward { queues: Arc::clone(self), of, end, deadline: end - DEADLINE_MARGIN.min(timeout / 10) }
     }
 
-    async fn forward(self: Arc<Self>, of: PartitionRef) {
-        let (mut sending, mut retry) = (Vec::new(), Retry::new());
-        while self.fill(&of, &mut sending) {
-            let results = self.send(&of, &sending).await;
+    async fn forward(self: Arc<Self>, id: QueueId) {
+        let (mut sending, mut answered, mut retry) = (Vec::new(), Vec::new(), Retry::new());
+        while self.fill(&id, &mut sending, &mut answered) {
+            // An append whose time is over is not sent.
+            let now = Instant::now();
+            for late in sending.extract_if(.., |queued| now >= queued.deadline) {
+                answered.extend(late.numbered);
+                late.reply.send(Err(late.attempts.last_error(Error::LeaderUnavailable)));
+            }
+            let results = self.send(&id.0, &sending).await;
+            let is_last = self.leaders.is_stopping();
             let now = Instant::now();
             for (mut queued, result) in std::mem::take(&mut sending).into_iter().zip(results) {
-                match queued.attempts.settle(result, now >= queued.deadline) {
-                    Some(result) => queued.reply.send(result),
+                match queued.attempts.settle(result, is_last || now >= queued.deadline) {
+                    Some(result) => {
+                        answered.extend(queued.numbered);
+                        queued.reply.send(result);
+                    }
                     None => sending.push(queued),
                 }
             }
-            if !sending.is_empty() {
-                retry.pause(&self.leaders).await;
+            if let Some(deadline) = sending.iter().map(|queued| queued.deadline).min() {
+                let _ = timeout_at(deadline, retry.pause(&self.leaders)).await;
             }
         }
     }
 
     /// Adds appends of the queue to the next call. Returns false, and removes the queue, if there is nothing to send.
-    fn fill(&self, of: &PartitionRef, sending: &mut Vec<Queued>) -> bool {
+    fn fill(&self, id: &QueueId, sending: &mut Vec<Queued>, answered: &mut Vec<ProducerStamp>) -> bool {
         let mut queues = self.queues();
-        let Some(queue) = queues.get_mut(of) else { return false };
+        let Some(queue) = queues.get_mut(id) else { return false };
+        for stamp in answered.drain(..) {
+            if queue.latest.get(&stamp.id) == Some(&stamp) {
+                queue.latest.remove(&stamp.id);
+            }
+        }
         let mut bytes: usize = sending.iter().map(|queued| queued.bytes).sum();
         while sending.len() < CALL_APPENDS_MAX
-            && let Some(next) = queue.pop_front_if(|next| sending.is_empty() || bytes + next.bytes <= CALL_BYTES_MAX)
+            && let Some(next) = queue.unsent.pop_front_if(|next| sending.is_empty() || bytes + next.bytes <= CALL_BYTES_MAX)
         {
             bytes += next.bytes;
             sending.push(next);
         }
         if sending.is_empty() {
-            queues.remove(of);
+            queues.remove(id);
         }
         !sending.is_empty()
     }
 
     /// Makes one attempt. Returns a result for each append.
     async fn send(&self, of: &PartitionRef, sending: &[Queued]) -> Vec<Result<AppendReceipt, Error>> {
-        let call = PartitionCall::Append { of: of.clone(), appends: sending.iter().map(|queued| queued.head).collect() };
+        let Some(end) = sending.iter().map(|queued| queued.end).max() else { return Vec::new() };
+        let timeout_ms = u32::try_from((end - Instant::now()).as_millis()).ok();
+        let call = PartitionCall::Append { of: of.clone(), appends: sending.iter().map(|queued| queued.head).collect(), timeout_ms };
         let batches: Vec<_> = sending.iter().flat_map(|queued| queued.batches.iter().cloned()).collect();
         match self.leaders.call_once::<Vec<Result<AppendReceipt, RemoteError>>>(of, call, &batches).await {
             Ok((results, _)) if results.len() == sending.len() => results.into_iter().map(|result| result.map_err(Error::from)).collect(),
@@ -166,7 +248,7 @@ impl AppendQueues {
         }
     }
 
-    fn queues(&self) -> MutexGuard<'_, HashMap<PartitionRef, VecDeque<Queued>>> {
+    fn queues(&self) -> MutexGuard<'_, HashMap<QueueId, Queue>> {
         self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -11,8 +11,8 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::answers::{OwnPartitions, WRITE_WAIT};
-use super::messages::{Envelope, PartitionCall, PartitionRef, decode, encode};
+use super::answers::OwnPartitions;
+use super::messages::{Envelope, PartitionCall, PartitionRef, WRITE_WAIT, decode, encode};
 use super::remote_error::RemoteError;
 use crate::admission::Admission;
 use crate::error::Error;
@@ -20,14 +20,16 @@ use crate::metadata::image::{MetadataImage, PartitionState, VersionedImage};
 use crate::partitions::PartitionRegistry;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
 
-/// How long a request waits for a partition to get a leader.
+/// How long a request without a timeout waits for a partition to get a leader.
 pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);
 /// How long a node that has lost the leadership may still take to answer. A running one does so at once, and knows what it has written.
 const FORMER_LEADER_WAIT: Duration = Duration::from_millis(250);
 /// How long a called node waits for the metadata that its caller has.
 const VERSION_WAIT: Duration = Duration::from_secs(1);
-/// The timeout of a call. It is longer than any wait of the leader.
-const CALL_TIMEOUT: Duration = WRITE_WAIT.saturating_add(Duration::from_secs(5));
+/// How much longer than the leader's own wait a call may take.
+const CALL_MARGIN: Duration = Duration::from_secs(5);
+/// The timeout of a read from a follower.
+const FOLLOWER_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MIN: Duration = Duration::from_millis(5);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
 
@@ -55,7 +57,7 @@ impl Retry {
     /// Waits until another attempt may succeed. Returns false at once if there is none: the time is over, or the node is alone or stops.
     pub(crate) async fn again(&mut self, leaders: &Leaders) -> bool {
         let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
-        let is_worthwhile = Instant::now() < deadline && !leaders.is_alone() && !leaders.draining.is_cancelled();
+        let is_worthwhile = Instant::now() < deadline && !leaders.is_alone() && !leaders.is_stopping();
         if is_worthwhile {
             self.pause(leaders).await;
         }
@@ -86,6 +88,11 @@ impl Leaders {
     /// Whether the cluster has no other node. Nothing is forwarded then, and no request waits for a leader.
     pub(crate) fn is_alone(&self) -> bool {
         self.metadata.borrow().image.nodes.len() <= 1
+    }
+
+    /// Whether the node stops. No request waits for a leader then.
+    pub(super) fn is_stopping(&self) -> bool {
+        self.draining.is_cancelled()
     }
 
     pub(crate) fn is_me(&self, node: NodeId) -> bool {
@@ -130,7 +137,7 @@ impl Leaders {
         if self.is_me(leader.0) {
             return read_reply(&Box::pin(self.own.answer(call, batches.concat().into())).await);
         }
-        self.call_node(of, leader, Kind::Partition, &call, batches).await
+        self.call_waiting(of, leader, Kind::Partition, &call, batches, call.wait()).await
     }
 
     /// Calls another node, until it answers or leads the partition no more.
@@ -143,7 +150,19 @@ impl Leaders {
         leader: (NodeId, LeaderEpoch),
         kind: Kind,
         call: &(impl Serialize + Sync),
+    ) -> Result<(T, Bytes), Error> {
+        self.call_waiting(of, leader, kind, call, &[], WRITE_WAIT).await
+    }
+
+    /// As [`Leaders::call_node`], with batches, and for a leader that may take `wait`.
+    async fn call_waiting<T: DeserializeOwned>(
+        &self,
+        of: &PartitionRef,
+        leader: (NodeId, LeaderEpoch),
+        kind: Kind,
+        call: &(impl Serialize + Sync),
         batches: &[Bytes],
+        wait: Duration,
     ) -> Result<(T, Bytes), Error> {
         let client = self.own.registry.links().client(leader.0).map_err(|_| Error::LeaderUnavailable)?;
         let mut metadata = self.metadata.clone();
@@ -154,7 +173,7 @@ impl Leaders {
         };
         metrics::counter!("tidegate_forwarded_calls_total").increment(1);
         tokio::select! {
-            answer = Box::pin(client.call(kind, body, CALL_TIMEOUT)) => match answer {
+            answer = Box::pin(client.call(kind, body, wait + CALL_MARGIN)) => match answer {
                 Ok(answer) => read_reply(&answer),
                 Err(error) => {
                     tracing::debug!(leader = %leader.0, %error, "a forwarded call has failed");
@@ -163,6 +182,13 @@ impl Leaders {
             },
             () = replaced => Err(Error::WriteTimeout),
         }
+    }
+
+    /// Calls a follower. `None` if it has no answer in time, and the leader has to be asked.
+    pub(super) async fn ask_follower<T: DeserializeOwned>(&self, node: NodeId, call: &PartitionCall) -> Option<(T, Bytes)> {
+        let body = encode(&Envelope { version: self.metadata.borrow().version, call }, &[]);
+        let client = self.own.registry.links().client(node).ok()?;
+        read_reply(&Box::pin(client.call(Kind::Partition, body, FOLLOWER_TIMEOUT)).await.ok()?).ok()
     }
 
     /// Reads the call of another node. Returns when this node has the caller's metadata, or has waited long enough for it.

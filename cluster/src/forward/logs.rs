@@ -81,7 +81,7 @@ impl Logs {
     /// Asks another node. `leader` is that of the first partition.
     async fn ask(&self, leader: (NodeId, LeaderEpoch), partitions: Vec<PartitionRef>) -> Vec<(TopicPartition, Result<LogState, Error>)> {
         let call = PartitionCall::Describe { partitions: partitions.clone() };
-        let asked = self.leaders.call_node::<Vec<Result<LogState, RemoteError>>>(&partitions[0], leader, Kind::Partition, &call, &[]);
+        let asked = self.leaders.call_node::<Vec<Result<LogState, RemoteError>>>(&partitions[0], leader, Kind::Partition, &call);
         let mut states = timeout(DESCRIBE_TIMEOUT, asked).await.into_iter().flatten().flat_map(|(states, _)| states);
         partitions.iter().map(|of| (of.name(), states.next().unwrap_or(Err(RemoteError::NotLeading)).map_err(Error::from))).collect()
     }

@@ -6,6 +6,8 @@
 //!
 //! The JSON of a call is an [`Envelope`]. That of a response is `{"Ok": …}` or `{"Err": …}` with a [`RemoteError`].
 
+use std::time::Duration;
+
 use bytes::{BufMut as _, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -16,6 +18,9 @@ use crate::append::{Acks, BatchStamps};
 use crate::error::Error;
 use crate::metadata::image::Topic;
 use crate::peer::message::json;
+
+/// How long a leader may take for a call without a timeout.
+pub(super) const WRITE_WAIT: Duration = Duration::from_secs(30);
 
 /// A call, and the metadata version of its caller. The called node first catches up with that version.
 #[derive(Debug, Serialize, Deserialize)]
@@ -53,16 +58,33 @@ pub(crate) enum PartitionCall {
     Describe { partitions: Vec<PartitionRef> },
     /// Returns the state of a log when it is ahead of these values, or after some seconds.
     Watch { of: PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset },
-    /// Returns stored batches and the offset after them, or `null` if `from` has been deleted.
+    /// Returns stored batches and the offset after them, or `null` if `from` has been deleted. A follower that has the records
+    /// answers too.
     Read { of: PartitionRef, generation: Generation, from: Offset, to: Offset, max_bytes: usize },
     /// Returns the offset and the timestamp of a record below `end`, or `null`.
     Search { of: PartitionRef, search: Search, end: Offset },
     /// Queues appends in their order, and returns the receipt or the error of each. Their batches follow the JSON.
-    Append { of: PartitionRef, appends: Vec<AppendHead> },
+    Append {
+        of: PartitionRef,
+        appends: Vec<AppendHead>,
+        /// How long the leader waits for them, in ms.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        timeout_ms: Option<u32>,
+    },
     /// Returns the receipt of an earlier append with these stamps, or `null`.
     Lookup { of: PartitionRef, stamps: BatchStamps },
     /// Deletes the records before an offset, and returns the log start.
     Trim { of: PartitionRef, before: u64 },
+}
+
+impl PartitionCall {
+    /// The longest time that the leader takes.
+    pub(super) fn wait(&self) -> Duration {
+        match self {
+            Self::Append { timeout_ms: Some(ms), .. } => Duration::from_millis(u64::from(*ms)),
+            _ => WRITE_WAIT,
+        }
+    }
 }
 
 /// The record that a search looks for.
@@ -119,6 +141,7 @@ mod tests {
             format!(r#"{{"read":{{{of},"generation":[3,0],"from":5,"to":7,"max_bytes":1024}}}}"#),
             format!(r#"{{"search":{{{of},"search":{{"timestamp":9}},"end":7}}}}"#),
             format!(r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":2,"are_copies":false}}]}}}}"#),
+            format!(r#"{{"append":{{{of},"appends":[],"timeout_ms":900}}}}"#),
             format!(r#"{{"lookup":{{{of},"stamps":[[{{"id":1,"epoch":0,"sequence":4}},10]]}}}}"#),
             format!(r#"{{"trim":{{{of},"before":5}}}}"#),
         ] {

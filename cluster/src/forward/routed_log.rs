@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 use bytes::Bytes;
-use tidegate_types::{Offset, Timestamp, TopicPartition};
+use tidegate_types::{NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 
 use super::leaders::{Leaders, Retry, state_in};
@@ -14,7 +14,7 @@ use super::log_state::LogState;
 use super::messages::{Generation, PartitionCall, PartitionRef, Search};
 use crate::error::Error;
 use crate::partition::{Partition, PartitionOffsets, RoleChange};
-use crate::subscription::{Batches as _, read};
+use crate::subscription::Batches as _;
 
 /// The logs that have readers.
 #[derive(Debug, Default)]
@@ -102,22 +102,25 @@ impl RoutedLog {
         self.leaders.own.registry.replica(self.of.id, self.of.partition)
     }
 
-    /// Reads from this node's replica if that is in sync and has the records, else from the leader.
+    /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the leader.
     pub(super) async fn read(&self, from: Offset, to: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
         let (in_flight, mut retry) = (&self.leaders.own.in_flight, Retry::new());
         if from < self.state().log_start {
             return Ok(None);
         }
-        if let Some(replica) = self.replica().filter(|replica| self.has_records(replica, to))
-            && let Ok(Some(found)) = read(replica.reader(), from, to, max_bytes, in_flight).await
-            && self.has_records(&replica, to)
-        {
+        if let Some(found) = self.leaders.own.read_replica(&self.of, self.state().epoch, from, to, max_bytes).await {
             return Ok(Some(found));
         }
         let mut permit = in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
+        let mut follower = self.follower_in_rack();
         while self.offsets.has_changed().is_ok() {
             let call = PartitionCall::Read { of: self.of.clone(), generation: self.state().generation(), from, to, max_bytes };
-            match self.leaders.call_once::<Option<Offset>>(&self.of, call, &[]).await {
+            let nearby = match follower.take() {
+                Some(node) => self.leaders.ask_follower::<Option<Offset>>(node, &call).await.filter(|(next, _)| next.is_some()),
+                None => None,
+            };
+            let answer = if let Some(answer) = nearby { Ok(answer) } else { self.leaders.call_once(&self.of, call, &[]).await };
+            match answer {
                 Ok((Some(next), batches)) => {
                     permit.grow(batches.len().saturating_sub(permit.amount()))?;
                     return Ok(Some((batches.counted(permit), next)));
@@ -134,12 +137,12 @@ impl RoutedLog {
         Err(Error::LeaderUnavailable)
     }
 
-    /// Whether a replica has the leader's records below `to`. One that is not in sync may still have those of an earlier leader.
-    fn has_records(&self, replica: &Partition, to: Offset) -> bool {
-        let (marks, epoch) = (replica.marks(), self.state().epoch);
-        let is_in_sync = state_in(&self.leaders.metadata.borrow().image, &self.of)
-            .is_ok_and(|state| state.leader_epoch == epoch && state.in_sync.iter().any(|node| self.leaders.is_me(*node)));
-        is_in_sync && marks.role.epoch() == Some(epoch) && marks.high_watermark >= to
+    /// Another node of this node's rack that has an in-sync replica, unless the leader is in the rack.
+    fn follower_in_rack(&self) -> Option<NodeId> {
+        let image = &self.leaders.metadata.borrow().image;
+        let rack = image.nodes.get(&self.leaders.own.registry.links().node().node_id)?.rack.as_deref()?;
+        let state = state_in(image, &self.of).ok()?;
+        image.replica_in(state, rack).filter(|node| Some(*node) != state.leader && !self.leaders.is_me(*node))
     }
 
     pub(super) async fn search(&self, search: Search, end: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
@@ -150,7 +153,16 @@ impl RoutedLog {
 fn offsets_of(state: &LogState) -> PartitionOffsets {
     let LogState { high_watermark, log_end, epoch, repairs, .. } = *state;
     let role = RoleChange::Following { leader: None, epoch };
-    PartitionOffsets { high_watermark, log_end, synced_end: high_watermark, role, role_start: high_watermark, repairs }
+    PartitionOffsets {
+        high_watermark,
+        log_end,
+        synced_end: high_watermark,
+        role,
+        role_start: high_watermark,
+        repairs,
+        is_matched: false,
+        followers: None,
+    }
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -7,7 +7,7 @@ use tidegate_types::{NodeId, Offset, TopicName};
 
 use super::Gateway;
 use crate::faults::{Availability, Health};
-use crate::metadata::image::{Node, Topic, VersionedImage};
+use crate::metadata::image::{Node, NodeState, PartitionState, Topic, VersionedImage};
 
 /// A topic to be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -98,7 +98,27 @@ pub struct ClusterDescription {
     pub health: Health,
 }
 
+/// How this node stands in its cluster.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct NodeStanding {
+    /// Whether it is not fenced, and the controller answers its heartbeats.
+    pub is_online: bool,
+    /// The number of its replicas that are not in sync. Replicas that a reassignment is filling do not count.
+    pub lagging_replicas: usize,
+}
+
 impl Gateway {
+    /// Describes this node.
+    pub fn standing(&self) -> NodeStanding {
+        let (image, me) = (self.metadata().image, self.broker.config().node_id);
+        let is_answered = image.nodes.len() <= 1 || self.broker.controller().is_none_or(|controller| controller.is_answered());
+        let lags = |state: &PartitionState| state.settled_replicas().contains(&me) && !state.in_sync.contains(&me);
+        NodeStanding {
+            is_online: is_answered && image.nodes.get(&me).is_some_and(|node| node.state != NodeState::Fenced),
+            lagging_replicas: image.partitions().filter(|(.., state)| lags(state)).count(),
+        }
+    }
+
     /// Describes the cluster.
     pub fn describe_cluster(&self) -> ClusterDescription {
         let (published, quorum) = (self.metadata(), self.broker.quorum());

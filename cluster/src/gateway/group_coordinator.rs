@@ -49,7 +49,7 @@ impl Gateway {
         if leaders.is_me(leader.0) {
             return self.broker.coordinate(coordinator, call).await;
         }
-        Ok(Box::pin(leaders.call_node(coordinator, leader, Kind::Group, &(coordinator, call), &[])).await?.0)
+        Ok(Box::pin(leaders.call_node(coordinator, leader, Kind::Group, &(coordinator, call))).await?.0)
     }
 
     /// Sends a call whose answer does not matter, and that may be lost.

@@ -36,7 +36,7 @@ use tidegate_types::{PartitionIndex, Timestamp, TopicName};
 
 pub use self::cpu::Work;
 pub use self::description::{
-    ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, PartitionDescription, TopicChange, TopicDescription,
+    ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeStanding, PartitionDescription, TopicChange, TopicDescription,
 };
 pub use self::fetch::FetchRequest;
 pub use self::group_admin::PartitionLag;
@@ -128,7 +128,7 @@ impl Gateway {
         match self.broker.partition(topic, partition) {
             local if self.broker.leaders().is_alone() => local.map(Some),
             Err(Error::NotLeader { .. } | Error::LeaderUnavailable) => Ok(None),
-            _ if self.broker.appends().has(&PartitionRef::new(topic, partition)) => Ok(None),
+            _ if self.broker.appends().has(PartitionRef::new(topic, partition)) => Ok(None),
             local => local.map(Some),
         }
     }

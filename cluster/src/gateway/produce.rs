@@ -4,6 +4,7 @@
 //! its partitions have been asked for the records.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{PartitionIndex, ProducerStamp, RecordBatch, RecordSetBuilder, Timestamp};
@@ -39,6 +40,10 @@ pub struct ProduceOptions {
     pub keyless_partition: Option<PartitionIndex>,
     /// When the produce is acknowledged.
     pub acks: Acks,
+    /// How long the records wait for a leader on another node; `None` for some seconds.
+    pub timeout: Option<Duration>,
+    /// Whether later requests may be submitted before this one is answered, and must not be written before it.
+    pub is_pipelined: bool,
     /// The size of the request, from which the needed memory is estimated.
     pub request_bytes: usize,
 }
@@ -197,16 +202,21 @@ impl<'g> Produce<'g> {
             return self.search(refusal, stamp, stamps);
         }
         let (next_sequence, is_keyed, now) = (self.next_sequence(stamp), self.options.identity.is_key(), broker.now());
+        let may_redirect = !self.options.is_pipelined && !broker.leaders().is_alone();
         let mut slots = Vec::with_capacity(self.parts.len().max(1));
         for (partition, payload) in payloads(self.parts, &stamps, self.batches, self.options.partition) {
             let bytes = payload_bytes(&payload);
+            let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), self.options.timeout);
             let slot = match self.gateway.led_here(&self.topic, partition)? {
                 Some(open) => {
-                    check_keys(&open, payload.stamps(), now).and_then(|()| open.reserve(bytes, broker.in_flight()).map(Slot::Local))
+                    check_keys(&open, payload.stamps(), now)?;
+                    let mut slot = open.reserve(bytes, broker.in_flight())?;
+                    slot.redirect = may_redirect.then(|| Box::new(forward()) as _);
+                    Slot::Local(slot)
                 }
-                None => broker.appends().reserve(PartitionRef::new(&self.topic, partition), bytes),
+                None => forward().reserve(bytes)?,
             };
-            slots.push((partition, slot?, payload, bytes));
+            slots.push((partition, slot, payload, bytes));
         }
         let acks = self.options.acks;
         let appends = slots.into_iter().map(|(partition, slot, payload, bytes)| (partition, slot.send(payload, bytes, acks)));

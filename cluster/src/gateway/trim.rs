@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Gateway {
     /// Deletes every record before the offset `before`, which is at most the high watermark. Returns the earliest offset, which is later
-    /// than `before` if it was so already. The change is durable when this returns; the files are removed afterwards.
+    /// than `before` if it was so already. The change is durable on all in-sync replicas when this returns.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::Invalid`] for an internal topic and for one that is only compacted;
@@ -46,6 +46,6 @@ impl Gateway {
         let Ok(Ok(permit)) = permit else {
             return Err(Error::Overloaded { what: "trims of the node" });
         };
-        timeout(TIMEOUT, partition.trim(before, permit)).await.unwrap_or(Err(Error::WriteTimeout))
+        timeout(TIMEOUT, partition.trim_replicas(before, permit)).await.unwrap_or(Err(Error::WriteTimeout))
     }
 }

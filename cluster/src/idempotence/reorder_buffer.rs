@@ -122,7 +122,7 @@ impl ReorderBuffer {
     /// Refuses all held appends: the partition is being closed.
     pub(crate) fn refuse_all(&mut self) {
         self.held.drain(..).for_each(|held| {
-            held.lookups.into_iter().chain([held.append]).for_each(|append| append.reply.send(Err(Error::LeaderUnavailable)));
+            held.lookups.into_iter().chain([held.append]).for_each(|append| append.turn_away(&Error::LeaderUnavailable));
         });
     }
 }

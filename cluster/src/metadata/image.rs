@@ -47,6 +47,12 @@ pub struct MetadataImage {
 }
 
 impl MetadataImage {
+    /// An in-sync replica in a rack: the leader if it is there, else the first follower.
+    pub fn replica_in(&self, partition: &PartitionState, rack: &str) -> Option<NodeId> {
+        let is_in_rack = |node: &&NodeId| self.nodes.get(node).is_some_and(|node| node.rack.as_deref() == Some(rack));
+        partition.leader.iter().chain(&partition.in_sync).find(is_in_rack).copied()
+    }
+
     /// The number of partitions of a topic that is created without one.
     pub fn default_partitions(&self) -> u32 {
         self.config.as_ref().map_or(1, cluster_config::partitions)

@@ -7,11 +7,11 @@
 //! The high watermark is the smallest end of the logs of all in-sync replicas. With `durability=fsync` the synced end of a log counts,
 //! with `durability=replicated` its end. It does not move while fewer replicas than `min.insync.replicas` are in sync.
 
-use tidegate_types::Offset;
 use tidegate_types::topic_config::Durability;
+use tidegate_types::{LeaderEpoch, Offset};
 use tokio::time::Instant;
 
-use super::in_sync::{InSync, Proposal, Review};
+use super::in_sync::{FollowerMarks, InSync, Proposal, Review};
 use super::role::{Assignment, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
@@ -29,6 +29,10 @@ pub(crate) struct PartitionOffsets {
     pub(crate) role_start: Offset,
     /// How often a repair has shortened the log since it was opened. Readers may have read the removed records.
     pub(crate) repairs: u32,
+    /// Whether this follower has removed the records that the leader of its epoch does not have.
+    pub(crate) is_matched: bool,
+    /// `None` unless this node leads the partition and has followers.
+    pub(crate) followers: Option<FollowerMarks>,
 }
 
 impl PartitionOffsets {
@@ -36,6 +40,11 @@ impl PartitionOffsets {
     /// has acknowledged.
     pub(crate) fn is_ready(&self) -> bool {
         !matches!(self.role, RoleChange::Leading { .. }) || self.high_watermark >= self.role_start
+    }
+
+    /// Whether this replica has the records that the leader of `epoch` has below `end`.
+    pub(crate) fn has_records(&self, epoch: LeaderEpoch, end: Offset) -> bool {
+        self.role.epoch() == Some(epoch) && (self.is_matched || self.is_serving()) && self.log_end >= end
     }
 
     /// Whether this node leads the partition and is ready.
@@ -57,7 +66,16 @@ impl HighWatermark {
     /// logs.
     pub(super) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
         let (role, role_start) = (assignment.role, log_end);
-        let offsets = PartitionOffsets { high_watermark: log_start, log_end, synced_end: log_end, role, role_start, repairs: 0 };
+        let offsets = PartitionOffsets {
+            high_watermark: log_start,
+            log_end,
+            synced_end: log_end,
+            role,
+            role_start,
+            repairs: 0,
+            is_matched: false,
+            followers: None,
+        };
         let mut high_watermark = Self { durability, offsets, followers: InSync::default() };
         high_watermark.set_replicas(assignment);
         high_watermark
@@ -76,13 +94,13 @@ impl HighWatermark {
             role => role,
         };
         let repairs = self.offsets.repairs + u32::from(log_end < self.offsets.log_end);
-        self.offsets = PartitionOffsets { high_watermark, log_end, synced_end: log_end, role, role_start, repairs };
+        self.offsets = PartitionOffsets { high_watermark, log_end, synced_end: log_end, role, role_start, repairs, ..self.offsets };
         self.update();
     }
 
     /// Begins another role, or another epoch.
     pub(super) fn begin(&mut self, assignment: &Assignment) {
-        self.offsets = PartitionOffsets { role: assignment.role, role_start: self.offsets.log_end, ..self.offsets };
+        self.offsets = PartitionOffsets { role: assignment.role, role_start: self.offsets.log_end, is_matched: false, ..self.offsets };
         self.followers = InSync::default();
         self.set_replicas(assignment);
     }
@@ -94,8 +112,8 @@ impl HighWatermark {
     }
 
     /// Takes the ends that a follower has reported.
-    pub(super) fn set_replica(&mut self, follower: OnlineNode, ends: LogEnds) {
-        self.followers.report(follower, ends);
+    pub(super) fn set_replica(&mut self, follower: OnlineNode, ends: LogEnds, log_start: u64) {
+        self.followers.report(follower, ends, log_start);
         self.update();
     }
 
@@ -113,8 +131,9 @@ impl HighWatermark {
         self.followers.review(review, self.durability, high_watermark.max(role_start.min(log_end)), log_end)
     }
 
-    /// Takes the high watermark of the leader, which this node follows.
+    /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated its log.
     pub(super) fn set_leaders(&mut self, high_watermark: Offset) {
+        self.offsets.is_matched = true;
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));
     }
 
@@ -123,7 +142,11 @@ impl HighWatermark {
     }
 
     pub(super) fn offsets(&self) -> PartitionOffsets {
-        self.offsets
+        let is_leading = matches!(self.offsets.role, RoleChange::Leading { .. });
+        PartitionOffsets {
+            followers: self.followers.marks(self.durability, self.offsets.role_start).filter(|_| is_leading),
+            ..self.offsets
+        }
     }
 
     /// Whether records wait for a sync: they were written before the topic's durability changed to `fsync`.
@@ -160,7 +183,7 @@ impl HighWatermark {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use tidegate_types::{LeaderEpoch, NodeId};
+    use tidegate_types::NodeId;
 
     use super::*;
 
@@ -185,7 +208,7 @@ mod tests {
         replicated.begin(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(1) }, &[two, three]));
         replicated.advance(offset(9), offset(9));
         let mut after = |follower, ends| {
-            replicated.set_replica((follower, 1), ends);
+            replicated.set_replica((follower, 1), ends, 0);
             replicated.get().get()
         };
         assert_eq!([after(two, ends(9, 7)), after(four, ends(9, 9)), after(three, ends(9, 8)), after(two, ends(99, 99))], [5, 5, 7, 8]);

@@ -34,6 +34,15 @@ pub(super) struct Proposal {
     joining: Vec<OnlineNode>,
 }
 
+/// What a leader knows about all its followers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct FollowerMarks {
+    /// The smallest end of their logs.
+    pub(crate) slowest_end: Offset,
+    /// The followers that may be elected have deleted the records before this offset.
+    pub(crate) log_start: u64,
+}
+
 #[derive(Debug, Clone, Copy, Default)]
 struct Follower {
     is_in_sync: bool,
@@ -41,6 +50,10 @@ struct Follower {
     is_joining: bool,
     /// The ends of its log, and the metadata entry that had put its node online when it reported them.
     reported: Option<(LogEnds, u64)>,
+    /// Whether it has reported nothing since it was proposed to leave. Its last report may still reach a high watermark that cannot move.
+    is_silent: bool,
+    /// It has deleted the records before this offset.
+    log_start: u64,
     /// An end of the leader's log that it has not reached, and since when.
     behind: Option<(Offset, Instant)>,
 }
@@ -81,10 +94,18 @@ impl InSync {
     }
 
     /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
-    pub(super) fn report(&mut self, (node, online_since): OnlineNode, ends: LogEnds) {
+    pub(super) fn report(&mut self, (node, online_since): OnlineNode, ends: LogEnds, log_start: u64) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            follower.reported = Some((ends, online_since));
+            (follower.reported, follower.log_start, follower.is_silent) = (Some((ends, online_since)), log_start, false);
         }
+    }
+
+    /// A follower that has reported nothing yet is taken to end at `role_start`.
+    pub(super) fn marks(&self, durability: Durability, role_start: Offset) -> Option<FollowerMarks> {
+        let end = |follower: &Follower| follower.reported.map_or(role_start, |(ends, _)| counted(ends, durability));
+        let electable = self.followers.values().filter(|follower| follower.is_in_sync || follower.is_joining);
+        let log_start = electable.map(|follower| follower.log_start).min().unwrap_or(u64::MAX);
+        Some(FollowerMarks { slowest_end: self.followers.values().map(end).min()?, log_start })
     }
 
     pub(super) fn has_any(&self) -> bool {
@@ -124,11 +145,14 @@ impl InSync {
             let still_behind = follower.behind.filter(|(target, _)| end < *target);
             follower.behind = still_behind.or((end < log_end).then_some((log_end, now))).filter(|_| follower.is_in_sync);
             match follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max) {
-                Some(deadline) if deadline <= now => leaving.push(*node),
+                Some(deadline) if deadline <= now => {
+                    follower.is_silent = true;
+                    leaving.push(*node);
+                }
                 deadline => next = next.into_iter().chain(deadline).min(),
             }
             let online = follower.reported.map(|(_, since)| since).filter(|since| published.image.online_since(*node) == Some(*since));
-            if let Some(since) = online.filter(|_| !follower.is_in_sync && end >= complete) {
+            if let Some(since) = online.filter(|_| !follower.is_in_sync && !follower.is_silent && end >= complete) {
                 follower.is_joining = true;
                 joining.push((*node, since));
             }

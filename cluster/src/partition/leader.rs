@@ -109,8 +109,8 @@ impl Leader {
     /// Takes the progress of another replica, unless it comes from another epoch.
     pub(super) fn note_progress(&mut self, progress: ReplicaProgress) {
         match (self.offsets().role, progress) {
-            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, ends }) if of == epoch => {
-                self.high_watermark.set_replica(follower, ends);
+            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, ends, log_start }) if of == epoch => {
+                self.high_watermark.set_replica(follower, ends, log_start);
             }
             (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, high_watermark }) if of == epoch => {
                 self.high_watermark.set_leaders(high_watermark);
@@ -272,7 +272,7 @@ impl Leader {
     }
 
     fn refuse_queue(&mut self, error: &Error) {
-        self.queue.drain(..).for_each(|append| append.reply.send(Err(error.clone())));
+        self.queue.drain(..).for_each(|append| append.turn_away(error));
         self.refuse_held();
     }
 

@@ -52,7 +52,7 @@ impl Message {
     /// Answers a message that arrived after the log was closed.
     fn refuse(self) {
         match self {
-            Self::Append(append) => append.reply.send(Err(Error::LeaderUnavailable)),
+            Self::Append(append) => append.turn_away(&Error::LeaderUnavailable),
             Self::Job(job) => job(None)(),
             Self::Assign(_) | Self::Replica(_) | Self::Close(_) => {}
         }

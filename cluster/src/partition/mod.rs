@@ -52,7 +52,7 @@ use self::log_task::{LogTask, Message, Reply};
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 use crate::admission::{Admission, Permit};
-use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend};
+use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend, Redirect};
 use crate::error::Error;
 use crate::faults::Reporter;
 
@@ -80,6 +80,8 @@ pub(crate) struct Partition {
 pub(crate) struct AppendSlot {
     admitted: Vec<Permit>,
     place: mpsc::OwnedPermit<Message>,
+    /// Takes the append if the leadership ends before it is written.
+    pub(crate) redirect: Option<Box<dyn Redirect>>,
 }
 
 /// The room in the mailbox for messages that are not appends. Few can arrive at once, because trims and compactions take turns on a node.
@@ -181,7 +183,7 @@ impl Partition {
             mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: "the partition's mailbox" },
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
         })?;
-        Ok(AppendSlot { admitted, place })
+        Ok(AppendSlot { admitted, place, redirect: None })
     }
 
     /// Looks for an earlier copy of a request with these stamps. The lookup waits in the same queue as appends. So it also finds a copy
@@ -232,7 +234,7 @@ impl AppendSlot {
     /// Queues an append of `bytes`. From here on it runs to its end, also if the caller stops waiting.
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         let (reply, result) = AppendReply::new(acks, self.admitted);
-        self.place.send(Message::Append(Append::new(payload, bytes, reply)));
+        self.place.send(Message::Append(Append { redirect: self.redirect, ..Append::new(payload, bytes, reply) }));
         PendingAppend::new(result)
     }
 }

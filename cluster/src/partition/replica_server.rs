@@ -2,20 +2,22 @@
 
 use std::time::Duration;
 
-use bytes::Bytes;
-use tidegate_storage::{ReadMode, ReadResult};
-use tidegate_types::LeaderEpoch;
 use tidegate_types::topic_config::Durability;
+use tidegate_types::{LeaderEpoch, Offset};
 use tokio::time::timeout;
 
 use super::log_task::Message;
 use super::role::{OnlineNode, ReplicaProgress, RoleChange};
 use super::{Partition, PartitionOffsets};
 use crate::error::Error;
+use crate::peer::body::BodyPart;
 use crate::peer::replication::{FETCH_BYTES_MAX, KnownOffsets, LogEnds, ReplicaCall, ReplicaResponse};
+use crate::subscription::find;
 
 /// How long a fetch waits for records when there are only new offsets to tell.
 const OFFSETS_DELAY: Duration = Duration::from_millis(50);
+/// Fewer bytes are read into memory, so that the batches of many partitions share one system call.
+const FILE_BYTES_MIN: u64 = 32 << 10;
 
 impl Partition {
     /// Takes a call that `follower` has sent to the leader of `epoch`, and waits until there is something to tell. Returns the response,
@@ -27,7 +29,7 @@ impl Partition {
         match call {
             ReplicaCall::EpochEnd { epoch: asked } => Some(self.epoch_end(epoch, asked).await.unwrap_or(ReplicaResponse::Failed)),
             ReplicaCall::Fetch { ends, known } => {
-                let progress = ReplicaProgress::Follower { epoch, follower, ends };
+                let progress = ReplicaProgress::Follower { epoch, follower, ends, log_start: known.log_start };
                 if self.mailbox.send(Message::Replica(progress)).await.is_err() {
                     return Some(ReplicaResponse::NotLeading);
                 }
@@ -65,22 +67,24 @@ impl Partition {
         None
     }
 
-    /// Answers a fetch. The bytes are stored batches.
+    /// Answers a fetch, with stored batches if there are any.
     ///
     /// # Errors
     /// [`Error::Storage`] if the log cannot be read.
-    pub(crate) async fn read_for_follower(&self, epoch: LeaderEpoch, ends: LogEnds) -> Result<(ReplicaResponse, Bytes), Error> {
-        let role = RoleChange::Leading { epoch };
-        let (reader, log_end) = (self.reader.clone(), self.marks().log_end);
-        let read = move || reader.read(ends.log_end, log_end, FETCH_BYTES_MAX, ReadMode::Blocking);
-        let read = tokio::task::spawn_blocking(read).await.map_err(|error| Error::Internal(error.to_string()))??;
+    pub(crate) async fn read_for_follower(&self, epoch: LeaderEpoch, from: Offset) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
+        let end = self.marks().log_end;
+        // Files are read later, while they are sent. A truncation may shorten them before, but never puts other batches into them.
+        let found = if self.reader.bytes_from(from) >= FILE_BYTES_MIN {
+            find(&self.reader, from, end, FETCH_BYTES_MAX).await?.map(|(ranges, _)| BodyPart::Files(ranges))
+        } else {
+            find(&self.reader, from, end, FETCH_BYTES_MAX).await?.map(|(bytes, _)| BodyPart::Bytes(bytes))
+        };
         // Read after the batches: what a node reads that has become a follower meanwhile comes from another leader.
-        let now = self.marks();
-        let log_start = self.reader.log_start();
-        Ok(match read {
-            _ if now.role != role => (ReplicaResponse::NotLeading, Bytes::new()),
-            ReadResult::Batches { bytes, .. } => (ReplicaResponse::Batches { log_start, high_watermark: now.high_watermark }, bytes),
-            ReadResult::Trimmed | ReadResult::WouldBlock => (ReplicaResponse::Trimmed { log_start }, Bytes::new()),
+        let (now, log_start) = (self.marks(), self.reader.log_start());
+        Ok(match found {
+            _ if now.role != (RoleChange::Leading { epoch }) => (ReplicaResponse::NotLeading, None),
+            Some(batches) => (ReplicaResponse::Batches { log_start, high_watermark: now.high_watermark }, Some(batches)),
+            None => (ReplicaResponse::Trimmed { log_start }, None),
         })
     }
 }

@@ -89,8 +89,8 @@ impl Assignment {
 /// What a partition has heard of another replica.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum ReplicaProgress {
-    /// A follower has reported the ends of its log to the leader of `epoch`.
-    Follower { epoch: LeaderEpoch, follower: OnlineNode, ends: LogEnds },
+    /// A follower has reported the ends of its log to the leader of `epoch`. It has deleted the records before `log_start`.
+    Follower { epoch: LeaderEpoch, follower: OnlineNode, ends: LogEnds, log_start: u64 },
     /// The leader of `epoch` has told a follower its high watermark.
     Leader { epoch: LeaderEpoch, high_watermark: Offset },
 }

@@ -30,6 +30,20 @@ impl Partition {
         self.remove_segments(trim, Duration::ZERO, turn).await
     }
 
+    /// As [`Partition::trim`] on a leader, and waits until the in-sync followers have removed the records too.
+    ///
+    /// # Errors
+    /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends before: the next leader may still have the records.
+    pub(crate) async fn trim_replicas(self: &Arc<Self>, before: u64, turn: OwnedSemaphorePermit) -> Result<Offset, Error> {
+        let (role, mut offsets) = (self.marks().role, self.watch());
+        if role.refusal().is_some() {
+            return Err(Error::LeaderUnavailable);
+        }
+        let start = self.trim(before, turn).await?;
+        let ended = offsets.wait_for(|now| now.role != role || now.followers.is_none_or(|followers| followers.log_start >= before)).await;
+        if ended.is_ok_and(|now| now.role == role) { Ok(start) } else { Err(Error::WriteOutcomeUnknown) }
+    }
+
     /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. `turn` is returned then,
     /// or when the files are deleted. Once polled, it runs to its end.
     pub(crate) async fn expire(self: &Arc<Self>, turn: OwnedSemaphorePermit) {

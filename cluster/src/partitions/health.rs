@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidegate_storage::io::DiskSpace;
 use tidegate_types::{LeaderEpoch, TopicId};
 
+use super::lag::ReplicaLag;
 use super::registry::PartitionRegistry;
 use crate::faults::{Availability, Health};
 use crate::metadata::command::PartitionId;
@@ -20,7 +21,9 @@ impl PartitionRegistry {
     pub(crate) fn health(&self, topic: Option<TopicId>) -> Health {
         // The last write may have found the disk full after the last measurement.
         self.faults.set_disk_full(self.store.why_full());
-        self.faults.health(&self.metadata.borrow().image, topic)
+        let image = Arc::clone(&self.metadata.borrow().image);
+        self.faults.set_leaderless(&image);
+        self.faults.health(&image, topic)
     }
 
     /// The partitions that this node should lead and cannot, with the epochs that should end. A partition with a fault keeps its leader
@@ -41,10 +44,24 @@ impl PartitionRegistry {
     }
 
     pub(super) async fn watch_health(self: Arc<Self>) {
+        let mut lag = ReplicaLag::default();
         loop {
+            self.set_lag_metrics(&mut lag);
             tokio::time::sleep(CHECK_INTERVAL).await;
             self.check_disk().await;
         }
+    }
+
+    fn set_lag_metrics(&self, lag: &mut ReplicaLag) {
+        let topics = self.topics.load();
+        let slots = topics.iter().flat_map(|(id, open)| open.slots.iter().map(|(index, slot)| ((*id, *index), slot)));
+        let ends = slots.filter_map(|(id, slot)| {
+            let marks = slot.partition()?.marks();
+            Some((id, marks.log_end, marks.followers?.slowest_end))
+        });
+        let (records, time) = lag.sample(ends, tokio::time::Instant::now());
+        metrics::gauge!("tidegate_replica_lag_max_records").set(records as f64);
+        metrics::gauge!("tidegate_replica_lag_max_seconds").set(time);
     }
 
     /// Measures the free disk space and sets the metrics. `None` if it cannot be measured.
@@ -66,6 +83,7 @@ impl PartitionRegistry {
     pub(crate) fn set_health_metrics(&self) {
         metrics::gauge!("tidegate_disk_full").set(f64::from(u8::from(self.store.why_full().is_some())));
         let image = Arc::clone(&self.metadata.borrow().image);
+        self.faults.set_leaderless(&image);
         for (availability, partitions) in self.faults.count(&image) {
             metrics::gauge!("tidegate_partitions", "state" => availability.as_str()).set(partitions as f64);
         }
@@ -76,6 +94,9 @@ impl PartitionRegistry {
         let count = |is_counted: fn(&PartitionState) -> bool| image.partitions().filter(|(.., state)| is_counted(state)).count() as f64;
         let short = image.partitions().filter(|(topic, _, state)| state.in_sync.len() < state.in_sync_min(&topic.config)).count();
         metrics::gauge!("tidegate_cluster_under_min_isr_partitions").set(short as f64);
+        let is_at_min = |state: &PartitionState, min| state.in_sync.len() == min && state.is_under_replicated();
+        let at_min = image.partitions().filter(|(topic, _, state)| is_at_min(state, state.in_sync_min(&topic.config))).count();
+        metrics::gauge!("tidegate_cluster_at_min_isr_partitions").set(at_min as f64);
         metrics::gauge!("tidegate_cluster_offline_partitions").set(count(|partition| partition.leader.is_none()));
         metrics::gauge!("tidegate_cluster_under_replicated_partitions").set(count(PartitionState::is_under_replicated));
     }

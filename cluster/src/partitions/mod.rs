@@ -15,6 +15,7 @@ mod capacity;
 mod checkpoints;
 mod compaction;
 mod health;
+mod lag;
 mod reconcile;
 pub(crate) mod registry;
 mod replication;

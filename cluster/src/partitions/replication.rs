@@ -2,11 +2,10 @@
 
 use std::sync::Arc;
 
-use bytes::Bytes;
-
 use super::registry::PartitionRegistry;
 use super::session::Ready;
 use crate::partition::Partition;
+use crate::peer::body::{BodyPart, PeerBody};
 use crate::peer::message::{self, PeerError, PeerRequest, PeerResponse, parse};
 use crate::peer::replication::{
     CallResult, EXCHANGE_BYTES_MAX, EXCHANGE_CALLS_MAX, Exchange, ReplicaCall, ReplicaRequest, ReplicaResponse,
@@ -14,11 +13,16 @@ use crate::peer::replication::{
 
 impl PartitionRegistry {
     /// Answers an exchange.
-    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerResponse {
-        PeerResponse { from: self.context.links.node(), result: self.exchange(request).await }
+    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerBody {
+        let (result, batches) = match self.exchange(request).await {
+            Ok((results, batches)) => (Ok(message::frame(&results, &[])), batches),
+            Err(error) => (Err(error), Vec::new()),
+        };
+        let head = PeerResponse { from: self.context.links.node(), result }.encode();
+        PeerBody(std::iter::once(BodyPart::Bytes(head)).chain(batches).collect())
     }
 
-    async fn exchange(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+    async fn exchange(&self, request: &PeerRequest) -> Result<(Vec<CallResult>, Vec<BodyPart>), PeerError> {
         if request.to != self.context.links.node() {
             return Err(PeerError::NotMe);
         }
@@ -37,27 +41,35 @@ impl PartitionRegistry {
         let session = self.sessions.get(follower, session).ok_or(PeerError::OldSession)?;
         calls.into_iter().for_each(|(call, request)| session.add(call, request, self.find(&request)));
         session.wait().await;
-        let (mut results, mut batches) = (Vec::new(), Vec::new());
-        while results.len() < EXCHANGE_CALLS_MAX && batches.len() < EXCHANGE_BYTES_MAX {
+        let (mut results, mut batches, mut total) = (Vec::new(), Vec::new(), 0);
+        while results.len() < EXCHANGE_CALLS_MAX && total < EXCHANGE_BYTES_MAX {
             let Some(ready) = session.take() else { break };
             let (response, stored) = self.respond(&ready).await;
-            results.push(CallResult { call: ready.call, response, bytes: stored.len() });
-            batches.extend_from_slice(&stored);
+            let bytes = stored.as_ref().map_or(0, |stored| usize::try_from(stored.bytes()).unwrap_or(usize::MAX));
+            results.push(CallResult { call: ready.call, response, bytes });
+            batches.extend(stored.filter(|_| bytes > 0).inspect(count_sent));
+            total += bytes;
         }
-        Ok(message::frame(&results, &batches))
+        Ok((results, batches))
     }
 
-    async fn respond(&self, ready: &Ready) -> (ReplicaResponse, Bytes) {
+    async fn respond(&self, ready: &Ready) -> (ReplicaResponse, Option<BodyPart>) {
         match (ready.response, ready.request.call, self.find(&ready.request)) {
             (None, ReplicaCall::Fetch { ends, .. }, Some(partition)) => {
-                let read = partition.read_for_follower(ready.request.leader_epoch, ends).await;
-                read.unwrap_or((ReplicaResponse::Failed, Bytes::new()))
+                partition.read_for_follower(ready.request.leader_epoch, ends.log_end).await.unwrap_or((ReplicaResponse::Failed, None))
             }
-            (response, ..) => (response.unwrap_or(ReplicaResponse::NotLeading), Bytes::new()),
+            (response, ..) => (response.unwrap_or(ReplicaResponse::NotLeading), None),
         }
     }
 
     fn find(&self, request: &ReplicaRequest) -> Option<Arc<Partition>> {
         self.replica(request.topic, request.partition)
+    }
+}
+
+/// Counts batches in memory. The connection counts those that it sends from files.
+fn count_sent(batches: &BodyPart) {
+    if let BodyPart::Bytes(bytes) = batches {
+        metrics::counter!("tidegate_replication_sent_bytes_total", "path" => "copy").increment(bytes.len() as u64);
     }
 }

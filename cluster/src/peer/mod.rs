@@ -1,5 +1,6 @@
 //! Calls between the nodes of a cluster: their encoding ([`message`]), their client, and the [`Transport`] that carries them.
 
+pub mod body;
 pub(crate) mod client;
 pub(crate) mod link;
 pub mod message;

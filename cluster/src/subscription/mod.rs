@@ -33,7 +33,7 @@ pub use self::key_index::LatestOffsets;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
 pub use self::position::{OffsetAnswer, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};
-pub(crate) use self::read::{Batches, blocking, read};
+pub(crate) use self::read::{Batches, blocking, find, read};
 use crate::error::Error;
 use crate::fetch_wait::FetchWait;
 use crate::forward::Log;

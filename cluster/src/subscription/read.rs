@@ -132,6 +132,19 @@ pub(crate) async fn read<T: Batches>(
 ) -> Result<Option<(T, Offset)>, Error> {
     let bytes_left = usize::try_from(reader.bytes_from(start)).unwrap_or(usize::MAX);
     let mut permit = in_flight.admit(T::memory(bytes_left.min(max_bytes)))?;
+    let Some((batches, next_offset)) = find::<T>(reader, start, upper, max_bytes).await? else { return Ok(None) };
+    // A single batch may be larger than `max_bytes`.
+    permit.grow(T::memory(batches.length()).saturating_sub(permit.amount()))?;
+    Ok(Some((batches.counted(permit), next_offset)))
+}
+
+/// As [`read`], for a caller that limits its memory itself.
+pub(crate) async fn find<T: Batches>(
+    reader: &LogReader,
+    start: Offset,
+    upper: Offset,
+    max_bytes: usize,
+) -> Result<Option<(T, Offset)>, Error> {
     let mut found = T::find(reader, start, upper, max_bytes, ReadMode::Cached)?;
     if matches!(found, Found::WouldBlock) {
         metrics::counter!("tidegate_cold_reads_total").increment(1);
@@ -139,11 +152,7 @@ pub(crate) async fn read<T: Batches>(
         found = blocking(move || T::find(&reader, start, upper, max_bytes, ReadMode::Blocking)).await?;
     }
     match found {
-        Found::Batches(batches, next_offset) => {
-            // A single batch may be larger than `max_bytes`.
-            permit.grow(T::memory(batches.length()).saturating_sub(permit.amount()))?;
-            Ok(Some((batches.counted(permit), next_offset)))
-        }
+        Found::Batches(batches, next_offset) => Ok(Some((batches, next_offset))),
         Found::Trimmed => Ok(None),
         Found::WouldBlock => Err(Error::Internal("a blocking read did not wait for the disk".to_owned())),
     }

@@ -7,7 +7,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Component, Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 mod contents;
 mod file;
@@ -28,6 +28,7 @@ use tree::{Node, ROOT, Tree};
 #[derive(Debug, Clone, Default)]
 pub struct Faulty {
     state: Arc<Mutex<State>>,
+    replanned: Arc<Condvar>,
 }
 
 #[derive(Debug, Default)]
@@ -185,6 +186,7 @@ impl Faulty {
         let mut state = self.state();
         state.random = SplitMix(plan.seed);
         state.plan = plan;
+        self.replanned.notify_all();
     }
 
     /// The number of steps so far.
@@ -237,7 +239,7 @@ impl Faulty {
         let boot = if crash == Crash::Kill { state.boot } else { state.boot + 1 };
         let (modified, time) = (state.modified.clone(), state.time);
         let next = State { files: files.collect(), modified, time, last_inode: state.last_inode, tree, boot, ..State::default() };
-        Self { state: Arc::new(Mutex::new(next)) }
+        Self { state: Arc::new(Mutex::new(next)), replanned: Arc::default() }
     }
 
     /// Changes one bit of a file, durably.

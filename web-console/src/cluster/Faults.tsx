@@ -9,6 +9,7 @@ import { TopicLink } from '../ui/Page';
 
 const TITLES: Record<string, Message> = {
   'partition-offline': 'A partition is offline',
+  'no-leader': 'A partition is offline',
   'partition-read-only': 'A partition takes no writes',
   'disk-full': 'The disk is full',
   'compaction-failed': 'A compaction has failed',

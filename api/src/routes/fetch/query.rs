@@ -86,6 +86,9 @@ pub(super) struct FetchQuery {
     /// Only records for which this CEL expression is true, such as `value.total > 100`.
     #[param(nullable = false, max_length = 2000)]
     filter: Option<String>,
+    /// The rack of the client. If an in-sync replica is there, the response names its node in `Preferred-Replica`.
+    #[param(nullable = false)]
+    pub(super) rack: Option<String>,
 }
 
 /// The batches to fetch. At most one of `offset`, `timestamp`, `tail` and `at` sets the start; the default is `at=earliest`.
@@ -118,6 +121,9 @@ pub(super) struct FetchBatchesQuery {
     /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
     #[param(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
     max_wait_ms: Option<u64>,
+    /// The rack of the client. If an in-sync replica is there, the response names its node in `Preferred-Replica`.
+    #[param(nullable = false)]
+    pub(super) rack: Option<String>,
 }
 
 pub(in crate::routes) const MAX_RECORDS_DEFAULT: usize = 500;
@@ -147,6 +153,7 @@ impl FetchQuery {
             max_bytes: self.max_bytes,
             min_bytes: self.min_bytes,
             max_wait_ms: self.max_wait_ms,
+            rack: None,
         };
         let mut request = batches.into_request(limits)?;
         let page = PageLimits { max_records, max_bytes: request.limits.max_bytes, format, filter };

@@ -10,7 +10,7 @@ const FIRST: PartitionIndex = PartitionIndex::new(0);
 
 /// A produce to one partition.
 #[derive(Debug)]
-pub(super) struct Sent(PendingProduce);
+pub(super) struct Sent(pub(super) PendingProduce);
 
 impl Sent {
     pub(super) async fn wait(self, timeout: Duration) -> Result<AppendReceipt, ProduceError> {
@@ -36,7 +36,12 @@ impl Node {
     }
 }
 
-fn submit(gateway: &Gateway, topic: &Topic, options: ProduceOptions, records: &[NewRecord<'_>]) -> Result<PendingProduce, ProduceError> {
+pub(super) fn submit(
+    gateway: &Gateway,
+    topic: &Topic,
+    options: ProduceOptions,
+    records: &[NewRecord<'_>],
+) -> Result<PendingProduce, ProduceError> {
     let mut produce = gateway.produce(topic, options)?;
     for record in records {
         produce.add_content(record.value.unwrap_or_default());

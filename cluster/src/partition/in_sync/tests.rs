@@ -61,8 +61,8 @@ fn replicated(followers: &InSync) -> Option<u64> {
 fn lagging_followers_leave() {
     let mut followers = leader_of(&[TWO, THREE]);
     assert_eq!(review(&mut followers, Instant::now, 0, 10), None);
-    followers.report((TWO, SINCE), ends(10));
-    followers.report((THREE, SINCE), ends(9));
+    followers.report((TWO, SINCE), ends(10), 0);
+    followers.report((THREE, SINCE), ends(9), 0);
     assert_eq!(review(&mut followers, much_later, 9, 20), Some((vec![THREE], vec![])));
     assert_eq!((review(&mut followers, much_later, 9, 20), replicated(&followers)), (None, Some(9)));
     followers.assign(&assignment(&[TWO], 1));
@@ -75,12 +75,12 @@ fn lagging_followers_leave() {
 #[test]
 fn followers_join_when_they_have_caught_up() {
     let mut followers = leader_of(&[TWO]);
-    followers.report((TWO, SINCE), ends(50));
+    followers.report((TWO, SINCE), ends(50), 0);
     for (since, end) in [(SINCE, 9), (SINCE - 1, 10)] {
-        followers.report((THREE, since), ends(end));
+        followers.report((THREE, since), ends(end), 0);
         assert_eq!((review(&mut followers, Instant::now, 10, 50), replicated(&followers)), (None, Some(50)));
     }
-    followers.report((THREE, SINCE), ends(10));
+    followers.report((THREE, SINCE), ends(10), 0);
     assert_eq!(review(&mut followers, Instant::now, 10, 50), Some((vec![], vec![(THREE, SINCE)])));
     followers.assign(&assignment(&[TWO], 0));
     assert_eq!(replicated(&followers), Some(10), "the controller may have added it");

@@ -16,7 +16,7 @@ pub struct FaultPlan {
     pub capacity: Option<u64>,
     /// How many bytes of the capacity each directory entry takes.
     pub entry_bytes: u64,
-    /// How long each sync takes.
+    /// How long each sync takes. With [`Duration::MAX`] it takes until there is another plan.
     pub sync_delay: Duration,
     /// How long each write takes.
     pub write_delay: Duration,

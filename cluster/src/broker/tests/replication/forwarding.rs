@@ -1,0 +1,101 @@
+//! Requests to nodes that do not lead, or stop leading.
+
+use super::super::*;
+use super::cluster::{Cluster, FIRST, offset_of, until};
+use super::world::{A, B, C, id};
+use crate::ProduceOptions;
+
+/// A node with old metadata calls the old leader, which writes nothing. The append reaches the new leader when the node knows of it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_with_old_metadata_finds_the_new_leader() {
+    let cluster = Cluster::start(3, &[]).await;
+    cluster.shared.isolate(&[C]);
+    let epoch = cluster.elect(B).await;
+    cluster.until(A, "A follows", |now| now.role.epoch() == Some(epoch)).await;
+    let sent = cluster.submit(C, "m1", ProduceOptions::default());
+    until("C has called twice", cluster.way(C, A).subscribe().wait_for(|way| way.forwarded > 1)).await.unwrap();
+    cluster.shared.isolate(&[]);
+    assert_eq!((offset_of(sent).await, cluster.converged().await), (Ok(0), vec!["m1".to_owned()]));
+    cluster.stop().await;
+}
+
+/// An append that the leader may have written is sent again only if the next leader can recognise it.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_without_an_answer_is_not_written_twice() {
+    for is_numbered in [false, true] {
+        let cluster = Cluster::start(3, &[]).await;
+        // The leader waits for C, and B has the record.
+        cluster.cut(&[(C, A)]);
+        let sent = if is_numbered { cluster.submit_numbered(B, 0) } else { cluster.submit(B, "0", ProduceOptions::default()) };
+        cluster.until(B, "B has the record", |now| now.log_end.get() == 1).await;
+        cluster.elect(B).await;
+        assert_eq!(offset_of(sent).await, if is_numbered { Ok(0) } else { Err(ErrorCode::WriteTimeout) });
+        assert_eq!(cluster.converged().await, ["0"]);
+        cluster.stop().await;
+    }
+}
+
+/// An append waits for a leader as long as its request, and is never written afterwards.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_append_waits_for_a_leader_until_its_timeout() {
+    let cluster = Cluster::start(2, &[]).await;
+    cluster.cut(&[(B, A)]);
+    let within = |timeout| ProduceOptions { timeout: Some(timeout), ..ProduceOptions::default() };
+    let (late, patient) = (cluster.submit(B, "late", within(Duration::from_millis(50))), cluster.submit(B, "patient", within(LONG)));
+    assert_eq!(late.wait(Duration::from_secs(5)).await.unwrap_err().code(), ErrorCode::LeaderUnavailable);
+    cluster.cut(&[]);
+    assert_eq!((offset_of(patient).await, cluster.converged().await), (Ok(0), vec!["patient".to_owned()]));
+    cluster.stop().await;
+}
+
+/// The leader holds a sequence until the earlier ones arrive. They pass it in the queue of the forwarding node.
+#[tokio::test(flavor = "multi_thread")]
+async fn sequences_that_were_overtaken_are_forwarded_at_once() {
+    let cluster = Cluster::start(2, &[]).await;
+    assert_eq!(offset_of(cluster.submit_numbered(B, 0)).await, Ok(0));
+    let mut sent = Vec::new();
+    for (calls, sequence) in (2..).zip([3, 2, 1]) {
+        sent.push((sequence, cluster.submit_numbered(B, sequence)));
+        until("the append is forwarded", cluster.way(B, A).subscribe().wait_for(|way| way.forwarded >= calls)).await.unwrap();
+    }
+    for (sequence, sent) in sent {
+        assert_eq!(offset_of(sent).await, Ok(sequence.try_into().unwrap()));
+    }
+    cluster.stop().await;
+}
+
+/// An append that is queued when the leadership ends goes to the new leader, unless later requests could have passed it.
+#[tokio::test(flavor = "multi_thread")]
+async fn queued_appends_follow_the_leadership() {
+    let cluster = Cluster::start(2, &[]).await;
+    let ((release, released), (begin, begun)) = (std::sync::mpsc::channel::<()>(), tokio::sync::oneshot::channel());
+    let partition = cluster.partition(A, FIRST);
+    let busy = tokio::spawn(async move { partition.with_log(move |_| (begin.send(()), released.recv())).await.map(|_| ()) });
+    begun.await.unwrap();
+    let pipelined = cluster.submit(A, "pipelined", ProduceOptions { is_pipelined: true, ..ProduceOptions::default() });
+    let single = cluster.submit(A, "single", ProduceOptions::default());
+    cluster.elect(B).await;
+    cluster.brokers[A].partitions().wait_for_version(cluster.brokers[A].metadata().version).await;
+    drop(release);
+    busy.await.unwrap().unwrap();
+    assert_eq!((offset_of(pipelined).await, offset_of(single).await), (Err(ErrorCode::LeaderUnavailable), Ok(0)));
+    assert_eq!(cluster.converged().await, ["single"]);
+    cluster.stop().await;
+}
+
+/// A node without a replica reads from the follower in its rack, and from the leader if that follower does not answer.
+#[tokio::test(flavor = "multi_thread")]
+async fn records_are_read_in_the_rack() {
+    let cluster = Cluster::start(3, &[]).await;
+    cluster.shared.decide(Command::Reassign { moves: vec![((cluster.topic.id, FIRST), vec![id(A), id(B)])], throttle: None });
+    cluster.brokers[C].partitions().wait_for_version(cluster.brokers[C].metadata().version).await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+    cluster.until(B, "B has the record", |now| now.is_matched).await;
+    let calls = || [A, B].map(|to| cluster.way(C, to).borrow().forwarded);
+    assert_eq!(cluster.fetch(C, 0).await.unwrap(), ["m1"]);
+    // The leader is asked for its offsets, and perhaps watched.
+    assert!(matches!(calls(), [1 | 2, 1]), "{:?}", calls());
+    cluster.cut(&[(C, B)]);
+    assert_eq!(cluster.fetch(C, 0).await.unwrap(), ["m1"]);
+    cluster.stop().await;
+}

@@ -1,0 +1,44 @@
+//! How far the followers of this node's partitions are behind. The leader measures it, because a follower that is stalled cannot.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use tidegate_types::Offset;
+use tokio::time::Instant;
+
+use crate::metadata::command::PartitionId;
+
+/// For each partition with a follower that is behind: an end of the leader's log that it has not reached, and since when.
+#[derive(Debug, Default)]
+pub(super) struct ReplicaLag(HashMap<PartitionId, (Offset, Instant)>);
+
+impl ReplicaLag {
+    /// Takes the log end of each leader and of its slowest follower. Returns the largest lag, in records and in time.
+    pub(super) fn sample(&mut self, ends: impl Iterator<Item = (PartitionId, Offset, Offset)>, now: Instant) -> (u64, Duration) {
+        let (mut records, before) = (0, std::mem::take(&mut self.0));
+        for (id, leader, follower) in ends.filter(|(_, leader, follower)| follower < leader) {
+            records = records.max(leader.since(follower));
+            self.0.insert(id, before.get(&id).copied().filter(|(target, _)| follower < *target).unwrap_or((leader, now)));
+        }
+        (records, self.0.values().map(|(_, since)| now - *since).max().unwrap_or_default())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_types::{PartitionIndex, TopicId};
+
+    use super::*;
+
+    /// A follower that is always a little behind has no lag in time. One that stands still has.
+    #[test]
+    fn time_counts_while_an_earlier_end_is_not_reached() {
+        let (mut lag, start, id) = (ReplicaLag::default(), Instant::now(), (TopicId::new(uuid::Uuid::nil()), PartitionIndex::new(0)));
+        let samples = [(10, 8, (2, 0)), (20, 15, (5, 0)), (30, 15, (15, 1)), (30, 19, (11, 2)), (30, 30, (0, 0))];
+        for (second, (leader, follower, expected)) in (0..).zip(samples) {
+            let ends = (id, Offset::new(leader).unwrap(), Offset::new(follower).unwrap());
+            let (records, time) = lag.sample([ends].into_iter(), start + Duration::from_secs(second));
+            assert_eq!((records, time.as_secs()), expected, "second {second}");
+        }
+    }
+}
