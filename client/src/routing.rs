@@ -11,7 +11,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
 use reqwest::{Method, Url};
@@ -30,6 +30,8 @@ use crate::transport::Transport;
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
 /// The time that a server has to describe a topic while others can still be asked. The last one has the time limit of a call.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long reads go to the leader after a follower has failed.
+const AVOID_TIME: Duration = Duration::from_secs(300);
 
 /// The leaders of a topic's partitions.
 #[derive(Debug)]
@@ -84,6 +86,8 @@ impl TopicRoute {
 pub(crate) struct Router {
     transport: Transport,
     rack: Option<String>,
+    /// When each follower has last failed.
+    avoided: Mutex<HashMap<Url, Instant>>,
     topics: RwLock<HashMap<Arc<str>, Arc<TopicRoute>>>,
     /// Held during a refresh. Others wait for its result instead of sending the same requests.
     refreshing: tokio::sync::Mutex<()>,
@@ -91,7 +95,7 @@ pub(crate) struct Router {
 
 impl Router {
     pub(crate) fn new(transport: Transport, rack: Option<String>) -> Self {
-        Self { transport, rack, topics: RwLock::default(), refreshing: tokio::sync::Mutex::default() }
+        Self { transport, rack, avoided: Mutex::default(), topics: RwLock::default(), refreshing: tokio::sync::Mutex::default() }
     }
 
     pub(crate) const fn transport(&self) -> &Transport {
@@ -206,19 +210,17 @@ impl Router {
         self.send_until(end, server, call).await
     }
 
-    /// Sends a read to the follower in the client's rack, or else to the leader. After a failure of the follower, reads go to the leader
-    /// until the route is refreshed.
+    /// Sends a read to the follower in the client's rack, or else to the leader.
     pub(crate) async fn send_to_replica(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
-        let route = self.known(topic).filter(|route| !route.is_doubtful.load(Ordering::Relaxed));
-        let Some((route, follower)) = route.as_ref().and_then(|route| Some((route, route.followers.get(&partition)?))) else {
-            return self.send_to_leader(topic, partition, call).await;
-        };
-        let answer = self.transport.send_to_follower(follower, call).await;
-        if answer.as_ref().is_err_and(|error| reaction(error, true) != Reaction::Fail) {
-            route.is_doubtful.store(true, Ordering::Relaxed);
-            return self.send_to_leader(topic, partition, call).await;
+        let avoided = || self.avoided.lock().unwrap_or_else(PoisonError::into_inner);
+        let follower = self.known(topic).and_then(|route| route.followers.get(&partition).cloned());
+        if let Some(follower) = follower.filter(|follower| avoided().get(follower).is_none_or(|since| since.elapsed() > AVOID_TIME)) {
+            match self.transport.send_to_follower(&follower, call).await {
+                Err(error) if reaction(&error, true) != Reaction::Fail => _ = avoided().insert(follower, Instant::now()),
+                answer => return answer,
+            }
         }
-        answer
+        self.send_to_leader(topic, partition, call).await
     }
 
     async fn send_until(&self, end: Deadline, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {

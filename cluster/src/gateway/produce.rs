@@ -202,11 +202,14 @@ impl<'g> Produce<'g> {
             return self.search(refusal, stamp, stamps);
         }
         let (next_sequence, is_keyed, now) = (self.next_sequence(stamp), self.options.identity.is_key(), broker.now());
-        let may_redirect = !self.options.is_pipelined && !broker.leaders().is_alone();
+        // With `acks=none` the request ends before its records are written, and the client may send the next one.
+        let is_awaited = self.options.acks != Acks::None;
+        let timeout = self.options.timeout.filter(|_| is_awaited);
+        let may_redirect = is_awaited && !self.options.is_pipelined && !broker.leaders().is_alone();
         let mut slots = Vec::with_capacity(self.parts.len().max(1));
         for (partition, payload) in payloads(self.parts, &stamps, self.batches, self.options.partition) {
             let bytes = payload_bytes(&payload);
-            let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), self.options.timeout);
+            let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), timeout);
             let slot = match self.gateway.led_here(&self.topic, partition)? {
                 Some(open) => {
                     check_keys(&open, payload.stamps(), now)?;

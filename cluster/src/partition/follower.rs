@@ -162,11 +162,12 @@ impl Follower {
     /// Takes the leader's high watermark, and removes the records that the leader has removed.
     async fn follow_offsets(&self, log_start: Offset, high_watermark: Offset) -> Result<(), FollowError> {
         let partition = self.partition()?;
-        let progress = ReplicaProgress::Leader { epoch: self.epoch, high_watermark };
+        let progress = ReplicaProgress::Leader { epoch: self.epoch, log_start, high_watermark };
         partition.mailbox.send(Message::Replica(progress)).await.map_err(|_| FollowError::Closed)?;
         if log_start > partition.reader.log_start() {
             let turn = Arc::clone(&partition.context.trims).acquire_owned().await.map_err(|_| FollowError::Closed)?;
             partition.trim(log_start.get(), turn).await?;
+            partition.mailbox.send(Message::Replica(progress)).await.map_err(|_| FollowError::Closed)?;
         }
         Ok(())
     }

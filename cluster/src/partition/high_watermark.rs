@@ -77,6 +77,7 @@ impl HighWatermark {
             followers: None,
         };
         let mut high_watermark = Self { durability, offsets, followers: InSync::default() };
+        high_watermark.set_log_start(log_start);
         high_watermark.set_replicas(assignment);
         high_watermark
     }
@@ -101,7 +102,8 @@ impl HighWatermark {
     /// Begins another role, or another epoch.
     pub(super) fn begin(&mut self, assignment: &Assignment) {
         self.offsets = PartitionOffsets { role: assignment.role, role_start: self.offsets.log_end, is_matched: false, ..self.offsets };
-        self.followers = InSync::default();
+        let log_start = std::mem::take(&mut self.followers).log_start;
+        self.followers.log_start = log_start;
         self.set_replicas(assignment);
     }
 
@@ -131,9 +133,10 @@ impl HighWatermark {
         self.followers.review(review, self.durability, high_watermark.max(role_start.min(log_end)), log_end)
     }
 
-    /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated its log.
-    pub(super) fn set_leaders(&mut self, high_watermark: Offset) {
-        self.offsets.is_matched = true;
+    /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated its log. Its
+    /// records before the leader's `log_start` may still be other ones.
+    pub(super) fn set_leaders(&mut self, log_start: Offset, high_watermark: Offset) {
+        self.offsets.is_matched |= self.followers.log_start >= log_start.get();
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));
     }
 
@@ -162,6 +165,11 @@ impl HighWatermark {
         let high_watermark = before.high_watermark.min(log_end);
         self.offsets = PartitionOffsets { high_watermark, log_end, synced_end, ..before };
         self.update();
+    }
+
+    /// Takes the start of this node's log.
+    pub(super) fn set_log_start(&mut self, log_start: Offset) {
+        self.followers.log_start = log_start.get();
     }
 
     /// Takes the topic's new durability. Records that could be read before can still be read.
@@ -216,7 +224,7 @@ mod tests {
         assert_eq!(replicated.get(), offset(9));
         replicated.begin(&assignment(RoleChange::Following { leader: Some(two), epoch: LeaderEpoch::new(2) }, &[]));
         replicated.advance(offset(12), offset(12));
-        replicated.set_leaders(offset(20));
+        replicated.set_leaders(Offset::ZERO, offset(20));
         assert_eq!(replicated.get(), offset(12), "a follower has no more than its log");
         replicated.begin(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(3) }, &[two]));
         assert_eq!((replicated.get(), replicated.offsets().is_ready()), (offset(12), true));

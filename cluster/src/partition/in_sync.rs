@@ -50,12 +50,12 @@ struct Follower {
     is_joining: bool,
     /// The ends of its log, and the metadata entry that had put its node online when it reported them.
     reported: Option<(LogEnds, u64)>,
-    /// Whether it has reported nothing since it was proposed to leave. Its last report may still reach a high watermark that cannot move.
-    is_silent: bool,
+    /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark that cannot move.
+    is_stuck: bool,
     /// It has deleted the records before this offset.
     log_start: u64,
-    /// An end of the leader's log that it has not reached, and since when.
-    behind: Option<(Offset, Instant)>,
+    /// A start and an end of the leader's log that it has not both reached, and since when.
+    behind: Option<((u64, Offset), Instant)>,
 }
 
 impl Follower {
@@ -79,6 +79,8 @@ pub(super) struct InSync {
     partition_epoch: u32,
     /// Whether a proposal was made in this partition epoch.
     has_proposed: bool,
+    /// The start of the leader's log.
+    pub(super) log_start: u64,
 }
 
 impl InSync {
@@ -96,7 +98,8 @@ impl InSync {
     /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
     pub(super) fn report(&mut self, (node, online_since): OnlineNode, ends: LogEnds, log_start: u64) {
         if let Some(follower) = self.followers.get_mut(&node) {
-            (follower.reported, follower.log_start, follower.is_silent) = (Some((ends, online_since)), log_start, false);
+            follower.is_stuck &= follower.reported == Some((ends, online_since)) && log_start <= follower.log_start;
+            (follower.reported, follower.log_start) = (Some((ends, online_since)), log_start);
         }
     }
 
@@ -124,8 +127,8 @@ impl InSync {
         self.shortage().is_none().then(|| electable.map(|follower| follower.end(durability)).fold(counted(own, durability), Offset::min))
     }
 
-    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what was the end of the leader's log. A follower joins if its
-    /// node is online and it has reached `complete`, below which all acknowledged records are.
+    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the leader's log. A follower
+    /// joins if its node is online and it has reached `complete`, below which all acknowledged records are.
     ///
     /// Also returns when to ask again, unless something happens before.
     pub(super) fn review(
@@ -142,17 +145,18 @@ impl InSync {
         let (mut leaving, mut joining, mut next) = (Vec::new(), Vec::new(), None::<Instant>);
         for (node, follower) in &mut self.followers {
             let end = follower.end(durability);
-            let still_behind = follower.behind.filter(|(target, _)| end < *target);
-            follower.behind = still_behind.or((end < log_end).then_some((log_end, now))).filter(|_| follower.is_in_sync);
+            let lacks = |((log_start, log_end), _): &((u64, Offset), Instant)| follower.log_start < *log_start || end < *log_end;
+            let behind = follower.behind.filter(lacks).or(Some(((self.log_start, log_end), now)).filter(lacks));
+            follower.behind = behind.filter(|_| follower.is_in_sync);
             match follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max) {
                 Some(deadline) if deadline <= now => {
-                    follower.is_silent = true;
+                    follower.is_stuck = true;
                     leaving.push(*node);
                 }
                 deadline => next = next.into_iter().chain(deadline).min(),
             }
             let online = follower.reported.map(|(_, since)| since).filter(|since| published.image.online_since(*node) == Some(*since));
-            if let Some(since) = online.filter(|_| !follower.is_in_sync && !follower.is_silent && end >= complete) {
+            if let Some(since) = online.filter(|_| !follower.is_in_sync && !follower.is_stuck && end >= complete) {
                 follower.is_joining = true;
                 joining.push((*node, since));
             }

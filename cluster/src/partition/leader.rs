@@ -112,8 +112,8 @@ impl Leader {
             (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, ends, log_start }) if of == epoch => {
                 self.high_watermark.set_replica(follower, ends, log_start);
             }
-            (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, high_watermark }) if of == epoch => {
-                self.high_watermark.set_leaders(high_watermark);
+            (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, log_start, high_watermark }) if of == epoch => {
+                self.high_watermark.set_leaders(log_start, high_watermark);
             }
             _ => {}
         }
@@ -240,6 +240,7 @@ impl Leader {
     /// Raises the high watermark after a change of the log. The appends below it are acknowledged by [`Leader::release`], when readers can
     /// see the new high watermark.
     pub(super) fn advance(&mut self, log: &PartitionLog) {
+        self.high_watermark.set_log_start(log.log_start());
         self.high_watermark.advance(log.log_end(), log.synced_end());
     }
 

@@ -12,7 +12,7 @@ use super::{Partition, PartitionOffsets};
 use crate::error::Error;
 use crate::peer::body::BodyPart;
 use crate::peer::replication::{FETCH_BYTES_MAX, KnownOffsets, LogEnds, ReplicaCall, ReplicaResponse};
-use crate::subscription::find;
+use crate::subscription::{FileRanges, find};
 
 /// How long a fetch waits for records when there are only new offsets to tell.
 const OFFSETS_DELAY: Duration = Duration::from_millis(50);
@@ -70,12 +70,17 @@ impl Partition {
     /// Answers a fetch, with stored batches if there are any.
     ///
     /// # Errors
-    /// [`Error::Storage`] if the log cannot be read.
+    /// [`Error::Storage`] or [`Error::Internal`] if the log cannot be read.
     pub(crate) async fn read_for_follower(&self, epoch: LeaderEpoch, from: Offset) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
         let end = self.marks().log_end;
         // Files are read later, while they are sent. A truncation may shorten them before, but never puts other batches into them.
         let found = if self.reader.bytes_from(from) >= FILE_BYTES_MIN {
-            find(&self.reader, from, end, FETCH_BYTES_MAX).await?.map(|(ranges, _)| BodyPart::Files(ranges))
+            let found = find::<FileRanges>(&self.reader, from, end, FETCH_BYTES_MAX).await?;
+            if let Some((ranges, _)) = &found {
+                // A read that fails while the response is sent would end the calls of all partitions.
+                ranges.load().await.map_err(|error| Error::Internal(format!("stored batches cannot be read: {error}")))?;
+            }
+            found.map(|(ranges, _)| BodyPart::Files(ranges))
         } else {
             find(&self.reader, from, end, FETCH_BYTES_MAX).await?.map(|(bytes, _)| BodyPart::Bytes(bytes))
         };

@@ -91,8 +91,8 @@ impl Assignment {
 pub(super) enum ReplicaProgress {
     /// A follower has reported the ends of its log to the leader of `epoch`. It has deleted the records before `log_start`.
     Follower { epoch: LeaderEpoch, follower: OnlineNode, ends: LogEnds, log_start: u64 },
-    /// The leader of `epoch` has told a follower its high watermark.
-    Leader { epoch: LeaderEpoch, high_watermark: Offset },
+    /// The leader of `epoch` has told a follower its offsets.
+    Leader { epoch: LeaderEpoch, log_start: Offset, high_watermark: Offset },
 }
 
 /// A node, and the index of the metadata entry that has put it online.

@@ -27,6 +27,16 @@ impl FileRanges {
         self.ranges.iter().all(|range| range.handle().is_some())
     }
 
+    /// Brings the ranges into the page cache, on a thread that may wait for the disk.
+    pub(crate) async fn load(&self) -> std::io::Result<()> {
+        for range in self.pieces(u64::MAX) {
+            if !range.is_cached()? {
+                tokio::task::spawn_blocking(move || range.load()).await??;
+            }
+        }
+        Ok(())
+    }
+
     /// The ranges in order, cut into pieces of at most `bytes_max` bytes. No piece is empty.
     pub fn pieces(&self, bytes_max: u64) -> Pieces {
         Pieces { ranges: Arc::clone(&self.ranges), next: 0, rest: None, bytes_max }

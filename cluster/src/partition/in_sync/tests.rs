@@ -87,3 +87,18 @@ fn followers_join_when_they_have_caught_up() {
     followers.assign(&assignment(&[TWO], 1));
     assert_eq!(replicated(&followers), Some(50), "it has not");
 }
+
+/// A follower that does not delete what the leader has deleted leaves too. It returns only after it has made progress.
+#[test]
+fn stuck_followers_stay_out() {
+    let mut followers = leader_of(&[TWO]);
+    followers.log_start = 4;
+    followers.report((TWO, SINCE), ends(10), 0);
+    assert_eq!(review(&mut followers, Instant::now, 10, 10), None);
+    assert_eq!(review(&mut followers, much_later, 10, 10), Some((vec![TWO], vec![])));
+    followers.assign(&assignment(&[], 1));
+    followers.report((TWO, SINCE), ends(10), 0);
+    assert_eq!(review(&mut followers, much_later, 10, 10), None);
+    followers.report((TWO, SINCE), ends(10), 4);
+    assert_eq!(review(&mut followers, much_later, 10, 10), Some((vec![], vec![(TWO, SINCE)])));
+}

@@ -73,6 +73,8 @@ async fn queued_appends_follow_the_leadership() {
     let busy = tokio::spawn(async move { partition.with_log(move |_| (begin.send(()), released.recv())).await.map(|_| ()) });
     begun.await.unwrap();
     let pipelined = cluster.submit(A, "pipelined", ProduceOptions { is_pipelined: true, ..ProduceOptions::default() });
+    let unawaited = cluster.submit(A, "unawaited", ProduceOptions { acks: Acks::None, ..ProduceOptions::default() });
+    unawaited.0.wait(LONG).await.unwrap();
     let single = cluster.submit(A, "single", ProduceOptions::default());
     cluster.elect(B).await;
     cluster.brokers[A].partitions().wait_for_version(cluster.brokers[A].metadata().version).await;
