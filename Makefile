@@ -98,7 +98,7 @@ bench-replicas: setup ## Measure one replica against three, and forwarded reques
 	$(CARGO) build $(SAME) --bins
 	@exec tests/bench-replicas.sh $(BIN)/tidegate
 
-faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records")
+faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut KEEP=1)
 	$(CARGO) build $(SAME) --bins
 	@exec $(BIN)/faults $(ARGS)
 

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use self::load::{Checked, Load};
 use crate::http;
-use crate::nodes::Nodes;
+use crate::nodes::{Network, Nodes};
 
 /// How a node fails.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,7 +76,7 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
     match fault {
         Fault::Kill => nodes.kill(victim)?,
         Fault::Pause => nodes.signal(victim, Signal::STOP)?,
-        Fault::Partition => nodes.cut_off(Some(victim)),
+        Fault::Partition => nodes.cut_off(victim)?,
     }
     if step == 0 {
         let is_controller = |node: &u8| at.look(*node, "/v1/cluster").is_some_and(|cluster| cluster["controller"] == *node);
@@ -90,7 +90,7 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
     match fault {
         Fault::Kill => nodes.start(victim)?,
         Fault::Pause => nodes.signal(victim, Signal::CONT)?,
-        Fault::Partition => nodes.cut_off(None),
+        Fault::Partition => nodes.network(|network| *network = Network::default())?,
     }
     // The node may still show what it knew before the fault.
     nodes.shows(others[0], "/v1/cluster", |cluster| cluster["nodes"][usize::from(victim) - 1]["state"] == "online")?;

@@ -8,6 +8,7 @@
 //! | [`cluster`] | nodes in this process, on port 0, in temporary directories |
 //! | [`process`] | the real binary as a child: start, signal, kill, start again |
 //! | [`nodes`] | a cluster of real processes, and a network between them that can be cut |
+//! | [`disk`] | their disks, which stall and lose power |
 //! | [`failover`] | nodes of such a cluster that fail again and again while clients write |
 //! | [`histories`] | writers and readers on all its nodes during faults, and the anomalies in what they saw |
 //! | [`proxy`] | a bad network in front of a node |
@@ -24,6 +25,7 @@
 pub mod chaos;
 pub mod churn;
 pub mod cluster;
+pub mod disk;
 pub mod failover;
 pub mod flights;
 pub mod histories;

@@ -5,9 +5,10 @@ mod links;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::Write as _;
-use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
@@ -17,6 +18,7 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 use self::links::Links;
+pub use self::links::Network;
 use crate::http::{Answer, Request, read_answer};
 
 /// The secret of all these clusters.
@@ -33,10 +35,14 @@ const PEER_PORT: u16 = 21_081;
 pub struct Addresses([u8; 2]);
 
 impl Addresses {
-    /// Addresses that no other cluster of this process has, and probably none of another process.
+    /// Addresses that no other cluster has. A process claims its range by listening on a port in it.
     pub fn new() -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(0);
-        Self([std::process::id().to_le_bytes()[0].clamp(1, 254), NEXT.fetch_add(1, Ordering::Relaxed)])
+        static RANGE: LazyLock<(u8, TcpListener)> = LazyLock::new(|| {
+            let claim = |range| Some((range, TcpListener::bind(Addresses([range, 0]).client(254)).ok()?));
+            (1..=254).cycle().skip(std::process::id() as usize % 254).take(254).find_map(claim).expect("a range of addresses is free")
+        });
+        Self([RANGE.0, NEXT.fetch_add(1, Ordering::Relaxed)])
     }
 
     /// A port of a node's address.
@@ -119,7 +125,7 @@ impl Nodes {
             let mut routes = Vec::new();
             for to in ids.iter().filter(|to| *to != from) {
                 let relay = at.at(*to, PEER_PORT + u16::from(*from));
-                links.add([*from, *to], relay, at.peer(*to))?;
+                links.add([*from, *to], relay, at.peer(*to));
                 routes.push(format!("{to}@{relay}"));
             }
             self.set(*from, "peer.routes", &routes.join(","));
@@ -128,11 +134,19 @@ impl Nodes {
         Ok(self)
     }
 
-    /// Stops all bytes between a node and the others, or with `None` lets them flow again. The bytes that were held arrive then.
-    pub fn cut_off(&self, node: Option<u8>) {
-        if let Some(links) = &self.links {
-            links.cut_off(node);
-        }
+    /// Changes the faults between the nodes.
+    pub fn network(&mut self, change: impl FnOnce(&mut Network)) -> anyhow::Result<()> {
+        Ok(self.links.as_mut().context("the nodes have no relays")?.change(change)?)
+    }
+
+    /// Stops all bytes between a node and the others.
+    pub fn cut_off(&mut self, node: u8) -> anyhow::Result<()> {
+        let others: Vec<_> = self.configs.keys().copied().filter(|other| *other != node).collect();
+        self.network(|network| others.into_iter().for_each(|other| network.cut(node, other)))
+    }
+
+    fn set_running(&mut self, node: u8, is_running: bool) -> anyhow::Result<()> {
+        Ok(self.links.iter_mut().try_for_each(|links| links.set_running(node, is_running))?)
     }
 
     /// Sets a key for the next start of a node. A node that is no founder joins through node 1.
@@ -163,7 +177,7 @@ impl Nodes {
         command.arg("serve").args(self.configs[&node].iter().flat_map(|(key, value)| ["--set".to_owned(), format!("{key}={value}")]));
         let log = fs::File::options().create(true).append(true).open(self.log_path(node))?;
         self.children.insert(node, command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?);
-        Ok(())
+        self.set_running(node, true)
     }
 
     /// Starts all configured nodes that are not running, and waits until the cluster is healthy. Returns the controller.
@@ -183,6 +197,8 @@ impl Nodes {
 
     /// Kills a node (`kill -9`), and waits until it has ended.
     pub fn kill(&mut self, node: u8) -> anyhow::Result<()> {
+        // The others call again as soon as their connections break, and must be refused then.
+        self.set_running(node, false)?;
         self.signal(node, Signal::KILL)?;
         self.ended(node).map(|_| ())
     }
@@ -193,7 +209,7 @@ impl Nodes {
         let ended = self.until(&format!("node {node} ends"), || child.try_wait().ok().flatten());
         // An error means that it has ended.
         let _ = (child.kill(), child.wait());
-        ended
+        self.set_running(node, false).and(ended)
     }
 
     pub fn data(&self, node: u8) -> PathBuf {

@@ -2,6 +2,7 @@
 
 mod any_node;
 mod dev;
+mod histories;
 mod joins;
 mod members;
 mod partitions;

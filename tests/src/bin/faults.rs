@@ -2,6 +2,9 @@
 //!
 //! Arguments: any of `kill`, `pause`, `partition`, `scale`, `leaders` and `records`; by default all. Environment variables: `ROUNDS` for
 //! each fault and kind of node, `TOPICS` with 10 partitions each for `scale`.
+//!
+//! `records` takes `MINUTES`, `SEED`, `EVENTS` (names with commas between them; by default all), and `ROUNDS` to end earlier. With `KEEP=1`
+//! it also keeps the history and the logs of a run without anomalies.
 
 #![expect(clippy::print_stdout, reason = "this is what whoever runs it reads")]
 
@@ -10,7 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
 use tidegate_tests::failover::{self, Account, Fault, load};
-use tidegate_tests::histories::{self, Event};
+use tidegate_tests::histories::{self, Event, Plan};
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::usage::{cpu_seconds, resident_mib};
 
@@ -38,9 +41,12 @@ fn main() -> anyhow::Result<()> {
                 scale(setting("TOPICS", 1_000)?)?;
                 continue;
             }
-            "leaders" | "records" => {
-                let events = if run == "leaders" { &[Event::Kill][..] } else { &Event::ALL };
-                println!("{}\n", histories::run(events, setting("ROUNDS", 100)?)?);
+            "leaders" => {
+                println!("{}\n", histories::run(&Plan { rounds: setting("ROUNDS", 100)?, ..Plan::once(&[Event::Kill]) })?);
+                continue;
+            }
+            "records" => {
+                records()?;
                 continue;
             }
             other => bail!("there is no run '{other}'"),
@@ -52,6 +58,26 @@ fn main() -> anyhow::Result<()> {
             Account::HEAD
         );
     }
+    Ok(())
+}
+
+/// Lets all events happen again and again, and checks each record.
+fn records() -> anyhow::Result<()> {
+    let names = std::env::var("EVENTS").unwrap_or_default();
+    let named = |name: &str| {
+        let event = Event::ALL.into_iter().find(|event| format!("{event:?}").eq_ignore_ascii_case(&name.replace('-', "")));
+        event.with_context(|| format!("there is no event '{name}', only {:?}", Event::ALL))
+    };
+    let events = if names.is_empty() { Event::ALL.to_vec() } else { names.split(',').map(named).collect::<anyhow::Result<_>>()? };
+    let plan = Plan {
+        rounds: setting("ROUNDS", usize::MAX)?,
+        duration: Duration::from_secs(60 * setting("MINUTES", 60)? as u64),
+        seed: setting("SEED", usize::try_from(std::time::UNIX_EPOCH.elapsed()?.as_micros())?)? as u64,
+        keeps_files: setting("KEEP", 0)? > 0,
+        ..Plan::once(&events)
+    };
+    println!("SEED={}; a fault that the cluster need not overcome lasts {:?}", plan.seed, plan.hold);
+    println!("{}\n", histories::run(&plan)?);
     Ok(())
 }
 

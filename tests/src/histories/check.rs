@@ -1,10 +1,29 @@
 //! What clients were told, held against the logs at the end. No I/O.
+//!
+//! The first seven kinds of anomalies have the names of Jepsen's workload for Kafka. Its other kinds need transactions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+
+/// The kinds of anomalies, and their meanings.
+pub(super) const KINDS: [(&str, &str); 11] = [
+    ("inconsistent-offsets", "two values were at one offset"),
+    ("lost-write", "a value was acknowledged or read, and the log goes on without it"),
+    ("unseen", "the log ends before a value that was acknowledged or read, or a reader never gets to the end"),
+    ("duplicate", "a value is in the logs twice"),
+    ("poll-skip", "a reader has left out an offset"),
+    ("nonmonotonic-poll", "a reader has gone back without joining its group again"),
+    ("nonmonotonic-send", "a later value of a writer has an earlier offset"),
+    ("wrong-offset", "a value is not at the offset where it was acknowledged or read"),
+    ("refused-write", "a value is in the log although its request had no effect"),
+    ("unknown-record", "nobody has sent this value to this partition"),
+    ("wrong-answer", "a redirect, a gap, or an error that no fault explains"),
+];
 
 /// What the writer of a value was told.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Outcome {
+pub(super) enum Outcome {
     /// It is at this offset.
     Acknowledged(u64),
     /// The request has had no effect.
@@ -12,57 +31,117 @@ pub enum Outcome {
     Unknown,
 }
 
-/// Each value is written once, to one partition.
-#[derive(Debug, Clone, Default)]
-pub struct History {
-    /// The partition and the outcome, by value.
-    pub writes: BTreeMap<u64, (usize, Outcome)>,
-    /// For each reader and partition, the offsets and values in the order in which they were read.
-    pub reads: BTreeMap<(&'static str, usize), Vec<(u64, u64)>>,
-    /// Answers that a client must never get.
-    pub wrong_answers: Vec<String>,
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Write {
+    pub(super) writer: &'static str,
+    pub(super) partition: usize,
+    pub(super) outcome: Outcome,
 }
 
-/// The reader that may get records again, because it reads in a group.
-pub const GROUP: &str = "group";
+/// What one reader has got from one partition.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Reads {
+    /// The offsets and values in the order in which they were read.
+    pub(super) records: Vec<(u64, u64)>,
+    /// The indexes of the first records after the reader has joined its group. Only these may go back.
+    pub(super) joins: BTreeSet<usize>,
+}
+
+/// Each value is written once, to one partition. The values of a writer grow.
+#[derive(Debug, Clone, Default)]
+pub(super) struct History {
+    pub(super) writes: BTreeMap<u64, Write>,
+    /// By reader and partition.
+    pub(super) reads: BTreeMap<(&'static str, usize), Reads>,
+    /// Answers that a client must never get.
+    pub(super) wrong_answers: Vec<String>,
+}
+
+/// The kind of an anomaly, and its details.
+pub(super) type Anomaly = (&'static str, String);
 
 impl History {
-    /// The anomalies, each beginning with its kind. `logs` has the values of each partition from offset 0.
-    pub fn anomalies(&self, logs: &[Vec<u64>]) -> Vec<String> {
-        let (mut found, mut places) = (self.wrong_answers.clone(), BTreeMap::new());
+    /// `logs` has the values of each partition from offset 0.
+    pub(super) fn anomalies(&self, logs: &[Vec<u64>]) -> Vec<Anomaly> {
+        let (mut found, mut places) = (Vec::from_iter(self.wrong_answers.iter().map(|it| ("wrong-answer", it.clone()))), BTreeMap::new());
         for (partition, log) in logs.iter().enumerate() {
-            for (offset, value) in (0_u64..).zip(log) {
-                found.extend(
-                    places.insert(*value, (partition, offset)).map(|first| format!("duplicate: {value} at {first:?} and {offset}")),
-                );
+            for (offset, value) in log.iter().enumerate() {
+                let place = || format!("{value} is at {partition}/{offset}");
+                found.extend(places.insert(*value, (partition, offset)).map(|first| ("duplicate", format!("{} and {first:?}", place()))));
                 match self.writes.get(value) {
-                    Some((_, Outcome::Refused)) => found.push(format!("refused write: {value} is at {partition}/{offset}")),
-                    Some((to, _)) if *to == partition => {}
-                    _ => found.push(format!("unknown record: {value} is at {partition}/{offset}")),
+                    Some(write) if write.outcome == Outcome::Refused => found.push(("refused-write", place())),
+                    Some(write) if write.partition == partition => {}
+                    _ => found.push(("unknown-record", place())),
                 }
             }
         }
-        let at = |partition: usize, offset: u64| logs[partition].get(usize::try_from(offset).ok()?).copied();
-        for (value, (partition, outcome)) in &self.writes {
-            let Outcome::Acknowledged(offset) = *outcome else { continue };
-            if at(*partition, offset) != Some(*value) {
-                let kind = if places.contains_key(value) { "wrong offset" } else { "lost write" };
-                found.push(format!("{kind}: {value} was acknowledged at {partition}/{offset}"));
+        let read = self.reads.iter().flat_map(|((reader, of), reads)| reads.records.iter().map(|(at, value)| (*reader, *of, *at, *value)));
+        let mut reported = BTreeSet::new();
+        for (client, partition, offset, value) in self.acknowledged().chain(read) {
+            let there = usize::try_from(offset).ok().and_then(|offset| logs[partition].get(offset));
+            if there != Some(&value) && reported.insert((partition, offset, value)) {
+                let details = format!("{client} was told that {value} is at {partition}/{offset}, where the log has {there:?}");
+                found.extend(there.map(|_| ("inconsistent-offsets", details.clone())));
+                let missing = if there.is_some() { "lost-write" } else { "unseen" };
+                found.push((if places.contains_key(&value) { "wrong-offset" } else { missing }, details));
             }
+        }
+        let mut last = BTreeMap::new();
+        for (writer, partition, offset, value) in self.acknowledged() {
+            let before = last.insert((writer, partition), offset).filter(|before| *before >= offset);
+            found.extend(before.map(|it| ("nonmonotonic-send", format!("{writer} has {value} at {partition}/{offset}, after {it}"))));
         }
         for ((reader, partition), reads) in &self.reads {
-            let mut next = 0;
-            for (offset, value) in reads {
-                let kind = match *offset {
-                    _ if at(*partition, *offset) != Some(*value) => "inconsistent read",
-                    offset if offset > next => "skipped record",
-                    offset if offset < next && *reader != GROUP => "repeated record",
-                    _ => "",
-                };
-                found.extend((!kind.is_empty()).then(|| format!("{kind}: {reader} got {value} at {partition}/{offset}")));
-                next = next.max(offset + 1);
-            }
+            let of_reader = reads.anomalies(logs[*partition].len() as u64).into_iter();
+            found.extend(of_reader.map(|(kind, details)| (kind, format!("{reader} in partition {partition}: {details}"))));
         }
+        found
+    }
+
+    /// The writer, partition, offset and value of each acknowledgement, in the order of the values.
+    pub(super) fn acknowledged(&self) -> impl DoubleEndedIterator<Item = (&'static str, usize, u64, u64)> {
+        self.writes.iter().filter_map(|(value, write)| match write.outcome {
+            Outcome::Acknowledged(offset) => Some((write.writer, write.partition, offset, *value)),
+            Outcome::Refused | Outcome::Unknown => None,
+        })
+    }
+
+    /// All operations. Each client's are in their order.
+    pub(super) fn operations(&self) -> impl Iterator<Item = Value> {
+        let sends = self.writes.iter().map(|(value, write)| {
+            let (kind, offset) = match write.outcome {
+                Outcome::Acknowledged(offset) => ("ok", Some(offset)),
+                Outcome::Refused => ("fail", None),
+                Outcome::Unknown => ("info", None),
+            };
+            json!({"process": write.writer, "op": "send", "type": kind, "partition": write.partition, "offset": offset, "value": value})
+        });
+        let polls = self.reads.iter().flat_map(|((reader, partition), reads)| {
+            reads.records.iter().enumerate().map(move |(index, (offset, value))| {
+                let joined = reads.joins.contains(&index);
+                json!({"process": reader, "op": "poll", "joined": joined, "partition": partition, "offset": offset, "value": value})
+            })
+        });
+        sends.chain(polls)
+    }
+}
+
+impl Reads {
+    /// The offset after the last record that was read.
+    pub(super) fn next(&self) -> u64 {
+        self.records.last().map_or(0, |(offset, _)| offset.saturating_add(1))
+    }
+
+    fn anomalies(&self, end: u64) -> Vec<Anomaly> {
+        let (mut found, mut next, mut furthest) = (Vec::new(), 0, 0);
+        for (index, (offset, _)) in self.records.iter().enumerate() {
+            if *offset != next && !(self.joins.contains(&index) && *offset <= furthest) {
+                found.push((if *offset > next { "poll-skip" } else { "nonmonotonic-poll" }, format!("got {offset} in place of {next}")));
+            }
+            next = offset.saturating_add(1);
+            furthest = furthest.max(next);
+        }
+        found.extend((furthest < end).then(|| ("unseen", format!("got nothing from {furthest} to {end}"))));
         found
     }
 }
@@ -75,22 +154,34 @@ mod tests {
     /// Each kind of anomaly is found, and a correct history has none.
     #[test]
     fn each_anomaly_is_found() {
-        let writes = [(10, Acknowledged(0)), (11, Unknown), (12, Refused), (13, Unknown)].map(|(value, outcome)| (value, (0, outcome)));
-        for (log, reader, reads, kind) in [
-            (&[10, 11][..], "fetch", &[(0, 10), (1, 11)][..], None),
-            (&[10, 11], GROUP, &[(0, 10), (0, 10), (1, 11)], None),
-            (&[11], "fetch", &[], Some("lost write")),
-            (&[11, 10], "fetch", &[], Some("wrong offset")),
-            (&[10, 11, 11], "fetch", &[], Some("duplicate")),
-            (&[10, 12], "fetch", &[], Some("refused write")),
-            (&[10, 99], "fetch", &[], Some("unknown record")),
-            (&[10, 11], "fetch", &[(0, 10), (1, 13)], Some("inconsistent read")),
-            (&[10, 11], GROUP, &[(1, 11)], Some("skipped record")),
-            (&[10, 11], "fetch", &[(0, 10), (0, 10)], Some("repeated record")),
+        let mut shown = BTreeSet::new();
+        // The log, the outcome of the value 11, a reader's records, the index at which it has joined, and the anomalies.
+        for (log, outcome, records, join, kinds) in [
+            (&[10, 11][..], Acknowledged(1), &[(0, 10), (1, 11)][..], 0, &[][..]),
+            (&[10, 11], Unknown, &[(0, 10), (0, 10), (1, 11)], 1, &[]),
+            (&[11], Unknown, &[], 0, &["inconsistent-offsets", "lost-write"]),
+            (&[10, 11], Unknown, &[(0, 10), (1, 13)], 0, &["inconsistent-offsets", "lost-write"]),
+            (&[11, 10], Unknown, &[], 0, &["inconsistent-offsets", "wrong-offset"]),
+            (&[10], Acknowledged(1), &[], 0, &["unseen"]),
+            (&[10, 11], Unknown, &[(0, 10)], 0, &["unseen"]),
+            (&[10, 11, 11], Unknown, &[], 0, &["duplicate"]),
+            (&[10, 11], Refused, &[], 0, &["refused-write"]),
+            (&[10, 99], Unknown, &[], 0, &["unknown-record"]),
+            (&[10, 11], Unknown, &[(1, 11)], 0, &["poll-skip"]),
+            (&[10, 11], Unknown, &[(0, 10), (0, 10), (1, 11)], 0, &["nonmonotonic-poll"]),
+            (&[10, 13, 11], Acknowledged(2), &[], 0, &["nonmonotonic-send"]),
+            (&[10], Unknown, &[], 0, &["wrong-answer"]),
         ] {
-            let history = History { writes: writes.into(), reads: [((reader, 0), reads.to_vec())].into(), wrong_answers: Vec::new() };
-            let found = history.anomalies(&[log.to_vec()]);
-            assert_eq!(Vec::from_iter(found.iter().filter_map(|text| text.split(':').next())), Vec::from_iter(kind), "{log:?} {reads:?}");
+            let writes = [(10, Acknowledged(0)), (11, outcome), (13, if log.contains(&13) { Acknowledged(1) } else { Unknown })];
+            let reads = Reads { records: records.to_vec(), joins: [join].into() };
+            let history = History {
+                writes: writes.map(|(value, outcome)| (value, Write { writer: "writer", partition: 0, outcome })).into(),
+                reads: (!records.is_empty()).then_some((("reader", 0), reads)).into_iter().collect(),
+                wrong_answers: Vec::from_iter((kinds == ["wrong-answer"]).then(|| "307".to_owned())),
+            };
+            assert_eq!(Vec::from_iter(history.anomalies(&[log.to_vec()]).iter().map(|(kind, _)| *kind)), kinds, "{log:?} {records:?}");
+            shown.extend(kinds.iter().copied());
         }
+        assert_eq!(shown, KINDS.map(|(kind, _)| kind).into());
     }
 }

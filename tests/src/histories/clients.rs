@@ -1,51 +1,60 @@
 //! Plain HTTP clients that know no leaders: each request goes to a random node.
 
+use std::collections::BTreeMap;
 use std::io::Write as _;
-use std::net::TcpStream;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, AtomicU8, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{JoinHandle, sleep, spawn};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use super::check::{GROUP, History, Outcome};
+use super::check::{History, Outcome, Write};
 use crate::http::{Answer, Request, read_answer};
-use crate::live::Stream;
+use crate::live::{Socket, Stream};
 use crate::nodes::Addresses;
 use crate::proxy::Random;
 
-pub const TOPIC: &str = "history";
-pub const PARTITIONS: usize = 3;
-pub const READERS: [&str; 3] = ["fetch", "stream", GROUP];
+pub(super) const TOPIC: &str = "history";
+pub(super) const PARTITIONS: usize = 3;
+pub(super) const PRODUCER: &str = "producer";
+pub(super) const WRITERS: [&str; 3] = ["with keys", "once", PRODUCER];
+pub(super) const READERS: [&str; 4] = ["fetch", "stream", "socket", "group"];
 /// The time between two requests of a client.
-const PAUSE: Duration = Duration::from_millis(10);
+pub(super) const PAUSE: Duration = Duration::from_millis(10);
+/// The largest number of frames after which a live reader goes to another node.
+const FRAMES: u64 = 3_000;
 /// The time after which a client gives up on a node.
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the clients share.
 #[derive(Debug)]
-pub struct Clients {
+pub(super) struct Clients {
     at: Addresses,
     history: Mutex<History>,
     /// For each partition, when its writer with keys was acknowledged.
     acknowledged: Mutex<[Vec<Instant>; PARTITIONS]>,
     /// The node that the writers with keys do not call, so that their pauses are those of the cluster.
-    pub avoided: AtomicU8,
-    pub is_writing: AtomicBool,
-    pub is_reading: AtomicBool,
-    values: AtomicU64,
+    pub(super) avoided: AtomicU8,
+    pub(super) is_writing: AtomicBool,
+    pub(super) is_reading: AtomicBool,
+    /// How often each reader has connected or joined.
+    starts: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 impl Clients {
+    pub(super) fn new(at: Addresses) -> Arc<Self> {
+        let (history, acknowledged, avoided, starts) = Default::default();
+        Arc::new(Self { at, history, acknowledged, avoided, is_writing: true.into(), is_reading: true.into(), starts })
+    }
+
     /// Starts all clients. Returns the threads of the writers.
-    pub fn start(at: Addresses) -> (Arc<Self>, Vec<JoinHandle<()>>) {
-        let (history, acknowledged, avoided, values) = Default::default();
-        let clients = Arc::new(Self { at, history, acknowledged, avoided, is_writing: true.into(), is_reading: true.into(), values });
+    pub(super) fn start(self: &Arc<Self>, seed: u64) -> Vec<JoinHandle<()>> {
         let mut number = 0;
         let mut start = |client: fn(&Self, &mut Random, usize), partition: usize| {
             number += 1;
-            let (clients, mut random) = (Arc::clone(&clients), Random::stream(1, number));
+            let (clients, mut random) = (Arc::clone(self), Random::stream(seed, number));
             spawn(move || client(&clients, &mut random, partition))
         };
         let mut writers = Vec::new();
@@ -54,16 +63,21 @@ impl Clients {
             start(Self::fetch, partition);
         }
         start(Self::follow, 0);
+        start(Self::subscribe, 0);
         start(Self::poll, 0);
-        (clients, writers)
+        writers
     }
 
-    pub fn history(&self) -> MutexGuard<'_, History> {
+    pub(super) fn history(&self) -> MutexGuard<'_, History> {
         self.history.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub fn acknowledged(&self) -> MutexGuard<'_, [Vec<Instant>; PARTITIONS]> {
+    pub(super) fn acknowledged(&self) -> MutexGuard<'_, [Vec<Instant>; PARTITIONS]> {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn starts(&self) -> MutexGuard<'_, BTreeMap<&'static str, u64>> {
+        self.starts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Sends a request. `Err(true)` means that it may have reached the node. No client may get a status between 300 and 503, except for
@@ -75,14 +89,25 @@ impl Clients {
         stream.set_read_timeout(Some(TIMEOUT)).and_then(|()| stream.write_all(&request.bytes(address))).map_err(|_| true)?;
         let answer = read_answer(&mut stream, false).map_err(|_| true)?;
         if (300..503).contains(&answer.status) && !allowed.contains(&answer.status) {
-            self.history().wrong_answers.push(format!("wrong answer: {}", answer.text()));
+            self.history().wrong_answers.push(format!("node {node}: {} {}", answer.status, answer.text()));
         }
         Ok(answer)
     }
 
-    fn new_write(&self, partition: usize) -> (u64, Request) {
-        let value = self.values.fetch_add(1, Ordering::Relaxed);
-        self.history().writes.insert(value, (partition, Outcome::Unknown));
+    /// A value that is about to be sent.
+    pub(super) fn new_value(&self, writer: &'static str, partition: usize) -> u64 {
+        let mut history = self.history();
+        let value = history.writes.len() as u64;
+        history.writes.insert(value, Write { writer, partition, outcome: Outcome::Unknown });
+        value
+    }
+
+    pub(super) fn told(&self, value: u64, outcome: Outcome) {
+        self.history().writes.entry(value).and_modify(|write| write.outcome = outcome);
+    }
+
+    fn new_write(&self, writer: &'static str, partition: usize) -> (u64, Request) {
+        let value = self.new_value(writer, partition);
         let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records");
         (value, Request::json(&target, json!({"records": [{"value": value}]}).to_string()))
     }
@@ -90,12 +115,12 @@ impl Clients {
     /// Repeats each request with its `Idempotency-Key` until it is acknowledged.
     fn write_with_keys(&self, random: &mut Random, partition: usize) {
         while self.is_writing.load(Ordering::Relaxed) {
-            let (value, request) = self.new_write(partition);
+            let (value, request) = self.new_write("with keys", partition);
             let request = request.header("idempotency-key", value.to_string());
             while self.is_writing.load(Ordering::Relaxed) {
                 let node = Some(any_node(random)).filter(|node| *node != self.avoided.load(Ordering::Relaxed));
                 if let Some(offset) = node.and_then(|node| offset_of(&self.send(node, &request, &[]).ok()?)) {
-                    self.history().writes.insert(value, (partition, Outcome::Acknowledged(offset)));
+                    self.told(value, Outcome::Acknowledged(offset));
                     self.acknowledged()[partition].push(Instant::now());
                     break;
                 }
@@ -106,22 +131,25 @@ impl Clients {
     /// Sends each request once, and believes its answer.
     fn write_once(&self, random: &mut Random, partition: usize) {
         while self.is_writing.load(Ordering::Relaxed) {
-            let (value, request) = self.new_write(partition);
+            let (value, request) = self.new_write("once", partition);
             let outcome = match self.send(any_node(random), &request, &[]) {
                 Ok(answer) if answer.status == 503 => Outcome::Refused,
                 Ok(answer) => offset_of(&answer).map_or(Outcome::Unknown, Outcome::Acknowledged),
                 Err(true) => Outcome::Unknown,
                 Err(false) => Outcome::Refused,
             };
-            self.history().writes.insert(value, (partition, outcome));
+            self.told(value, outcome);
         }
     }
 
     fn take(&self, reader: &'static str, page: &Value) {
         let mut history = self.history();
+        if page["op"] == "gap" || page["op"] == "error" && page["problem"]["retryable"] != true {
+            history.wrong_answers.push(format!("{reader}: {page}"));
+        }
         for record in page["records"].as_array().into_iter().flatten() {
             let [partition, offset, value] = ["partition", "offset", "value"].map(|field| record[field].as_u64().unwrap_or(u64::MAX));
-            history.reads.entry((reader, usize::try_from(partition).unwrap_or(0))).or_default().push((offset, value));
+            history.reads.entry((reader, usize::try_from(partition).unwrap_or(0))).or_default().records.push((offset, value));
         }
     }
 
@@ -136,19 +164,63 @@ impl Clients {
         }
     }
 
+    /// Lets a live reader connect to one node after the other. It gets the address and its number of frames.
+    fn roam(&self, reader: &'static str, random: &mut Random, mut read: impl FnMut(SocketAddr, u64) -> anyhow::Result<()>) {
+        let mut node = any_node(random);
+        while self.is_reading.load(Ordering::Relaxed) {
+            sleep(PAUSE);
+            node = (node + u8::from(random.coin())) % 3 + 1;
+            // An error means that the node is gone or not ready.
+            if read(self.at.client(node), random.below(FRAMES)).is_ok() {
+                *self.starts().entry(reader).or_default() += 1;
+            }
+        }
+    }
+
     /// Follows the topic with Server-Sent Events, and resumes as a browser does.
     fn follow(&self, random: &mut Random, _: usize) {
         let mut headers = String::new();
-        while self.is_reading.load(Ordering::Relaxed) {
-            sleep(PAUSE);
-            let address = self.at.client(any_node(random));
-            let Ok(mut stream) = Stream::open(address, &format!("/v1/topics/{TOPIC}/stream?at=earliest"), &headers) else { continue };
-            while let Ok(frame) = stream.frame() {
+        self.roam("stream", random, |address, frames| {
+            let mut stream = Stream::open(address, &format!("/v1/topics/{TOPIC}/stream?at=earliest"), &headers)?;
+            for _ in 0..frames {
+                let Ok(frame) = stream.frame() else { break };
                 self.take("stream", &frame);
                 if !stream.id.is_empty() {
                     headers = format!("last-event-id: {}\r\n", stream.id);
                 }
             }
+            Ok(())
+        });
+    }
+
+    /// Follows the topic on a WebSocket, and resumes at the last cursor.
+    fn subscribe(&self, random: &mut Random, _: usize) {
+        let mut from = json!({"at": "earliest"});
+        self.roam("socket", random, |address, frames| {
+            let mut socket = Socket::open(address, false)?;
+            socket.send(&json!({"op": "hello", "subs": [{"sub": 1, "topic": TOPIC, "from": from}]}))?;
+            for _ in 0..frames {
+                let Ok(frame) = socket.frame() else { break };
+                self.take("socket", &frame);
+                if frame["cursor"].is_string() {
+                    from = json!({"cursor": frame["cursor"]});
+                }
+                let credit =
+                    frame["records"].as_array().map(|it| json!({"op": "credit", "sub": 1, "records": it.len(), "bytes": frame["bytes"]}));
+                if matches!(frame["op"].as_str(), Some("error" | "close" | "reconnect"))
+                    || credit.is_some_and(|it| socket.send(&it).is_err())
+                {
+                    break;
+                }
+            }
+            Ok(())
+        });
+    }
+
+    fn note_join(&self) {
+        *self.starts().entry("group").or_default() += 1;
+        for (_, reads) in self.history().reads.iter_mut().filter(|((reader, _), _)| *reader == "group") {
+            reads.joins.insert(reads.records.len());
         }
     }
 
@@ -163,7 +235,10 @@ impl Clients {
             };
             match self.send(any_node(random), &request, &[404, 409]) {
                 Ok(answer) if answer.status < 300 => {
-                    self.take(GROUP, &answer.json());
+                    if cursor.is_null() {
+                        self.note_join();
+                    }
+                    self.take("group", &answer.json());
                     cursor = answer.json()["cursor"].take();
                 }
                 Ok(answer) if answer.status < 500 => cursor = Value::Null,

@@ -1,7 +1,9 @@
 //! Each request gets the same answer from a leader, a follower, and a node without a replica.
 
+use std::sync::mpsc;
+
 use serde_json::{Value, json};
-use tidegate_tests::histories::{self, Event};
+use tidegate_tests::failover::load;
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::nodes::Nodes;
@@ -23,6 +25,28 @@ fn cluster() -> Nodes {
         }
     }
     nodes
+}
+
+/// Runs `work` while the nodes 1 and 2 hand all partitions to each other. Its argument waits until the next transfer begins.
+fn while_leaders_move(nodes: &Nodes, work: impl FnOnce(&dyn Fn())) {
+    let (begins, begun) = mpsc::channel();
+    std::thread::scope(|scope| {
+        scope.spawn(move || {
+            for replicas in [[2, 1], [1, 2]].into_iter().cycle() {
+                let all = ["t1", "t2", "t3"].map(|it| [0, 1].map(|number| json!({"topic": it, "partition": number, "replicas": replicas})));
+                must(nodes, 1, "POST", "/v1/reassignments", &json!({"partitions": all.as_flattened()}));
+                if begins.send(()).is_err() {
+                    break;
+                }
+                let has_moved = || {
+                    must(nodes, 1, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
+                    ["t1", "t2", "t3"].iter().all(|topic| load::leader(nodes.at, 3, topic, 0) == Some(replicas[0])).then_some(())
+                };
+                nodes.until("the leaders have moved", has_moved).unwrap();
+            }
+        });
+        work(&move || _ = (begun.try_iter().count(), begun.recv().unwrap()));
+    });
 }
 
 /// Requests, in which `T` is the topic and `CURSOR` the last cursor; then the status, and a part of the answer.
@@ -66,52 +90,67 @@ POST /v1/topics/T/partitions/1/trim {"before_offset":3} => 200 "earliest_offset"
 GET /v1/topics/T/partitions/1/records?offset=2 - => 416 "reason":"trimmed"
 "#;
 
-/// All endpoints for records and groups, through each node. The group's coordinator is another node for two of them.
+/// All endpoints for records and groups, through each node, while leaders move. The group's coordinator is another node for two of them.
 #[test]
 fn every_endpoint_is_answered_by_every_node() {
     let (nodes, mut wrong) = (cluster(), Vec::new());
-    for node in 1..=3 {
-        let mut cursor = String::new();
-        for line in SCRIPT.trim().replace("/T", &format!("/t{node}")).replace("\"T\"", &format!("\"t{node}\"")).lines() {
-            let line = line.replace("=T", &format!("=t{node}")).replace("CURSOR", &cursor);
-            let (sent, expected) = line.split_once(" => ").unwrap();
-            let words: Vec<_> = sent.split(' ').collect();
-            let request = Request::new(words[0], words[1]);
-            let request = if words[2] == "-" { request } else { request.body(words[2]) };
-            let headers = words[3..].iter().filter_map(|header| header.split_once(':'));
-            let answer = headers.fold(request, |request, (name, value)| request.header(name, value)).send(nodes.at.client(node)).unwrap();
-            if answer.status.to_string() != expected[..3] || !answer.text().contains(expected[3..].trim()) {
-                wrong.push(format!("node {node}: {line}\n  {} {}", answer.status, answer.text()));
+    while_leaders_move(&nodes, |next_move| {
+        for node in 1..=3 {
+            let mut cursor = String::new();
+            for line in SCRIPT.trim().replace("/T", &format!("/t{node}")).replace("\"T\"", &format!("\"t{node}\"")).lines() {
+                let line = line.replace("=T", &format!("=t{node}")).replace("CURSOR", &cursor);
+                let (sent, expected) = line.split_once(" => ").unwrap();
+                let words: Vec<_> = sent.split(' ').collect();
+                let request = Request::new(words[0], words[1]);
+                let request = if words[2] == "-" { request } else { request.body(words[2]) };
+                let headers = words[3..].iter().filter_map(|header| header.split_once(':'));
+                next_move();
+                let answer =
+                    headers.fold(request, |request, (name, value)| request.header(name, value)).send(nodes.at.client(node)).unwrap();
+                if answer.status.to_string() != expected[..3] || !answer.text().contains(expected[3..].trim()) {
+                    wrong.push(format!("node {node}: {line}\n  {} {}", answer.status, answer.text()));
+                }
+                let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+                body["cursor"].as_str().inspect(|next| (*next).clone_into(&mut cursor));
             }
-            let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
-            body["cursor"].as_str().inspect(|next| (*next).clone_into(&mut cursor));
         }
-    }
+    });
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Stored batches of 30 MiB are written and read through a node without a replica. Copies keep their offsets.
+/// Bodies of 30 MiB are written once and read while leaders move: through a node without a replica, and through one that leads in turns.
 #[test]
 fn large_bodies_are_forwarded() {
     let nodes = cluster();
-    let send = |request: Request| Some(request.send(nodes.at.client(3)).unwrap()).filter(|answer| answer.status == 200).expect("200");
-    let line = format!("{}\n", json!({"partition": 0, "value": "x".repeat(100 << 10)}));
-    send(Request::new("POST", "/v1/topics/t1/records/stream").header("content-type", "application/x-ndjson").body(line.repeat(300)));
-    let read = |topic: &str| {
-        let (mut all, mut next) = (Vec::new(), "0".to_owned());
-        while next != "300" {
-            let page = send(Request::get(&format!("/v1/topics/{topic}/partitions/0/batches?offset={next}&max_bytes=33554432")));
-            page.header("next-offset").unwrap().clone_into(&mut next);
-            all.extend(page.body);
+    while_leaders_move(&nodes, |next_move| {
+        for (partition, node) in [(0, 3), (1, 2)] {
+            let send = |request: Request| {
+                next_move();
+                let answer = request.send(nodes.at.client(node)).unwrap();
+                assert!(answer.status == 200, "node {node}: {} {}", answer.status, answer.text());
+                answer
+            };
+            let lines = format!("{}\n", json!({"partition": partition, "value": "x".repeat(100 << 10)})).repeat(300);
+            send(Request::new("POST", "/v1/topics/t1/records/stream").header("content-type", "application/x-ndjson").body(lines));
+            let path = |topic: &str, rest: &str| format!("/v1/topics/{topic}/partitions/{partition}/{rest}");
+            let read = |topic: &str| {
+                assert_eq!(send(Request::get(&path(topic, "offsets"))).json()["latest_offset"], 300, "{topic} through node {node}");
+                let (mut all, mut next) = (Vec::new(), "0".to_owned());
+                while next != "300" {
+                    let page = send(Request::get(&path(topic, &format!("batches?offset={next}&max_bytes=33554432"))));
+                    page.header("next-offset").unwrap().clone_into(&mut next);
+                    all.extend(page.body);
+                }
+                all
+            };
+            let batches = read("t1");
+            for (topic, rest) in [("t2", "batches?producers=drop"), ("t3", "batches?expected_offset=0")] {
+                let request = Request::new("POST", &path(topic, rest)).header("content-type", "application/vnd.tidegate.batches");
+                assert_eq!(send(request.body(batches.clone())).json()["last_offset"], 299);
+                assert!(batches.len() > 30_000_000 && read(topic).len() == batches.len());
+            }
         }
-        all
-    };
-    let batches = read("t1");
-    for target in ["t2/partitions/0/batches?producers=drop", "t3/partitions/0/batches?expected_offset=0"] {
-        let request = Request::new("POST", &format!("/v1/topics/{target}")).header("content-type", "application/vnd.tidegate.batches");
-        assert_eq!(send(request.body(batches.clone())).json()["last_offset"], 299);
-    }
-    assert!(batches.len() > 30_000_000 && read("t3").len() == batches.len());
+    });
 }
 
 /// `Route: direct` is refused with the leader. `Metadata-Version` holds a request back until the node has that version.
@@ -149,12 +188,6 @@ fn live_readers_outlast_leaders() {
     }
     assert_eq!(values, Vec::from_iter((0..300).map(Value::from)));
     assert!(http::metric(nodes.at.client(3), "tidegate_forwarded_calls_total").unwrap() > 0.0);
-}
-
-/// Writers, fetches, a stream and a group on random nodes, while each kind of fault happens. `make faults` does this many times.
-#[test]
-fn no_acknowledged_record_is_lost() {
-    histories::run(&Event::ALL, 1).unwrap();
 }
 
 /// A single node grows to three, and then loses its disk. The raised topic and the offsets of a group are still there.

@@ -1,0 +1,88 @@
+//! The client's idempotent producer, with several requests in flight, behind a bad network in front of each node.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use anyhow::ensure;
+use tidegate_client::{Client, NewRecord, Producer};
+use tokio::runtime::Runtime;
+use tokio::task::JoinHandle;
+
+use super::check::Outcome;
+use super::clients::{Clients, PARTITIONS, PAUSE, PRODUCER, TOPIC};
+use crate::nodes::Nodes;
+use crate::proxy::{Faults, Proxy};
+
+/// How long the producer waits for a response.
+const TIMEOUT: Duration = Duration::from_secs(2);
+/// The delay of late requests and responses.
+const LATE: Duration = Duration::from_millis(2_500);
+/// No fault lasts this long, so no record may fail.
+const DELIVERY_TIMEOUT: Duration = Duration::from_secs(600);
+
+#[derive(Debug)]
+pub(super) struct Proxied {
+    producer: Producer,
+    sending: Option<JoinHandle<()>>,
+    proxies: Vec<Proxy>,
+    runtime: Runtime,
+}
+
+impl Proxied {
+    /// Starts the proxies. The nodes advertise them from their next start on, so the producer learns no other address.
+    pub(super) fn new(nodes: &mut Nodes, seed: u64) -> anyhow::Result<Self> {
+        let (runtime, mut proxies) = (tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?, Vec::new());
+        for node in 1..=3 {
+            let proxy = runtime.block_on(Proxy::start(nodes.at.client(node), seed.wrapping_add(node.into())))?;
+            proxy.set_faults(Faults { late_answers: 2, ..Faults::every(10, LATE) });
+            nodes.set(node, "advertised.listeners", &format!("CLIENT://{}", proxy.address()));
+            proxies.push(proxy);
+        }
+        let producer = runtime.block_on(async {
+            let client = Client::builder(&proxies[0].url()).server(&proxies[1].url()).server(&proxies[2].url()).build()?;
+            let producer = client.producer().idempotent(true).max_in_flight(5).request_timeout(TIMEOUT);
+            producer.delivery_timeout(DELIVERY_TIMEOUT).max_block(DELIVERY_TIMEOUT).retry_backoff(PAUSE).build()
+        })?;
+        Ok(Self { producer, sending: None, proxies, runtime })
+    }
+
+    pub(super) fn start(&mut self, clients: &Arc<Clients>) {
+        self.sending = Some(self.runtime.spawn(send(self.producer.clone(), Arc::clone(clients))));
+    }
+
+    /// Whether the producer has stopped, and each record has its result.
+    pub(super) fn has_ended(&self) -> bool {
+        self.sending.as_ref().is_none_or(JoinHandle::is_finished)
+    }
+
+    /// The counts of the producer and of the proxies.
+    ///
+    /// # Errors
+    /// Requests have gone past the proxies.
+    pub(super) fn counts(&self) -> anyhow::Result<String> {
+        let (metrics, answers) = (self.producer.metrics(), self.proxies.iter().map(|proxy| proxy.counts().answers).sum::<u64>());
+        ensure!(answers >= metrics.batches, "{} batches were acknowledged, but the proxies have passed {answers} answers", metrics.batches);
+        let proxies: String = (1..).zip(&self.proxies).map(|(node, proxy)| format!("\nproxy {node}: {}", proxy.counts())).collect();
+        Ok(format!("producer: batches={} requests={} retries={}{proxies}", metrics.batches, metrics.requests, metrics.retries))
+    }
+}
+
+async fn send(producer: Producer, clients: Arc<Clients>) {
+    let mut open = tokio::task::JoinSet::new();
+    while clients.is_writing.load(Ordering::Relaxed) {
+        for (number, partition) in (0..).zip(0..PARTITIONS) {
+            let (value, clients) = (clients.new_value(PRODUCER, partition), Arc::clone(&clients));
+            let queued = producer.send_to(TOPIC, number, NewRecord::bytes(value.to_string())).await;
+            open.spawn(async move {
+                match async { queued?.await }.await.map(|position| position.offset) {
+                    Ok(offset) => clients.told(value, Outcome::Acknowledged(offset)),
+                    Err(error) => clients.history().wrong_answers.push(format!("{PRODUCER}: {value} has failed: {error}")),
+                }
+            });
+        }
+        while open.try_join_next().is_some() {}
+        tokio::time::sleep(2 * PAUSE).await;
+    }
+    open.join_all().await;
+}

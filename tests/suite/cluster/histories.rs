@@ -1,0 +1,17 @@
+//! Writers and readers of all kinds on random nodes during faults. `make faults` has all faults, many times.
+
+use std::time::Duration;
+
+use tidegate_tests::histories::{self, Event, Plan};
+
+#[test]
+fn no_acknowledged_record_is_lost() {
+    let events = [Event::Kill, Event::Pause, Event::CutOff, Event::Restart, Event::Wipe, Event::Move, Event::KillAll];
+    histories::run(&Plan::once(&events)).unwrap();
+}
+
+#[test]
+fn records_survive_bad_links_and_disks() {
+    let events = [Event::CutIncoming, Event::Latency, Event::StalledDisk, Event::PowerCutOneDown];
+    histories::run(&Plan { hold: Duration::from_secs(3), ..Plan::once(&events) }).unwrap();
+}
