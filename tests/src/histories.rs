@@ -40,7 +40,7 @@ pub struct Plan {
     pub rounds: usize,
     /// No event begins after this time.
     pub duration: Duration,
-    /// The duration of the faults that the cluster need not overcome. A follower may lag for two thirds of it.
+    /// The usual duration of the faults that the cluster need not overcome. A follower may lag for two thirds of it.
     pub hold: Duration,
     pub seed: u64,
     /// Whether the history and the logs are also kept after a success.

@@ -76,7 +76,7 @@ fn records() -> anyhow::Result<()> {
         keeps_files: setting("KEEP", 0)? > 0,
         ..Plan::once(&events)
     };
-    println!("SEED={}; a fault that the cluster need not overcome lasts {:?}", plan.seed, plan.hold);
+    println!("SEED={}; a fault that the cluster need not overcome usually lasts {:?}", plan.seed, plan.hold);
     println!("{}\n", histories::run(&plan)?);
     Ok(())
 }

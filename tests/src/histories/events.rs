@@ -34,11 +34,11 @@ pub enum Event {
     Mute,
     /// No byte passes between the node and the next one. Both reach the third.
     CutLink,
-    /// No byte passes between any two nodes.
+    /// No byte passes between any two nodes, for a third of the usual time.
     CutAll,
     /// All bytes between nodes take 20 to 250 ms.
     Latency,
-    /// The node's disk takes no writes.
+    /// The node's disk takes no writes, for twice the usual time.
     StalledDisk,
     /// The node's disk stalls for a fifteenth of the fault, again and again.
     SlowDisk,
@@ -85,7 +85,7 @@ pub(super) struct Scene {
     pub(super) disks: Vec<Disk>,
     pub(super) clients: Arc<Clients>,
     pub(super) random: Random,
-    /// The duration of the faults that the cluster need not overcome while they last.
+    /// The usual duration of the faults that the cluster need not overcome while they last.
     pub(super) hold: Duration,
     /// The times and steps so far.
     pub(super) journal: Vec<String>,
@@ -101,7 +101,8 @@ impl Scene {
             Kill | Pause | Restart | Wipe | CutOff | Mute | PowerCutOneDown => {
                 self.shows(victim, "fenced").and_then(|()| self.progress())?;
             }
-            CutOutgoing | CutIncoming | CutLink | Latency | StalledDisk => sleep(self.hold),
+            CutOutgoing | CutIncoming | CutLink | Latency => sleep(self.hold),
+            StalledDisk => sleep(self.hold * 2),
             CutAll => sleep(self.hold / 3),
             SlowDisk | Move | RollingRestart | KillAll | PowerCut | Combined => {}
         }

@@ -73,7 +73,8 @@ async fn send(producer: Producer, clients: Arc<Clients>) {
     while clients.is_writing.load(Ordering::Relaxed) {
         for (number, partition) in (0..).zip(0..PARTITIONS) {
             let (value, clients) = (clients.new_value(PRODUCER, partition), Arc::clone(&clients));
-            let queued = producer.send_to(TOPIC, number, NewRecord::bytes(value.to_string())).await;
+            let record = NewRecord::json(&value).expect("a number is JSON");
+            let queued = producer.send_to(TOPIC, number, record).await;
             open.spawn(async move {
                 match async { queued?.await }.await.map(|position| position.offset) {
                     Ok(offset) => clients.told(value, Outcome::Acknowledged(offset)),

@@ -1,6 +1,7 @@
 //! Each request gets the same answer from a leader, a follower, and a node without a replica.
 
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_tests::failover::load;
@@ -27,15 +28,16 @@ fn cluster() -> Nodes {
     nodes
 }
 
-/// Runs `work` while the nodes 1 and 2 hand all partitions to each other. Its argument waits until the next transfer begins.
-fn while_leaders_move(nodes: &Nodes, work: impl FnOnce(&dyn Fn())) {
-    let (begins, begun) = mpsc::channel();
+/// Runs `work` while the nodes 1 and 2 hand all partitions to each other. A transfer begins when `work` calls its argument, or
+/// after `interval`.
+fn while_leaders_move(nodes: &Nodes, interval: Duration, work: impl FnOnce(&dyn Fn())) {
+    let (ask, asked) = mpsc::sync_channel(0);
     std::thread::scope(|scope| {
         scope.spawn(move || {
             for replicas in [[2, 1], [1, 2]].into_iter().cycle() {
                 let all = ["t1", "t2", "t3"].map(|it| [0, 1].map(|number| json!({"topic": it, "partition": number, "replicas": replicas})));
                 must(nodes, 1, "POST", "/v1/reassignments", &json!({"partitions": all.as_flattened()}));
-                if begins.send(()).is_err() {
+                if asked.recv_timeout(interval) == Err(RecvTimeoutError::Disconnected) {
                     break;
                 }
                 let has_moved = || {
@@ -45,7 +47,7 @@ fn while_leaders_move(nodes: &Nodes, work: impl FnOnce(&dyn Fn())) {
                 nodes.until("the leaders have moved", has_moved).unwrap();
             }
         });
-        work(&move || _ = (begun.try_iter().count(), begun.recv().unwrap()));
+        work(&move || ask.send(()).unwrap());
     });
 }
 
@@ -94,7 +96,8 @@ GET /v1/topics/T/partitions/1/records?offset=2 - => 416 "reason":"trimmed"
 #[test]
 fn every_endpoint_is_answered_by_every_node() {
     let (nodes, mut wrong) = (cluster(), Vec::new());
-    while_leaders_move(&nodes, |next_move| {
+    // A request with a gap in its sequence waits for a second, and needs one leader for that long.
+    while_leaders_move(&nodes, Duration::from_secs(3), |next_move| {
         for node in 1..=3 {
             let mut cursor = String::new();
             for line in SCRIPT.trim().replace("/T", &format!("/t{node}")).replace("\"T\"", &format!("\"t{node}\"")).lines() {
@@ -122,7 +125,7 @@ fn every_endpoint_is_answered_by_every_node() {
 #[test]
 fn large_bodies_are_forwarded() {
     let nodes = cluster();
-    while_leaders_move(&nodes, |next_move| {
+    while_leaders_move(&nodes, Duration::from_millis(200), |next_move| {
         for (partition, node) in [(0, 3), (1, 2)] {
             let send = |request: Request| {
                 next_move();
