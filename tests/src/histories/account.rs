@@ -20,7 +20,7 @@ pub struct Account {
     pub(super) pauses: BTreeMap<(Event, bool, bool), Vec<Duration>>,
     pub(super) skipped: Vec<Event>,
     pub(super) history: History,
-    /// How often each reader has connected or joined.
+    /// How often each reader has joined, or has got records on a new connection.
     pub(super) starts: BTreeMap<&'static str, u64>,
     /// The counts of the producer and its proxies.
     pub(super) network: String,

@@ -39,7 +39,7 @@ pub(super) struct Clients {
     pub(super) avoided: AtomicU8,
     pub(super) is_writing: AtomicBool,
     pub(super) is_reading: AtomicBool,
-    /// How often each reader has connected or joined.
+    /// How often each reader has joined, or has got records on a new connection.
     starts: Mutex<BTreeMap<&'static str, u64>>,
 }
 
@@ -166,12 +166,15 @@ impl Clients {
 
     /// Lets a live reader connect to one node after the other. It gets the address and its number of frames.
     fn roam(&self, reader: &'static str, random: &mut Random, mut read: impl FnMut(SocketAddr, u64) -> anyhow::Result<()>) {
+        let records = || self.history().reads.iter().filter(|(of, _)| of.0 == reader).map(|(_, reads)| reads.records.len()).sum::<usize>();
         let mut node = any_node(random);
         while self.is_reading.load(Ordering::Relaxed) {
             sleep(PAUSE);
             node = (node + u8::from(random.coin())) % 3 + 1;
+            let before = records();
             // An error means that the node is gone or not ready.
-            if read(self.at.client(node), random.below(FRAMES)).is_ok() {
+            _ = read(self.at.client(node), random.below(FRAMES));
+            if records() > before {
                 *self.starts().entry(reader).or_default() += 1;
             }
         }
