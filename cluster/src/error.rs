@@ -171,8 +171,8 @@ pub enum Error {
     /// The append was admitted and has not finished in time; it may still happen.
     #[error("the write did not finish in time; it may still happen")]
     WriteTimeout,
-    /// The disk failed while the append, or the trim, was on its way to it.
-    #[error("the partition's disk failed during the call; the change may have been made")]
+    /// The disk failed, or the leadership ended, while the append or the trim was on its way.
+    #[error("the partition's leader changed or its disk failed during the call; the change may have been made")]
     WriteOutcomeUnknown,
     /// The disk said no.
     #[error(transparent)]

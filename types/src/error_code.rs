@@ -255,7 +255,7 @@ error_codes! {
     /// Some partitions of the request were written, others were not; `results` has the outcome for each record.
     PartialWrite = "partial-write", "Partial write", retryable: true, side_effects: Possible,
         advice: "With an `Idempotency-Key`, send the same request again: only the missing records are written. Without a key, send the records that are `not_written` in `results`, and check whether the `unknown` ones were written.";
-    /// The write was accepted, but its result is unknown: it did not finish in time, or the disk failed.
+    /// The write was accepted, but its result is unknown: it did not finish in time, the leader changed, or the disk failed.
     WriteTimeout = "write-timeout", "Write timeout", retryable: true, side_effects: Possible,
         advice: "With an `Idempotency-Key` or a sequence, send the same request again: it is written only once. Otherwise, first check whether the records were written.";
 }

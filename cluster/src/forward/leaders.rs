@@ -16,13 +16,14 @@ use super::messages::{Envelope, PartitionCall, PartitionRef, WRITE_WAIT, decode,
 use super::remote_error::RemoteError;
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::metadata::image::{MetadataImage, PartitionState, VersionedImage};
+use crate::metadata::image::{MetadataImage, NodeState, PartitionState, VersionedImage};
+use crate::partition::HAND_OVER_MAX;
 use crate::partitions::PartitionRegistry;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
 
 /// How long a request without a timeout waits for a partition to get a leader.
 pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);
-/// How long a node that has lost the leadership may still take to answer. A running one does so at once, and knows what it has written.
+/// How long a node that has lost the leadership may still take to answer, besides the time for handing over.
 const FORMER_LEADER_WAIT: Duration = Duration::from_millis(250);
 /// How long a called node waits for the metadata that its caller has.
 const VERSION_WAIT: Duration = Duration::from_secs(1);
@@ -113,15 +114,16 @@ impl Leaders {
     /// # Errors
     /// As [`Leaders::of`] and [`Leaders::call_node`].
     pub(crate) async fn call<T: DeserializeOwned>(&self, of: &PartitionRef, call: PartitionCall, is_repeatable: bool) -> Result<T, Error> {
-        let mut retry = Retry::new();
+        let (mut retry, mut last) = (Retry::new(), Error::LeaderUnavailable);
         loop {
             match self.call_once(of, call.clone(), &[]).await {
                 Err(Error::LeaderUnavailable) => {}
+                Err(Error::WriteTimeout) if is_repeatable && call.is_change() => last = Error::WriteTimeout,
                 Err(Error::WriteTimeout) if is_repeatable => {}
                 result => return Ok(result?.0),
             }
             if !retry.again(self).await {
-                return Err(Error::LeaderUnavailable);
+                return Err(last);
             }
         }
     }
@@ -169,6 +171,8 @@ impl Leaders {
         let body = encode(&Envelope { version: metadata.borrow().version, call }, batches);
         let replaced = async {
             let _ = metadata.wait_for(|now| leader_in(&now.image, of).ok() != Some(leader)).await;
+            let is_fenced = |now: &VersionedImage| now.image.nodes.get(&leader.0).is_none_or(|node| node.state == NodeState::Fenced);
+            let _ = timeout(HAND_OVER_MAX, metadata.wait_for(is_fenced)).await;
             sleep(FORMER_LEADER_WAIT).await;
         };
         metrics::counter!("tidegate_forwarded_calls_total").increment(1);

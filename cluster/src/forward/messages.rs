@@ -78,6 +78,11 @@ pub(crate) enum PartitionCall {
 }
 
 impl PartitionCall {
+    /// Whether the call changes a log.
+    pub(super) fn is_change(&self) -> bool {
+        matches!(self, Self::Append { .. } | Self::Trim { .. })
+    }
+
     /// The longest time that the leader takes.
     pub(super) fn wait(&self) -> Duration {
         match self {

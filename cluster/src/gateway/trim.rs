@@ -36,8 +36,9 @@ impl Gateway {
             let detail = "the topic is compacted: its records are deleted by their keys, unless cleanup.policy has 'delete' as well";
             return Err(violation("/before_offset", "compacted-topic", detail));
         }
-        let Some(partition) = partition else {
-            return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, false).await;
+        // A trim can be repeated, so it outlasts a change of the leader.
+        let Some(partition) = partition.filter(|_| self.broker.leaders().is_alone()) else {
+            return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, true).await;
         };
         let permit = tokio::select! {
             permit = timeout(TIMEOUT, Arc::clone(self.broker.partitions().trims()).acquire_owned()) => permit,

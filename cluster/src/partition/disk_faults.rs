@@ -17,6 +17,9 @@ pub(super) struct DiskFaults {
     failures: u32,
     last_failure: Option<Instant>,
     repair_at: Option<Instant>,
+    /// When the running job counts as stalled, once that has been asked.
+    stall_at: Option<Instant>,
+    is_stalled: bool,
 }
 
 /// The longest pause before an attempt, as a multiple of the backoff.
@@ -34,11 +37,26 @@ fn pause(backoff: Duration, failures: u32) -> Duration {
 impl DiskFaults {
     /// The state of a log that has just been opened.
     pub(super) fn new(reporter: Reporter, backoff: Duration) -> Self {
-        Self { reporter, backoff, has_failed: false, failures: 0, last_failure: None, repair_at: None }
+        Self { reporter, backoff, has_failed: false, failures: 0, last_failure: None, repair_at: None, stall_at: None, is_stalled: false }
     }
 
-    /// Reports a log that takes no more writes. Call this before any client learns that a write has failed.
+    /// When the running job counts as stalled; `None` if the log has a fault already.
+    pub(super) fn stall_at(&mut self, limit: impl FnOnce() -> Instant) -> Option<Instant> {
+        (!self.is_stalled && !self.has_failed).then(|| *self.stall_at.get_or_insert_with(limit))
+    }
+
+    /// Reports that the running job is stalled.
+    pub(super) fn stalled(&mut self) {
+        self.is_stalled = true;
+        self.reporter.raise(FaultKind::PartitionReadOnly, "the disk has not finished a write within replica.lag.time.max.ms".to_owned());
+    }
+
+    /// Reports a log that takes no more writes. Call this after each job, before any client learns that a write has failed.
     pub(super) fn check(&mut self, log: &PartitionLog) {
+        self.stall_at = None;
+        if std::mem::take(&mut self.is_stalled) {
+            self.reporter.clear(FaultKind::PartitionReadOnly);
+        }
         if let Some(failure) = log.failure().filter(|_| !self.has_failed) {
             self.has_failed = true;
             self.reporter.raise(FaultKind::PartitionReadOnly, failure.to_owned());

@@ -19,14 +19,14 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchError, LeaderEpoch, NodeId, Offset, SequencedBatch, TopicId};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::log_task::Message;
+use super::mailbox::Message;
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::{Partition, PartitionOffsets};
 use crate::error::Error;
 use crate::peer::link::{Interrupted, Link, Received};
 use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse};
 
-/// The first pause after a failed call. The leader may not know yet that it leads.
+/// The first pause after a failed call.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
 
 /// The longest pause after a failed call, and the pause after an error of this node's log.
@@ -55,20 +55,30 @@ impl Partition {
         self.follow(&assignment);
     }
 
-    /// Starts to copy the log of the assigned leader, and ends the copying from an earlier one.
+    /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes on until then.
     pub(super) fn follow(self: &Arc<Self>, assignment: &Assignment) {
         let mut current = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
         if !current.as_ref().is_none_or(|(role, _)| assignment.role.is_later_than(*role)) {
             return;
         }
-        let task = match assignment.role {
+        let follower = match assignment.role {
             RoleChange::Following { leader: Some(leader), epoch } => {
                 let (partition, link) = (Arc::downgrade(self), self.context.links.to(leader));
-                let follower = Follower { partition, topic: assignment.topic, leader, epoch, link };
-                Some(AbortOnDropHandle::new(tokio::spawn(follower.run())))
+                Some(Follower { partition, topic: assignment.topic, leader, epoch, link })
             }
             _ => None,
         };
+        let (earlier, role, mut offsets) = (current.take().and_then(|(_, task)| task), assignment.role, self.watch());
+        let task = (earlier.is_some() || follower.is_some()).then(|| {
+            AbortOnDropHandle::new(tokio::spawn(async move {
+                // An error means that the partition is closed.
+                let _ = offsets.wait_for(|now| !role.is_later_than(now.role)).await;
+                drop(earlier);
+                if let Some(follower) = follower {
+                    follower.run().await;
+                }
+            }))
+        });
         *current = Some((assignment.role, task));
     }
 }
@@ -91,6 +101,11 @@ impl Follower {
         loop {
             let Err(error) = self.copy(&mut backoff).await;
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
+            // After one lost message the leader can still hand over.
+            if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
+                // The next attempt finds out whether the partition is closed.
+                let _ = self.tell(Message::Interrupted(Some(self.epoch))).await;
+            }
             tokio::time::sleep(match error {
                 FollowError::Closed => return,
                 FollowError::Log(_) => BACKOFF_MAX,
@@ -104,6 +119,7 @@ impl Follower {
     /// Returns when an error occurs.
     async fn copy(&self, backoff: &mut Duration) -> Result<Infallible, FollowError> {
         self.truncate().await?;
+        self.tell(Message::Interrupted(None)).await?;
         let mut known = KnownOffsets::default();
         loop {
             self.fetch(&mut known).await?;
@@ -163,13 +179,17 @@ impl Follower {
     async fn follow_offsets(&self, log_start: Offset, high_watermark: Offset) -> Result<(), FollowError> {
         let partition = self.partition()?;
         let progress = ReplicaProgress::Leader { epoch: self.epoch, log_start, high_watermark };
-        partition.mailbox.send(Message::Replica(progress)).await.map_err(|_| FollowError::Closed)?;
+        self.tell(Message::Replica(progress)).await?;
         if log_start > partition.reader.log_start() {
             let turn = Arc::clone(&partition.context.trims).acquire_owned().await.map_err(|_| FollowError::Closed)?;
             partition.trim(log_start.get(), turn).await?;
-            partition.mailbox.send(Message::Replica(progress)).await.map_err(|_| FollowError::Closed)?;
+            self.tell(Message::Replica(progress)).await?;
         }
         Ok(())
+    }
+
+    async fn tell(&self, message: Message) -> Result<(), FollowError> {
+        self.partition()?.mailbox.send(message).await.map_err(|_| FollowError::Closed)
     }
 
     fn partition(&self) -> Result<Arc<Partition>, FollowError> {

@@ -272,7 +272,8 @@ impl Leader {
         self.held.refuse_all();
     }
 
-    fn refuse_queue(&mut self, error: &Error) {
+    /// Turns away the appends that are not written.
+    pub(super) fn refuse_queue(&mut self, error: &Error) {
         self.queue.drain(..).for_each(|append| append.turn_away(error));
         self.refuse_held();
     }

@@ -15,49 +15,24 @@ use std::sync::Arc;
 
 use tidegate_storage::{LogConfig, PartitionLog};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{Moment, Offset, TopicConfig, TopicId, TopicPartition};
+use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::context::PartitionContext;
 use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
+use super::hand_over::HandOver;
 use super::high_watermark::PartitionOffsets;
 use super::in_sync::Review;
 use super::leader::{Leader, LeaderContext};
-use super::role::{Assignment, ReplicaProgress};
+use super::mailbox::{LogJob, Message, Reply, finish_tasks, refuse};
+use super::role::Assignment;
 use super::write_batch::WriteBatch;
-use crate::append::Append;
 use crate::error::Error;
 use crate::faults::Reporter;
 use crate::idempotence::MemoryShare;
-
-/// A job that needs the log. It gets `None` if the log is closed. The reply that it returns is called after the partition's offsets are
-/// updated.
-pub(super) type LogJob = Box<dyn FnOnce(Option<&mut PartitionLog>) -> Reply + Send>;
-pub(super) type Reply = Box<dyn FnOnce() + Send>;
-
-/// A message to the log task.
-pub(super) enum Message {
-    Append(Append),
-    Job(LogJob),
-    /// Takes effect before the next job: the role does not change while a job uses the log.
-    Assign(Assignment),
-    Replica(ReplicaProgress),
-    /// Closes the log after everything before this message. The reply is the synced end of the log.
-    Close(oneshot::Sender<Result<Offset, Error>>),
-}
-
-impl Message {
-    /// Answers a message that arrived after the log was closed.
-    fn refuse(self) {
-        match self {
-            Self::Append(append) => append.turn_away(&Error::LeaderUnavailable),
-            Self::Job(job) => job(None)(),
-            Self::Assign(_) | Self::Replica(_) | Self::Close(_) => {}
-        }
-    }
-}
+use crate::metadata::image::NodeState;
 
 /// What a disk thread has done with the log.
 #[expect(clippy::large_enum_variant, reason = "each partition has one at a time, and a box would be allocated for each write")]
@@ -84,7 +59,7 @@ pub(super) struct LogTask {
     log: LogState,
     jobs: VecDeque<LogJob>,
     leader: Leader,
-    assignment: Option<Assignment>,
+    hand_over: HandOver,
     memory: MemoryShare,
     faults: DiskFaults,
     tasks: DirectoryTasks,
@@ -116,7 +91,7 @@ impl LogTask {
             log: LogState::Idle(log),
             jobs: VecDeque::new(),
             leader,
-            assignment: None,
+            hand_over: HandOver::default(),
             memory,
             tasks,
             flush_at: None,
@@ -139,14 +114,19 @@ impl LogTask {
             }
             let (proposal, review_at) = self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
             self.context.proposals.add((self.topic, self.id.partition), proposal);
-            let wake_at =
-                if let LogState::Idle(log) = &self.log { self.next_wake_up(log).into_iter().chain(review_at).min() } else { None };
+            let wake_at = match &self.log {
+                LogState::Idle(log) => {
+                    [self.next_wake_up(log), review_at, self.hand_over.waiting().map(|(_, at)| at)].into_iter().flatten().min()
+                }
+                LogState::Busy(_) => self.stall_at(),
+                LogState::Lost => None,
+            };
             tokio::select! {
                 biased;
                 done = job_done(&mut self.log), if is_busy => self.finish_job(done),
                 Ok(()) = self.config.changed() => self.apply_config(),
                 message = inbox.recv(), if self.closing.is_empty() => self.receive(message, &mut inbox),
-                () = sleep_until(wake_at), if !is_busy => {}
+                () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
             }
         }
         inbox.close();
@@ -158,6 +138,12 @@ impl LogTask {
         refuse(&mut inbox);
     }
 
+    /// When the running job counts as stalled. Only a leader with followers has that limit, which is also theirs: it resigns then.
+    fn stall_at(&mut self) -> Option<Instant> {
+        self.offsets.borrow().followers?;
+        self.faults.stall_at(|| Instant::now() + self.context.metadata.borrow().image.controller_config.replica_lag_max)
+    }
+
     /// Takes a message and all others that have arrived.
     fn receive(&mut self, first: Option<Message>, inbox: &mut mpsc::Receiver<Message>) {
         // Without a message, the last handle was dropped, and the result of the close does not matter.
@@ -166,10 +152,8 @@ impl LogTask {
             match message {
                 Message::Append(append) => self.leader.push(append),
                 Message::Job(job) => self.jobs.push_back(job),
-                Message::Assign(assignment) => {
-                    let pending = self.assignment.take().filter(|pending| pending.role.is_later_than(assignment.role));
-                    self.assignment = Some(pending.unwrap_or(assignment));
-                }
+                Message::Assign(assignment) => self.hand_over.push(assignment),
+                Message::Interrupted(epoch) => self.hand_over.interrupted = epoch,
                 Message::Replica(progress) => {
                     self.leader.note_progress(progress);
                     self.update_offsets();
@@ -194,11 +178,8 @@ impl LogTask {
 
     /// Gives the log to a disk thread, if there is something to do.
     fn next_job(&mut self, mut log: PartitionLog) -> LogState {
-        if let Some(assignment) = self.assignment.take() {
-            self.leader.assign(&assignment);
-            self.update_offsets();
-        }
         let instant = Instant::now();
+        self.take_role(instant);
         let is_due = self.next_wake_up(&log).is_some_and(|at| at <= instant);
         if !is_due && self.jobs.is_empty() && !self.leader.has_work() {
             return LogState::Idle(log);
@@ -234,6 +215,19 @@ impl LogTask {
             let result = write.run(log, sync, &counts);
             Done::Written(write, result)
         })
+    }
+
+    fn take_role(&mut self, now: Instant) {
+        let is_fenced = |node: Option<NodeId>| {
+            let node = node.unwrap_or(self.context.links.node().node_id);
+            self.context.metadata.borrow().image.nodes.get(&node).is_none_or(|node| node.state == NodeState::Fenced)
+        };
+        if let Some(assignment) = self.hand_over.take(&self.leader.offsets(), is_fenced, now) {
+            self.leader.assign(&assignment);
+            self.update_offsets();
+        } else if let Some((role, _)) = self.hand_over.waiting() {
+            self.leader.refuse_queue(&role.refusal().unwrap_or(Error::LeaderUnavailable));
+        }
     }
 
     fn submit(&self, mut log: PartitionLog, job: impl FnOnce(&mut PartitionLog) -> Done + Send + 'static) -> LogState {
@@ -351,28 +345,6 @@ impl LogTask {
         for reply in self.closing.drain(..) {
             let _ = reply.send(result.clone());
         }
-    }
-}
-
-/// Waits for the tasks in the partition's directory. A task may have reserved its place in the inbox before the inbox was closed: its
-/// message is refused, because the task waits for the answer.
-async fn finish_tasks(tasks: &DirectoryTasks, inbox: &mut mpsc::Receiver<Message>) {
-    let refuse_late = async {
-        while let Some(message) = inbox.recv().await {
-            message.refuse();
-        }
-        std::future::pending::<()>().await;
-    };
-    tokio::select! {
-        () = tasks.finish() => {}
-        () = refuse_late => {}
-    }
-}
-
-/// Refuses the messages that have arrived since the log task took the last one.
-fn refuse(inbox: &mut mpsc::Receiver<Message>) {
-    while let Ok(message) = inbox.try_recv() {
-        message.refuse();
     }
 }
 

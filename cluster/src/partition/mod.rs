@@ -10,9 +10,9 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | [`log_task`] | the owner of the log |
+//! | [`log_task`], [`mailbox`] | the owner of the log, and its messages |
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
-//! | [`role`], [`follower`], [`replica_server`] | leading or following, and copying the leader's log |
+//! | [`role`], [`hand_over`], [`follower`], [`replica_server`] | leading or following, and copying the leader's log |
 //! | [`in_sync`] | the followers that the leader waits for |
 //! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
@@ -24,10 +24,12 @@ mod counts;
 mod directory_tasks;
 mod disk_faults;
 mod follower;
+mod hand_over;
 mod high_watermark;
 mod in_sync;
 mod leader;
 mod log_task;
+mod mailbox;
 mod pending_acks;
 mod replica_server;
 mod role;
@@ -46,9 +48,11 @@ pub(crate) use self::compaction::CompactionFailure;
 pub(crate) use self::context::PartitionContext;
 pub(crate) use self::counts::Counts;
 use self::directory_tasks::DirectoryTasks;
+pub(crate) use self::hand_over::HAND_OVER_MAX;
 pub(crate) use self::high_watermark::PartitionOffsets;
 pub(crate) use self::in_sync::Proposals;
-use self::log_task::{LogTask, Message, Reply};
+use self::log_task::LogTask;
+use self::mailbox::{Message, Reply};
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 use crate::admission::{Admission, Permit};

@@ -6,7 +6,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, Offset};
 use tokio::time::timeout;
 
-use super::log_task::Message;
+use super::mailbox::Message;
 use super::role::{OnlineNode, ReplicaProgress, RoleChange};
 use super::{Partition, PartitionOffsets};
 use crate::error::Error;
@@ -23,7 +23,9 @@ impl Partition {
     /// Takes a call that `follower` has sent to the leader of `epoch`, and waits until there is something to tell. Returns the response,
     /// or `None` if [`Partition::read_for_follower`] has to make it.
     pub(crate) async fn wait_for_follower(&self, follower: OnlineNode, epoch: LeaderEpoch, call: ReplicaCall) -> Option<ReplicaResponse> {
-        if self.marks().role != (RoleChange::Leading { epoch }) {
+        // The follower may know of the epoch before this node has begun it.
+        let role = self.watch().wait_for(|now| now.role.epoch() >= Some(epoch)).await.map(|now| now.role);
+        if role.ok() != Some(RoleChange::Leading { epoch }) {
             return Some(ReplicaResponse::NotLeading);
         }
         match call {

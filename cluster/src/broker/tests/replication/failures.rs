@@ -4,7 +4,7 @@
 use super::super::*;
 use super::cluster::{Cluster, FIRST, offset_of, until};
 use super::world::{A, B, C, id};
-use crate::DuplicateStatus;
+use crate::{DuplicateStatus, ProduceOptions};
 
 /// Kafka 0.8: the followers are cut off one after the other, and then the leader fails. The leader alone acknowledges nothing, and shows
 /// nothing that only it has.
@@ -175,5 +175,21 @@ async fn a_removed_replica_does_not_count() {
     cluster.crash(B).await;
     cluster.until_in_sync(A, &[A]).await;
     assert_eq!(cluster.write(A, "m2").await, Err(ErrorCode::NotEnoughReplicas));
+    cluster.stop().await;
+}
+
+/// A leader whose disk stalls resigns, although its node is online.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_stands_still_resigns() {
+    let cluster = Cluster::start(3, &[]).await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+    cluster.set_lag_max("500").await;
+    cluster.disks[A].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    let (stalled, mut offsets) = (cluster.submit(A, "stalled", ProduceOptions::default()), cluster.partition(B, FIRST).watch());
+    let leads = tokio::time::timeout(LONG, offsets.wait_for(|now| now.is_serving())).await.is_ok();
+    cluster.disks[A].set_plan(FaultPlan::default());
+    assert_eq!((leads, offset_of(stalled).await), (true, Err(ErrorCode::WriteTimeout)));
+    assert_eq!((cluster.write(A, "m2").await, cluster.converged().await), (Ok(1), vec!["m1".to_owned(), "m2".to_owned()]));
+    assert!(cluster.brokers[A].health().is_healthy());
     cluster.stop().await;
 }

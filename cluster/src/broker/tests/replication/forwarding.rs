@@ -101,3 +101,24 @@ async fn records_are_read_in_the_rack() {
     assert_eq!(cluster.fetch(C, 0).await.unwrap(), ["m1"]);
     cluster.stop().await;
 }
+
+/// A planned change of the leader waits for the appends that the old leader has written. They are acknowledged, and the new leader has them.
+#[tokio::test(flavor = "multi_thread")]
+async fn written_appends_outlast_a_planned_change() {
+    let cluster = Cluster::start(3, &[]).await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+    cluster.disks[B].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    let first = cluster.write_to_leader(A, "m2", Acks::All).await;
+    until("B has got the record", cluster.way(B, A).subscribe().wait_for(|way| way.batches == 2)).await.unwrap();
+    let second = cluster.write_to_leader(A, "m3", Acks::All).await;
+    cluster.shared.move_leadership(FIRST, B);
+    for broker in &cluster.brokers {
+        broker.partitions().wait_for_version(broker.metadata().version).await;
+    }
+    cluster.disks[B].set_plan(FaultPlan::default());
+    for (offset, pending) in (1..).zip([first, second]) {
+        assert_eq!(pending.wait(LONG).await.unwrap().base_offset.get(), offset);
+    }
+    assert_eq!(cluster.converged().await, ["m1", "m2", "m3"]);
+    cluster.stop().await;
+}

@@ -143,6 +143,6 @@ async fn a_trim_waits_for_the_followers() {
         cluster.until(A, "A has trimmed", |_| reader.log_start().get() == 2).await;
         cluster.elect(B).await
     });
-    assert_eq!(trimmed.unwrap_err().code(), ErrorCode::WriteTimeout);
+    assert_eq!((trimmed.unwrap().get(), cluster.partition(B, FIRST).reader().log_start().get()), (2, 2));
     cluster.stop().await;
 }

@@ -233,7 +233,12 @@ async fn trap_snapshots_are_streamed_and_atomic() {
         done(&quorum.node(1), command).await;
     }
     let leader = quorum.node(1);
-    leader.raft.wait(Some(PATIENCE)).metrics(|metrics| metrics.purged.is_some_and(|id| id.index > 16), "purged").await.unwrap();
+    // Entries that arrive while a snapshot is built start no further one.
+    let (wait, start) = (leader.raft.wait(Some(Duration::from_millis(500))), std::time::Instant::now());
+    while wait.metrics(|metrics| metrics.purged.is_some_and(|id| id.index > 16), "purged").await.is_err() {
+        assert!(start.elapsed() < PATIENCE, "the log is not purged");
+        leader.raft.trigger().snapshot().await.unwrap();
+    }
     quorum.set(&[1, 2, 3], &[4], Fault::CutSnapshots);
     quorum.network.snapshot_parts.lock().unwrap().clear();
     let new = quorum.add(1, 4).await;

@@ -1,0 +1,61 @@
+//! The messages to the task that owns a partition's log, and what becomes of them when the log is closed.
+
+use tidegate_storage::PartitionLog;
+use tidegate_types::{LeaderEpoch, Offset};
+use tokio::sync::{mpsc, oneshot};
+
+use super::directory_tasks::DirectoryTasks;
+use super::role::{Assignment, ReplicaProgress};
+use crate::append::Append;
+use crate::error::Error;
+
+/// A job that needs the log. It gets `None` if the log is closed. The reply that it returns is called after the partition's offsets are
+/// updated.
+pub(super) type LogJob = Box<dyn FnOnce(Option<&mut PartitionLog>) -> Reply + Send>;
+pub(super) type Reply = Box<dyn FnOnce() + Send>;
+
+/// A message to the log task.
+pub(super) enum Message {
+    Append(Append),
+    Job(LogJob),
+    /// Takes effect between jobs: the role does not change while a job uses the log.
+    Assign(Assignment),
+    Replica(ReplicaProgress),
+    /// The copying from the leader of this epoch has stopped, or with `None` runs again.
+    Interrupted(Option<LeaderEpoch>),
+    /// Closes the log after everything before this message. The reply is the synced end of the log.
+    Close(oneshot::Sender<Result<Offset, Error>>),
+}
+
+impl Message {
+    /// Answers a message that arrived after the log was closed.
+    fn refuse(self) {
+        match self {
+            Self::Append(append) => append.turn_away(&Error::LeaderUnavailable),
+            Self::Job(job) => job(None)(),
+            Self::Assign(_) | Self::Replica(_) | Self::Interrupted(_) | Self::Close(_) => {}
+        }
+    }
+}
+
+/// Waits for the tasks in the partition's directory. A task may have reserved its place in the inbox before the inbox was closed: its
+/// message is refused, because the task waits for the answer.
+pub(super) async fn finish_tasks(tasks: &DirectoryTasks, inbox: &mut mpsc::Receiver<Message>) {
+    let refuse_late = async {
+        while let Some(message) = inbox.recv().await {
+            message.refuse();
+        }
+        std::future::pending::<()>().await;
+    };
+    tokio::select! {
+        () = tasks.finish() => {}
+        () = refuse_late => {}
+    }
+}
+
+/// Refuses the messages that have arrived since the log task took the last one.
+pub(super) fn refuse(inbox: &mut mpsc::Receiver<Message>) {
+    while let Ok(message) = inbox.try_recv() {
+        message.refuse();
+    }
+}
