@@ -25,6 +25,8 @@ pub enum FaultKind {
     NoLeader,
     /// A write or a sync has failed: the partition can be read, but accepts no records.
     PartitionReadOnly,
+    /// A write to a replicated partition does not finish.
+    DiskStalled,
     /// The disk has no space for records: no partition accepts any.
     DiskFull,
     /// The partition cannot be compacted. It can still be read and written.
@@ -38,6 +40,7 @@ impl FaultKind {
             Self::PartitionOffline => "partition-offline",
             Self::NoLeader => "no-leader",
             Self::PartitionReadOnly => "partition-read-only",
+            Self::DiskStalled => "disk-stalled",
             Self::DiskFull => "disk-full",
             Self::CompactionFailed => "compaction-failed",
         }
@@ -53,6 +56,7 @@ impl FaultKind {
             Self::PartitionReadOnly => {
                 "check the disk and the kernel's log; the node copies the partition's last segment, and then accepts records again"
             }
+            Self::DiskStalled => "check the disk and the kernel's log; the replica catches up when the write has finished",
             Self::DiskFull => {
                 "free space on the disk: lower retention, trim or delete topics, or grow the disk; records are taken again by themselves"
             }

@@ -26,8 +26,8 @@ pub(crate) struct Health {
     "advice": "check the disk and the kernel's log"
 }))]
 pub(crate) struct FaultDetail {
-    /// The kind of fault: `partition-offline`, `no-leader`, `partition-read-only`, `disk-full` or `compaction-failed`. Later versions may
-    /// add kinds.
+    /// The kind of fault: `partition-offline`, `no-leader`, `partition-read-only`, `disk-stalled`, `disk-full` or `compaction-failed`.
+    /// Later versions may add kinds.
     #[schema(value_type = String)]
     code: &'static str,
     /// The affected topic. Absent if the fault concerns the whole node.

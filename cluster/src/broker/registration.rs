@@ -113,7 +113,10 @@ impl Broker {
             sleep(RESIGN_INTERVAL).await;
             let partitions = self.partitions().resignations();
             if !partitions.is_empty() {
-                tracing::warn!(partitions = partitions.len(), "the node gives up the leadership of partitions whose logs have failed");
+                tracing::warn!(
+                    partitions = partitions.len(),
+                    "the node gives up the leadership of partitions whose logs have failed or stalled"
+                );
                 // A failed proposal is made again in the next round.
                 let _ = self.quorum().propose(Command::Resign { partitions }).await;
             }

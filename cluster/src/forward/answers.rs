@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_types::{LeaderEpoch, Offset, RecordBatch, StoredBatches, Timestamp};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::log_state::LogState;
@@ -13,6 +14,7 @@ use super::remote_error::RemoteError;
 use crate::admission::Admission;
 use crate::append::{AppendReceipt, Payload};
 use crate::error::Error;
+use crate::metadata::image::VersionedImage;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::partitions::PartitionRegistry;
 use crate::subscription::{blocking, read};
@@ -27,6 +29,7 @@ const READ_BYTES_MAX: usize = 16 << 20;
 pub(super) struct OwnPartitions {
     pub(super) registry: Arc<PartitionRegistry>,
     pub(super) in_flight: Admission,
+    pub(super) metadata: watch::Receiver<VersionedImage>,
 }
 
 impl OwnPartitions {
@@ -54,6 +57,11 @@ impl OwnPartitions {
     /// # Errors
     /// [`Error::LeaderUnavailable`] unless this node leads the partition, or why it could not be opened.
     pub(super) fn get(&self, of: &PartitionRef) -> Result<Arc<Partition>, Error> {
+        // A replaced leader takes its next role late if it hands over, or if its disk stalls.
+        let leader = self.metadata.borrow().image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition)?.leader);
+        if leader != Some(self.registry.links().node().node_id) {
+            return Err(Error::LeaderUnavailable);
+        }
         self.registry.get(of.id, of.partition)
     }
 

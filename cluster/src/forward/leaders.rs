@@ -83,7 +83,7 @@ impl Leaders {
         in_flight: Admission,
         draining: CancellationToken,
     ) -> Arc<Self> {
-        Arc::new(Self { own: OwnPartitions { registry, in_flight }, metadata, draining })
+        Arc::new(Self { own: OwnPartitions { registry, in_flight, metadata: metadata.clone() }, metadata, draining })
     }
 
     /// Whether the cluster has no other node. Nothing is forwarded then, and no request waits for a leader.

@@ -192,8 +192,9 @@ impl CoordinatorTask {
             let slot = self.partition.reserve(bytes, &self.context.in_flight)?;
             pending.push(slot.send(Payload::Records { set, producer: None }, bytes, Acks::All));
         }
-        for append in pending {
-            append.wait(APPEND_TIMEOUT).await?;
+        for (place, append) in pending.into_iter().enumerate() {
+            // A refused batch does not undo the ones before it.
+            append.wait(APPEND_TIMEOUT).await.map_err(|error| if place > 0 { Error::WriteOutcomeUnknown } else { error })?;
         }
         Ok(())
     }

@@ -48,14 +48,14 @@ impl DiskFaults {
     /// Reports that the running job is stalled.
     pub(super) fn stalled(&mut self) {
         self.is_stalled = true;
-        self.reporter.raise(FaultKind::PartitionReadOnly, "the disk has not finished a write within replica.lag.time.max.ms".to_owned());
+        self.reporter.raise(FaultKind::DiskStalled, "the disk has not finished a write within replica.lag.time.max.ms".to_owned());
     }
 
     /// Reports a log that takes no more writes. Call this after each job, before any client learns that a write has failed.
     pub(super) fn check(&mut self, log: &PartitionLog) {
         self.stall_at = None;
         if std::mem::take(&mut self.is_stalled) {
-            self.reporter.clear(FaultKind::PartitionReadOnly);
+            self.reporter.clear(FaultKind::DiskStalled);
         }
         if let Some(failure) = log.failure().filter(|_| !self.has_failed) {
             self.has_failed = true;

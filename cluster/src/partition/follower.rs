@@ -143,7 +143,11 @@ impl Follower {
 
     /// Copies the next batches.
     async fn fetch(&self, known: &mut KnownOffsets) -> Result<(), FollowError> {
-        let PartitionOffsets { log_end, synced_end, .. } = self.partition()?.marks();
+        let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.marks();
+        // The log may have the records of a later epoch, which this leader must not count.
+        if role.epoch() != Some(self.epoch) {
+            return Err(FollowError::NotLeading);
+        }
         let received = self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known }).await?;
         match received.response {
             ReplicaResponse::Batches { log_start, high_watermark } => {

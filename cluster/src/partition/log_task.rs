@@ -115,9 +115,7 @@ impl LogTask {
             let (proposal, review_at) = self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
             self.context.proposals.add((self.topic, self.id.partition), proposal);
             let wake_at = match &self.log {
-                LogState::Idle(log) => {
-                    [self.next_wake_up(log), review_at, self.hand_over.waiting().map(|(_, at)| at)].into_iter().flatten().min()
-                }
+                LogState::Idle(log) => [self.next_wake_up(log), review_at, self.hand_over.deadline()].into_iter().flatten().min(),
                 LogState::Busy(_) => self.stall_at(),
                 LogState::Lost => None,
             };
@@ -138,9 +136,12 @@ impl LogTask {
         refuse(&mut inbox);
     }
 
-    /// When the running job counts as stalled. Only a leader with followers has that limit, which is also theirs: it resigns then.
+    /// When the running job counts as stalled. A log without other replicas has no such limit.
     fn stall_at(&mut self) -> Option<Instant> {
-        self.offsets.borrow().followers?;
+        let PartitionOffsets { role, followers, .. } = *self.offsets.borrow();
+        if followers.is_none() && role.refusal().is_none() {
+            return None;
+        }
         self.faults.stall_at(|| Instant::now() + self.context.metadata.borrow().image.controller_config.replica_lag_max)
     }
 
@@ -169,6 +170,10 @@ impl LogTask {
     }
 
     fn start_next_job(&mut self) {
+        // Also while the disk is busy, which may take long.
+        if let Some(error) = self.hand_over.refusal(&self.offsets.borrow()) {
+            self.leader.refuse_queue(&error);
+        }
         match std::mem::replace(&mut self.log, LogState::Lost) {
             LogState::Idle(log) => self.log = self.next_job(log),
             busy @ LogState::Busy(_) => self.log = busy,
@@ -225,8 +230,6 @@ impl LogTask {
         if let Some(assignment) = self.hand_over.take(&self.leader.offsets(), is_fenced, now) {
             self.leader.assign(&assignment);
             self.update_offsets();
-        } else if let Some((role, _)) = self.hand_over.waiting() {
-            self.leader.refuse_queue(&role.refusal().unwrap_or(Error::LeaderUnavailable));
         }
     }
 

@@ -8,7 +8,7 @@ use tidegate_types::{LeaderEpoch, TopicId};
 
 use super::lag::ReplicaLag;
 use super::registry::PartitionRegistry;
-use crate::faults::{Availability, Health};
+use crate::faults::{Availability, FaultKind, Health};
 use crate::metadata::command::PartitionId;
 use crate::metadata::image::{NodeState, PartitionState};
 use crate::partition::RoleChange;
@@ -35,7 +35,10 @@ impl PartitionRegistry {
                 let Some(state) = open.topic.partition(*index).filter(|state| state.leader == Some(self.config.node_id)) else { continue };
                 let resigned = RoleChange::Following { leader: None, epoch: state.leader_epoch };
                 let has_resigned = slot.partition().is_some_and(|partition| partition.marks().role == resigned);
-                if has_resigned || (state.in_sync.len() > 1 && self.faults.availability(*id, *index) != Availability::Online) {
+                // A stalled log has all records, which the others must be enough to replace.
+                let is_spared =
+                    state.in_sync.len() > state.in_sync_min(&open.topic.config) && self.faults.has(FaultKind::DiskStalled, *id, *index);
+                if has_resigned || is_spared || (state.in_sync.len() > 1 && self.faults.availability(*id, *index) != Availability::Online) {
                     resignations.push(((*id, *index), state.leader_epoch));
                 }
             }

@@ -11,6 +11,7 @@ const TITLES: Record<string, Message> = {
   'partition-offline': 'A partition is offline',
   'no-leader': 'A partition is offline',
   'partition-read-only': 'A partition takes no writes',
+  'disk-stalled': 'A partition takes no writes',
   'disk-full': 'The disk is full',
   'compaction-failed': 'A compaction has failed',
 };

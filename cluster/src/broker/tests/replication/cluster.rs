@@ -81,8 +81,8 @@ impl Cluster {
         let (mut metadata, in_sync) = (self.brokers[node].quorum().watch(), Vec::from_iter(in_sync.iter().copied().map(id)));
         let is_meant = |now: &VersionedImage| now.image.topic("t").unwrap().partitions[0].in_sync == in_sync;
         let version = until(&format!("{in_sync:?} are in sync"), metadata.wait_for(is_meant)).await.unwrap().version;
-        self.brokers[node].partitions().wait_for_version(version).await;
-        // An assignment takes effect before the next job.
+        until("the role has begun", self.brokers[node].partitions().wait_for_roles(version)).await;
+        // Other in-sync replicas take effect before the next job.
         self.partition(node, FIRST).with_log(|_| ()).await.unwrap();
     }
 

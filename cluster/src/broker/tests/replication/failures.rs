@@ -12,7 +12,7 @@ use crate::{DuplicateStatus, ProduceOptions};
 async fn a_leader_alone_acknowledges_nothing() {
     let mut cluster = Cluster::start(3, &[]).await;
     assert_eq!(cluster.write(A, "m1").await, Ok(0));
-    cluster.set_lag_max("100").await;
+    cluster.set_lag_max("1000").await;
     cluster.cut(&[(C, A)]);
     assert_eq!(cluster.write(A, "m2").await, Ok(1));
     cluster.cut(&[(C, A), (B, A)]);
@@ -151,7 +151,7 @@ async fn a_follower_that_stands_still_leaves() {
     for is_stalled in [true, false] {
         let cluster = Cluster::start(3, &[]).await;
         assert_eq!(cluster.write(A, "m1").await, Ok(0));
-        cluster.set_lag_max("500").await;
+        cluster.set_lag_max("1000").await;
         if is_stalled {
             cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
         } else {
@@ -178,18 +178,34 @@ async fn a_removed_replica_does_not_count() {
     cluster.stop().await;
 }
 
-/// A leader whose disk stalls resigns, although its node is online.
+/// A leader whose disk stalls resigns, although its node is online. The appends behind the stalled one go to the next leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stands_still_resigns() {
     let cluster = Cluster::start(3, &[]).await;
     assert_eq!(cluster.write(A, "m1").await, Ok(0));
-    cluster.set_lag_max("500").await;
+    cluster.set_lag_max("1000").await;
     cluster.disks[A].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
-    let (stalled, mut offsets) = (cluster.submit(A, "stalled", ProduceOptions::default()), cluster.partition(B, FIRST).watch());
-    let leads = tokio::time::timeout(LONG, offsets.wait_for(|now| now.is_serving())).await.is_ok();
+    let stalled = cluster.submit(A, "stalled", ProduceOptions { acks: Acks::Leader, ..ProduceOptions::default() });
+    assert_eq!(offset_of(stalled).await, Ok(1));
+    let written = cluster.write(A, "m2").await;
     cluster.disks[A].set_plan(FaultPlan::default());
-    assert_eq!((leads, offset_of(stalled).await), (true, Err(ErrorCode::WriteTimeout)));
-    assert_eq!((cluster.write(A, "m2").await, cluster.converged().await), (Ok(1), vec!["m1".to_owned(), "m2".to_owned()]));
+    assert_eq!((written, cluster.converged().await), (Ok(1), vec!["m1".to_owned(), "m2".to_owned()]));
     assert!(cluster.brokers[A].health().is_healthy());
+    cluster.stop().await;
+}
+
+/// A follower whose disk has stalled is elected before it has left the in-sync replicas. It gives the partition back.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stalled_follower_does_not_stay_leader() {
+    let cluster = Cluster::start(3, &[]).await;
+    cluster.set_lag_max("1000").await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+    cluster.disks[B].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    cluster.write_to_leader(A, "m2", Acks::Leader).await.detach();
+    until("B has got the record", cluster.way(B, A).subscribe().wait_for(|way| way.batches == 2)).await.unwrap();
+    cluster.shared.move_leadership(FIRST, B);
+    let written = cluster.write(C, "m3").await;
+    cluster.disks[B].set_plan(FaultPlan::default());
+    assert_eq!((written, cluster.state().leader), (Ok(2), Some(id(A))));
     cluster.stop().await;
 }
