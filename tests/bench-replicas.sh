@@ -22,6 +22,23 @@ ours() {
     "$tidegate" topic delete t --yes >/dev/null
 }
 
+# The bytes that system calls of all nodes copy to or from their memory, for each byte that is produced.
+copies() {
+    local tracer ours_at calls=read,recvfrom,pread64,preadv2,write,writev,sendto,pwrite64,pwritev
+    "$tidegate" topic create t -p 1 -r "$1" >/dev/null
+    strace -qq -ff -s 0 -e "trace=$calls,sendfile" -o "$folder/trace" -p "$(cat "$folder"/ours/*/pid | xargs)" & tracer=$!
+    ours_at=http://127.0.0.1:$((port + $("$tidegate" partition list t | awk 'NR == 2 { print $3 }') - 1))
+    local before=$(sum_of "$ours_at" 'tidegate_topic_bytes_in_total')
+    "$tidegate" bench produce --topic t --duration 4s --no-verify -q --form batches --server "$ours_at" >/dev/null
+    kill $tracer; wait $tracer || true
+    cat "$folder"/trace.* | awk -v produced=$(($(sum_of "$ours_at" 'tidegate_topic_bytes_in_total') - before)) -v replicas="$1" '
+        $(NF - 1) == "=" { if (/^sendfile/) sent += $NF; else copied += $NF }
+        END { printf "%d replicas, for each byte produced: %.2f copied, %.2f by sendfile\n", replicas, copied / produced, sent / produced }'
+    rm "$folder"/trace.*
+    "$tidegate" topic delete t --yes >/dev/null
+}
+sum_of() { curl -s "$1/metrics" | awk -v series="^$2" '$0 ~ series { sum += $NF } END { printf "%.0f", sum }'; }
+
 kafka() { java -Xmx768m -cp "$KAFKA_HOME/libs/*" "$@"; }
 if [ -n "${KAFKA_HOME:-}" ]; then
     at() { echo "127.0.0.1:$((port + 100 + $1))"; }
@@ -49,3 +66,5 @@ for _ in $(seq "${ROUNDS:-2}"); do
     done
     theirs ""
 done
+for node in 0 1 2; do curl -s "http://127.0.0.1:$((port + node))/metrics" | grep '^tidegate_replication_sent'; done
+if command -v strace >/dev/null; then copies 1; copies 3; fi

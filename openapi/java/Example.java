@@ -82,7 +82,7 @@ public class Example {
             System.out.println("sent again: replayed");
         }
 
-        List<FetchedRecord> fetched = api.fetchRecords(topic, 0, 0L, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null).getRecords();
+        List<FetchedRecord> fetched = api.fetchRecords(topic, 0, 0L, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null, null).getRecords();
         check(fetched.size() == records.size(), fetched);
         for (int place = 0; place < fetched.size(); place++) {
             ProduceRecord sent = records.get(place);

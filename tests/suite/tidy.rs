@@ -87,7 +87,8 @@ const IDEMPOTENCE_TYPES: [&str; 15] = [
 ];
 
 /// Files that may name them (prefixes of their paths), besides the roots of crates, which export them.
-const IDEMPOTENCE_FILES: [&str; 14] = [
+const IDEMPOTENCE_FILES: [&str; 15] = [
+    "cluster/src/forward/appends.rs",
     "api/src/idempotency_headers.rs",
     "client/src/identity.rs",
     "client/src/producer/",

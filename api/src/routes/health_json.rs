@@ -79,8 +79,8 @@ pub(crate) struct ReadinessQuery {
     /// (`/readyz?verbose`).
     #[param(nullable = false)]
     pub(crate) verbose: Option<String>,
-    /// Also demands that all replicas of the node are in sync, unless the value is `false`. A rolling restart waits for this before it stops
-    /// the next node.
+    /// Also demands that all replicas of the node are in sync, unless the value is `false`. A rolling restart waits for this before it
+    /// stops the next node.
     #[param(nullable = false)]
     pub(crate) in_sync: Option<String>,
 }

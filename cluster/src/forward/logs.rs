@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::answers::search;
 use super::leaders::{Leaders, Retry};
@@ -17,7 +17,7 @@ use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::partition::{Partition, PartitionOffsets};
+use crate::partition::{HAND_OVER_MAX, Partition, PartitionOffsets};
 use crate::peer::message::Kind;
 use crate::subscription::{Batches, read};
 
@@ -27,7 +27,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What happens if a partition has no leader that answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Patience {
-    /// It gets [`Error::LeaderUnavailable`].
+    /// It gets [`Error::LeaderUnavailable`], unless a new leader takes over within the time for that.
     None,
     /// The request waits for a leader for some seconds.
     Wait,
@@ -56,11 +56,16 @@ impl Logs {
     /// Describes logs, with one call to each leader. Every record that was acknowledged before is below its high watermark.
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, patience: Patience) -> LogStates {
         let (mut states, mut retry) = (LogStates::default(), Retry::new());
+        let handed_over = Instant::now() + HAND_OVER_MAX;
         loop {
             self.describe_once(wanted, &mut states).await;
             let missing = states.0.iter().filter(|(_, state)| matches!(state, Err(Error::LeaderUnavailable)));
             wanted = missing.map(|(partition, _)| partition.clone()).collect();
-            if wanted.is_empty() || patience == Patience::None || !retry.again(&self.leaders).await {
+            if patience == Patience::None {
+                let has_leader = |partition: &TopicPartition| self.find(partition).is_ok_and(|of| self.leaders.of(&of).is_ok());
+                wanted.retain(|partition| Instant::now() < handed_over && has_leader(partition));
+            }
+            if wanted.is_empty() || !retry.again(&self.leaders).await {
                 return states;
             }
         }

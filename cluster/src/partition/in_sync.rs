@@ -127,8 +127,8 @@ impl InSync {
         self.shortage().is_none().then(|| electable.map(|follower| follower.end(durability)).fold(counted(own, durability), Offset::min))
     }
 
-    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the leader's log. A follower
-    /// joins if its node is online and it has reached `complete`, below which all acknowledged records are.
+    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the leader's log. A
+    /// follower joins if its node is online and it has reached `complete`, below which all acknowledged records are.
     ///
     /// Also returns when to ask again, unless something happens before.
     pub(super) fn review(

@@ -102,7 +102,7 @@ async fn records_are_read_in_the_rack() {
     cluster.stop().await;
 }
 
-/// A planned change of the leader waits for the appends that the old leader has written. They are acknowledged, and the new leader has them.
+/// A planned change of the leader waits for the appends that the old leader has written. The new leader has them.
 #[tokio::test(flavor = "multi_thread")]
 async fn written_appends_outlast_a_planned_change() {
     let cluster = Cluster::start(3, &[]).await;
