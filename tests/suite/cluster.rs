@@ -71,6 +71,18 @@ fn a_node_that_is_cut_off_is_survived() {
     failover::run(Fault::Partition, 1).unwrap();
 }
 
+/// A controller that can call the other nodes, but gets no calls, does not fence them. They elect another one.
+#[test]
+fn a_controller_that_gets_no_calls_steps_aside() {
+    let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
+    let controller = nodes.start_all().unwrap();
+    let others = [controller % 3 + 1, (controller + 1) % 3 + 1];
+    must(&nodes, controller, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
+    nodes.network(|network| network.blocked.extend(others.map(|other| [other, controller]))).unwrap();
+    nodes.shows(others[0], "/v1/cluster", |cluster| others.iter().any(|other| cluster["controller"] == *other)).unwrap();
+    write(&nodes, others[0], "t", &json!(1));
+}
+
 /// After all nodes were killed and started in any order, they have the same metadata, and every partition has a leader and all replicas.
 #[test]
 fn all_nodes_are_killed_and_started_in_every_order() {

@@ -62,6 +62,13 @@ impl Controller {
             let others = nodes.into_iter().filter(|node| *node != self.identity().node_id);
             self.sessions().track(others.map(|node| (node, image.nodes.get(&node).map_or(0, |node| node.since))), session_timeout, now);
             let expired: Vec<_> = self.sessions().expired(session_timeout, now).filter(|(node, _)| is_unfenced(&image, *node)).collect();
+            if !expired.is_empty() && self.sessions().lacks_majority(&self.quorum.membership().voters, session_timeout / 2, now) {
+                // Otherwise a node that can call the others, and cannot be called, would fence all of them.
+                tracing::warn!("most voters send no heartbeats to this controller; it lets them elect another one");
+                self.quorum.step_aside();
+                sleep(session_timeout).await;
+                continue;
+            }
             join_all(expired.into_iter().map(|(node, since)| self.fence(node, since, "its session has ended"))).await;
             sleep(CHECK_INTERVAL).await;
         }

@@ -58,6 +58,12 @@ impl Sessions {
         }
     }
 
+    /// Whether the voters that have sent no heartbeat for `time` are too many for a majority of the others.
+    pub(super) fn lacks_majority(&self, voters: &[NodeId], time: Duration, now: Instant) -> bool {
+        let silent = voters.iter().filter_map(|voter| self.sessions.get(voter)).filter(|session| now > session.heard_at + time).count();
+        silent > 0 && 2 * silent >= voters.len()
+    }
+
     /// The nodes that have sent no heartbeat for `timeout`, or whose metadata is stale, each with its `since`.
     pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
         let is_stale = move |session: &Session| session.behind.is_some_and(|(_, since)| now > since + STALE_SESSIONS * timeout);

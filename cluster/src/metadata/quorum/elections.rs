@@ -51,6 +51,8 @@ pub(super) struct Elections {
     timings: RaftTimeouts,
     /// The active controller.
     leader: watch::Sender<Option<NodeId>>,
+    /// Until then this node sends nothing as a leader.
+    aside_until: watch::Sender<Instant>,
 }
 
 /// What the timers remember.
@@ -65,7 +67,12 @@ struct Timers {
 
 impl Elections {
     pub(super) fn new(raft: Raft<TypeConfig>, network: Network, timings: RaftTimeouts) -> Self {
-        Self { raft, network, timings, leader: watch::Sender::new(None) }
+        Self { raft, network, timings, leader: watch::Sender::new(None), aside_until: watch::Sender::new(Instant::now()) }
+    }
+
+    /// Keeps this leader silent for long enough that the other voters elect one of them. If they do not, it leads again.
+    pub(super) fn step_aside(&self) {
+        self.aside_until.send_replace(Instant::now() + 3 * self.timings.election);
     }
 
     pub(super) fn leaders(&self) -> watch::Receiver<Option<NodeId>> {
@@ -110,6 +117,11 @@ impl Elections {
     /// Returns when to look again.
     async fn lead(&self, metrics: &Metrics, timers: &mut Timers) -> Instant {
         let (now, membership) = (Instant::now(), metrics.membership_config.membership());
+        if now < *self.aside_until.borrow() {
+            self.network.is_muted.store(true, Ordering::Relaxed);
+            self.publish(None, metrics);
+            return now + self.timings.heartbeat;
+        }
         let is_answered = is_majority(membership, &BTreeSet::from([metrics.id]))
             || metrics.millis_since_quorum_ack.is_some_and(|ms| Duration::from_millis(ms) <= self.timings.demotion());
         // A new leader knows all committed entries only when an entry of its own term is applied.

@@ -121,6 +121,11 @@ impl RaftQuorum {
         self.elections.leaders()
     }
 
+    /// Lets the other voters elect another leader than this node.
+    pub(crate) fn step_aside(&self) {
+        self.elections.step_aside();
+    }
+
     /// Whether the store has neither a vote nor an entry.
     pub(crate) async fn is_empty(&self) -> Result<bool, QuorumError> {
         Ok(!self.raft.is_initialized().await.map_err(stopped)?)
