@@ -1,6 +1,7 @@
 """Settings for schemathesis: how stored batches are sent and read, and which requests to avoid."""
 
 import schemathesis
+from schemathesis.openapi.checks import UseAfterFree
 
 BATCHES = "application/vnd.tidegate.batches"
 # Creating thousands of partitions takes seconds and tests no more than a few.
@@ -39,3 +40,9 @@ def after_call(context, case, response):
     # A record's value has its own content type, but the contract describes it as bytes. So JSON values must not be parsed.
     if response.status_code == 200 and case.path.endswith("/records/{offset}"):
         response.headers["content-type"] = ["application/octet-stream"]
+
+
+@schemathesis.hook
+def filter_failure(context, failure, case, response):
+    # DELETE cancels a reassignment, whose result can still be read.
+    return not (isinstance(failure, UseAfterFree) and case.path.startswith("/v1/reassignments/"))
