@@ -40,7 +40,9 @@ impl Addresses {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         static RANGE: LazyLock<(u8, TcpListener)> = LazyLock::new(|| {
             let claim = |range| Some((range, TcpListener::bind(Addresses([range, 0]).client(254)).ok()?));
-            (1..=254).cycle().skip(std::process::id() as usize % 254).take(254).find_map(claim).expect("a range of addresses is free")
+            // The first choice differs between processes, because the nodes of a killed test may still use its range.
+            let first = std::process::id().to_le_bytes()[0].clamp(1, 254);
+            (first..=254).chain(1..first).find_map(claim).expect("a range of addresses is free")
         });
         Self([RANGE.0, NEXT.fetch_add(1, Ordering::Relaxed)])
     }
