@@ -1,6 +1,7 @@
 //! The sessions of the nodes, as the active controller keeps them in memory. This module has no clock and does no I/O.
 //!
-//! A new controller gives every node a full session. The previous controller has been silent for an election, and gets three quarters.
+//! A new controller gives every node a full session. The previous controller gets three quarters of one, because it was silent during
+//! the election.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,7 +59,7 @@ impl Sessions {
         }
     }
 
-    /// Whether the voters that have sent no heartbeat for `time` are too many for a majority of the others.
+    /// Whether at least half of the voters have sent no heartbeat for `time`.
     pub(super) fn lacks_majority(&self, voters: &[NodeId], time: Duration, now: Instant) -> bool {
         let silent = voters.iter().filter_map(|voter| self.sessions.get(voter)).filter(|session| now > session.heard_at + time).count();
         silent > 0 && 2 * silent >= voters.len()

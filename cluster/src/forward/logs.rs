@@ -27,7 +27,7 @@ const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// What happens if a partition has no leader that answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Patience {
-    /// It gets [`Error::LeaderUnavailable`], unless a new leader takes over within the time for that.
+    /// It gets [`Error::LeaderUnavailable`], after up to [`HAND_OVER_MAX`] if the metadata names a leader.
     None,
     /// The request waits for a leader for some seconds.
     Wait,

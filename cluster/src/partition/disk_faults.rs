@@ -17,7 +17,7 @@ pub(super) struct DiskFaults {
     failures: u32,
     last_failure: Option<Instant>,
     repair_at: Option<Instant>,
-    /// When the running job counts as stalled, once that has been asked.
+    /// When the running job counts as stalled. Set by the first call of [`DiskFaults::stall_at`] during the job.
     stall_at: Option<Instant>,
     is_stalled: bool,
 }

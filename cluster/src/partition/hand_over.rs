@@ -22,7 +22,7 @@ pub(crate) const HAND_OVER_MAX: Duration = Duration::from_secs(1);
 pub(super) struct HandOver {
     next: Option<Assignment>,
     deadline: Option<Instant>,
-    /// The epoch whose leader this replica cannot copy now, or has no more to give.
+    /// The epoch in which copying has stopped: its leader cannot be reached, or leads no more.
     pub(super) interrupted: Option<LeaderEpoch>,
 }
 
