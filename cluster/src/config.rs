@@ -26,6 +26,8 @@ pub struct BrokerConfig {
     pub rack: Option<String>,
     /// Threads that write and sync.
     pub disk_threads: usize,
+    /// The size of the journal in bytes; 0 means none (`journal.bytes`).
+    pub journal_bytes: u64,
     /// Logs that are opened (read and checked) at a time (`num.recovery.threads.per.data.dir`).
     pub recovery_threads: usize,
     /// How often the recovery points are written down.

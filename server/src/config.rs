@@ -87,6 +87,8 @@ pub struct Config {
     pub idempotency_memory: usize,
     /// Disk space that records may not use, in bytes.
     pub min_free_bytes: u64,
+    /// The size of the journal in bytes; 0 means none.
+    pub journal_bytes: u64,
     /// The node's rack, if it has one.
     pub rack: Option<String>,
     /// Names by which the node may be called, besides its own.
@@ -157,6 +159,7 @@ impl Config {
             compaction_bytes_per_second: values.number("log.cleaner.io.max.bytes.per.second"),
             producer_expiration: Duration::from_millis(values.number("producer.id.expiration.ms")),
             idempotency_memory: values.number("idempotency.memory.bytes"),
+            journal_bytes: values.number("journal.bytes"),
             min_free_bytes: values.number("log.min.free.bytes"),
             recovery_threads: values.number("num.recovery.threads.per.data.dir"),
             retention_check_interval: Duration::from_millis(values.number("log.retention.check.interval.ms")),

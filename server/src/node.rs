@@ -243,6 +243,7 @@ impl Parts {
             roles: self.config.roles,
             client_address: client_address(&self.config, self.address),
             rack: self.config.rack.clone(),
+            journal_bytes: self.config.journal_bytes,
             disk_threads: self.config.disk_threads,
             checkpoint_interval: CHECKPOINT_INTERVAL,
             recovery_threads: self.config.recovery_threads,

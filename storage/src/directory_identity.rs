@@ -9,8 +9,10 @@ use uuid::Uuid;
 use crate::Error;
 use crate::io::{Io, Lock, read_small, write_atomically};
 
-/// The version of all files in a data directory. A node refuses other versions.
-pub const FORMAT_VERSION: u32 = 1;
+/// The format version of a data directory that has never had a journal. A node refuses versions that it does not know.
+pub const FIRST_FORMAT: u32 = 1;
+/// The format version of a data directory that has `journal/`. After a crash its segments may lack acknowledged records.
+pub const JOURNAL_FORMAT: u32 = 2;
 
 /// The ids in `meta.properties`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +23,8 @@ pub struct DirectoryIdentity {
     pub directory_id: Uuid,
     /// The cluster; `None` until the node has joined one.
     pub cluster_id: Option<ClusterId>,
+    /// The version of all files in the directory.
+    pub format: u32,
 }
 
 /// Locks the data directory for this process.
@@ -36,8 +40,8 @@ pub(crate) fn write_identity(io: &dyn Io, root: &Path, identity: &DirectoryIdent
     let path = root.join("meta.properties");
     let cluster = identity.cluster_id.map_or_else(String::new, |id| format!("cluster.id={id}\n"));
     let text = format!(
-        "version=1\ntidegate.format={FORMAT_VERSION}\nnode.id={}\ndirectory.id={}\n{cluster}",
-        identity.node_id, identity.directory_id
+        "version=1\ntidegate.format={}\nnode.id={}\ndirectory.id={}\n{cluster}",
+        identity.format, identity.node_id, identity.directory_id
     );
     write_atomically(io, &path, text.as_bytes()).map_err(Error::io("write", &path))
 }
@@ -49,11 +53,13 @@ pub(crate) fn read_identity(io: &dyn Io, root: &Path) -> Result<Option<Directory
     };
     let text = String::from_utf8_lossy(&bytes);
     let properties: BTreeMap<_, _> = text.lines().filter_map(|line| line.split_once('=')).collect();
-    match properties.get("tidegate.format").and_then(|version| version.parse::<u32>().ok()) {
-        Some(FORMAT_VERSION) => {}
-        Some(other) => return Err(refuse(root, &format!("its format version is {other}; this program reads version {FORMAT_VERSION}"))),
+    let format = match properties.get("tidegate.format").and_then(|version| version.parse::<u32>().ok()) {
+        Some(known @ FIRST_FORMAT..=JOURNAL_FORMAT) => known,
+        Some(other) => {
+            return Err(refuse(root, &format!("its format version is {other}; this program reads versions up to {JOURNAL_FORMAT}")));
+        }
         None => return Err(refuse(root, "meta.properties names no format version: this is no directory of ours")),
-    }
+    };
     let parsed = || {
         Some(DirectoryIdentity {
             node_id: NodeId::new(properties.get("node.id")?.parse().ok()?),
@@ -62,6 +68,7 @@ pub(crate) fn read_identity(io: &dyn Io, root: &Path) -> Result<Option<Directory
                 Some(id) => Some(ClusterId::new(id.parse().ok()?)),
                 None => None,
             },
+            format,
         })
     };
     parsed().map(Some).ok_or_else(|| Error::Corrupt { path, position: 0, reason: "an id is missing or malformed".to_owned() })

@@ -1,4 +1,4 @@
-//! What the logs of a data directory share: the file system, the open segments, and the free space.
+//! What the logs of a data directory share: the file system, the open segments, the free space, and the journal.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use crate::Error;
 use crate::io::{DiskSpace, Io};
+use crate::journal::Journal;
 use crate::segment_cache::SegmentCache;
 use crate::suspect_segments::SuspectSegments;
 
@@ -19,6 +20,7 @@ pub(crate) struct Disk {
     pub(crate) recovered: Arc<AtomicU64>,
     /// Logs whose last segment must be written again after a failed sync.
     pub(crate) suspects: Arc<SuspectSegments>,
+    pub(crate) journal: Arc<Journal>,
 }
 
 /// Reserves the last free space of a disk for everything but records. Trims, retention, deleting topics and the metadata have to write a
@@ -65,6 +67,19 @@ impl FreeSpaceGuard {
         let text = format!("records may not take the last {} bytes of the disk, at most a sixteenth of it (log.min.free.bytes)", self.kept);
         let source = std::io::Error::new(std::io::ErrorKind::StorageFull, text);
         Err(Error::Io { action: "write to", path: self.root.clone(), source })
+    }
+
+    /// Checks that a file of the journal leaves as much space to records as it takes.
+    ///
+    /// # Errors
+    /// [`Error::Io`], with [`std::io::ErrorKind::StorageFull`] if it does not.
+    pub(crate) fn check_spare(&self, bytes: u64) -> Result<(), Error> {
+        let found = self.io.room(&self.root).map_err(Error::io("read the free room of", &self.root))?;
+        if found.total > 0 && self.left_of(found) / 2 < bytes {
+            return Err(Error::io("add a file to the journal of", &self.root)(std::io::ErrorKind::StorageFull.into()));
+        }
+        self.unlooked.store(0, Ordering::Relaxed);
+        Ok(())
     }
 
     /// Whether there is space for `bytes` more bytes. If so, they count as written.

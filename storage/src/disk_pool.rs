@@ -1,90 +1,199 @@
-//! The threads that write and sync, so that a slow disk does not block the runtime. Partitions sync in parallel, one on each thread.
+//! The threads that write and sync, so that a slow disk does not block the runtime.
+//!
+//! ```text
+//!   submit ───────────────────────> a thread of the pool: the job
+//!   write_and_sync ─┬─ slow write ─> a thread of the pool: write ─┬─ large ─> sync of the segment ──────────────────┬─> done
+//!                   │                                             └─ small ─┐                     ^ full or failed  │
+//!                   └─ quick write ─> the journal's thread: all writes that wait, then one sync of the journal ─────┘
+//! ```
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
+use std::time::{Duration, Instant};
+
+use crate::{Error, PartitionLog};
 
 type Job = Box<dyn FnOnce() + Send>;
+/// Takes a log back, with the result of its sync.
+type Done = Box<dyn FnOnce(Box<PartitionLog>, Result<(), Error>) + Send>;
 
-/// The threads of one data directory. A partition has at most one job in the queue, which bounds its length.
-#[derive(Debug)]
-pub struct DiskPool {
-    queue: Arc<Queue>,
-    threads: Vec<JoinHandle<()>>,
+/// A log for the journal's thread.
+struct JournalJob {
+    log: Box<PartitionLog>,
+    write: Box<dyn FnOnce(&mut PartitionLog) -> Done + Send>,
 }
 
-#[derive(Default)]
-struct Queue {
-    state: Mutex<State>,
+/// The threads of one data directory. A partition has at most one job in the queues, which bounds their lengths.
+pub struct DiskPool {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+    journal_thread: Option<JoinHandle<()>>,
+}
+
+struct Shared {
+    jobs: Queue<Job>,
+    journal_jobs: Queue<JournalJob>,
+    on_sync: Box<dyn Fn(Duration) + Send + Sync>,
+}
+
+impl std::fmt::Debug for DiskPool {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("DiskPool").field("threads", &self.threads.len()).finish_non_exhaustive()
+    }
+}
+
+struct Queue<T> {
+    state: Mutex<State<T>>,
     wake: Condvar,
 }
 
-#[derive(Default)]
-struct State {
-    jobs: VecDeque<Job>,
+struct State<T> {
+    jobs: VecDeque<T>,
+    /// Threads that wait and were not woken up yet. Each wake-up is a system call, also without such a thread.
+    sleeping: usize,
     stopping: bool,
 }
 
-impl std::fmt::Debug for Queue {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Queue").field("jobs", &self.lock().jobs.len()).finish()
+impl<T> Queue<T> {
+    fn new() -> Self {
+        Self { state: Mutex::new(State { jobs: VecDeque::new(), sleeping: 0, stopping: false }), wake: Condvar::new() }
     }
-}
 
-impl Queue {
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, State<T>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn next(&self) -> Option<Job> {
+    /// Returns the job if the queue's threads are told to end.
+    fn push(&self, job: T) -> Result<(), T> {
         let mut state = self.lock();
-        loop {
-            if let Some(job) = state.jobs.pop_front() {
-                return Some(job);
-            }
+        if state.stopping {
+            return Err(job);
+        }
+        state.jobs.push_back(job);
+        if state.sleeping > 0 {
+            state.sleeping -= 1;
+            drop(state);
+            self.wake.notify_one();
+        }
+        Ok(())
+    }
+
+    /// Waits until there are jobs; `None` if there will be no more.
+    fn wait(&self) -> Option<MutexGuard<'_, State<T>>> {
+        let mut state = self.lock();
+        while state.jobs.is_empty() {
             if state.stopping {
                 return None;
             }
+            state.sleeping += 1;
             state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
+        }
+        Some(state)
+    }
+
+    fn stop(&self) {
+        self.lock().stopping = true;
+        self.wake.notify_all();
+    }
+}
+
+impl Shared {
+    fn submit(&self, job: impl FnOnce() + Send + 'static) {
+        self.jobs.push(Box::new(job)).unwrap_or_else(|job| job());
+    }
+
+    /// Syncs the log's own segment, unless all its records are durable.
+    fn sync_segment(&self, mut log: Box<PartitionLog>, done: Done) {
+        let (start, is_durable) = (Instant::now(), log.is_writable() && log.synced_end() == log.log_end());
+        let synced = if is_durable { Ok(()) } else { log.sync().inspect(|()| (self.on_sync)(start.elapsed())) };
+        done(log, synced);
+    }
+
+    fn run_journal(self: &Arc<Self>) {
+        let (mut jobs, mut written) = (VecDeque::new(), Vec::new());
+        while self.journal_jobs.wait().map(|mut queue| std::mem::swap(&mut queue.jobs, &mut jobs)).is_some() {
+            written.extend(jobs.drain(..).map(|JournalJob { mut log, write }| (write(&mut log), log)));
+            let start = Instant::now();
+            let syncs = PartitionLog::sync_in_journal(written.iter_mut().map(|(_, log)| log.as_mut()));
+            let time = start.elapsed();
+            (0..syncs).for_each(|_| (self.on_sync)(time / syncs));
+            for (done, log) in written.drain(..) {
+                if log.is_writable() && log.synced_end() == log.log_end() {
+                    done(log, Ok(()));
+                } else {
+                    let shared = Arc::clone(self);
+                    self.submit(move || shared.sync_segment(log, done));
+                }
+            }
         }
     }
 }
 
 impl DiskPool {
-    /// Starts `threads` threads.
+    /// Starts `threads` threads, and the journal's. `on_sync` gets the duration of each sync that [`DiskPool::write_and_sync`] causes.
     ///
     /// # Errors
     /// If the system cannot start a thread.
-    pub fn new(threads: usize) -> std::io::Result<Self> {
-        let queue = Arc::new(Queue::default());
-        let spawn = |i| {
-            let queue = Arc::clone(&queue);
+    pub fn new(threads: usize, on_sync: impl Fn(Duration) + Send + Sync + 'static) -> std::io::Result<Self> {
+        let shared = Arc::new(Shared { jobs: Queue::new(), journal_jobs: Queue::new(), on_sync: Box::new(on_sync) });
+        let mut pool = Self { shared: Arc::clone(&shared), threads: Vec::new(), journal_thread: None };
+        for i in 0..threads.max(1) {
+            let shared = Arc::clone(&shared);
             let run = move || {
-                while let Some(job) = queue.next() {
+                while let Some(job) = shared.jobs.wait().and_then(|mut queue| queue.jobs.pop_front()) {
                     job();
                 }
             };
-            std::thread::Builder::new().name(format!("disk-{i}")).spawn(run)
-        };
-        let threads = (0..threads.max(1)).map(spawn).collect::<Result<_, _>>()?;
-        Ok(Self { queue, threads })
+            pool.threads.push(std::thread::Builder::new().name(format!("disk-{i}")).spawn(run)?);
+        }
+        pool.journal_thread = Some(std::thread::Builder::new().name("journal".to_owned()).spawn(move || shared.run_journal())?);
+        Ok(pool)
     }
 
     /// Queues a job. It runs even if the pool is dropped right after.
     pub fn submit(&self, job: impl FnOnce() + Send + 'static) {
-        self.queue.lock().jobs.push_back(Box::new(job));
-        self.queue.wake.notify_one();
+        self.shared.submit(job);
+    }
+
+    /// Runs `write` with the log, makes the log's records durable, and passes the log and both results to `done`. The error of the sync is
+    /// that of [`PartitionLog::sync`].
+    ///
+    /// With `is_quick` ([`PartitionLog::is_quick_append`]) the journal's thread runs `write`, and the writes of other logs wait for it.
+    pub fn write_and_sync<T: Send + 'static>(
+        &self,
+        mut log: Box<PartitionLog>,
+        is_quick: bool,
+        write: impl FnOnce(&mut PartitionLog) -> T + Send + 'static,
+        done: impl FnOnce(Box<PartitionLog>, T, Result<(), Error>) + Send + 'static,
+    ) {
+        let write = move |log: &mut PartitionLog| -> Done {
+            let written = write(log);
+            Box::new(move |log, synced| done(log, written, synced))
+        };
+        if is_quick {
+            let pushed = self.shared.journal_jobs.push(JournalJob { log, write: Box::new(write) });
+            return assert!(pushed.is_ok(), "the threads run until the pool is dropped");
+        }
+        let shared = Arc::clone(&self.shared);
+        self.submit(move || {
+            let done = write(&mut log);
+            let is_small = log.waits_for_journal();
+            let job = JournalJob { log, write: Box::new(|_| done) };
+            if let Err(JournalJob { mut log, write }) = if is_small { shared.journal_jobs.push(job) } else { Err(job) } {
+                let done = write(&mut log);
+                shared.sync_segment(log, done);
+            }
+        });
     }
 }
 
 impl Drop for DiskPool {
-    /// Runs all queued jobs, then ends the threads.
+    /// Runs all queued jobs, then ends the threads. The panic of a thread was already logged.
     fn drop(&mut self) {
-        self.queue.lock().stopping = true;
-        self.queue.wake.notify_all();
-        for thread in self.threads.drain(..) {
-            // The panic of a thread was already logged.
-            let _ = thread.join();
-        }
+        self.shared.journal_jobs.stop();
+        let _ = self.journal_thread.take().map(JoinHandle::join);
+        self.shared.jobs.stop();
+        self.threads.drain(..).for_each(|thread| drop(thread.join()));
     }
 }

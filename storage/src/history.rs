@@ -9,6 +9,7 @@
 //! | [`reading`] | clients that read while the log changes |
 //! | [`world`] | a history: its turns and its restarts |
 //! | [`moves`] | the moves that one turn can make |
+//! | [`journal`] | the moves of a data directory with a journal |
 //! | [`check`] | what must hold of a log |
 //! | [`replicas`] | two logs, of which one follows the other |
 //! | [`scan`] | reading records as a client does |
@@ -19,6 +20,7 @@
 
 mod batches;
 mod check;
+mod journal;
 mod model;
 mod moves;
 mod partition;
@@ -96,8 +98,8 @@ fn caught<W>(
     Err(Failure { seed, reason, events })
 }
 
-fn play_as(role: Role, seed: u64, left_out: &[u64]) -> Result<u64, Failure> {
-    caught(seed, World::new(seed, role), |world| world.play(TURNS, left_out), |world| (world.crashes, world.events))
+fn play_as(role: Role, journal_bytes: u64, seed: u64, left_out: &[u64]) -> Result<u64, Failure> {
+    caught(seed, World::new(seed, role, journal_bytes), |world| world.play(TURNS, left_out), |world| (world.crashes, world.events))
 }
 
 /// Leaves out one turn after the other as long as the history still fails.
@@ -152,7 +154,8 @@ fn number(variable: &str) -> Option<u64> {
 }
 
 /// Plays `count` histories from seed 1 on. With `SEED` it plays others, for `SECONDS_EACH` seconds (0: until one fails).
-fn play_many(play: Play, count: u64) {
+/// Returns their number.
+fn play_many(play: Play, count: u64) -> u64 {
     let begun = Instant::now();
     let (histories, crashes) = match number("SEED") {
         None => play_all(play, 1, |n| n < count),
@@ -164,6 +167,7 @@ fn play_many(play: Play, count: u64) {
     };
     println!("{histories} histories with {crashes} crashes in {:?}", begun.elapsed());
     assert!(crashes >= histories, "each history has a crash at its end");
+    histories
 }
 
 /// Whatever happens to logs, and wherever the power is cut, also during a start: acknowledged records remain, deleted ones do not come
@@ -171,12 +175,25 @@ fn play_many(play: Play, count: u64) {
 /// error, and no start refuses a disk without damage.
 #[test]
 fn histories_of_leaders_keep_all_promises() {
-    play_many(|seed, left_out| play_as(Role::Leader, seed, left_out), 10_000);
+    play_many(|seed, left_out| play_as(Role::Leader, 0, seed, left_out), 10_000);
 }
 
 /// The same holds for logs that follow a leader: with gaps between batches, changing epochs and truncations. Records that a truncation has
 /// removed do not come back, and neither do their producers.
 #[test]
 fn histories_of_followers_keep_all_promises() {
-    play_many(|seed, left_out| play_as(Role::Follower, seed, left_out), 10_000);
+    play_many(|seed, left_out| play_as(Role::Follower, 0, seed, left_out), 10_000);
+}
+
+/// The same holds for leaders and followers whose small appends are synced in a journal, also while it is full or has failed, and for a
+/// partition that is removed and comes back.
+#[test]
+fn histories_with_a_journal_keep_all_promises() {
+    let play: Play = |seed, left_out| {
+        let role = if seed % 2 == 0 { Role::Leader } else { Role::Follower };
+        play_as(role, [16 << 10, 16 << 10, 32 << 10, 32 << 10, 64 << 10][usize::try_from(seed % 5).unwrap()], seed, left_out)
+    };
+    let (histories, freed) = (play_many(play, 10_000), journal::FILES_FREED.load(Ordering::Relaxed));
+    println!("the journals have freed files {freed} times");
+    assert!(histories < 100 || freed > 8 * histories, "the journals hardly wrap");
 }

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`store`], `directory_identity`, [`directory_check`] | the data directory: its logs, its ids and lock, and whether a node may use it |
 //! | [`log`], `segment_list` | the log of a partition, for its writer; the list of segments that readers see |
+//! | [`journal`] | one sync for the small appends of all logs |
 //! | [`reader`] | reading a log, or finding its batches in files |
 //! | [`segment`], `segment_files`, `segment_cache` | segments, the names of their files, and the open ones |
 //! | [`index`], [`time_index`] | the positions of offsets and timestamps |
@@ -46,6 +47,7 @@ mod history;
 pub mod index;
 pub mod inspect;
 pub mod io;
+pub mod journal;
 pub mod kv;
 mod leader_epochs;
 pub mod log;
@@ -70,6 +72,7 @@ mod truncation;
 pub use compaction::{Compacted, CompactionPolicy, CompactionReport, CompactionResult, CompactionRun, Compactor, DirtyRatio};
 pub use disk_pool::DiskPool;
 pub use error::Error;
+pub use journal::{Journal, JournalStatus, LogKey};
 pub use log::{ExpiredSegments, LogConfig, PartitionLog, RemovedSegments, ReplacedSegments, RetentionPolicy};
 pub use producer_state::{DuplicateCheck, IdempotencyConfig, ProducerState};
 pub use reader::{FileRange, Located, LogReader, ReadMode, ReadResult};

@@ -2,7 +2,7 @@
 //!
 //! When an append returns, its batches are written: they survive the end of the process, but perhaps not of the machine. When
 //! [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] are on the disk, and so are the directory entries of
-//! their files.
+//! their files. After [`PartitionLog::sync_in_journal`] the last of these records may be only in the journal.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -25,6 +25,7 @@ use crate::segment_manifest::ManifestEntry;
 use crate::truncation::Truncation;
 
 mod clock;
+mod journaled;
 mod producer_files;
 mod producer_state;
 mod replace_segments;
@@ -35,6 +36,7 @@ mod roll;
 mod trim;
 mod truncate;
 
+use journaled::JournalUse;
 pub(crate) use producer_files::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
 pub use retention::{ExpiredSegments, RetentionPolicy};
@@ -108,6 +110,7 @@ pub struct PartitionLog {
     active_entry: Option<ManifestEntry>,
     /// The active segment's length when its entry was written, or when this was last tried.
     recorded_bytes: u64,
+    journal: JournalUse,
     epochs: LeaderEpochs,
     producers: ProducerState,
     producer_files: ProducerFiles,
@@ -154,6 +157,7 @@ impl PartitionLog {
             manifest,
             recorded_bytes: active_entry.map_or(0, |entry| entry.bytes),
             active_entry,
+            journal: JournalUse::default(),
             epochs,
             producers: ProducerState::new(config.keys, now),
             producer_files: ProducerFiles::default(),
@@ -179,7 +183,7 @@ impl PartitionLog {
         self.log_end
     }
 
-    /// All records below this offset are on the disk.
+    /// All records below this offset are on the disk, in their segment or in the journal.
     pub fn synced_end(&self) -> Offset {
         self.synced_end
     }
@@ -187,6 +191,9 @@ impl PartitionLog {
     fn set_ends(&mut self, log_end: Offset, synced_end: Offset) {
         (self.log_end, self.synced_end) = (log_end, synced_end);
         self.ends.set(log_end, synced_end);
+        if synced_end == log_end {
+            self.journal.clear_staged();
+        }
     }
 
     pub(crate) fn ends(&self) -> &Arc<LogEnds> {
@@ -242,8 +249,9 @@ impl PartitionLog {
         let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
         self.disk.free_space.take(bytes)?;
         self.roll_if_needed(bytes, end)?;
+        let is_journaled = self.fits_journal(bytes);
         let active = self.active.as_mut().ok_or_else(no_active_segment)?;
-        let segment_bytes = Some(self.config.segment_bytes).filter(|_| self.config.syncs_each_append);
+        let segment_bytes = Some(self.config.segment_bytes).filter(|_| self.config.syncs_each_append && !is_journaled);
         // If only the prepared zeros do not fit the disk, the batches are written without them.
         let prepares = segment_bytes.is_some_and(|most| self.disk.free_space.has(active.prepared_by(bytes, most)).unwrap_or(false));
         if let Err(source) = active.write(batches, segment_bytes.filter(|_| prepares)) {
@@ -266,19 +274,24 @@ impl PartitionLog {
         }
         active.shared().arrivals.note(self.now.wall.millis());
         self.disk.free_space.was_written();
+        if is_journaled {
+            self.journal.stage(batches, bytes)
+        } else {
+            self.journal.clear_staged()
+        }
         self.set_ends(end, self.synced_end);
         self.note_producers(batches);
         Ok(())
     }
 
-    /// Makes all appended records durable.
+    /// Makes all appended records durable in their segment, also those that are in the journal.
     ///
     /// # Errors
     /// A failed sync poisons the log. The system may have dropped the data that it could not write, so a later sync that succeeds proves
     /// nothing.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.check_poison()?;
-        if self.synced_end == self.log_end {
+        if self.synced_end == self.log_end && !self.journal.is_unsettled {
             return Ok(());
         }
         self.sync_active()?;
@@ -295,6 +308,7 @@ impl PartitionLog {
             return Err(self.poison(&Error::Io { action: "sync", path, source }));
         }
         self.set_ends(self.log_end, self.log_end);
+        self.settled();
         Ok(())
     }
 

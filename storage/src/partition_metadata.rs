@@ -8,7 +8,7 @@ use tidegate_types::{PartitionIndex, TopicId, TopicName, TopicPartition};
 use uuid::Uuid;
 
 use crate::Error;
-use crate::io::{Io, write_atomically};
+use crate::io::{Io, read_small, write_atomically};
 
 /// The file that holds the topic id of a partition's directory.
 pub(crate) const METADATA: &str = "partition.metadata";
@@ -20,6 +20,12 @@ pub(crate) fn partition_of(directory: &Path) -> Option<TopicPartition> {
     let tp = TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(partition.parse().ok()?) };
     // `orders-007` is not a partition's directory.
     (tp.to_string() == name).then_some(tp)
+}
+
+/// The topic id and the partition of a directory; `None` if it is not a partition's, or does not say.
+pub(crate) fn partition_ids(io: &dyn Io, directory: &Path) -> Option<(TopicId, PartitionIndex)> {
+    let partition = partition_of(directory)?.partition;
+    Some((parse_topic_id(&read_small(io, &directory.join(METADATA)).ok()??)?, partition))
 }
 
 /// Writes the topic id to a partition's directory.

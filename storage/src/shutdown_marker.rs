@@ -39,7 +39,7 @@ pub enum PreviousShutdown {
 /// [`Error::Io`] if a marker cannot be removed.
 pub(crate) fn begin(io: &dyn Io, root: &Path, is_new: bool) -> Result<PreviousShutdown, Error> {
     let read = |name: &str| read_small(io, &root.join(name)).ok().flatten();
-    let (is_clean, before, now) = (read(CLEAN).as_deref().is_some_and(is_whole), read(BOOT), io.boot_id());
+    let (is_clean, before, now) = (is_clean(io, root), read(BOOT), io.boot_id());
     take_back(io, root)?;
     let now = now.unwrap_or_default();
     if before.as_deref() != Some(now.as_bytes())
@@ -54,6 +54,11 @@ pub(crate) fn begin(io: &dyn Io, root: &Path, is_new: bool) -> Result<PreviousSh
         Some(before) if !before.is_empty() && before == now.as_bytes() => PreviousShutdown::Killed,
         _ => PreviousShutdown::MachineDown,
     })
+}
+
+/// Whether there is the marker of a clean shutdown.
+pub(crate) fn is_clean(io: &dyn Io, root: &Path) -> bool {
+    read_small(io, &root.join(CLEAN)).ok().flatten().as_deref().is_some_and(is_whole)
 }
 
 /// Removes the marker of a clean shutdown and syncs the directory.

@@ -8,6 +8,7 @@
 //!        replication-offset-checkpoint      the high watermark of each partition
 //!        log-start-offset-checkpoint        the log start of each log
 //!        cleaner-offset-checkpoint          the first offset of each log that is not compacted
+//!        journal/                           checkpoint, 0 to 3: small appends that their segments may lack
 //!        metadata/                          RocksDB
 //!        <topic>-<partition>/               as in Kafka: .log, .index, .timeindex, partition.metadata; also segment-checkpoint, and
 //!                                           sync-failed after a failed sync
@@ -30,16 +31,19 @@ use crate::checkpoint::{CheckpointEntry, FIRST_DIRTY, HIGH_WATERMARK, LOG_START,
 use crate::directory_identity::{lock_root, read_identity, refuse, write_identity};
 use crate::disk::{Disk, FreeSpaceGuard};
 use crate::io::{DiskSpace, Io, Lock, read_small};
+use crate::journal::LogKey;
 use crate::log::{LogConfig, PartitionLog};
 use crate::log_ends::{AllLogEnds, LogEnds};
-use crate::partition_metadata::{METADATA, parse_topic_id, write_topic_id};
+use crate::partition_metadata::{METADATA, parse_topic_id, partition_ids, partition_of, write_topic_id};
 use crate::recovery::{self, RecoveryReport};
 use crate::segment_cache::SegmentCache;
 use crate::segment_files::SWAP;
 use crate::shutdown_marker::{self, PreviousShutdown};
 use crate::torn_tail::UNSYNCED_BYTES_MAX;
 
-pub use crate::directory_identity::{DirectoryIdentity, FORMAT_VERSION};
+mod journal;
+
+pub use crate::directory_identity::{DirectoryIdentity, FIRST_FORMAT, JOURNAL_FORMAT};
 
 /// An open data directory.
 #[derive(Debug)]
@@ -59,6 +63,7 @@ pub struct Store {
 
 impl Store {
     /// Locks the directory for this process, and creates it if it does not exist. A new directory gets the id `new_directory_id`.
+    /// Blocks until the journal is replayed.
     ///
     /// # Errors
     /// [`Error::Directory`] if another process uses the directory, or if it belongs to another node or has another format version;
@@ -74,7 +79,7 @@ impl Store {
             }
             Some(found) => found,
             None => {
-                let identity = DirectoryIdentity { node_id, directory_id: new_directory_id, cluster_id: None };
+                let identity = DirectoryIdentity { node_id, directory_id: new_directory_id, cluster_id: None, format: FIRST_FORMAT };
                 write_identity(io.as_ref(), root, &identity)?;
                 identity
             }
@@ -86,14 +91,16 @@ impl Store {
             io.sync_dir(parent).map_err(Error::io("sync directory", parent))?;
         }
         remove_leftovers(io.as_ref(), root)?;
-        let last_stop = shutdown_marker::begin(io.as_ref(), root, is_new)?;
         let recovery_points = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(RECOVERY_POINT))?);
+        let suspects = Arc::default();
+        let journal = Arc::new(journal::recover(&io, root, identity.format, &suspects, &recovery_points)?);
+        let last_stop = shutdown_marker::begin(io.as_ref(), root, is_new)?;
         let high_watermarks = Arc::new(OffsetCheckpoint::open_or_begin(Arc::clone(&io), root.join(HIGH_WATERMARK))?);
         let log_starts = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(LOG_START))?);
         let first_dirty = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(FIRST_DIRTY))?);
         let free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&io), root, 0));
-        let (cache, recovered, suspects) = (Arc::new(SegmentCache::default()), Arc::default(), Arc::default());
-        let disk = Disk { io: Arc::clone(&io), cache, free_space, recovered, suspects };
+        let cache = Arc::new(SegmentCache::default());
+        let disk = Disk { io: Arc::clone(&io), cache, free_space, recovered: Arc::default(), suspects, journal };
         let identity = Mutex::new(identity);
         Ok(Self {
             io,
@@ -178,6 +185,8 @@ impl Store {
         now: Moment,
     ) -> Result<(PartitionLog, RecoveryReport), Error> {
         let directory = self.root.join(tp.to_string());
+        let key = LogKey { topic, partition: tp.partition };
+        self.settle_before_opening(key, &directory)?;
         let identity_path = directory.join(METADATA);
         let known = read_small(self.io.as_ref(), &identity_path).map_err(Error::io("read", &identity_path))?;
         let mut readable_there = Offset::ZERO;
@@ -212,7 +221,8 @@ impl Store {
             log_start: CheckpointEntry::new(&self.log_starts, tp),
             first_dirty: CheckpointEntry::new(&self.first_dirty, tp),
         };
-        let (log, mut report) = recovery::open(&self.disk, &directory, LogConfig::from(config), unsynced_bytes_max, checkpoints, now)?;
+        let (mut log, mut report) = recovery::open(&self.disk, &directory, LogConfig::from(config), unsynced_bytes_max, checkpoints, now)?;
+        log.set_key(key);
         self.log_ends.insert(tp, log.ends());
         report.lost_records = self.high_watermarks.get(tp).max(readable_there).since(report.log_end);
         if report.lost_records > 0 {
@@ -261,7 +271,7 @@ impl Store {
 
     /// The topic that the directory of a partition belongs to; `None` if there is no such directory, or if it does not say.
     pub fn topic_of(&self, tp: &TopicPartition) -> Option<TopicId> {
-        parse_topic_id(&read_small(self.io.as_ref(), &self.root.join(tp.to_string()).join(METADATA)).ok()??)
+        partition_ids(self.io.as_ref(), &self.root.join(tp.to_string())).map(|(topic, _)| topic)
     }
 
     /// The id of the machine's current boot, if the system has one.
@@ -289,12 +299,12 @@ impl Store {
         self.last_stop
     }
 
-    /// Saves that all logs are closed. This must be the last call.
+    /// Empties the journal and saves that all logs are closed, unless a log still needs the journal. This must be the last call.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn note_clean_stop(&self, broker_epoch: u64) -> Result<(), Error> {
-        shutdown_marker::end(self.io.as_ref(), &self.root, broker_epoch)
+        if self.disk.journal.stop()? { shutdown_marker::end(self.io.as_ref(), &self.root, broker_epoch) } else { Ok(()) }
     }
 
     /// Saves the high watermarks. A start compares them with the logs, and reports lost records.
@@ -313,11 +323,12 @@ impl Store {
         self.retain_notes(|tp| !gone.contains(tp))
     }
 
-    /// Removes the saved offsets of all partitions for which `is_known` returns false.
+    /// Removes the saved offsets and the groups in the journal of all partitions for which `is_known` returns false.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn retain_notes(&self, is_known: impl Fn(&TopicPartition) -> bool) -> Result<(), Error> {
+        self.disk.journal.void(|_, directory| directory.and_then(partition_of).is_some_and(|tp| !is_known(&tp)))?;
         self.log_ends.retain(&is_known);
         self.recovery_points.retain(&is_known)?;
         self.high_watermarks.retain(&is_known)?;

@@ -79,7 +79,7 @@ impl SuspectSegments {
 pub(crate) struct RewrittenSegment {
     pub(crate) file: Arc<dyn File>,
     /// The size in bytes.
-    pub(crate) bytes: u64,
+    bytes: u64,
     path: PathBuf,
 }
 
@@ -121,7 +121,9 @@ impl RewrittenSegment {
         self.sync()
     }
 
-    fn sync(&self) -> Result<(), Error> {
+    /// # Errors
+    /// [`Error::Io`].
+    pub(crate) fn sync(&self) -> Result<(), Error> {
         self.file.sync_data().map_err(Error::io("sync", &self.path))
     }
 

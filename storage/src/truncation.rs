@@ -6,7 +6,7 @@
 //!
 //! | step | on the disk | a crash after this step leaves |
 //! |---|---|---|
-//! | 1 | the log is synced | the old log |
+//! | 1 | the log is synced, and its groups in the journal are void | the old log |
 //! | 2 | `truncation-checkpoint` is written, synced and renamed | the truncated log, after the next start has repeated steps 3 to 8 |
 //! | 3 | recovery point, high watermark, log start and first dirty offset are lowered in the node's checkpoints | the same |
 //! | 4 | later segments leave `segment-checkpoint`, later epochs leave `leader-epoch-checkpoint` | the same |

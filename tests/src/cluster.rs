@@ -69,6 +69,7 @@ impl TestNode {
             compaction_bytes_per_second: u64::MAX,
             producer_expiration: PRODUCER_EXPIRATION,
             mending_backoff: tidegate_cluster::MENDING_BACKOFF,
+            journal_bytes: 0,
             idempotency_memory: IDEMPOTENCY_MEMORY,
         };
         let clock = Arc::new(SystemClock::new());

@@ -115,6 +115,8 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_partitions", &[Label { name: "state", values: &["online", "read-only", "offline"] }], Unit::Count, "Partitions of this node, by state."),
     gauge("tidegate_disk_free_bytes", &[DIRECTORY], Unit::Bytes, "Free bytes on the disk of the data directory."),
     gauge("tidegate_disk_total_bytes", &[DIRECTORY], Unit::Bytes, "Size of the disk of the data directory."),
+    gauge("tidegate_journal_accepting", &[], Unit::Count, "1 if small appends share the syncs of the journal; 0 if it is off, full or closed."),
+    gauge("tidegate_journal_used_bytes", &[], Unit::Bytes, "The part of the journal that a start after a crash would replay."),
     gauge("tidegate_disk_full", &[], Unit::Count, "1 if records are refused because the disk is full, otherwise 0."),
     // The metadata quorum and the controller.
     gauge("tidegate_raft_term", &[], Unit::Count, "The term of the metadata quorum, as this node knows it."),
@@ -143,7 +145,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused: no node, a wrong secret, or no common message version."),
     // Writing and reading.
     histogram("tidegate_log_append_seconds", &[], Unit::Seconds, "Duration of a write to a log, without its sync."),
-    histogram("tidegate_log_fsync_seconds", &[], Unit::Seconds, "Duration of a sync of a log; check it first if produce requests are slow."),
+    histogram("tidegate_log_fsync_seconds", &[], Unit::Seconds, "Duration of a sync of a log or of the journal; check it first if produce requests are slow."),
     histogram("tidegate_batch_records", &[], Unit::Count, "Records in a written batch."),
     counter("tidegate_cold_reads_total", &[], Unit::Count, "Reads for fetches that had to wait for the disk; each reads a page of records, or up to 1 MiB of stored batches."),
     counter("tidegate_fetch_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent by `…/batches`, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (HTTP/2)."),

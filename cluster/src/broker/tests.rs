@@ -89,6 +89,7 @@ fn config() -> BrokerConfig {
         producer_expiration: PRODUCER_EXPIRATION,
         // Not during a test: tests of faults look at the failed partitions.
         mending_backoff: Duration::from_secs(36_000),
+        journal_bytes: 0,
         idempotency_memory: IDEMPOTENCY_MEMORY,
     }
 }

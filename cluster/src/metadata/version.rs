@@ -7,6 +7,7 @@
 //! |---|---|
 //! | 1 | one node: topics, configs, producers |
 //! | 2 | several nodes: fencing, elections, in-sync replicas, reassignments |
+//! | 3 | the journal, which raises the format version of each data directory |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must reach the same state.
 
@@ -18,6 +19,8 @@ use serde::{Deserialize, Serialize};
 pub const FIRST: u8 = 1;
 /// The first version that allows several nodes.
 pub const NODES: u8 = 2;
+/// The first version in which nodes use the journal.
+pub const JOURNAL: u8 = 3;
 
 /// A range of versions, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,7 +33,7 @@ pub struct Versions {
 
 impl Versions {
     /// The cluster versions of this program. A new cluster gets the highest one.
-    pub const SUPPORTED: Self = Self { min: FIRST, max: NODES };
+    pub const SUPPORTED: Self = Self { min: FIRST, max: JOURNAL };
 
     /// Whether the range has this version.
     pub fn contains(self, version: u8) -> bool {

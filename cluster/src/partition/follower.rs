@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The truncation removes records that an earlier leader wrote and did not replicate. Each fetch reports the ends of this log, so the
-//! leader can move its high watermark.
+//! leader can move its high watermark. Small appends of all partitions share a sync of the journal.
 
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError, Weak};
@@ -19,7 +19,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchError, LeaderEpoch, NodeId, Offset, SequencedBatch, TopicId};
 use tokio_util::task::AbortOnDropHandle;
 
-use super::mailbox::Message;
+use super::mailbox::{Message, SyncedAppend};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::{Partition, PartitionOffsets};
 use crate::error::Error;
@@ -129,12 +129,12 @@ impl Follower {
 
     /// Removes the records that the leader does not have.
     async fn truncate(&self) -> Result<(), FollowError> {
-        let mut epoch = self.with_log(|log| Ok(log.last_epoch())).await?.unwrap_or(self.epoch);
+        let mut epoch = self.with_log(None, |log| Ok(log.last_epoch())).await?.unwrap_or(self.epoch);
         loop {
             let ReplicaResponse::EpochEnd { epoch: found, end } = self.call(ReplicaCall::EpochEnd { epoch }).await?.response else {
                 return Err(FollowError::NotLeading);
             };
-            match self.with_log(move |log| log.truncate_to_epoch_end((found, end))).await? {
+            match self.with_log(None, move |log| log.truncate_to_epoch_end((found, end))).await? {
                 Some(earlier) => epoch = earlier,
                 None => return Ok(()),
             }
@@ -163,7 +163,7 @@ impl Follower {
                 pause.await;
                 Ok(())
             }
-            ReplicaResponse::Trimmed { log_start } => self.with_log(move |log| log.begin_at(log_start)).await,
+            ReplicaResponse::Trimmed { log_start } => self.with_log(None, move |log| log.begin_at(log_start)).await,
             ReplicaResponse::EpochEnd { .. } | ReplicaResponse::NotLeading | ReplicaResponse::Failed => Err(FollowError::NotLeading),
         }
     }
@@ -172,11 +172,13 @@ impl Follower {
         let batches = StoredBatches::new(stored).map(|batch| batch.and_then(|batch| SequencedBatch::from_stored(&batch)));
         let batches = batches.collect::<Result<Vec<_>, BatchError>>()?;
         let syncs = self.partition()?.config.borrow().durability == Durability::Fsync;
-        let append = move |log: &mut PartitionLog| {
-            log.append_replicated(&batches)?;
-            if syncs { log.sync() } else { Ok(()) }
-        };
-        self.with_log(append).await
+        let synced = batches.first().zip(batches.last()).filter(|_| syncs).map(|(first, last)| SyncedAppend {
+            first: first.header.first_offset(),
+            end: last.header.last_offset().checked_add(1).unwrap_or(Offset::MAX),
+            bytes: batches.iter().map(|batch| batch.len() as u64).sum(),
+            epoch: LeaderEpoch::new(last.header.leader_epoch),
+        });
+        self.with_log(synced, move |log| log.append_replicated(&batches)).await
     }
 
     /// Takes the leader's high watermark, and removes the records that the leader has removed.
@@ -203,6 +205,7 @@ impl Follower {
     /// Runs `job` on the log, unless the partition has got another role.
     async fn with_log<T: Send + 'static>(
         &self,
+        synced: Option<SyncedAppend>,
         job: impl FnOnce(&mut PartitionLog) -> Result<T, tidegate_storage::Error> + Send + 'static,
     ) -> Result<T, FollowError> {
         let partition = self.partition()?;
@@ -212,7 +215,7 @@ impl Follower {
             let is_current = offsets.borrow().role.epoch() == Some(epoch);
             if is_current { job(log).map_err(FollowError::from_storage) } else { Err(FollowError::NotLeading) }
         };
-        partition.with_log(guarded).await?
+        partition.with_log_synced(synced, guarded).await?
     }
 
     async fn call(&self, call: ReplicaCall) -> Result<Received, FollowError> {

@@ -3,7 +3,7 @@
 //!
 //! | an append is answered | on the disk by then |
 //! |---|---|
-//! | `acks=all`, `durability=fsync` | its records, all records before them, and the directory entry of their file |
+//! | `acks=all`, `durability=fsync` | its records and all before them, in their segment or in the journal, and its directory entry |
 //! | `acks=leader`, or `durability=replicated` | nothing: the records are in the page cache |
 //!
 //! A crash leaves a prefix of the writes. A write that was cut short ends at its last complete batch.
@@ -26,30 +26,13 @@ use super::hand_over::HandOver;
 use super::high_watermark::PartitionOffsets;
 use super::in_sync::Review;
 use super::leader::{Leader, LeaderContext};
-use super::mailbox::{LogJob, Message, Reply, finish_tasks, refuse};
+use super::log_state::{Done, LogState, Returned, Then};
+use super::mailbox::{LogJob, Message, finish_tasks, refuse};
 use super::role::Assignment;
-use super::write_batch::WriteBatch;
 use crate::error::Error;
 use crate::faults::Reporter;
 use crate::idempotence::MemoryShare;
 use crate::metadata::image::NodeState;
-
-/// What a disk thread has done with the log.
-#[expect(clippy::large_enum_variant, reason = "each partition has one at a time, and a box would be allocated for each write")]
-enum Done {
-    Written(WriteBatch, Result<(), Error>),
-    Job(Reply),
-    Repaired(Result<(), tidegate_storage::Error>),
-}
-
-#[expect(clippy::large_enum_variant, reason = "each partition has one, and `Idle` is the normal state")]
-enum LogState {
-    Idle(PartitionLog),
-    /// A disk thread has the log, and sends it back.
-    Busy(oneshot::Receiver<(PartitionLog, Done)>),
-    /// A disk thread panicked, or the partition was closed.
-    Lost,
-}
 
 pub(super) struct LogTask {
     id: TopicPartition,
@@ -88,7 +71,7 @@ impl LogTask {
             topic: assignment.topic,
             context,
             config,
-            log: LogState::Idle(log),
+            log: LogState::Idle(Box::new(log)),
             jobs: VecDeque::new(),
             leader,
             hand_over: HandOver::default(),
@@ -121,7 +104,7 @@ impl LogTask {
             };
             tokio::select! {
                 biased;
-                done = job_done(&mut self.log), if is_busy => self.finish_job(done),
+                done = self.log.returned(), if is_busy => self.finish_job(done),
                 Ok(()) = self.config.changed() => self.apply_config(),
                 message = inbox.recv(), if self.closing.is_empty() => self.receive(message, &mut inbox),
                 () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
@@ -182,7 +165,7 @@ impl LogTask {
     }
 
     /// Gives the log to a disk thread, if there is something to do.
-    fn next_job(&mut self, mut log: PartitionLog) -> LogState {
+    fn next_job(&mut self, mut log: Box<PartitionLog>) -> LogState {
         let instant = Instant::now();
         self.take_role(instant);
         let is_due = self.next_wake_up(&log).is_some_and(|at| at <= instant);
@@ -195,10 +178,11 @@ impl LogTask {
         // A log that is being closed is repaired by the next start.
         if self.closing.is_empty() && self.faults.repair_at().is_some_and(|at| at <= instant) {
             self.faults.clear_schedule();
-            return self.submit(log, move |log| Done::Repaired(log.mend(now)));
+            return LogState::submit(&self.context.disk, log, Then::Return, move |log| Done::Repaired(log.mend(now)));
         }
         if let Some(job) = self.jobs.pop_front() {
-            return self.submit(log, |log| Done::Job(job(Some(log))));
+            let then = job.synced.map_or(Then::Return, |append| Then::Sync { is_quick: append.is_quick(&log) });
+            return LogState::submit(&self.context.disk, log, then, |log| Done::Job((job.run)(Some(log))));
         }
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let context = LeaderContext {
@@ -208,7 +192,7 @@ impl LogTask {
             now: now.wall,
             instant,
         };
-        let mut write = self.leader.next_write(&log, context);
+        let mut write = Box::new(self.leader.next_write(&log, context));
         let is_flush_due = self.flush_at.is_some_and(|at| at <= instant);
         if write.is_empty() && !(log.is_writable() && (is_flush_due || self.leader.needs_sync())) {
             return LogState::Idle(log);
@@ -216,8 +200,10 @@ impl LogTask {
         let unsynced_records = write.end().since(log.synced_end());
         let sync = config.durability == Durability::Fsync || unsynced_records >= config.flush_records || is_flush_due;
         let counts = self.context.counts.clone();
-        self.submit(log, move |log| {
-            let result = write.run(log, sync, &counts);
+        // Also after a failed write, because the records before it may need the sync.
+        let then = if sync { Then::Sync { is_quick: write.is_quick(&log) } } else { Then::Return };
+        LogState::submit(&self.context.disk, log, then, move |log| {
+            let result = write.run(log, &counts);
             Done::Written(write, result)
         })
     }
@@ -233,19 +219,9 @@ impl LogTask {
         }
     }
 
-    fn submit(&self, mut log: PartitionLog, job: impl FnOnce(&mut PartitionLog) -> Done + Send + 'static) -> LogState {
-        let (sender, done) = oneshot::channel();
-        self.context.disk.submit(move || {
-            let result = job(&mut log);
-            // If the task has ended with its runtime, the log is closed here.
-            let _ = sender.send((log, result));
-        });
-        LogState::Busy(done)
-    }
-
     /// Takes the log back, and answers the appends and jobs that are done.
-    fn finish_job(&mut self, done: Option<(PartitionLog, Done)>) {
-        let Some((log, done)) = done else {
+    fn finish_job(&mut self, done: Option<Returned>) {
+        let Some((log, done, synced)) = done else {
             // The disk thread panicked. What it has written is not known.
             self.log = LogState::Lost;
             return;
@@ -259,16 +235,18 @@ impl LogTask {
         self.memory.update(log.producers(), Instant::now());
         // Before the offsets are updated: with `durability=replicated`, that acknowledges written records, also if their sync has failed.
         let reply = match done {
-            Done::Written(write, Err(error)) => {
-                self.leader.write_failed(write, &error, &log);
+            Done::Written(write, written) => {
+                if let Some(error) = written.err().or(synced.err().map(|_| Error::WriteOutcomeUnknown)) {
+                    self.leader.write_failed(*write, &error, &log);
+                }
                 None
             }
-            Done::Job(reply) => Some(reply),
-            Done::Written(_, Ok(())) | Done::Repaired(_) => None,
+            Done::Job(reply) => Some((reply, synced)),
+            Done::Repaired(_) => None,
         };
         self.update_offsets();
-        if let Some(reply) = reply {
-            reply();
+        if let Some((reply, synced)) = reply {
+            reply(synced.map_err(Error::from));
         }
         self.log = LogState::Idle(log);
     }
@@ -326,7 +304,7 @@ impl LogTask {
     /// Answers everything that waits for a log that is lost.
     fn refuse_all(&mut self) {
         self.leader.refuse_all();
-        self.jobs.drain(..).for_each(|job| job(None)());
+        self.jobs.drain(..).for_each(LogJob::refuse);
         self.memory.clear();
         self.faults.clear_schedule();
     }
@@ -348,14 +326,6 @@ impl LogTask {
         for reply in self.closing.drain(..) {
             let _ = reply.send(result.clone());
         }
-    }
-}
-
-/// Waits until the disk thread returns the log; `None` if the thread panicked.
-async fn job_done(log: &mut LogState) -> Option<(PartitionLog, Done)> {
-    match log {
-        LogState::Busy(done) => done.await.ok(),
-        LogState::Idle(_) | LogState::Lost => std::future::pending().await,
     }
 }
 

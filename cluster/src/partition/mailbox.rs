@@ -9,10 +9,42 @@ use super::role::{Assignment, ReplicaProgress};
 use crate::append::Append;
 use crate::error::Error;
 
-/// A job that needs the log. It gets `None` if the log is closed. The reply that it returns is called after the partition's offsets are
-/// updated.
-pub(super) type LogJob = Box<dyn FnOnce(Option<&mut PartitionLog>) -> Reply + Send>;
-pub(super) type Reply = Box<dyn FnOnce() + Send>;
+/// A job that needs the log.
+pub(super) struct LogJob {
+    /// Gets `None` if the log is closed.
+    pub(super) run: Box<RunJob>,
+    /// What the job appends, if the log has to be synced after it.
+    pub(super) synced: Option<SyncedAppend>,
+}
+
+type RunJob = dyn FnOnce(Option<&mut PartitionLog>) -> Reply + Send;
+
+/// Is called after the partition's offsets are updated, with the result of the sync if there was one.
+pub(super) type Reply = Box<dyn FnOnce(Result<(), Error>) + Send>;
+
+impl LogJob {
+    /// Tells the caller that the log is closed.
+    pub(super) fn refuse(self) {
+        (self.run)(None)(Ok(()));
+    }
+}
+
+/// The extent of the batches that a follower appends.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct SyncedAppend {
+    pub(super) first: Offset,
+    pub(super) end: Offset,
+    pub(super) bytes: u64,
+    /// The epoch of the last batch.
+    pub(super) epoch: LeaderEpoch,
+}
+
+impl SyncedAppend {
+    /// Batches that begin before the log's end need a truncation.
+    pub(super) fn is_quick(self, log: &PartitionLog) -> bool {
+        self.first == log.log_end() && log.is_quick_append(self.bytes, self.end, self.epoch)
+    }
+}
 
 /// A message to the log task.
 pub(super) enum Message {
@@ -32,7 +64,7 @@ impl Message {
     fn refuse(self) {
         match self {
             Self::Append(append) => append.turn_away(&Error::LeaderUnavailable),
-            Self::Job(job) => job(None)(),
+            Self::Job(job) => job.refuse(),
             Self::Assign(_) | Self::Replica(_) | Self::Interrupted(_) | Self::Close(_) => {}
         }
     }

@@ -10,7 +10,7 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | [`log_task`], [`mailbox`] | the owner of the log, and its messages |
+//! | [`log_task`], [`log_state`], [`mailbox`] | the owner of the log, its jobs for disk threads, and its messages |
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
 //! | [`role`], [`hand_over`], [`follower`], [`replica_server`] | leading or following, and copying the leader's log |
 //! | [`in_sync`] | the followers that the leader waits for |
@@ -28,6 +28,7 @@ mod hand_over;
 mod high_watermark;
 mod in_sync;
 mod leader;
+mod log_state;
 mod log_task;
 mod mailbox;
 mod pending_acks;
@@ -52,7 +53,7 @@ pub(crate) use self::hand_over::HAND_OVER_MAX;
 pub(crate) use self::high_watermark::PartitionOffsets;
 pub(crate) use self::in_sync::Proposals;
 use self::log_task::LogTask;
-use self::mailbox::{Message, Reply};
+use self::mailbox::{LogJob, Message, Reply, SyncedAppend};
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 use crate::admission::{Admission, Permit};
@@ -211,12 +212,21 @@ impl Partition {
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the partition is closed: the job did not run. [`Error::WriteTimeout`] if the job panicked.
     pub(crate) async fn with_log<T: Send + 'static>(&self, job: impl FnOnce(&mut PartitionLog) -> T + Send + 'static) -> Result<T, Error> {
+        self.with_log_synced(None, job).await
+    }
+
+    /// As [`Partition::with_log`]. With `synced`, the job's records are synced before it returns, and a failed sync is its error.
+    async fn with_log_synced<T: Send + 'static>(
+        &self,
+        synced: Option<SyncedAppend>,
+        job: impl FnOnce(&mut PartitionLog) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         let (sender, result) = oneshot::channel();
-        let job = move |log: Option<&mut PartitionLog>| -> Reply {
+        let run = Box::new(move |log: Option<&mut PartitionLog>| -> Reply {
             let result = log.map(job).ok_or(Error::LeaderUnavailable);
-            Box::new(move || _ = sender.send(result))
-        };
-        self.mailbox.send(Message::Job(Box::new(job))).await.map_err(|_| Error::LeaderUnavailable)?;
+            Box::new(move |synced| _ = sender.send(synced.and(result)))
+        });
+        self.mailbox.send(Message::Job(LogJob { run, synced })).await.map_err(|_| Error::LeaderUnavailable)?;
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 

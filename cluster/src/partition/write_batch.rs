@@ -122,11 +122,16 @@ impl WriteBatch {
         self.batches.extend(self.shared.take().map(BatchBuilder::finish));
     }
 
-    /// Writes the batches, and syncs the log if `sync`. Blocks: for a disk thread.
+    /// Whether the write needs so little time that those of other partitions may wait for it.
+    pub(super) fn is_quick(&self, log: &PartitionLog) -> bool {
+        self.config.compression.is_none() && log.is_quick_append(self.bytes as u64, self.end, self.epoch)
+    }
+
+    /// Writes the batches. Blocks: for a disk thread.
     ///
     /// # Errors
     /// [`Error::WriteOutcomeUnknown`] if the log takes no more writes since then: the records may be in it. Otherwise nothing was written.
-    pub(super) fn run(&mut self, log: &mut PartitionLog, sync: bool, counts: &Counts) -> Result<(), Error> {
+    pub(super) fn run(&mut self, log: &mut PartitionLog, counts: &Counts) -> Result<(), Error> {
         let was_writable = log.is_writable();
         let written = self.write(log, counts);
         let written = written.map_err(|error| if was_writable && !log.is_writable() { Error::WriteOutcomeUnknown } else { error });
@@ -136,13 +141,7 @@ impl WriteBatch {
                 reply.send(Ok(receipt.with_key_window(|| keys.held_ms())));
             }
         }
-        // Also after a failed write, because the records before it may need the sync.
-        let start = Instant::now();
-        let synced = if sync { log.sync() } else { return written };
-        if synced.is_ok() {
-            counts.synced(start.elapsed());
-        }
-        written.and(synced.map_err(|_| Error::WriteOutcomeUnknown))
+        written
     }
 
     fn write(&mut self, log: &mut PartitionLog, counts: &Counts) -> Result<(), Error> {

@@ -6,6 +6,7 @@
 //! | `reconcile` | opening, closing and removing partitions when the metadata changes |
 //! | `startup` | opening all partitions when the node starts, closing them when it stops |
 //! | `checkpoints` | saving recovery points and high watermarks |
+//! | `journal` | syncing the segments whose records are in the journal |
 //! | [`roles`], `replication` | which node leads each partition, and the requests of followers |
 //! | `retention`, `compaction` | removing old records |
 //! | `health` | faults and free disk space, for operators |
@@ -15,6 +16,7 @@ mod capacity;
 mod checkpoints;
 mod compaction;
 mod health;
+mod journal;
 mod lag;
 mod reconcile;
 pub(crate) mod registry;

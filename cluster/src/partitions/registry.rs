@@ -108,7 +108,9 @@ impl PartitionRegistry {
         metadata: watch::Receiver<VersionedImage>,
         transport: Arc<dyn Transport>,
     ) -> Result<Arc<Self>, Error> {
-        let disk = DiskPool::new(config.disk_threads).map_err(|source| tidegate_storage::Error::Io {
+        let counts = Counts::new();
+        let of_syncs = counts.clone();
+        let disk = DiskPool::new(config.disk_threads, move |time| of_syncs.synced(time)).map_err(|source| tidegate_storage::Error::Io {
             action: "start disk threads for",
             path: store.root().to_owned(),
             source,
@@ -122,7 +124,7 @@ impl PartitionRegistry {
             mending_backoff: config.mending_backoff,
             memory: MemoryBudget::new(config.idempotency_memory, IDLE_PRODUCER_CHECK),
             metadata: metadata.clone(),
-            counts: Counts::new(),
+            counts,
             links: Links::new(transport, node, metadata.clone()),
             proposals: Arc::default(),
             trims: Arc::clone(&trims),

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use tidegate_storage::PreviousShutdown;
+use tidegate_storage::{LogKey, PreviousShutdown};
 use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
@@ -42,6 +42,7 @@ impl PartitionRegistry {
         self.check_disk().await;
         self.spawn(Self::follow_metadata);
         self.spawn(Self::write_checkpoints);
+        self.spawn(Self::maintain_journal);
         self.spawn(Self::run_retention);
         self.spawn(Self::run_compaction);
         self.spawn(Self::watch_health);
@@ -96,6 +97,11 @@ impl PartitionRegistry {
             image.topic(topic)?.partition(partition)
         };
         self.store.retain_notes(|tp| image.topic(tp.topic.as_str()).is_some_and(|topic| topic.partition(tp.partition).is_some()))?;
+        let topics: BTreeMap<_, _> = image.topics.values().map(|topic| (topic.id, topic)).collect();
+        let is_here = |log: LogKey| topics.get(&log.topic).is_some_and(|topic| self.assignment(topic, log.partition).is_some());
+        if let Err(error) = self.store.retain_in_journal(is_here) {
+            tracing::warn!(%error, "the journal still has records of removed partitions");
+        }
         for name in self.store.partition_directories()? {
             if is_known(&name).is_none() {
                 tracing::warn!(directory = %name, "the metadata knows no such partition; the directory is left alone");

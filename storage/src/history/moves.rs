@@ -42,6 +42,9 @@ impl World {
         if is_replication && !partition.is_poisoned {
             return self.follow(turn, at, random);
         }
+        if self.journal_bytes > 0 && what < 25 {
+            return self.append_together(turn, random).map(|()| Next::Continue);
+        }
         let (name, outcome) = match what {
             0..40 => ("append", if partition.is_poisoned { Outcome::Done } else { partition.append(random, self.now, &format!("{turn}")) }),
             40..44 => ("sync", if partition.is_poisoned { Outcome::Done } else { partition.sync() }),
@@ -68,13 +71,7 @@ impl World {
             _ => return self.other_move(turn, at, what, random),
         };
         self.report(format!("{turn}: {name} {at}: {outcome:?}, at step {}, ends {}", self.disk.steps(), self.partitions[at].model.end));
-        match outcome {
-            Outcome::Done => {}
-            Outcome::Refused(error) | Outcome::Poisoned(error) => {
-                self.may_fail::<()>(Err(error))?;
-            }
-        }
-        Ok(Next::Continue)
+        self.may_refuse(outcome).map(|()| Next::Continue)
     }
 
     /// A move of a follower: appending the leader's batches, or a truncation. After a truncation a new leader epoch begins.
@@ -91,9 +88,7 @@ impl World {
         };
         self.report(format!("{turn}: {name} {at}: {outcome:?}, at step {}, ends {}", self.disk.steps(), self.partitions[at].model.end));
         let (is_truncated, is_done) = (name != "replicate", matches!(outcome, Outcome::Done));
-        if let Outcome::Refused(error) | Outcome::Poisoned(error) = outcome {
-            self.may_fail::<()>(Err(error))?;
-        }
+        self.may_refuse(outcome)?;
         if is_truncated && random.one_in(2) {
             let store = self.store.as_ref().unwrap();
             let written = store.write_recovery_points(&old_points).and_then(|()| store.write_high_watermarks(&old_points));
@@ -312,13 +307,17 @@ impl World {
         self.report(format!("{turn}: {at} is deleted and made again"));
         let old = &mut self.partitions[at];
         old.end();
-        let tp = old.tp.clone();
+        let (tp, old_topic) = (old.tp.clone(), old.topic);
         // The metadata has the new topic before any file changes.
         self.topics += 1;
         self.partitions[at] = Partition::new(tp.clone(), self.topics, draw_config(random));
         let store = self.store.as_ref().unwrap();
         // If the entries in the checkpoints stay, the files must stay, too: they show that the entries belong to another topic.
         let removed = store.forget(std::slice::from_ref(&tp)).and_then(|()| store.remove_log(&tp));
+        if self.journal_bytes > 0 && removed.is_ok() && random.one_in(2) {
+            self.report("   with the same id: it was moved to another node and back".to_owned());
+            self.partitions[at].topic = old_topic;
+        }
         if !self.may_fail(removed)? && (self.disk.is_off() || random.one_in(2)) {
             return Ok(Next::Restart(draw_crash(random)));
         }

@@ -137,6 +137,14 @@ impl Partition {
 
     /// Appends one to three random batches. Syncs them always with `durability=fsync`, otherwise sometimes.
     pub(super) fn append(&mut self, random: &mut SplitMix, now: i64, tag: &str) -> Outcome {
+        match self.write(random, now, tag) {
+            Outcome::Done if self.config.durability == Durability::Fsync || random.one_in(4) => self.make_durable(),
+            outcome => outcome,
+        }
+    }
+
+    /// Appends one to three random batches, without a sync.
+    pub(super) fn write(&mut self, random: &mut SplitMix, now: i64, tag: &str) -> Outcome {
         let mut writer = self.batch_writer(now);
         let batches: Vec<_> = (0..1 + random.below(3)).map(|n| writer.batch(random, &format!("{tag}.{n}"))).collect();
         let records = writer.records;
@@ -151,7 +159,14 @@ impl Partition {
             return outcome;
         }
         self.model.finish_append();
-        if self.config.durability == Durability::Fsync || random.one_in(4) { self.sync() } else { Outcome::Done }
+        Outcome::Done
+    }
+
+    /// Syncs the journal if it can take the records, and otherwise the segment.
+    pub(super) fn make_durable(&mut self) -> Outcome {
+        PartitionLog::sync_in_journal([self.log()]);
+        self.update_synced_end();
+        if self.model.synced_end == self.model.end { Outcome::Done } else { self.sync() }
     }
 
     pub(super) fn sync(&mut self) -> Outcome {
@@ -245,7 +260,7 @@ impl Partition {
         self.epoch = self.log().last_epoch().map_or(self.epoch, |epoch| self.epoch.max(epoch.get()));
         self.model.end = end;
         match appended {
-            Ok(()) if random.one_in(2) => Ok(self.sync()),
+            Ok(()) if random.one_in(2) => Ok(self.make_durable()),
             Ok(()) => Ok(Outcome::Done),
             Err(error) => {
                 let outcome = self.failed(error);

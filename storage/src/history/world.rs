@@ -9,7 +9,7 @@ use tidegate_types::{LeaderEpoch, Moment, NodeId, PartitionIndex, Timestamp, Top
 use uuid::Uuid;
 
 use super::batches::draw_config;
-use super::partition::Partition;
+use super::partition::{Outcome, Partition};
 use super::{Check, ROOT, Role, check, ensure};
 use crate::io::{Crash, FaultPlan, Faulty, Io, SplitMix};
 use crate::{Error, Store};
@@ -17,6 +17,8 @@ use crate::{Error, Store};
 pub(super) struct World {
     pub(super) seed: u64,
     pub(super) role: Role,
+    /// 0 if the data directory has no journal.
+    pub(super) journal_bytes: u64,
     pub(super) disk: Faulty,
     pub(super) store: Option<Store>,
     pub(super) partitions: Vec<Partition>,
@@ -44,7 +46,7 @@ pub(super) enum Next {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, role: Role) -> Self {
+    pub(super) fn new(seed: u64, role: Role, journal_bytes: u64) -> Self {
         let mut random = SplitMix(seed);
         let count = 1 + random.below(3).min(random.below(3));
         let tp = |n| TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(n) };
@@ -53,6 +55,7 @@ impl World {
         Self {
             seed,
             role,
+            journal_bytes,
             disk: Faulty::new(),
             store: None,
             topics: partitions.len() as u64,
@@ -98,6 +101,9 @@ impl World {
 
     fn turn(&mut self, turn: u64, random: &mut SplitMix) -> Check {
         let next = self.act(turn, random)?;
+        if next == Next::Continue {
+            self.maintain_journal(random)?;
+        }
         if self.faulty_for > 0 {
             self.faulty_for -= 1;
             if self.faulty_for == 0 {
@@ -120,6 +126,14 @@ impl World {
             Err(error @ Error::Corrupt { .. }) => Err(format!("no bit has changed on the disk, but: {error}")),
             Err(_) if self.disk.is_off() || self.faulty_for > 0 => Ok(false),
             Err(error) => Err(format!("the disk has no fault, but: {error}")),
+        }
+    }
+
+    /// As [`World::may_fail`].
+    pub(super) fn may_refuse(&self, outcome: Outcome) -> Check {
+        match outcome {
+            Outcome::Done => Ok(()),
+            Outcome::Refused(error) | Outcome::Poisoned(error) => self.may_fail::<()>(Err(error)).map(drop),
         }
     }
 
@@ -186,7 +200,7 @@ impl World {
     fn start(&mut self, random: &mut SplitMix) -> Check {
         for attempt in 0.. {
             if attempt < 3 && random.one_in(3) {
-                let cut_at = self.disk.steps() + random.below(40);
+                let cut_at = self.disk.steps() + random.below(if self.journal_bytes == 0 { 40 } else { 60 });
                 self.report(format!("   start, the power will be cut at step {cut_at}"));
                 self.disk.set_plan(FaultPlan { cut_at: Some(cut_at), seed: random.next() | 1, ..FaultPlan::default() });
             } else if attempt < 3 && random.one_in(12) {
@@ -228,7 +242,7 @@ impl World {
             }
             self.begin_leadership(at, random)?;
         }
-        Ok(true)
+        self.maintain_journal(random).map(|()| true)
     }
 
     pub(super) fn open(&mut self, at: usize) -> Result<(), Error> {

@@ -8,6 +8,7 @@ use tidegate_types::{Offset, TopicId, TopicName};
 
 use super::checkpoint_files::CheckpointFiles;
 use super::finding::{Finding, Kind, Summary};
+use super::journal::{check_journal, root_of};
 use super::partition::check_partition;
 use super::segment_paths::log_files;
 use super::small_file::{SmallFile, read};
@@ -48,7 +49,8 @@ pub fn verify(io: &dyn Io, directory: &Path) -> Result<Summary, Error> {
     Ok(summary)
 }
 
-/// Checks a data directory or a partition's directory, as [`verify`] does.
+/// Checks a data directory or a partition's directory, as [`verify`] does, and the journal. A log whose last records are only in the
+/// journal gets a note, and is not checked.
 ///
 /// If a node is running, a batch may be read while it is written, or a file may be removed. Therefore, if there are findings, `again`
 /// decides whether to repeat the check; its argument is the number of checks so far. Only findings that every check reports are kept.
@@ -58,8 +60,16 @@ pub fn verify(io: &dyn Io, directory: &Path) -> Result<Summary, Error> {
 pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) -> Result<Report, Error> {
     let (directories, is_root) = partitions(io, path)?;
     let mut report = Report::default();
+    let (root, mut journal) = (if is_root { path } else { root_of(path) }, Default::default());
+    let of_journal = settled(again, || {
+        journal = check_journal(io, root)?;
+        Ok(Summary { findings: std::mem::take(&mut journal.damage), ..Summary::default() })
+    })?;
     for directory in directories {
         let look = || {
+            if let Some(note) = journal.lacking_in(&directory) {
+                return Ok(Summary { notes: vec![note.clone()], ..Summary::default() });
+            }
             let checkpoints = CheckpointFiles::around(io, &directory)?;
             let mut summary = check_partition(io, &directory, &checkpoints)?.summary;
             if !is_root {
@@ -76,6 +86,7 @@ pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) 
     if is_root {
         report.root = settled(again, || check_root(io, path))?;
     }
+    report.root.findings.extend(of_journal.findings);
     Ok(report)
 }
 

@@ -13,6 +13,8 @@ use crate::checkpoint::{self, FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_P
 use crate::directory_identity::read_identity;
 use crate::index::{IndexEntry, OffsetIndex};
 use crate::io::Io;
+use crate::journal::checkpoint::Checkpoint;
+use crate::journal::{self, files::read_frames};
 use crate::leader_epochs::{self, LeaderEpochs};
 use crate::partition_metadata::parse_topic_id;
 use crate::producer_state::{IdempotencyConfig, IdempotencyEntry, ProducerEntry, ProducerState, kafka_snapshot, state_file};
@@ -102,6 +104,15 @@ pub enum DumpEntry {
         /// The offset.
         offset: Offset,
     },
+    /// In the directory `journal`: a group of batches that a start would replay.
+    JournalGroup {
+        /// The number of its frame.
+        frame: u64,
+        /// Where the batches belong.
+        entry: journal::Entry,
+        /// Whether their CRC is right.
+        is_whole: bool,
+    },
     /// In `meta.properties`.
     Property {
         /// The name of the property.
@@ -111,9 +122,30 @@ pub enum DumpEntry {
     },
 }
 
-/// Whether [`show`] can read a file with this name.
+/// Whether [`show`] can read a file with this name, or the journal's directory.
 pub fn is_small_file(path: &Path) -> bool {
-    format_of(path).is_some()
+    format_of(path).is_some() || path.ends_with(journal::DIRECTORY)
+}
+
+/// As [`show`], for the journal's directory.
+fn show_journal<E>(
+    io: &dyn Io,
+    path: &Path,
+    visit: &mut dyn FnMut(&DumpEntry) -> Result<(), E>,
+) -> Result<Result<Option<Finding>, E>, Error> {
+    let checkpoint = Checkpoint::read(io, path)?.ok_or_else(|| Error::io("read", path)(std::io::ErrorKind::NotFound.into()))?;
+    let mut shown = Ok(());
+    let lost = read_frames(io, path, &checkpoint, &mut |frame| {
+        for group in frame.groups.iter().filter(|group| checkpoint.counts(group.entry.log, frame.number)) {
+            if shown.is_ok() {
+                shown = visit(&DumpEntry::JournalGroup { frame: frame.number, entry: group.entry, is_whole: group.is_whole() });
+            }
+        }
+    })?;
+    Ok(shown.map(|()| match lost.into_iter().next() {
+        Some(Error::Corrupt { path, position, reason }) => Some(Finding::damage(Kind::Journal, path, position, reason)),
+        _ => None,
+    }))
 }
 
 enum Format {
@@ -149,6 +181,9 @@ fn format_of(path: &Path) -> Option<Format> {
 /// # Errors
 /// [`Error::Io`], also if the file does not exist.
 pub fn show<E>(io: &dyn Io, path: &Path, visit: &mut dyn FnMut(&DumpEntry) -> Result<(), E>) -> Result<Result<Option<Finding>, E>, Error> {
+    if path.ends_with(journal::DIRECTORY) {
+        return show_journal(io, path, visit);
+    }
     io.length(path).map_err(Error::io("read the length of", path))?;
     let base = path.file_name().and_then(|name| parse_any_file_name(name.to_str()?)).map_or(0, Offset::get);
     match format_of(path) {

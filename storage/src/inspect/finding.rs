@@ -50,6 +50,8 @@ pub enum Kind {
     OffsetCheckpoint,
     /// `meta.properties`.
     MetaProperties,
+    /// The journal is damaged, or has records that a segment lacks.
+    Journal,
 }
 
 impl Kind {
@@ -69,6 +71,7 @@ impl Kind {
             Self::PartitionMetadata => "partition-metadata",
             Self::OffsetCheckpoint => "offset-checkpoint",
             Self::MetaProperties => "meta-properties",
+            Self::Journal => "journal",
         }
     }
 }

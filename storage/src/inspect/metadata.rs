@@ -19,7 +19,7 @@ use uuid::Uuid;
 use crate::Error;
 use crate::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
 use crate::directory_check::{has_metadata, is_partition};
-use crate::directory_identity::{DirectoryIdentity, lock_root, read_identity, write_identity};
+use crate::directory_identity::{DirectoryIdentity, FIRST_FORMAT, lock_root, read_identity, write_identity};
 use crate::io::{Io, Lock, read_small};
 use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata::{METADATA, parse_topic_id, partition_of, write_topic_id};
@@ -83,7 +83,7 @@ impl LostMetadata {
             return Err(refuse("it has no partitions that metadata could be made from".to_owned()));
         }
         let lock = lock_root(io.as_ref(), root)?;
-        let drawn = DirectoryIdentity { node_id: NodeId::new(1), directory_id: Uuid::new_v4(), cluster_id: None };
+        let drawn = DirectoryIdentity { node_id: NodeId::new(1), directory_id: Uuid::new_v4(), cluster_id: None, format: FIRST_FORMAT };
         let identity = read_identity(io.as_ref(), root)?.unwrap_or(drawn);
         // This file only shows whether the topic was compacted; damage in it is repaired elsewhere.
         let compacted = read_offsets(io.as_ref(), &root.join(FIRST_DIRTY)).unwrap_or_default();

@@ -6,6 +6,7 @@
 //! | `segment`, `index_entries`, `tail` | checks one segment and its indexes |
 //! | `partition`, `small_file`, `checkpoint_files` | checks one partition: its segments and its small files |
 //! | `data_directory` | checks the data directory, and repeats checks |
+//! | `journal` | compares the journal with the segments, and replays it |
 //! | `repair_plan` | plans a repair from the result of a check |
 //! | `repair` | carries out the plan |
 //! | `dump` | shows single files |
@@ -19,6 +20,7 @@ mod data_directory;
 mod dump;
 mod finding;
 mod index_entries;
+mod journal;
 mod metadata;
 mod partition;
 mod repair;
@@ -31,6 +33,7 @@ mod tail;
 pub use data_directory::{CheckResult, Report, verify, verify_all};
 pub use dump::{DumpEntry, dump, is_small_file, show};
 pub use finding::{Finding, Kind, Severity, Summary};
+pub use journal::only_in_journal;
 pub use metadata::{FoundTopic, LostMetadata};
 pub use repair::Repair;
 pub use repair_plan::{DataLoss, RepairAction, RepairPlan};

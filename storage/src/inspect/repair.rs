@@ -9,7 +9,8 @@ use tidegate_types::{Offset, TopicPartition};
 
 use super::checkpoint_files::CheckpointFiles;
 use super::data_directory::{Report, check_root, is_data_directory, partitions, verify_all};
-use super::finding::Kind;
+use super::finding::{Finding, Kind};
+use super::journal::{JournalCheck, check_journal, empty_journal, replay_readable, root_of};
 use super::partition::{PartitionCheck, check_partition};
 use super::repair_plan::{RebuiltIndex, RepairAction, RepairPlan, plan};
 use crate::Error;
@@ -19,6 +20,7 @@ use crate::compaction::finish_interrupted;
 use crate::directory_identity::read_identity;
 use crate::index::INDEX_INTERVAL_BYTES;
 use crate::io::{Io, Lock};
+use crate::journal;
 use crate::partition_metadata::partition_of;
 use crate::segment::ActiveSegment;
 use crate::segment_files::file_name;
@@ -45,8 +47,7 @@ impl Repair {
     /// [`Error::Io`].
     pub fn plan(io: Arc<dyn Io>, path: &Path, cut_all: bool) -> Result<Self, Error> {
         let (_, is_root) = partitions(io.as_ref(), path)?;
-        let root = if is_root { path } else { path.parent().unwrap_or(Path::new("/")) };
-        let root = if root.as_os_str().is_empty() { Path::new(".") } else { root }.to_owned();
+        let root = if is_root { path } else { root_of(path) }.to_owned();
         let refuse = |reason: &str| Error::Directory { path: root.clone(), reason: reason.to_owned() };
         if !is_data_directory(io.as_ref(), &root)? {
             return Err(refuse("no node has made this its data directory, so there is nothing to repair it by"));
@@ -63,8 +64,35 @@ impl Repair {
             _ => {}
         }
         let mut repair = Self { io, path: path.to_owned(), root, plans: Vec::new(), rewritten: Vec::new(), _lock: lock };
-        repair.make_plans(cut_all)?;
+        let journal = check_journal(repair.io.as_ref(), &repair.root)?;
+        // Until these are done, the files do not show what the logs have.
+        let is_journal_first = journal.lacking_logs() > 0 || !journal.damage.is_empty();
+        if !is_journal_first {
+            repair.make_plans(cut_all)?;
+        }
+        if is_journal_first || journal.has_groups && repair.plans.iter().any(|plan| !plan.actions.is_empty()) {
+            repair.plans.insert(0, repair.journal_plan(&journal, is_root));
+        }
         Ok(repair)
+    }
+
+    fn journal_plan(&self, check: &JournalCheck, is_root: bool) -> RepairPlan {
+        let mut plan = RepairPlan { directory: self.root.join(journal::DIRECTORY), ..RepairPlan::default() };
+        let is_damaged = !check.damage.is_empty();
+        if is_damaged && !is_root {
+            plan.left.push("the journal is damaged: repair the whole data directory".to_owned());
+            return plan;
+        }
+        let entries = self.io.list(&plan.directory).unwrap_or_default().into_iter().filter(|entry| is_damaged && !entry.is_dir);
+        let mut originals: Vec<_> = entries.map(|entry| plan.directory.join(entry.name)).collect();
+        // The checkpoint goes first: without it, the other files do not count.
+        originals.sort_unstable_by(|a, b| b.cmp(a));
+        plan.actions.push(RepairAction::ReplayJournal);
+        plan.actions.extend(originals.into_iter().map(|file| RepairAction::Move { file }));
+        plan.actions.push(RepairAction::EmptyJournal);
+        let lost = |found: &Finding| format!("{}: {}; acknowledged records may be lost", found.path.display(), found.reason);
+        plan.left.extend(check.damage.iter().map(lost));
+        plan
     }
 
     fn make_plans(&mut self, cut_all: bool) -> Result<(), Error> {
@@ -116,7 +144,8 @@ impl Repair {
         Ok(())
     }
 
-    /// The plans of the partitions, and the plan of the data directory itself, if there is one, as the last.
+    /// The plans of the partitions, after that of the journal and before that of the data directory itself. They have to be carried out in
+    /// this order. If the journal is damaged or has records that segments lack, its plan is the only one; a new plan has the rest.
     pub fn plans(&self) -> &[RepairPlan] {
         &self.plans
     }
@@ -169,6 +198,8 @@ impl RepairRun<'_> {
         let directory = &self.plan.directory;
         tracing::info!(directory = %directory.display(), action = action.name(), file = ?action.file(), "repair");
         match action {
+            RepairAction::ReplayJournal => replay_readable(self.io(), &self.repair.root),
+            RepairAction::EmptyJournal => empty_journal(self.io(), &self.repair.root),
             RepairAction::Copy { file } => self.copy(file),
             RepairAction::Move { file } => self.move_aside(file),
             RepairAction::Settle => finish_interrupted(self.io(), directory),

@@ -29,6 +29,10 @@ use crate::segment_manifest::{self, ManifestEntry};
 /// An action of a repair.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum RepairAction {
+    /// Write the journal's records into the segments that lack them, as a start does.
+    ReplayJournal,
+    /// Remove all records from the journal, so that no start writes them over a repaired log.
+    EmptyJournal,
     /// Copy a file to the directory for originals.
     Copy {
         /// The file.
@@ -91,6 +95,8 @@ impl RepairAction {
     /// The name in output.
     pub const fn name(&self) -> &'static str {
         match self {
+            Self::ReplayJournal => "replay-journal",
+            Self::EmptyJournal => "empty-journal",
             Self::Copy { .. } => "copy-aside",
             Self::Move { .. } => "move-aside",
             Self::Settle => "settle-compaction",
@@ -117,6 +123,8 @@ impl RepairAction {
     /// A description for the operator.
     pub fn sentence(&self) -> String {
         match self {
+            Self::ReplayJournal => "write what can be read of the journal into the segments that lack it".to_owned(),
+            Self::EmptyJournal => "empty the journal".to_owned(),
             Self::Copy { file } => format!("copy {} aside", file.display()),
             Self::Move { file } => format!("move {} aside", file.display()),
             Self::Settle => "complete or undo the compaction that was cut off".to_owned(),

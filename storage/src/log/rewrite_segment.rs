@@ -1,7 +1,8 @@
 //! How a log takes writes again after its disk has failed, without a restart.
 //!
-//! The last segment is rewritten (see [`crate::suspect_segments`]). The new file must hold all synced records; otherwise the log stays
-//! closed to writes. Unsynced records behind them are kept as far as complete batches can be read, as at a start. The rest is cut.
+//! The last segment is rewritten (see [`crate::suspect_segments`]). The new file must hold all synced records, from the old file or from
+//! the journal; otherwise the log stays closed to writes.
+//! Unsynced records behind them are kept as far as complete batches can be read, as at a start. The rest is cut.
 
 use std::sync::Arc;
 
@@ -10,6 +11,8 @@ use tidegate_types::{Moment, Offset};
 use super::{PartitionLog, ProducerFiles, no_active_segment};
 use crate::Error;
 use crate::batch_scan::{check_next, scan};
+use crate::journal::LogKey;
+use crate::journal::replay::{Mode, Target};
 use crate::producer_state::ProducerState;
 use crate::segment::ActiveSegment;
 use crate::segment_files::{parse_file_name, remove_if_there};
@@ -48,10 +51,34 @@ impl PartitionLog {
         let (io, directory) = (Arc::clone(&self.disk.io), self.directory.clone());
         let (io, directory) = (io.as_ref(), directory.as_path());
         let old = self.active.as_ref().ok_or_else(no_active_segment)?;
-        let (base, path, bytes) = (old.shared().base, old.shared().path.clone(), old.bytes());
+        let base = old.shared().base;
         self.remove_later_segments(base)?;
         // The copy may use the space that is kept free of records: the old file goes when the copy has its name.
-        let copy = RewrittenSegment::copy(io, directory, base, old.file(), bytes)?;
+        let copy = RewrittenSegment::copy(io, directory, base, old.file(), old.bytes())?;
+        let checked = match (self.check_copy(old, &copy), self.unsettled_key()) {
+            // The system has dropped records that only the journal has on the disk.
+            (Err(Error::Corrupt { .. }), Some(key)) => self.complete_copy(key, old, &copy).and_then(|()| self.check_copy(old, &copy)),
+            (checked, _) => checked,
+        };
+        let checked = checked.and_then(|checked| self.checkpoints.log_start.repeat_failed_write().map(|()| checked));
+        let (active, end) = checked.inspect_err(|_| copy.discard(io))?;
+        copy.install(io, directory, base)?;
+        // A frame whose sync has failed may have records that the copy has not.
+        self.void_journal()?;
+        self.settled();
+        self.continue_with(active, end, now)
+    }
+
+    /// Writes the log's groups from the journal into the copy, and syncs it.
+    fn complete_copy(&self, key: LogKey, old: &ActiveSegment, copy: &RewrittenSegment) -> Result<(), Error> {
+        let target = Target::new(old.shared().path.clone(), Arc::clone(&copy.file), old.shared().base, Mode::Complete)?;
+        self.disk.journal.replay_into(key, target)?;
+        copy.sync()
+    }
+
+    /// Cuts the copy of the active segment after its last good batch. Returns it as a segment, and its end.
+    fn check_copy(&self, old: &ActiveSegment, copy: &RewrittenSegment) -> Result<(ActiveSegment, Offset), Error> {
+        let (base, path) = (old.shared().base, old.shared().path.clone());
         let mut active = ActiveSegment::over(base, path.clone(), Arc::clone(&copy.file), self.config.index_interval_bytes);
         active.shared().arrivals.set(old.shared().arrivals.get());
         // Only the segment that a truncation has cut may be a compacted one.
@@ -63,19 +90,15 @@ impl PartitionLog {
             active.note(&batch.header);
             Ok(())
         });
-        let checked = match damage {
-            Err(source) => Err(Error::Io { action: "read the copy of", path, source }),
-            Ok(damage) if end < self.synced_end => {
-                let reason =
-                    damage.unwrap_or_else(|| format!("it ends at offset {end}, but everything below {} was synced", self.synced_end));
-                Err(Error::Corrupt { path, position: active.bytes(), reason })
-            }
-            Ok(_) if active.bytes() < copy.bytes => copy.cut(active.bytes()),
-            Ok(_) => Ok(()),
-        };
-        checked.and_then(|()| self.checkpoints.log_start.repeat_failed_write()).inspect_err(|_| copy.discard(io))?;
-        copy.install(io, directory, base)?;
-        self.continue_with(active, end, now)
+        let damage = damage.map_err(Error::io("read the copy of", &path))?;
+        if end < self.synced_end {
+            let reason = damage.unwrap_or_else(|| format!("it ends at offset {end}, but everything below {} was synced", self.synced_end));
+            return Err(Error::Corrupt { path, position: active.bytes(), reason });
+        }
+        if active.bytes() < copy.file.len().map_err(Error::io("read the length of the copy of", &path))? {
+            copy.cut(active.bytes())?;
+        }
+        Ok((active, end))
     }
 
     /// Removes a segment that a roll had created when the disk failed. It is empty, and the log continues past its base offset.

@@ -11,16 +11,18 @@ use crate::segment_manifest::{self, ManifestEntry};
 
 impl PartitionLog {
     pub(super) fn roll_if_needed(&mut self, incoming_bytes: u64, end: Offset) -> Result<(), Error> {
-        let active = self.active.as_ref().ok_or_else(no_active_segment)?;
+        if self.needs_roll(incoming_bytes, end) { self.roll() } else { Ok(()) }
+    }
+
+    /// Whether an append of `incoming_bytes` bytes up to the offset `end` has to begin a new segment.
+    pub(super) fn needs_roll(&self, incoming_bytes: u64, end: Offset) -> bool {
+        let Some(active) = &self.active else { return false };
         let (size, base) = (active.bytes(), active.shared().base);
         let is_too_large = size + incoming_bytes > self.config.segment_bytes;
         // Positions and relative offsets in Kafka's indexes have 31 bits.
         let is_too_far = end.since(base) > u64::from(i32::MAX.unsigned_abs());
         let is_too_old = active.age_at(self.now.wall.millis()) > self.config.segment_ms;
-        if size > 0 && (is_too_large || is_too_far || is_too_old || active.has_full_index(self.config.index_bytes)) {
-            self.roll()?;
-        }
-        Ok(())
+        size > 0 && (is_too_large || is_too_far || is_too_old || active.has_full_index(self.config.index_bytes))
     }
 
     /// Begins a new segment at the log's end. The old segment is synced before the new one exists, so only the last segment can have a torn

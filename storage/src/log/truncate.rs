@@ -149,6 +149,10 @@ impl PartitionLog {
 
     /// Begins a truncation on the disk and in memory, and finishes it.
     fn truncate(&mut self, truncation: Truncation, kept: KeptPart) -> Result<(), Error> {
+        if self.journal.is_unsettled {
+            self.sync()?;
+        }
+        self.void_journal()?;
         let shared = Arc::clone(&self.shared);
         let _files = shared.lock_files();
         let written = truncation.write(self.disk.io.as_ref(), &self.directory);

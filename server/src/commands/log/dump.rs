@@ -11,9 +11,10 @@ use tidegate_cli::screen::visible;
 use tidegate_cli::{Failure, time};
 use tidegate_storage::inspect::{self, DumpEntry, Finding};
 use tidegate_storage::io::{Io, RealIo};
+use tidegate_storage::journal::Entry;
 use tidegate_types::{Record, StoredBatch};
 
-use super::findings::{failure, refuse_damage, segments};
+use super::findings::{failure, refuse_damage, segments, sentence};
 
 pub(super) fn run(path: &Path, with_records: bool, with_indexes: bool, output: &Output) -> Result<(), Failure> {
     let is_file = path.extension().is_some_and(|e| e == "log");
@@ -28,6 +29,11 @@ pub(super) fn run(path: &Path, with_records: bool, with_indexes: bool, output: &
     let outcome = if is_small { dump.small_file(path) } else { files.iter().try_for_each(|file| dump.segment(file, with_indexes)) };
     if output.format().is_for_programs() {
         dump.show.end()?;
+    }
+    let directory = if is_file { path.parent() } else { Some(path).filter(|_| !is_small) };
+    // The journal only adds a note, so its own errors are left to `log verify`.
+    if let Some(Ok(Some(note))) = directory.map(|directory| inspect::only_in_journal(&RealIo, directory)) {
+        output.note(&format!("note: {}", sentence(&note)));
     }
     outcome.and_then(|()| refuse_damage(&dump.damage))
 }
@@ -155,6 +161,13 @@ fn shown_line(shown: &DumpEntry) -> String {
         }
         DumpEntry::Partition { topic } => format!("  topic id {topic}\n"),
         DumpEntry::Offset { tp, offset } => format!("  {tp}: {offset}\n"),
+        DumpEntry::JournalGroup { frame, entry: Entry { log, segment, position, first, end, bytes }, is_whole } => {
+            let (topic, partition, bytes, state) =
+                (log.topic, log.partition, count((*bytes).into()), if *is_whole { "" } else { ", damaged" });
+            format!(
+                "  frame {frame}: topic {topic}, partition {partition}, offsets {first} up to {end}, {bytes} bytes at {position} of segment {segment}{state}\n"
+            )
+        }
         DumpEntry::Property { key, value } => format!("  {}={}\n", visible(key.as_bytes()), visible(value.as_bytes())),
     }
 }
@@ -177,6 +190,10 @@ fn shown_json(file: &Path, shown: &DumpEntry) -> Value {
         }),
         DumpEntry::Partition { topic } => json!({"kind": "partition-metadata", "topic_id": topic}),
         DumpEntry::Offset { tp, offset } => json!({"kind": "offset", "topic": tp.topic, "partition": tp.partition, "offset": offset}),
+        DumpEntry::JournalGroup { frame, entry, is_whole } => json!({
+            "kind": "journal-group", "frame": frame, "topic_id": entry.log.topic, "partition": entry.log.partition, "segment": entry.segment,
+            "position": entry.position, "base_offset": entry.first, "end_offset": entry.end, "bytes": entry.bytes, "whole": is_whole,
+        }),
         DumpEntry::Property { key, value } => json!({"kind": "property", "key": key, "value": value}),
     };
     object["file"] = file.display().to_string().into();

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use tidegate_cli::Failure;
 use tidegate_cli::numbers::count;
 use tidegate_cli::output::{Output, table};
-use tidegate_storage::inspect::{CheckResult, Finding, Summary, verify_all};
+use tidegate_storage::inspect::{CheckResult, Finding, Kind, Summary, verify_all};
 use tidegate_storage::io::RealIo;
 
 use super::findings::{failure, finding_json, name, refuse_damage, sentence};
@@ -38,7 +38,12 @@ pub(super) fn run(path: &Path, is_held: bool, output: &Output) -> Result<(), Fai
         |entry| entry["partition"].as_str().or(entry["directory"].as_str()).unwrap_or_default().to_owned(),
         |_| {
             let row = |CheckResult { directory, summary: s }: &CheckResult| {
-                let state = if s.findings.is_empty() { "whole".to_owned() } else { "damaged".to_owned() };
+                let state = match (s.findings.is_empty(), s.notes.iter().any(|note| note.kind == Kind::Journal)) {
+                    (true, false) => "whole",
+                    (true, true) => "not checked",
+                    (false, _) => "damaged",
+                };
+                let state = state.to_owned();
                 vec![name(directory), count(s.segments as u64), count(s.batches), count(s.records), count(s.bytes), state]
             };
             table(&["PARTITION", "SEGMENTS", "BATCHES", "RECORDS", "BYTES", "STATE"], report.partitions.iter().map(row))

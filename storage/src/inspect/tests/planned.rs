@@ -81,7 +81,11 @@ fn words(plan: &RepairPlan) -> String {
         RepairAction::Compacted { to } => format!("clean {to}"),
         RepairAction::LowerSynced { to } => format!("synced {to}"),
         RepairAction::LowerReadable { to } => format!("readable {to}"),
-        RepairAction::Settle | RepairAction::Epochs | RepairAction::Rewrite { .. } => action.name().to_owned(),
+        RepairAction::ReplayJournal
+        | RepairAction::EmptyJournal
+        | RepairAction::Settle
+        | RepairAction::Epochs
+        | RepairAction::Rewrite { .. } => action.name().to_owned(),
     };
     plan.actions.iter().map(word).collect::<Vec<_>>().join(", ")
 }

@@ -1,0 +1,66 @@
+//! Where a partition's log is: with its task, or with a disk thread for one job.
+
+use tidegate_storage::{DiskPool, PartitionLog};
+use tokio::sync::oneshot;
+
+use super::mailbox::Reply;
+use super::write_batch::WriteBatch;
+use crate::error::Error;
+
+/// What a disk thread has done with the log.
+pub(super) enum Done {
+    Written(Box<WriteBatch>, Result<(), Error>),
+    Job(Reply),
+    Repaired(Result<(), tidegate_storage::Error>),
+}
+
+/// The log as it comes back, what was done with it, and the result of the sync after that, if there was one.
+pub(super) type Returned = (Box<PartitionLog>, Done, Result<(), tidegate_storage::Error>);
+
+/// What follows a job.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Then {
+    Return,
+    /// A sync. `is_quick` is the result of [`PartitionLog::is_quick_append`] for the job.
+    Sync {
+        is_quick: bool,
+    },
+}
+
+pub(super) enum LogState {
+    Idle(Box<PartitionLog>),
+    /// A disk thread has the log, and sends it back.
+    Busy(oneshot::Receiver<Returned>),
+    /// A disk thread panicked, or the partition was closed.
+    Lost,
+}
+
+impl LogState {
+    /// Gives the log to a disk thread.
+    pub(super) fn submit(
+        disk: &DiskPool,
+        mut log: Box<PartitionLog>,
+        then: Then,
+        job: impl FnOnce(&mut PartitionLog) -> Done + Send + 'static,
+    ) -> Self {
+        let (sender, returned) = oneshot::channel();
+        // If the task has ended with its runtime, the log is closed here.
+        let send = move |log, done, synced| drop(sender.send((log, done, synced)));
+        match then {
+            Then::Sync { is_quick } => disk.write_and_sync(log, is_quick, job, send),
+            Then::Return => disk.submit(move || {
+                let done = job(&mut log);
+                send(log, done, Ok(()));
+            }),
+        }
+        Self::Busy(returned)
+    }
+
+    /// Waits until the disk thread returns the log; `None` if the thread panicked.
+    pub(super) async fn returned(&mut self) -> Option<Returned> {
+        match self {
+            Self::Busy(returned) => returned.await.ok(),
+            Self::Idle(_) | Self::Lost => std::future::pending().await,
+        }
+    }
+}

@@ -1,0 +1,64 @@
+//! The maintenance of the node's [journal](tidegate_storage::journal): settling logs, so that its files can be written again.
+
+use std::sync::Arc;
+
+use futures_util::StreamExt as _;
+use futures_util::stream;
+use tidegate_storage::LogKey;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
+
+use super::registry::PartitionRegistry;
+use crate::error::Error;
+use crate::metadata::version;
+
+/// Logs that are settled at the same time while the journal takes no appends. Otherwise they are settled one by one, which delays the
+/// journal's own syncs least.
+const URGENT_SETTLING_MAX: usize = 8;
+
+impl PartitionRegistry {
+    pub(super) async fn maintain_journal(self: Arc<Self>) {
+        let (work, mut metadata) = (Arc::new(Notify::new()), self.metadata.clone());
+        let woken = Arc::clone(&work);
+        self.store.journal().on_work(move || woken.notify_one());
+        loop {
+            // Until the upgrade is finalized, the previous program must be able to use the directory.
+            let is_allowed = metadata.borrow_and_update().image.cluster_version >= version::JOURNAL;
+            let (store, bytes) = (Arc::clone(&self.store), if is_allowed { self.config.journal_bytes } else { 0 });
+            let maintain = tokio::task::spawn_blocking(move || store.maintain_journal(bytes));
+            let (maintained, settled) = tokio::join!(maintain, self.settle_due());
+            if let Ok(Err(error)) = maintained {
+                tracing::warn!(%error, "the journal lacks a file or a checkpoint; partitions may have to sync their own files");
+                sleep(self.config.mending_backoff).await;
+            } else if settled == 0 {
+                tokio::select! {
+                    () = work.notified() => {}
+                    Ok(()) = metadata.changed(), if !is_allowed => {}
+                }
+            }
+        }
+    }
+
+    /// Returns the number of logs that were settled.
+    async fn settle_due(&self) -> usize {
+        let (mut due, mut settled) = (self.store.journal().due().into_iter(), 0);
+        while self.store.journal().status().is_accepting
+            && let Some(log) = due.next()
+        {
+            settled += usize::from(self.settle(log).await);
+        }
+        let urgent = stream::iter(due).map(|log| self.settle(log)).buffer_unordered(URGENT_SETTLING_MAX);
+        settled + urgent.filter(|is_settled| std::future::ready(*is_settled)).count().await
+    }
+
+    /// A log that fails is settled when it is repaired, and one that is not open when it is opened or removed.
+    async fn settle(&self, log: LogKey) -> bool {
+        let Some(partition) = self.replica(log.topic, log.partition) else { return false };
+        let counts = self.context.counts.clone();
+        let synced = partition.with_log(move |log| {
+            let start = Instant::now();
+            log.sync().map(|()| counts.synced(start.elapsed())).map_err(Error::from)
+        });
+        synced.await.flatten().is_ok()
+    }
+}

@@ -1,0 +1,120 @@
+//! Checks the journal against the segments, and replays it for a repair.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use super::finding::{Finding, Kind};
+use crate::Error;
+use crate::directory_identity::{JOURNAL_FORMAT, read_identity};
+use crate::io::Io;
+use crate::journal::checkpoint::{self, Checkpoint};
+use crate::journal::replay::{Mode, Replayed, Target, log_directories, no_directory, replay};
+use crate::journal::{DIRECTORY, Journal};
+use crate::shutdown_marker;
+use crate::suspect_segments::SuspectSegments;
+
+/// The result of checking the journal.
+#[derive(Debug, Default)]
+pub(super) struct JournalCheck {
+    /// Whether a start would replay anything.
+    pub(super) has_groups: bool,
+    /// For each log's directory whose last segment lacks records that the journal has, a note that says so.
+    lacking: BTreeMap<PathBuf, Finding>,
+    pub(super) damage: Vec<Finding>,
+}
+
+impl JournalCheck {
+    /// The note of a log that lacks records. Its other files cannot be checked before a replay.
+    pub(super) fn lacking_in(&self, directory: &Path) -> Option<&Finding> {
+        self.lacking.get(Path::new(directory.file_name()?))
+    }
+
+    /// The number of logs that lack records.
+    pub(super) fn lacking_logs(&self) -> usize {
+        self.lacking.len()
+    }
+
+    /// Takes the error of the journal or of one of its logs, if it is damage.
+    fn add(&mut self, error: Error, root: &Path) -> Result<(), Error> {
+        self.damage.push(match error {
+            Error::Corrupt { path, position, reason } => Finding::damage(Kind::Journal, path, position, reason),
+            error if error.is_damage() => Finding::damage(Kind::Journal, root.join(DIRECTORY), 0, error.to_string()),
+            error => return Err(error),
+        });
+        Ok(())
+    }
+}
+
+/// The data directory that has a log's directory.
+pub(super) fn root_of(directory: &Path) -> &Path {
+    directory.parent().map_or(Path::new("/"), |parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
+}
+
+/// Replays the journal in `root` as `mode` says for each log's directory.
+fn replay_as(io: &dyn Io, root: &Path, mode: impl Fn(&Path) -> Result<Mode, Error>) -> Result<Option<Replayed>, Error> {
+    let directory = root.join(DIRECTORY);
+    let Some(checkpoint) = Checkpoint::read(io, &directory)? else {
+        let has_journal = read_identity(io, root).is_ok_and(|identity| identity.is_some_and(|identity| identity.format >= JOURNAL_FORMAT));
+        let is_lost = has_journal && !shutdown_marker::is_clean(io, root);
+        return if is_lost { Err(checkpoint::lost(&directory)) } else { Ok(None) };
+    };
+    let directories = if checkpoint.files == 0 { BTreeMap::new() } else { log_directories(io, root)? };
+    let target = |directory: &PathBuf| Target::last_segment(io, directory, mode(directory)?);
+    replay(io, &directory, &checkpoint, &mut |log| Some(directories.get(&log).map_or_else(|| Err(no_directory(root, log)), target)))
+        .map(Some)
+}
+
+/// Reads the journal of the data directory `root`, and compares its groups with the segments.
+///
+/// # Errors
+/// [`Error::Io`].
+pub(super) fn check_journal(io: &dyn Io, root: &Path) -> Result<JournalCheck, Error> {
+    let mut check = JournalCheck::default();
+    let replayed = replay_as(io, root, |_| Ok(Mode::Check)).or_else(|error| check.add(error, root).map(|()| None))?;
+    let Some(Replayed { logs, lost_frames }) = replayed else { return Ok(check) };
+    check.has_groups = !logs.is_empty();
+    lost_frames.into_iter().try_for_each(|lost| check.add(lost, root))?;
+    for target in logs.into_values() {
+        let whole = target.inspect(|target| {
+            if let (Some(position), Some(name)) = (target.first_missing, target.path.parent().and_then(Path::file_name)) {
+                let reason = format!(
+                    "records below offset {} are only in the journal; the next start or `tidegate log repair` writes them",
+                    target.end
+                );
+                check.lacking.insert(name.into(), Finding::note(Kind::Journal, &target.path, position, reason));
+            }
+        });
+        whole.and_then(Target::into_whole).map(drop).or_else(|error| check.add(error, root))?;
+    }
+    Ok(check)
+}
+
+/// The note that says which records of the log in `directory` are only in the journal, if there are any.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn only_in_journal(io: &dyn Io, directory: &Path) -> Result<Option<Finding>, Error> {
+    Ok(check_journal(io, root_of(directory))?.lacking_in(directory).cloned())
+}
+
+/// Writes all that can be read of the journal into the segments, and syncs them. Damage is no error.
+///
+/// # Errors
+/// [`Error::Io`].
+pub(super) fn replay_readable(io: &dyn Io, root: &Path) -> Result<(), Error> {
+    let suspects = SuspectSegments::default();
+    let mode = |directory: &Path| Ok(if suspects.contains(io, directory)? { Mode::Rewrite } else { Mode::Complete });
+    let unless_damage = |error: Error| if error.is_damage() { Ok(()) } else { Err(error) };
+    let replayed = replay_as(io, root, mode).or_else(|error| unless_damage(error).map(|()| None))?;
+    let mut logs = replayed.into_iter().flat_map(|replayed| replayed.logs.into_values());
+    logs.try_for_each(|target| target.map_or_else(unless_damage, |target| target.sync(io, &suspects)))
+}
+
+/// Empties the journal, and creates its directory if it is gone.
+///
+/// # Errors
+/// [`Error::Io`].
+pub(super) fn empty_journal(io: &dyn Io, root: &Path) -> Result<(), Error> {
+    Journal::create(io, root)?;
+    Checkpoint::default().write(io, &root.join(DIRECTORY))
+}

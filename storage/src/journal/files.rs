@@ -1,0 +1,109 @@
+//! The journal's files `0` to `3`: creating them, and reading their frames.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use super::checkpoint::Checkpoint;
+use super::frame::{BLOCK_BYTES, HEAD_BYTES, Head, StoredGroup};
+use crate::Error;
+use crate::io::{File, Io, read_exact_at};
+use crate::segment_files::remove_if_there;
+
+/// Zeros that are written at a time. Linux caches a larger write in larger units, which makes each later small write and sync slower.
+const ZEROS: [u8; 16 << 10] = [0; 16 << 10];
+/// Zeros that are written between two syncs. Syncing a whole file at once would delay the syncs of records.
+const SYNC_BYTES: u64 = 1 << 20;
+
+pub(super) fn path_of(directory: &Path, file: usize) -> PathBuf {
+    directory.join(file.to_string())
+}
+
+/// Opens a file that has `bytes` bytes, or writes one full of zeros. A sync of a write into such a file writes no metadata. Gives up
+/// when `is_cancelled` returns true.
+///
+/// # Errors
+/// [`Error::Io`]; no file is left.
+pub(super) fn prepare(io: &dyn Io, path: &Path, bytes: u64, is_cancelled: impl Fn() -> bool) -> Result<Arc<dyn File>, Error> {
+    let fill = || {
+        if io.length(path).is_ok_and(|length| length == bytes) {
+            return io.open(path).map_err(Error::io("open", path));
+        }
+        remove_if_there(io, path)?;
+        let file = io.create(path).map_err(Error::io("create", path))?;
+        for position in (0..bytes).step_by(ZEROS.len()) {
+            if position > 0 && position % SYNC_BYTES == 0 {
+                let synced = if is_cancelled() { Err(std::io::ErrorKind::Interrupted.into()) } else { file.sync_data() };
+                synced.map_err(Error::io("sync", path))?;
+            }
+            let length = usize::try_from(bytes - position).map_or(ZEROS.len(), |rest| rest.min(ZEROS.len()));
+            file.write_all_at(&[&ZEROS[..length]], position).map_err(Error::io("write", path))?;
+        }
+        Ok(file)
+    };
+    // Also a file that was there: the process that has created it may have been killed before these syncs.
+    let sync = |file: Arc<dyn File>| {
+        let synced = file.sync_data().and_then(|()| io.sync_dir(path.parent().unwrap_or(path)));
+        synced.map(|()| file).map_err(Error::io("sync", path))
+    };
+    fill().and_then(sync).inspect_err(|_| drop(io.remove_file(path)))
+}
+
+/// A frame as it was read.
+#[derive(Debug)]
+pub(crate) struct Frame<'a> {
+    pub(crate) path: &'a Path,
+    pub(crate) position: u64,
+    pub(crate) number: u64,
+    pub(crate) groups: Vec<StoredGroup<'a>>,
+}
+
+/// Passes the frames that the checkpoint needs to `visit`, in order. Returns an [`Error::Corrupt`] for each place where frames are lost.
+///
+/// A frame is written only after the one before is synced. So only the last frame can be incomplete, and a frame that is missing before a
+/// later one is lost.
+///
+/// # Errors
+/// [`Error::Io`].
+pub(crate) fn read_frames(
+    io: &dyn Io,
+    directory: &Path,
+    checkpoint: &Checkpoint,
+    visit: &mut dyn FnMut(&Frame<'_>),
+) -> Result<Vec<Error>, Error> {
+    let (mut lost, mut next, mut buffer) = (Vec::new(), checkpoint.first_frame, Vec::new());
+    for turn in 0..checkpoint.files {
+        let path = path_of(directory, (checkpoint.first_file + turn) % checkpoint.files);
+        let corrupt = |position, reason| Error::Corrupt { path: path.clone(), position, reason };
+        let file = match io.open(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                lost.push(corrupt(0, "the journal's file is lost".to_owned()));
+                continue;
+            }
+            opened => opened.map_err(Error::io("open", &path))?,
+        };
+        let length = file.len().map_err(Error::io("read the length of", &path))?;
+        if length < checkpoint.file_bytes {
+            lost.push(corrupt(length, format!("the journal's file has {length} bytes, not {}", checkpoint.file_bytes)));
+        }
+        let mut position = 0;
+        while position + BLOCK_BYTES <= length {
+            let mut head = [0; HEAD_BYTES];
+            read_exact_at(file.as_ref(), &mut head, position).map_err(Error::io("read", &path))?;
+            // Frames of an earlier turn have smaller numbers.
+            let head = Head::parse(&head, checkpoint.id).filter(|head| head.number >= next && position + head.frame_bytes() <= length);
+            if let Some(head) = head {
+                buffer.resize(usize::try_from(head.frame_bytes()).unwrap_or(0), 0);
+                read_exact_at(file.as_ref(), &mut buffer, position).map_err(Error::io("read", &path))?;
+                if let Some(groups) = head.groups(&buffer) {
+                    if head.number > next {
+                        lost.push(corrupt(position, format!("frames {next} to {} of the journal are lost", head.number - 1)));
+                    }
+                    visit(&Frame { path: &path, position, number: head.number, groups });
+                    next = head.number.saturating_add(1);
+                }
+            }
+            position += head.map_or(BLOCK_BYTES, |head| head.frame_bytes());
+        }
+    }
+    Ok(lost)
+}

@@ -1,0 +1,153 @@
+//! Creating the journal's files, freeing those that no log needs, and emptying the journal.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use uuid::Uuid;
+
+use super::checkpoint::Checkpoint;
+use super::files::{path_of, prepare};
+use super::frame::BLOCK_BYTES;
+use super::ring::{FILES, Ring, file_of};
+use super::state::{OpenJournal, Phase};
+use super::{Journal, lock};
+use crate::Error;
+use crate::io::File;
+use crate::segment_files::remove_if_there;
+
+/// The journal takes at most this part of its disk.
+const DISK_PART: u64 = 64;
+
+/// The size of each file of a journal of `bytes` bytes, on a disk of `disk_bytes` bytes (0: unknown). With 0 there is no journal.
+fn file_bytes(bytes: u64, disk_bytes: u64) -> u64 {
+    let bytes = if disk_bytes == 0 { bytes } else { bytes.min(disk_bytes / DISK_PART) };
+    bytes / FILES as u64 / BLOCK_BYTES * BLOCK_BYTES
+}
+
+impl Journal {
+    /// Does what is due, for a journal of `bytes` bytes. `take_space` refuses a new file of some size if the disk has no room for it.
+    ///
+    /// # Errors
+    /// [`Error::Io`], also once after a frame has failed. A later call tries again.
+    pub(crate) fn maintain(&self, bytes: u64, take_space: impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
+        let _alone = lock(&self.maintenance);
+        if self.is_stopped.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        if let Some(failure) = lock(&self.state).failure.take() {
+            return Err(failure);
+        }
+        if self.empty_if_settled()? {
+            self.begin(bytes, &take_space)?;
+        }
+        self.free_files()?;
+        self.add_file(&take_space)
+    }
+
+    /// Takes no more frames, and empties the journal if all logs are settled. Returns whether it is empty.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub(crate) fn stop(&self) -> Result<bool, Error> {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        let _alone = lock(&self.maintenance);
+        self.change(|state| {
+            if state.open().is_some() {
+                state.phase = Phase::Closed;
+            }
+        });
+        self.empty_if_settled()
+    }
+
+    /// Returns whether the journal is empty.
+    pub(super) fn empty_if_settled(&self) -> Result<bool, Error> {
+        let mut checkpoint = lock(&self.checkpoint);
+        {
+            let state = lock(&self.state);
+            if !matches!(state.phase, Phase::Closed) || state.needed_turn().is_some() {
+                return Ok(matches!(state.phase, Phase::Empty));
+            }
+        }
+        self.save(&mut checkpoint, |checkpoint| *checkpoint = Checkpoint::default())?;
+        self.change(|state| (state.phase, state.logs) = (Phase::Empty, Default::default()));
+        Ok(true)
+    }
+
+    /// Opens an empty journal, and removes files of another size.
+    fn begin(&self, bytes: u64, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
+        let io = self.io.as_ref();
+        let disk_bytes = || io.room(&self.directory).map(|room| room.total).map_err(Error::io("read the size of", &self.directory));
+        let file_bytes = if bytes == 0 { 0 } else { file_bytes(bytes, disk_bytes()?) };
+        let paths = (0..FILES).map(|file| path_of(&self.directory, file));
+        paths.filter(|path| io.length(path).is_ok_and(|length| length != file_bytes)).try_for_each(|path| remove_if_there(io, &path))?;
+        if file_bytes == 0 {
+            return Ok(());
+        }
+        let (id, files) = (Uuid::new_v4(), vec![self.prepare(0, file_bytes, take_space)?]);
+        let first = Checkpoint { id, files: 1, file_bytes, ..Checkpoint::default() };
+        let saved = self.save(&mut lock(&self.checkpoint), |checkpoint| *checkpoint = first);
+        // After an error the checkpoint may name the file, so it has to be emptied before the file may go.
+        let open = OpenJournal { id, ring: Ring::new(file_bytes), files, is_full: false };
+        self.change(|state| state.phase = if saved.is_ok() { Phase::Open(open) } else { Phase::Closed });
+        saved
+    }
+
+    fn prepare(&self, file: usize, bytes: u64, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<Arc<dyn File>, Error> {
+        let path = path_of(&self.directory, file);
+        if self.io.length(&path).is_err() {
+            take_space(bytes)?;
+        }
+        prepare(self.io.as_ref(), &path, bytes, || self.is_stopped.load(Ordering::Relaxed))
+    }
+
+    /// Moves the checkpoint past the files that no log needs.
+    fn free_files(&self) -> Result<(), Error> {
+        let mut checkpoint = lock(&self.checkpoint);
+        let start = self.change(|state| {
+            let needed = state.needed_turn();
+            state.open()?.ring.later_start(needed)
+        });
+        let Some((turn, first_frame)) = start else { return Ok(()) };
+        self.save(&mut checkpoint, |checkpoint| {
+            (checkpoint.first_file, checkpoint.first_frame) = (file_of(turn), first_frame);
+            checkpoint.voided.retain(|_, first| *first > first_frame);
+        })?;
+        self.grow(|open| open.ring.start_at(turn));
+        Ok(())
+    }
+
+    fn add_file(&self, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
+        let missing = lock(&self.state).open().and_then(|open| Some((open.ring.missing_file(open.is_full)?, open.ring.file_bytes())));
+        let Some((missing, bytes)) = missing else { return Ok(()) };
+        // A failed write of the checkpoint may have named the file already, so a second attempt must not remove it.
+        if lock(&self.state).open().is_some_and(|open| open.files.len() == missing) {
+            let file = self.prepare(missing, bytes, take_space)?;
+            lock(&self.state).open().into_iter().for_each(|open| open.files.push(Arc::clone(&file)));
+        }
+        self.save(&mut lock(&self.checkpoint), |checkpoint| checkpoint.files = missing + 1)?;
+        self.grow(|open| open.ring.add_file());
+        Ok(())
+    }
+
+    /// Gives an open journal more room.
+    fn grow(&self, grow: impl FnOnce(&mut OpenJournal)) {
+        self.change(|state| {
+            if let Some(open) = state.open() {
+                grow(open);
+                open.is_full &= !open.ring.has_next_file();
+            }
+        });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The files have whole blocks, and take at most a sixty-fourth of the disk.
+    #[test]
+    fn a_small_disk_has_a_small_journal() {
+        let sizes = [(256 << 20, 1 << 40), (256 << 20, 0), (256 << 20, 1 << 30), (100_000, 0), (256 << 20, 1_000_000), (0, 1 << 40)];
+        assert_eq!(sizes.map(|(bytes, disk)| file_bytes(bytes, disk)), [64 << 20, 64 << 20, 4 << 20, 24 << 10, 0, 0]);
+    }
+}

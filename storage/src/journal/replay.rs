@@ -1,0 +1,215 @@
+//! Writing the journal's groups into the segments that lack them. A second replay changes nothing.
+//!
+//! Only the last segment of a log takes groups. An earlier one was synced before the next began, and compaction may have changed it since.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidegate_types::Offset;
+
+use super::checkpoint::Checkpoint;
+use super::files::{Frame, read_frames};
+use super::frame::{LogKey, StoredGroup};
+use crate::Error;
+use crate::io::{File, Io, read_exact_at};
+use crate::partition_metadata::partition_ids;
+use crate::segment_files::{file_name, parse_file_name};
+use crate::suspect_segments::SuspectSegments;
+
+/// Consecutive groups of a log are compared and written together, up to this many bytes.
+const RUN_BYTES_MAX: usize = 256 << 10;
+/// The most bytes that wait in the runs of all logs.
+const WAITING_BYTES_MAX: usize = 16 << 20;
+
+/// What a replay does to a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Mode {
+    /// Counts what is missing.
+    Check,
+    /// Writes what is missing.
+    Complete,
+    /// Writes all groups. After a failed sync the page cache may show bytes that are not on the disk.
+    Rewrite,
+}
+
+/// The last segment of a log, during and after a replay. It is not synced.
+#[derive(Debug)]
+pub(crate) struct Target {
+    pub(crate) path: PathBuf,
+    pub(crate) file: Arc<dyn File>,
+    /// The offset after the last group.
+    pub(crate) end: Offset,
+    /// The position of the first byte that the file has lacked.
+    pub(crate) first_missing: Option<u64>,
+    base: Offset,
+    mode: Mode,
+    /// The file's length, with all groups so far.
+    length: u64,
+    /// Groups that wait to be compared, and the position of the first.
+    run: (u64, Vec<u8>),
+    /// Why the later groups were left out. With the number of its frame, if a group is damaged.
+    damage: Option<(Option<u64>, Error)>,
+}
+
+impl Target {
+    /// # Errors
+    /// [`Error::Io`].
+    pub(crate) fn new(path: PathBuf, file: Arc<dyn File>, base: Offset, mode: Mode) -> Result<Self, Error> {
+        let length = file.len().map_err(Error::io("read the length of", &path))?;
+        Ok(Self { path, file, end: Offset::ZERO, first_missing: None, base, mode, length, run: (0, Vec::new()), damage: None })
+    }
+
+    /// The last segment in a log's directory.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if there is none; [`Error::Io`].
+    pub(crate) fn last_segment(io: &dyn Io, directory: &Path, mode: Mode) -> Result<Self, Error> {
+        let entries = io.list(directory).map_err(Error::io("list", directory))?;
+        let Some(base) = entries.iter().filter_map(|entry| parse_file_name(&entry.name)).max() else {
+            let reason = "the journal has records of this log, but the log has no segment".to_owned();
+            return Err(Error::Corrupt { path: directory.to_owned(), position: 0, reason });
+        };
+        let path = directory.join(file_name(base, "log"));
+        let file = io.open(&path).map_err(Error::io("open", &path))?;
+        Self::new(path, file, base, mode)
+    }
+
+    fn add(&mut self, frame: &Frame<'_>, group: &StoredGroup<'_>) -> Result<(), Error> {
+        let entry = group.entry;
+        if entry.segment < self.base || self.damage.is_some() {
+            return Ok(());
+        }
+        if entry.segment > self.base || entry.position > self.length {
+            let reason = format!("the journal continues the log at offset {}, but synced records before it are lost", entry.first);
+            self.damage = Some((None, Error::Corrupt { path: self.path.clone(), position: self.length, reason }));
+            return Ok(());
+        }
+        let found;
+        let data = if group.is_whole() {
+            group.data
+        } else {
+            found = self.read(entry.position, group.data.len())?;
+            if !(StoredGroup { data: &found, ..*group }).is_whole() {
+                let reason = format!("the records from offset {} on of {} are damaged in the journal", entry.first, self.path.display());
+                let damage = Error::Corrupt { path: frame.path.to_owned(), position: frame.position, reason };
+                self.damage = Some((Some(frame.number), damage));
+                return Ok(());
+            }
+            &found
+        };
+        if self.run.0 + self.run.1.len() as u64 != entry.position || self.run.1.len() >= RUN_BYTES_MAX {
+            self.write_run()?;
+            self.run.0 = entry.position;
+        }
+        self.run.1.extend_from_slice(data);
+        (self.length, self.end) = (self.length.max(entry.position + data.len() as u64), entry.end);
+        Ok(())
+    }
+
+    /// Up to `bytes` bytes of the file.
+    fn read(&self, position: u64, bytes: usize) -> Result<Vec<u8>, Error> {
+        let length = self.file.len().map_err(Error::io("read the length of", &self.path))?;
+        let mut found = vec![0; usize::try_from(length.saturating_sub(position)).map_or(bytes, |rest| rest.min(bytes))];
+        read_exact_at(self.file.as_ref(), &mut found, position).map_err(Error::io("read", &self.path))?;
+        Ok(found)
+    }
+
+    /// A file that lacks nothing is not written, so it keeps its time, from which retention estimates the age of its records.
+    fn write_run(&mut self) -> Result<(), Error> {
+        let (position, run) = (self.run.0, std::mem::take(&mut self.run.1));
+        self.run.0 += run.len() as u64;
+        if run.is_empty() {
+            return Ok(());
+        }
+        // A page that cannot be read is replaced.
+        let found = self.read(position, run.len()).or_else(|error| if error.is_damage() { Ok(Vec::new()) } else { Err(error) })?;
+        let same = if found == run { run.len() } else { found.iter().zip(&run).take_while(|(found, run)| found == run).count() };
+        self.first_missing = self.first_missing.or((same < run.len()).then_some(position + same as u64));
+        if self.mode == Mode::Rewrite || self.mode == Mode::Complete && same < run.len() {
+            self.file.write_all_at(&[&run], position).map_err(Error::io("write", &self.path))?;
+        }
+        Ok(())
+    }
+
+    /// Damage in the last frame is a write that a crash has interrupted. Its records were not acknowledged.
+    fn finish(mut self, last_frame: u64) -> Result<Self, Error> {
+        self.write_run()?;
+        self.damage.take_if(|(frame, _)| *frame == Some(last_frame));
+        Ok(self)
+    }
+
+    /// # Errors
+    /// [`Error::Corrupt`] if groups were left out.
+    pub(crate) fn into_whole(mut self) -> Result<Self, Error> {
+        self.damage.take().map_or(Ok(self), |(_, damage)| Err(damage))
+    }
+
+    /// # Errors
+    /// [`Error::Io`]. The segment is a suspect then.
+    pub(crate) fn sync(&self, io: &dyn Io, suspects: &SuspectSegments) -> Result<(), Error> {
+        self.file.sync_data().map_err(|source| {
+            self.path.parent().into_iter().for_each(|directory| suspects.add(io, directory));
+            Error::Io { action: "sync", path: self.path.clone(), source }
+        })
+    }
+}
+
+/// The result of a replay.
+#[derive(Debug)]
+pub(crate) struct Replayed {
+    /// The logs that have groups in the journal, each with its segment or with the reason why it cannot take them.
+    pub(crate) logs: BTreeMap<LogKey, Result<Target, Error>>,
+    /// Places where frames are lost. It is not known which logs had groups in them.
+    pub(crate) lost_frames: Vec<Error>,
+}
+
+/// Replays the journal in `directory`. `open` is called once for each log that has groups; if it returns `None`, the log is left out.
+///
+/// # Errors
+/// [`Error::Io`] if the journal cannot be read.
+pub(crate) fn replay(
+    io: &dyn Io,
+    directory: &Path,
+    checkpoint: &Checkpoint,
+    open: &mut dyn FnMut(LogKey) -> Option<Result<Target, Error>>,
+) -> Result<Replayed, Error> {
+    fn step(log: &mut Option<Result<Target, Error>>, step: impl FnOnce(&mut Target) -> Result<(), Error>) {
+        if let Some(Ok(target)) = log
+            && let Err(error) = step(target)
+        {
+            *log = Some(Err(error));
+        }
+    }
+    let (mut logs, mut last_frame, mut waiting) = (BTreeMap::new(), 0, 0);
+    let lost_frames = read_frames(io, directory, checkpoint, &mut |frame| {
+        last_frame = frame.number;
+        for group in frame.groups.iter().filter(|group| checkpoint.counts(group.entry.log, frame.number)) {
+            step(logs.entry(group.entry.log).or_insert_with(|| open(group.entry.log)), |target| target.add(frame, group));
+            waiting += group.data.len();
+        }
+        if waiting >= WAITING_BYTES_MAX {
+            logs.values_mut().for_each(|log| step(log, Target::write_run));
+            waiting = 0;
+        }
+    })?;
+    let logs = logs.into_iter().filter_map(|(log, target)| Some((log, target?.and_then(|target| target.finish(last_frame)))));
+    Ok(Replayed { logs: logs.collect(), lost_frames })
+}
+
+/// The directory of each log in the data directory `root`. A log whose `partition.metadata` cannot be read is left out.
+///
+/// # Errors
+/// [`Error::Io`].
+pub(crate) fn log_directories(io: &dyn Io, root: &Path) -> Result<BTreeMap<LogKey, PathBuf>, Error> {
+    let entries = io.list(root).map_err(Error::io("list", root))?;
+    let directories = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| root.join(entry.name));
+    let with_key = |directory: PathBuf| partition_ids(io, &directory).map(|(topic, partition)| (LogKey { topic, partition }, directory));
+    Ok(directories.filter_map(with_key).collect())
+}
+
+/// The error of a log that has groups in the journal and no directory.
+pub(crate) fn no_directory(root: &Path, log: LogKey) -> Error {
+    let reason = format!("the journal has records of partition {} of topic {}, but no directory belongs to it", log.partition, log.topic);
+    Error::Corrupt { path: root.to_owned(), position: 0, reason }
+}

@@ -1,0 +1,163 @@
+//! Opening the journal, and replaying it for all logs or for one.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, Mutex, OnceLock};
+
+use tidegate_types::{Offset, TopicPartition};
+
+use super::checkpoint::{self, Checkpoint};
+use super::replay::{Mode, Target, log_directories, no_directory, replay};
+use super::state::{JournaledLog, Phase, State};
+use super::{DIRECTORY, Journal, LogKey, lock};
+use crate::Error;
+use crate::io::Io;
+use crate::partition_metadata::partition_of;
+use crate::suspect_segments::SuspectSegments;
+
+/// The most threads that sync segments after a replay.
+const SYNC_THREADS_MAX: usize = 8;
+/// The fewest segments that get a thread of their own.
+const SEGMENTS_PER_THREAD: usize = 16;
+
+/// Adds to the error of a damaged journal what the operator can do.
+fn with_advice(error: Error, root: &Path) -> Error {
+    let Error::Corrupt { path, position, reason } = error else { return error };
+    let advice = "Any partition may lack its last records. To go on with what is left: tidegate log repair";
+    Error::Corrupt { path, position, reason: format!("{reason}.\n  {advice} {}", root.display()) }
+}
+
+impl Journal {
+    /// Reads the checkpoint of the journal in the data directory `root`. `must_exist` says that the last node has left one.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if the checkpoint is damaged or lost; [`Error::Io`].
+    pub(crate) fn open(io: Arc<dyn Io>, root: &Path, must_exist: bool, suspects: Arc<SuspectSegments>) -> Result<Self, Error> {
+        let directory = root.join(DIRECTORY);
+        let checkpoint = Checkpoint::read(io.as_ref(), &directory).map_err(|error| with_advice(error, root))?;
+        if checkpoint.is_some() {
+            // The last process may have been killed before this sync.
+            io.sync_dir(&directory).map_err(Error::io("sync directory", &directory))?;
+        } else if must_exist {
+            return Err(with_advice(checkpoint::lost(&directory), root));
+        }
+        let checkpoint = checkpoint.unwrap_or_default();
+        let phase = if checkpoint.files == 0 { Phase::Empty } else { Phase::Closed };
+        Ok(Self {
+            io,
+            directory,
+            suspects,
+            checkpoint: Mutex::new(checkpoint),
+            state: Mutex::new(State { phase, logs: HashMap::new(), failure: None }),
+            frame: Mutex::default(),
+            maintenance: Mutex::default(),
+            is_accepting: AtomicBool::new(false),
+            is_stopped: AtomicBool::new(false),
+            wake: OnceLock::new(),
+        })
+    }
+
+    /// Creates the directory and the checkpoint of an empty journal, unless they exist.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub(crate) fn create(io: &dyn Io, root: &Path) -> Result<(), Error> {
+        let directory = root.join(DIRECTORY);
+        io.create_dir_all(&directory).map_err(Error::io("create", &directory))?;
+        io.sync_dir(root).map_err(Error::io("sync directory", root))?;
+        match io.length(&directory.join(checkpoint::FILE)) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Checkpoint::default().write(io, &directory),
+            found => found.and_then(|_| io.sync_dir(&directory)).map_err(Error::io("sync directory", &directory)),
+        }
+    }
+
+    /// Settles the logs in `root`, before any is opened. Returns the offsets below which their records are synced. A log that cannot take
+    /// its groups stays unsettled: [`Journal::replay_log`] tries again.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if frames are lost; [`Error::Io`] if the journal cannot be read.
+    pub(crate) fn replay_all(&self, root: &Path) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
+        let checkpoint = lock(&self.checkpoint);
+        if checkpoint.files == 0 {
+            return Ok(BTreeMap::new());
+        }
+        let directories = log_directories(self.io.as_ref(), root)?;
+        let mut open = |log| Some(directories.get(&log).map_or_else(|| Err(no_directory(root, log)), |directory| self.target(directory)));
+        let replayed = replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?;
+        if let Some(lost) = replayed.lost_frames.into_iter().next() {
+            return Err(with_advice(lost, root));
+        }
+        let mut logs: Vec<_> = replayed.logs.into_iter().map(|(log, target)| (log, target.and_then(Target::into_whole))).collect();
+        self.sync_all(&mut logs);
+        let (mut state, mut ends, mut completed) = (lock(&self.state), BTreeMap::new(), 0);
+        for (log, target) in logs {
+            let directory = directories.get(&log).cloned();
+            match &target {
+                Ok(target) => {
+                    ends.extend(directory.as_deref().and_then(partition_of).map(|tp| (tp, target.end)));
+                    completed += usize::from(target.first_missing.is_some());
+                }
+                Err(error) => tracing::warn!(%error, "a log has not taken its records from the journal, which keeps them"),
+            }
+            state.logs.insert(log, JournaledLog { directory, unsettled: target.err().map(|_| 0) });
+        }
+        tracing::info!(partitions = ends.len(), completed, "replayed the journal");
+        Ok(ends)
+    }
+
+    /// Empties a journal whose logs are settled. If that fails, the maintenance tries again.
+    pub(crate) fn finish_replay(&self) {
+        if let Err(error) = self.empty_if_settled() {
+            tracing::warn!(%error, "the journal was not emptied");
+        }
+    }
+
+    /// Settles a log that is not open.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if its groups are damaged or do not fit the log; [`Error::Io`].
+    pub(crate) fn replay_log(&self, log: LogKey, directory: &Path) -> Result<(), Error> {
+        if let Some(target) = self.replay_into(log, self.target(directory)?)? {
+            self.sync(&target)?;
+        }
+        self.settled(log);
+        Ok(())
+    }
+
+    /// Writes the groups of one log into a file, without a sync. `None` if the log has no groups.
+    ///
+    /// # Errors
+    /// As [`Journal::replay_log`].
+    pub(crate) fn replay_into(&self, log: LogKey, target: Target) -> Result<Option<Target>, Error> {
+        // No file is freed meanwhile. Frames that are written meanwhile may seem to follow lost ones; they have no groups of this log.
+        let (checkpoint, mut target) = (lock(&self.checkpoint), Some(target));
+        let mut open = |key| target.take_if(|_| key == log).map(Ok);
+        replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?.logs.remove(&log).map(|target| target?.into_whole()).transpose()
+    }
+
+    fn target(&self, directory: &Path) -> Result<Target, Error> {
+        let mode = if self.suspects.contains(self.io.as_ref(), directory)? { Mode::Rewrite } else { Mode::Complete };
+        Target::last_segment(self.io.as_ref(), directory, mode)
+    }
+
+    fn sync(&self, target: &Target) -> Result<(), Error> {
+        target.sync(self.io.as_ref(), &self.suspects)
+    }
+
+    fn sync_all(&self, logs: &mut [(LogKey, Result<Target, Error>)]) {
+        let sync_each = |logs: &mut [(LogKey, Result<Target, Error>)]| {
+            for (_, log) in logs {
+                if let Some(error) = log.as_ref().ok().and_then(|target| self.sync(target).err()) {
+                    *log = Err(error);
+                }
+            }
+        };
+        let mut shares = logs.chunks_mut(logs.len().div_ceil(SYNC_THREADS_MAX).max(SEGMENTS_PER_THREAD));
+        std::thread::scope(|scope| {
+            let own = shares.next();
+            shares.for_each(|share| drop(scope.spawn(|| sync_each(share))));
+            own.into_iter().for_each(sync_each);
+        });
+    }
+}

@@ -1,0 +1,107 @@
+//! A log's use of the [journal](crate::journal).
+
+use tidegate_types::{LeaderEpoch, Offset, SequencedBatch};
+
+use super::{MANIFEST_INTERVAL_BYTES, PartitionLog};
+use crate::Error;
+use crate::journal::{Entry, GROUP_BYTES_MAX, Group, LogKey};
+
+/// What a log has in the journal, or will put there.
+#[derive(Debug, Default)]
+pub(super) struct JournalUse {
+    /// `None` during recovery.
+    key: Option<LogKey>,
+    /// All batches after the synced end, if the journal can take them; otherwise none.
+    staged: Vec<SequencedBatch>,
+    staged_bytes: u64,
+    /// Whether the journal may have batches that no sync of the segment has covered.
+    pub(super) is_unsettled: bool,
+}
+
+impl JournalUse {
+    pub(super) fn stage(&mut self, batches: &[SequencedBatch], bytes: u64) {
+        self.staged.extend_from_slice(batches);
+        self.staged_bytes += bytes;
+    }
+
+    pub(super) fn clear_staged(&mut self) {
+        self.staged.clear();
+        self.staged_bytes = 0;
+    }
+}
+
+impl PartitionLog {
+    pub(crate) fn set_key(&mut self, key: LogKey) {
+        self.journal.key = Some(key);
+    }
+
+    /// The log's name in the journal, if the journal may have records that are not synced in the segment.
+    pub(super) fn unsettled_key(&self) -> Option<LogKey> {
+        self.journal.key.filter(|_| self.journal.is_unsettled)
+    }
+
+    /// Whether the journal can make `bytes` more bytes in the active segment durable.
+    pub(super) fn fits_journal(&self, bytes: u64) -> bool {
+        let is_contiguous = self.synced_end == self.log_end || !self.journal.staged.is_empty();
+        // An entry in the manifest needs a sync of the segment.
+        let is_plain = |bytes_before: u64| bytes_before + bytes < self.recorded_bytes + MANIFEST_INTERVAL_BYTES;
+        self.config.syncs_each_append
+            && self.journal.staged_bytes + bytes < GROUP_BYTES_MAX
+            && is_contiguous
+            && self.disk.journal.is_accepting()
+            && self.active.as_ref().is_some_and(|active| !active.has_unsynced_cut() && is_plain(active.bytes()))
+    }
+
+    /// Whether an append of about `bytes` bytes up to the offset `end` needs one write into the page cache, and then only the journal.
+    pub fn is_quick_append(&self, bytes: u64, end: Offset, epoch: LeaderEpoch) -> bool {
+        self.fits_journal(bytes) && self.epochs.latest() == Some(epoch) && !self.needs_roll(bytes, end)
+    }
+
+    /// Whether the journal can make all unsynced records durable, and there are any.
+    pub fn waits_for_journal(&self) -> bool {
+        self.is_writable() && !self.journal.staged.is_empty()
+    }
+
+    fn group(&self) -> Option<Group<'_>> {
+        let (segment, bytes) = (self.active.as_ref().filter(|_| self.waits_for_journal())?, self.journal.staged_bytes);
+        let entry = Entry {
+            log: self.journal.key?,
+            segment: segment.shared().base,
+            position: segment.bytes() - bytes,
+            first: self.synced_end,
+            end: self.log_end,
+            bytes: u32::try_from(bytes).ok()?,
+        };
+        Some(Group { entry, batches: &self.journal.staged, directory: &self.directory })
+    }
+
+    /// Makes the appended records of logs of one data directory durable, with one sync of the journal for up to 4 MiB. Returns the number
+    /// of syncs. A log whose [`PartitionLog::synced_end`] is still below its end needs [`PartitionLog::sync`].
+    pub fn sync_in_journal<'a>(logs: impl IntoIterator<Item = &'a mut Self>) -> u32 {
+        let mut logs: Vec<_> = logs.into_iter().filter(|log| log.group().is_some()).collect();
+        logs.iter_mut().for_each(|log| log.journal.is_unsettled = true);
+        let groups: Vec<_> = logs.iter().filter_map(|log| log.group()).collect();
+        let (mut durable, mut syncs) = (0, 0);
+        while let Some(count) = logs.get(durable).map(|log| log.disk.journal.commit(&groups[durable..])).filter(|count| *count > 0) {
+            (durable, syncs) = (durable + count, syncs + 1);
+        }
+        logs[..durable].iter_mut().for_each(|log| log.set_ends(log.log_end, log.log_end));
+        syncs
+    }
+
+    /// Notes that the active segment is synced.
+    pub(super) fn settled(&mut self) {
+        if let Some(key) = self.unsettled_key() {
+            self.disk.journal.settled(key);
+        }
+        self.journal.is_unsettled = false;
+    }
+
+    /// Makes sure that no replay writes the log's earlier groups. The log is settled.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub(super) fn void_journal(&self) -> Result<(), Error> {
+        self.disk.journal.void(|log, _| Some(log) == self.journal.key)
+    }
+}

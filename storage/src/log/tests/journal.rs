@@ -1,0 +1,247 @@
+//! Logs with a journal, on a disk that is full, fails or loses power.
+
+use std::sync::mpsc;
+
+use super::*;
+use crate::io::read_small;
+use crate::{DiskPool, inspect};
+
+mod damage;
+
+/// Files of four frames each.
+const JOURNAL_BYTES: u64 = 64 << 10;
+
+fn partition(n: usize) -> TopicPartition {
+    TopicPartition { partition: PartitionIndex::new(u32::try_from(n).unwrap()), ..tp() }
+}
+
+fn path(name: &str) -> PathBuf {
+    Path::new(ROOT).join(name)
+}
+
+fn open_store(disk: &Faulty) -> Result<Store, Error> {
+    store(&(Arc::new(disk.clone()) as _))
+}
+
+fn open_log(store: &Store, n: usize) -> Result<PartitionLog, Error> {
+    let (mut log, _) = store.open_log(&partition(n), TopicId::new(Uuid::nil()), &TopicConfig::default(), Moment::default())?;
+    log.begin_epoch(LeaderEpoch::ZERO).map(|()| log)
+}
+
+/// A data directory with three logs.
+struct Node {
+    disk: Faulty,
+    store: Store,
+    logs: Vec<PartitionLog>,
+}
+
+impl Node {
+    fn start(disk: &Faulty) -> Self {
+        let store = open_store(disk).unwrap();
+        let logs = (0..3).map(|n| open_log(&store, n).unwrap()).collect();
+        store.maintain_journal(JOURNAL_BYTES).unwrap();
+        Self { disk: disk.clone(), store, logs }
+    }
+
+    /// Appends one record to each log, and syncs the journal. Returns the number of logs that are durable then.
+    fn append_all(&mut self) -> usize {
+        self.logs.iter_mut().for_each(|log| log.append(&[batch(log.log_end(), 1, 0)]).unwrap());
+        PartitionLog::sync_in_journal(&mut self.logs);
+        self.logs.iter().filter(|log| log.synced_end() == log.log_end()).count()
+    }
+
+    /// Settles the open logs that are due, and frees files.
+    fn maintain(&mut self) {
+        for due in self.store.journal().due() {
+            let log = self.logs.iter_mut().find(|log| log.directory().ends_with(partition(due.partition.get() as usize).to_string()));
+            log.into_iter().for_each(|log| log.sync().unwrap());
+        }
+        self.store.maintain_journal(JOURNAL_BYTES).unwrap();
+    }
+
+    fn fail_next(&self, on: Operation, times: u64, seed: u64) {
+        let failures = vec![Failure { on: Some(on), skip: 0, times, kind: std::io::ErrorKind::Other }];
+        self.disk.set_plan(FaultPlan { failures, seed, ..FaultPlan::default() });
+    }
+}
+
+/// The number of records, all of which are checked.
+fn records_of(log: &PartitionLog) -> u64 {
+    let expected: Vec<_> = (0..log.log_end().get()).map(|n| (n, n)).collect();
+    assert_eq!(read_all(log, log.log_end(), 1 << 20), expected);
+    log.log_end().get()
+}
+
+fn records_after(disk: &Faulty, crash: Crash) -> Vec<u64> {
+    Node::start(&disk.after_crash(crash)).logs.iter().map(records_of).collect()
+}
+
+/// A disk after a power cut, on which three records of each log are only in the journal, one in each frame.
+fn after_power_cut() -> Faulty {
+    let mut node = Node::start(&Faulty::new());
+    assert_eq!([(); 3].map(|()| node.append_all()), [3; 3]);
+    node.disk.after_crash(Crash::LoseAll)
+}
+
+/// One sync makes all logs durable, however often the files are reused.
+#[test]
+fn one_sync_serves_all_logs() {
+    let mut node = Node::start(&Faulty::new());
+    for round in 1..=60 {
+        let syncs = node.disk.syncs();
+        assert_eq!((node.append_all(), node.disk.syncs() - syncs), (3, 1));
+        assert_eq!(records_after(&node.disk, Crash::LoseAll), [round; 3]);
+        node.maintain();
+    }
+}
+
+/// A group of 128 KiB is synced in its segment, and so is one after records that no sync has covered.
+#[test]
+fn large_groups_and_gaps_stay_out() {
+    let mut node = Node::start(&Faulty::new());
+    let log = &mut node.logs[0];
+    assert!(log.is_quick_append((128 << 10) - 1, Offset::ZERO.next(), LeaderEpoch::ZERO));
+    assert!(!log.is_quick_append(1, Offset::ZERO.next(), LeaderEpoch::new(1)), "the new epoch needs a sync");
+    for padding in [50_000, 0] {
+        log.append(&[batch(log.log_end(), 3, padding)]).unwrap();
+        assert!(!log.waits_for_journal());
+    }
+    log.sync().unwrap();
+    assert_eq!(node.append_all(), 3);
+}
+
+/// Without maintenance the journal gets full, and takes groups again after it.
+#[test]
+fn a_full_journal_refuses_groups() {
+    let mut node = Node::start(&Faulty::new());
+    for _ in 0..16 {
+        assert_eq!(node.append_all(), 3);
+        node.store.maintain_journal(JOURNAL_BYTES).unwrap();
+    }
+    assert_eq!((node.append_all(), node.store.journal().status().is_accepting, node.store.journal().due().len()), (0, false, 3));
+    assert_eq!(records_after(&node.disk, Crash::LoseAll), [16; 3]);
+    node.maintain();
+    assert_eq!(node.append_all(), 3);
+    assert_eq!(records_after(&node.disk, Crash::LoseAll), [18; 3]);
+}
+
+/// A power cut at any step of a replay loses nothing.
+#[test]
+fn a_crash_at_every_step_of_a_replay_loses_nothing() {
+    let before = after_power_cut();
+    let whole = before.after_crash(Crash::KeepAll);
+    Node::start(&whole);
+    for (step, seed) in (0..whole.steps()).flat_map(|step| (0..8).map(move |seed| (step, seed))) {
+        let disk = before.after_crash(Crash::KeepAll);
+        disk.set_plan(FaultPlan { cut_at: Some(step), ..FaultPlan::default() });
+        let _ = open_store(&disk).and_then(|store| store.maintain_journal(JOURNAL_BYTES));
+        assert_eq!(records_after(&disk, Crash::Random(seed)), [3; 3], "step {step}, seed {seed}");
+    }
+}
+
+/// If a sync of the journal fails, the pool syncs the segments: no append fails, and none is lost. The journal opens again later.
+#[test]
+fn a_failed_sync_of_the_journal_fails_no_append() {
+    for seed in 1..20 {
+        let mut node = Node::start(&Faulty::new());
+        node.append_all();
+        node.fail_next(Operation::Sync, 1, seed);
+        let (pool, (sender, returned)) = (DiskPool::new(2, |_| ()).unwrap(), mpsc::channel());
+        for log in node.logs.drain(..) {
+            let (write, sender) = (|log: &mut PartitionLog| log.append(&[batch(log.log_end(), 1, 0)]), sender.clone());
+            pool.write_and_sync(Box::new(log), true, write, move |log, written, synced| sender.send((log, written.and(synced))).unwrap());
+        }
+        node.logs = returned.iter().take(3).map(|(log, result)| result.map(|()| *log).unwrap()).collect();
+        assert_eq!(records_after(&node.disk, Crash::LoseAll), [2; 3]);
+        assert!(!node.store.journal().status().is_accepting && node.store.maintain_journal(JOURNAL_BYTES).is_err());
+        node.maintain();
+        assert_eq!(node.append_all(), 3);
+        assert_eq!(records_after(&node.disk, Crash::LoseAll), [3; 3]);
+    }
+}
+
+/// If the later sync of a segment fails and the system drops its pages, the repair takes the acknowledged records from the journal.
+#[test]
+fn a_failed_sync_of_a_segment_loses_no_acknowledged_record() {
+    let mut dropped = 0;
+    for seed in 1..40 {
+        let mut node = Node::start(&Faulty::new());
+        node.append_all();
+        node.fail_next(Operation::Sync, 1, seed);
+        assert!(node.logs[0].sync().is_err());
+        dropped += usize::from(node.disk.length(&path("t-0/00000000000000000000.log")).unwrap() == 0);
+        assert_eq!(records_after(&node.disk, Crash::Kill), [1; 3]);
+        node.logs[0].mend(Moment::default()).unwrap();
+        assert_eq!((records_of(&node.logs[0]), node.append_all()), (1, 3));
+        assert_eq!(records_after(&node.disk, Crash::LoseAll), [2; 3]);
+    }
+    assert!(dropped > 0);
+}
+
+/// Records that a full disk has refused are not in the journal, so no crash brings them back. Those that fit need no more space.
+#[test]
+fn refused_records_do_not_come_back() {
+    let bytes = batch(Offset::ZERO, 1, 0).len() as u64;
+    for room in 0..=3 * bytes {
+        let mut node = Node::start(&Faulty::new());
+        node.disk.set_plan(FaultPlan { capacity: Some(node.disk.used() + room), ..FaultPlan::default() });
+        let taken: Vec<_> = node.logs.iter_mut().map(|log| u64::from(log.append(&[batch(Offset::ZERO, 1, 0)]).is_ok())).collect();
+        PartitionLog::sync_in_journal(&mut node.logs);
+        assert_eq!(taken.iter().sum::<u64>(), room / bytes);
+        [Crash::LoseAll, Crash::KeepAll].into_iter().for_each(|crash| assert_eq!(records_after(&node.disk, crash), taken));
+    }
+}
+
+/// A start on a full disk serves its logs, and keeps the journal until it can be emptied.
+#[test]
+fn a_full_disk_does_not_stop_a_start() {
+    let mut node = Node::start(&Faulty::new());
+    node.append_all();
+    let disk = node.disk.after_crash(Crash::Kill);
+    disk.set_plan(FaultPlan { capacity: Some(disk.used()), ..FaultPlan::default() });
+    let store = open_store(&disk).unwrap();
+    assert_eq!(records_of(&open_log(&store, 0).unwrap()), 1);
+    assert!(store.maintain_journal(JOURNAL_BYTES).is_err());
+    disk.set_plan(FaultPlan::default());
+    store.maintain_journal(JOURNAL_BYTES).unwrap();
+    assert!(store.journal().status().is_accepting);
+}
+
+/// The format version rises with the first journal. After a clean stop the segments are whole without it, and 0 bytes remove its files.
+#[test]
+fn a_clean_stop_needs_no_journal() {
+    let disk = Faulty::new();
+    let format = |disk: &Faulty| String::from_utf8(read_small(disk, &path("meta.properties")).unwrap().unwrap()).unwrap();
+    open_store(&disk).unwrap().maintain_journal(0).unwrap();
+    assert!(format(&disk).contains("tidegate.format=1\n") && disk.list(&path("journal")).is_err());
+    let mut node = Node::start(&disk);
+    assert!(format(&disk).contains("tidegate.format=2\n") && node.append_all() == 3);
+    node.logs.drain(..).try_for_each(|log| log.close().map(drop)).unwrap();
+    node.store.note_clean_stop(1).unwrap();
+    let (copy, off) = (disk.after_crash(Crash::LoseAll), disk.after_crash(Crash::LoseAll));
+    copy.remove_dir_all(&path("journal")).unwrap();
+    assert_eq!(records_after(&copy, Crash::KeepAll), [1; 3]);
+    open_store(&off).unwrap().maintain_journal(0).unwrap();
+    assert_eq!(off.list(&path("journal")).unwrap().iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["checkpoint"]);
+}
+
+/// After a power cut `log verify` names the records that only the journal has, `log dump` lists them, and a repair writes them.
+#[test]
+fn the_tools_know_the_journal() {
+    let disk = after_power_cut();
+    let notes = || {
+        let report = inspect::verify_all(&disk, Path::new(ROOT), &mut |_| false).unwrap();
+        assert!(report.root.findings.is_empty() && report.partitions.iter().all(|checked| checked.summary.findings.is_empty()));
+        report.partitions.into_iter().flat_map(|checked| checked.summary.notes).map(|note| note.reason).collect::<Vec<_>>()
+    };
+    assert!(notes().len() == 3 && notes().iter().all(|note| note.starts_with("records below offset 3 are only in the journal")));
+    let mut groups = 0;
+    let damage = inspect::show(&disk, &path("journal"), &mut |_| {
+        groups += 1;
+        Ok::<_, ()>(())
+    });
+    assert_eq!((damage.unwrap(), groups), (Ok(None), 9));
+    assert_eq!(damage::repair(&disk), ["replay-journal", "empty-journal"]);
+    assert_eq!((notes(), damage::repair(&disk)), (Vec::new(), Vec::new()));
+    assert_eq!(records_after(&disk, Crash::LoseAll), [3; 3]);
+}
