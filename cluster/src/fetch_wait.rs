@@ -3,6 +3,7 @@
 use std::cell::Cell;
 use std::time::Duration;
 
+use futures_util::FutureExt;
 use metrics::Gauge;
 use tokio::time::Instant;
 
@@ -11,12 +12,8 @@ tokio::task_local! {
 }
 
 /// Runs a request to its answer, and returns the answer with the time that the request waited for new records.
-pub async fn measured<T>(request: impl Future<Output = T>) -> (T, Duration) {
-    let answer = async {
-        let answer = request.await;
-        (answer, WAITED.with(Cell::get))
-    };
-    WAITED.scope(Cell::default(), answer).await
+pub fn measured<T>(request: impl Future<Output = T>) -> impl Future<Output = (T, Duration)> {
+    WAITED.scope(Cell::default(), request.map(|answer| (answer, WAITED.with(Cell::get))))
 }
 
 /// A request that waits for new records. It counts as waiting until this is dropped.

@@ -27,6 +27,11 @@ impl Work {
         let is_packed = StoredBatches::new(batches.clone()).flatten().any(|batch| batch.header.codec() != Codec::None);
         if is_packed { Self::Unpacking } else { Self::Bytes(batches.len()) }
     }
+
+    /// Whether [`Gateway::compute`] runs this work on the calling thread.
+    pub fn is_inline(self) -> bool {
+        matches!(self, Self::Bytes(..=INLINE_BYTES))
+    }
 }
 
 impl Gateway {
@@ -36,7 +41,7 @@ impl Gateway {
     /// [`Error::Internal`] if the job panicked.
     pub async fn compute<T: Send + 'static>(&self, work: Work, job: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
         let permit = match work {
-            Work::Bytes(bytes) if bytes <= INLINE_BYTES => return Ok(job()),
+            _ if work.is_inline() => return Ok(job()),
             Work::Bytes(_) => None,
             // The semaphore is never closed.
             Work::Unpacking => Arc::clone(self.broker.unpacking()).acquire_owned().await.ok(),

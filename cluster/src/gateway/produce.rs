@@ -58,7 +58,7 @@ pub struct Produce<'g> {
     pub(super) stamp: Option<RequestStamp>,
     partitioner: Partitioner,
     parts: Vec<Part<'g>>,
-    /// For each partition of the topic, its place in `parts` + 1; 0 if it has no part.
+    /// For each partition of the topic, its place in `parts`; 0 if it has the first part or none. Empty until there is a second part.
     places: Vec<u32>,
     /// For each record, its partition; incomplete if `is_final`.
     records: Vec<RecordPlacement>,
@@ -102,7 +102,7 @@ impl Gateway {
             rules: TopicRules::new(&topic.config, limits, self.broker.now()),
             partitioner: Partitioner::new(options.partition, keyless),
             parts: Vec::new(),
-            places: vec![0; topic.partitions.len()],
+            places: Vec::new(),
             records: Vec::new(),
             record_count: 0,
             encoded_bytes: 0,
@@ -142,7 +142,7 @@ impl<'g> Produce<'g> {
                 return Ok(());
             }
         };
-        let place = self.part_of(partition).map_err(|error| ProduceError::PartitionNotFound { index, error })?;
+        let place = self.part_of(partition, record).map_err(|error| ProduceError::PartitionNotFound { index, error })?;
         if self.divisible_records().is_some() {
             self.parts[place].make_room(record.encoded_bytes_max(), &self.rules);
         }
@@ -335,29 +335,33 @@ impl<'g> Produce<'g> {
     }
 
     fn place_of(&self, partition: PartitionIndex) -> Option<usize> {
-        let place = usize::try_from(partition.get()).ok().and_then(|index| self.places.get(index))?;
-        usize::try_from(place.checked_sub(1)?).ok()
+        if self.parts.first()?.partition == partition {
+            return Some(0);
+        }
+        self.places.get(partition.get() as usize).map(|place| *place as usize).filter(|place| *place > 0)
     }
 
-    /// The place in `parts` of a partition's records.
-    fn part_of(&mut self, partition: PartitionIndex) -> Result<usize, Error> {
+    /// The place in `parts` of a partition's records. A new part has room for `record`.
+    fn part_of(&mut self, partition: PartitionIndex, record: &NewRecord<'_>) -> Result<usize, Error> {
         if let Some(place) = self.place_of(partition) {
             return Ok(place);
         }
         let batch_bytes_max = self.divisible_records().map_or(usize::MAX, |_| self.rules.batch_bytes_max);
-        let partitions = self.topic.partition_count();
-        let Some(place) = usize::try_from(partition.get()).ok().and_then(|index| self.places.get_mut(index)) else {
-            return Err(Error::PartitionNotFound { topic: self.topic.name.clone(), partition, partitions });
-        };
+        if self.topic.partition(partition).is_none() {
+            return Err(Error::PartitionNotFound { topic: self.topic.name.clone(), partition, partitions: self.topic.partition_count() });
+        }
         // The records of one request seldom spread over all partitions. A record of a few bytes takes about 100 bytes in a request.
         let share = if self.options.partition.is_some() { 1 } else { self.topic.partitions.len().clamp(1, 8) };
         let records = (self.options.request_bytes / 100 + 1).min(self.rules.limits.records_per_request);
         if self.parts.is_empty() {
             self.records.reserve(records);
+        } else {
+            self.places.resize(self.topic.partitions.len(), 0);
+            self.places[partition.get() as usize] = u32::try_from(self.parts.len()).unwrap_or(u32::MAX);
         }
         let bytes = self.options.request_bytes.min(batch_bytes_max) / share + 64;
+        let bytes = bytes.max(record.encoded_bytes_max().min(self.rules.batch_bytes_max));
         self.parts.push(Part::new(partition, RecordSetBuilder::with_capacity(self.rules.limits, records / share + 1, bytes)));
-        *place = u32::try_from(self.parts.len()).unwrap_or(u32::MAX);
         Ok(self.parts.len() - 1)
     }
 }

@@ -22,7 +22,8 @@ impl Gateway {
     pub async fn add_written_timestamps(&self, topic: &Topic, response: &mut ProduceResponse) {
         for PartitionResult { partition, receipt, timestamps } in &mut response.partitions {
             let Some(receipt) = receipt.as_ref().filter(|receipt| receipt.origin == DuplicateStatus::Replayed) else { continue };
-            match read_timestamps(self, topic, *partition, receipt).await {
+            // The reader is large. Without the box it would be part of the future of every produce.
+            match Box::pin(read_timestamps(self, topic, *partition, receipt)).await {
                 Ok(found) => *timestamps = found,
                 Err(error) => {
                     tracing::warn!(topic = %topic.name, %partition, code = %error.code(), "the timestamps of a repeated request were not read");
