@@ -1,6 +1,6 @@
 //! Names of headers and media types that several modules use.
 
-use axum::http::HeaderName;
+use axum::http::{HeaderMap, HeaderName};
 
 /// The media type of problems.
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
@@ -13,3 +13,8 @@ pub(crate) const PRODUCER_EPOCH: HeaderName = HeaderName::from_static("producer-
 pub(crate) const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("producer-expected-seq");
 /// With `sequence-gap`: the sequence that was sent.
 pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
+
+/// Whether `headers` has one of `names`. A lookup hashes its name, so one pass is cheaper for names that most requests do not have.
+pub(crate) fn has_any(headers: &HeaderMap, names: &[HeaderName]) -> bool {
+    headers.keys().any(|name| names.contains(name))
+}

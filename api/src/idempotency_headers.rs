@@ -16,7 +16,7 @@ use tidegate_types::{ErrorCode, Offset, SideEffects};
 use utoipa::IntoParams;
 
 use crate::error::ApiError;
-use crate::headers::PRODUCER_EPOCH;
+use crate::headers::{PRODUCER_EPOCH, has_any};
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const IDEMPOTENCY_WINDOW: HeaderName = HeaderName::from_static("idempotency-window");
@@ -27,6 +27,8 @@ const PRODUCER_NEXT_SEQ: HeaderName = HeaderName::from_static("producer-next-seq
 const PRODUCER_DUPLICATE: HeaderName = HeaderName::from_static("producer-duplicate");
 /// Transactions do not exist yet. If this header were ignored, a client would believe in one.
 const TRANSACTION_ID: HeaderName = HeaderName::from_static("transaction-id");
+/// All headers that [`read_identity`] reads.
+static IDENTITY_HEADERS: [HeaderName; 5] = [IDEMPOTENCY_KEY, PRODUCER_ID, PRODUCER_EPOCH, PRODUCER_SEQ, TRANSACTION_ID];
 
 /// The header that makes a request safe to repeat.
 #[derive(Debug, IntoParams)]
@@ -74,6 +76,9 @@ pub(crate) enum RequestTarget {
 /// # Errors
 /// 400 `malformed-header`, `producer-headers-need-partition`.
 pub(crate) fn read_identity(headers: &HeaderMap, target: RequestTarget, acks: Acks) -> Result<RequestIdentity, ApiError> {
+    if !has_any(headers, &IDENTITY_HEADERS) {
+        return Ok(RequestIdentity::None);
+    }
     if headers.contains_key(TRANSACTION_ID) {
         return Err(ApiError::malformed_header(TRANSACTION_ID.as_str(), "this version does not keep what it asks for"));
     }
@@ -181,6 +186,12 @@ impl IdempotencyHeaders {
 
     pub(crate) fn into_headers(self) -> HeaderMap {
         let mut headers = HeaderMap::new();
+        self.write(&mut headers);
+        headers
+    }
+
+    /// Adds the headers to those of a response.
+    pub(crate) fn write(self, headers: &mut HeaderMap) {
         let is_duplicate = self.partitions > 0 && self.duplicates == self.partitions;
         if let Some(window_ms) = self.key_window_ms {
             headers.insert(IDEMPOTENCY_WINDOW, HeaderValue::from(window_ms / 1_000));
@@ -194,7 +205,6 @@ impl IdempotencyHeaders {
                 headers.insert(PRODUCER_DUPLICATE, HeaderValue::from_static("true"));
             }
         }
-        headers
     }
 }
 

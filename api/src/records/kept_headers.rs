@@ -35,6 +35,10 @@ impl KeptHeaders {
         Ok(Self(kept))
     }
 
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The record headers: names in lower case, and the exact values. A header that the request does not have is left out.
     pub(crate) fn of<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = Header<'h>> {
         let is_kept = |(name, _): &(&HeaderName, _)| self.0.contains(name);

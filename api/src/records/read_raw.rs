@@ -32,6 +32,8 @@ const KEY_BASE64: HeaderName = HeaderName::from_static("record-key-base64");
 const TIMESTAMP: HeaderName = HeaderName::from_static("record-timestamp");
 const PARTITION: HeaderName = HeaderName::from_static("record-partition");
 const HEADER_PREFIX: &str = "record-header-";
+/// The start of all these names.
+const PREFIX: &str = "record-";
 
 /// What the headers of a request say about its records. That is one record, unless the body is a batch of events.
 #[derive(Debug, PartialEq, Eq)]
@@ -72,22 +74,25 @@ impl<'a> RawRecord<'a> {
     /// # Errors
     /// 400 `malformed-header`; 415 `unsupported-media-type` for batches of events that cannot be split.
     pub(crate) fn read(headers: &'a HeaderMap, partition: Option<u32>, kept: &KeptHeaders) -> Result<Self, ApiError> {
-        let of_header = only(headers, &PARTITION)?.map(|text| number::<u32>(&PARTITION, text)).transpose()?;
+        // Each lookup hashes its name. One pass finds out whether they are needed.
+        let is_described = headers.keys().any(|name| name.as_str().starts_with(PREFIX));
+        let stated = |name: HeaderName| if is_described { only(headers, &name) } else { Ok(None) };
+        let of_header = stated(PARTITION)?.map(|text| number::<u32>(&PARTITION, text)).transpose()?;
         if let (Some(of_query), Some(of_header)) = (partition, of_header)
             && of_query != of_header
         {
             return Err(ApiError::malformed_header(PARTITION.as_str(), "the parameter 'partition' names another one"));
         }
         let content_type = ContentType::read(headers)?;
-        let mode = ContentMode::of(content_type.as_ref().map(|stated| stated.essence.as_str()), headers)?;
+        let mode = ContentMode::of(content_type.as_ref().map(|stated| &*stated.essence), headers)?;
         Ok(Self {
-            key: key(headers)?,
-            timestamp: only(headers, &TIMESTAMP)?.map(|text| number::<i64>(&TIMESTAMP, text)).transpose()?,
+            key: key(stated(KEY)?, stated(KEY_BASE64)?)?,
+            timestamp: stated(TIMESTAMP)?.map(|text| number::<i64>(&TIMESTAMP, text)).transpose()?,
             partition: partition.or(of_header).map(PartitionIndex::new),
             mode,
             content_type,
-            headers: record_headers(headers, kept)?,
-            kept: kept.of(headers).count(),
+            headers: if is_described || !kept.is_empty() { record_headers(headers, kept)? } else { Vec::new() },
+            kept: if kept.is_empty() { 0 } else { kept.of(headers).count() },
             attributes: if mode == Some(ContentMode::Binary) { event_headers::of_request(headers)? } else { Vec::new() },
         })
     }
@@ -204,8 +209,8 @@ fn number<N: std::str::FromStr>(name: &HeaderName, text: &str) -> Result<N, ApiE
     number.ok_or_else(|| ApiError::malformed_header(name.as_str(), "a whole number is expected"))
 }
 
-fn key(headers: &HeaderMap) -> Result<Option<Cow<'_, [u8]>>, ApiError> {
-    match (only(headers, &KEY)?, only(headers, &KEY_BASE64)?) {
+fn key<'a>(plain: Option<&'a str>, base64: Option<&str>) -> Result<Option<Cow<'a, [u8]>>, ApiError> {
+    match (plain, base64) {
         (Some(_), Some(_)) => Err(ApiError::malformed_header(KEY_BASE64.as_str(), "a record has at most one of record-key and this")),
         (Some(key), None) => Ok(Some(Cow::Borrowed(key.as_bytes()))),
         (None, Some(key)) => {
@@ -235,7 +240,7 @@ struct ContentType<'a> {
     /// As it was sent.
     text: &'a str,
     /// In lower case, without parameters.
-    essence: String,
+    essence: Cow<'a, str>,
 }
 
 impl<'a> ContentType<'a> {
@@ -244,7 +249,9 @@ impl<'a> ContentType<'a> {
         let Some(text) = only(headers, &CONTENT_TYPE)? else {
             return Ok(None);
         };
-        let essence = text.split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
+        let essence = text[..memchr::memchr(b';', text.as_bytes()).unwrap_or(text.len())].trim_ascii();
+        let has_capitals = essence.bytes().any(|byte| byte.is_ascii_uppercase());
+        let essence = if has_capitals { Cow::Owned(essence.to_ascii_lowercase()) } else { Cow::Borrowed(essence) };
         let says_nothing = essence.is_empty() || essence == "application/x-www-form-urlencoded";
         Ok((!says_nothing).then_some(Self { text, essence }))
     }
@@ -256,6 +263,9 @@ impl<'a> ContentType<'a> {
             Encoding::Text => "text/plain",
             Encoding::Bytes | Encoding::Unknown => "application/octet-stream",
         };
+        if self.text == implied {
+            return false;
+        }
         let parameters = self.text.split_once(';').map_or("", |(_, parameters)| parameters.trim());
         let is_utf8 = ["", "charset=utf-8", "charset=\"utf-8\""].iter().any(|utf8| parameters.eq_ignore_ascii_case(utf8));
         self.essence != implied || !is_utf8

@@ -1,5 +1,6 @@
 //! Responses of JSON. Each ends with a line break, so that a shell's prompt begins on a new line.
 
+use axum::body::Body;
 use axum::http::HeaderValue;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -17,7 +18,7 @@ impl<T: Serialize> IntoResponse for JsonBody<T> {
         match serde_json::to_vec(&self.0) {
             Ok(mut json) => {
                 json.push(b'\n');
-                ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], json).into_response()
+                ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], Body::from(json)).into_response()
             }
             Err(error) => ApiError::fault(ErrorCode::Internal, format_args!("an answer could not be written: {error}")).into_response(),
         }

@@ -102,7 +102,7 @@ impl AckOptions {
         (status = 202, description = "With `acks=none`: the records are accepted, but can still fail to be written", body = ProduceResponse),
     )
 )]
-async fn produce_records(
+pub(crate) async fn produce_records(
     State(state): State<ApiState>,
     path: TopicPath,
     Query(query): Query<ProduceQuery>,
@@ -126,7 +126,7 @@ async fn produce_records(
         (status = 202, description = "With `acks=none`: the records are accepted, but can still fail to be written", body = ProduceResponse),
     )
 )]
-async fn produce_to_partition(
+pub(crate) async fn produce_to_partition(
     State(state): State<ApiState>,
     path: PartitionPath,
     Query(query): Query<ProduceQuery>,

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use axum::body::Body;
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_TYPE;
-use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::Response;
 use serde::Deserialize;
@@ -78,14 +77,14 @@ pub(crate) struct ProduceRawQuery {
         (status = 202, description = "With `acks=none`: the record is accepted, but can still fail to be written", body = ProduceResponse),
     )
 )]
-async fn produce_raw(
+pub(crate) async fn produce_raw(
     State(state): State<ApiState>,
     path: TopicPath,
     Query(query): Query<ProduceRawQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
     let (parts, body) = request.into_parts();
-    produce_body(&state, path.topic.as_str(), &query, parts, body).await
+    produce_body(&state, path.topic.as_str(), &query, parts.headers, body).await
 }
 
 /// Produces the body of a request, which its headers describe.
@@ -93,30 +92,34 @@ pub(super) async fn produce_body(
     state: &ApiState,
     topic: &str,
     query: &ProduceRawQuery,
-    parts: Parts,
+    headers: HeaderMap,
     body: Body,
 ) -> Result<Response, ApiError> {
     let waiting = AckOptions::new(query.acks, query.timeout_ms, state.limits())?;
-    let identity = read_identity(&parts.headers, RequestTarget::Topic, waiting.acks)?;
+    let identity = read_identity(&headers, RequestTarget::Topic, waiting.acks)?;
     let (partition, kept) = (query.partition, KeptHeaders::parse(query.keep_headers.as_deref())?);
-    let (own_partition, form, reads_events) = {
-        let record = RawRecord::read(&parts.headers, partition, &kept)?;
-        (record.partition, form_of(record.is_batch()), record.is_event() && prefers_reply(&parts.headers))
-    };
+    let record = RawRecord::read(&headers, partition, &kept)?;
+    let (form, reads_events) = (form_of(record.is_batch()), record.is_event() && prefers_reply(&headers));
     let topic = state.gateway()?.topic(topic)?;
-    if let Some(partition) = own_partition {
+    if let Some(partition) = record.partition {
         require_partition(&topic, partition)?;
     }
-    let (body, _permit) = read_body(state, &parts.headers, body).await?;
-    let (gateway, json_depth) = (state.gateway()?, state.limits().json_depth);
+    let (body, _permit) = read_body(state, &headers, body).await?;
+    let (gateway, json_depth, work) = (state.gateway()?, state.limits().json_depth, Work::Bytes(body.len()));
     let options = ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() };
-    let (own_gateway, own_topic, work) = (gateway.clone(), Arc::clone(&topic), Work::Bytes(body.len()));
-    let submit = move || {
-        // The record borrows the headers, so it is read again where they are.
-        let record = RawRecord::read(&parts.headers, partition, &kept)?;
-        submit(&own_gateway, &own_topic, options, &record, &body, json_depth)
+    let pending = if work.is_inline() {
+        let pending = submit(gateway, &topic, options, &record, &body, json_depth)?;
+        drop(record);
+        drop((headers, body));
+        pending
+    } else {
+        drop(record);
+        let (own_gateway, topic) = (gateway.clone(), Arc::clone(&topic));
+        // The record borrows the headers, so it is read again on the other thread.
+        let submit = move || submit(&own_gateway, &topic, options, &RawRecord::read(&headers, partition, &kept)?, &body, json_depth);
+        Box::pin(gateway.compute(work, submit)).await??
     };
-    let response = match gateway.compute(work, submit).await?? {
+    let response = match pending {
         Some(pending) => finish(gateway, &topic, pending, waiting, form).await?,
         None => respond(waiting.acks, &Produced::default()),
     };
@@ -150,8 +153,11 @@ fn submit(
 ) -> Result<Option<PendingProduce>, ApiError> {
     // The size of the body limits the number of events.
     let divisible_records = record.is_batch().then_some(usize::MAX);
+    let is_keyed = options.identity.is_key();
     let mut produce = gateway.produce(topic, ProduceOptions { divisible_records, ..options })?;
-    record.fields(body).iter().for_each(|field| produce.add_content(field));
+    if is_keyed {
+        record.fields(body).iter().for_each(|field| produce.add_content(field));
+    }
     let refused = |error| produce_problem(error, form_of(record.is_batch()));
     let mut push = |value: &RawValue<'_>| produce.push(&record.as_new(value, &record.headers(value))).map_err(refused);
     if record.is_batch() {

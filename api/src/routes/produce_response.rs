@@ -1,8 +1,9 @@
 //! The response to a produce: the offset of each record, and how durable the records are.
 
+use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderValue, StatusCode};
-use axum::response::{IntoResponse, Response};
+use axum::response::Response;
 use tidegate_cluster::{Acks, AppendReceipt, DuplicateStatus, ProduceResponse as Produced};
 use tidegate_types::Timestamp;
 use tidegate_types::topic_config::Durability;
@@ -99,8 +100,11 @@ pub(crate) fn status(acks: Acks) -> StatusCode {
 pub(crate) fn respond(acks: Acks, produced: &Produced) -> Response {
     let mut headers = IdempotencyHeaders::default();
     headers.add(produced);
-    let json = [(CONTENT_TYPE, HeaderValue::from_static("application/json"))];
-    (status(acks), headers.into_headers(), json, body(produced, durability(acks, produced))).into_response()
+    let mut response = Response::new(Body::from(body(produced, durability(acks, produced))));
+    *response.status_mut() = status(acks);
+    response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.write(response.headers_mut());
+    response
 }
 
 /// The place of each record, in the order of the request. Without an acknowledgement there is none.

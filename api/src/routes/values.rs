@@ -108,7 +108,7 @@ async fn produce_values(
         let ProduceValuesQuery { partition, keep_headers, acks, timeout_ms, .. } = query;
         let query = ProduceRawQuery { partition, keep_headers, acks, timeout_ms };
         let (parts, body) = request.into_parts();
-        return produce_body(&state, path.topic.as_str(), &query, parts, body).await;
+        return produce_body(&state, path.topic.as_str(), &query, parts.headers, body).await;
     }
     let topic = state.gateway()?.topic(path.topic.as_str())?;
     let partition = query.partition.map(PartitionIndex::new);
