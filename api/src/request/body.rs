@@ -11,6 +11,7 @@ use axum::body::Body;
 use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_ENCODING, CONTENT_LENGTH};
 use bytes::{Buf, Bytes, BytesMut};
+use futures_util::future::poll_immediate;
 use http_body::Body as _;
 use http_body_util::BodyExt;
 use tidegate_cluster::{Admission, Permit};
@@ -38,14 +39,17 @@ const WHOLE_MAX: Duration = Duration::from_secs(600);
 /// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503 `overloaded`, `starting` or
 /// `draining`.
 pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
-    let admission = state.gateway()?.in_flight().clone();
-    read_whole(&admission, state.limits(), headers, body).await
+    read_whole(state.gateway()?.in_flight(), state.limits(), headers, body).await
 }
 
 async fn read_whole(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
-    if !is_snappy(headers) {
-        return read_streamable(admission, limits, headers, body).await;
+    if is_snappy(headers) {
+        return Box::pin(read_snappy(admission, limits, headers, body)).await;
     }
+    read_streamable(admission, limits, headers, body).await
+}
+
+async fn read_snappy(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
     let mut as_sent = headers.clone();
     as_sent.remove(CONTENT_ENCODING);
     let (packed, mut permit) = read_streamable(admission, limits, &as_sent, body).await?;
@@ -110,7 +114,7 @@ pub(super) fn refuse(error: tidegate_cluster::Error) -> ApiError {
 /// A body that is being received.
 pub(super) struct Arriving {
     body: Body,
-    decoder: Option<Decoder>,
+    decoder: Option<Box<Decoder>>,
     /// Received but not yet decompressed.
     pending: Bytes,
     /// From `Content-Length`.
@@ -127,7 +131,7 @@ pub(super) struct Arriving {
 
 impl Arriving {
     pub(super) fn new(limits: &Limits, headers: &HeaderMap, body: Body) -> Result<Self, ApiError> {
-        let decoder = content_coding(headers)?.map(Decoder::new).transpose()?;
+        let decoder = content_coding(headers)?.map(Decoder::new).transpose()?.map(Box::new);
         let length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()).and_then(|text| text.parse::<u64>().ok());
         if length.is_some_and(|length| length > limits.body_bytes as u64) {
             return Err(too_large(limits)); // A client that sent `Expect: 100-continue` gets this before it sends the body.
@@ -162,7 +166,7 @@ impl Arriving {
             match self.frame().await? {
                 Some(frame) => self.pending = frame,
                 None => {
-                    self.decoder.as_ref().map_or(Ok(()), Decoder::finish)?;
+                    self.decoder.as_deref().map_or(Ok(()), Decoder::finish)?;
                     return Ok(None);
                 }
             }
@@ -197,7 +201,12 @@ impl Arriving {
     /// The next part of the body as received.
     async fn frame(&mut self) -> Result<Option<Bytes>, ApiError> {
         loop {
-            let frame = match tokio::time::timeout(self.frame_timeout(), self.body.frame()).await {
+            // Most bodies arrive with their head and need no timer.
+            let arrived = match poll_immediate(self.body.frame()).await {
+                Some(frame) => Ok(frame),
+                None => tokio::time::timeout(self.frame_timeout(), self.body.frame()).await,
+            };
+            let frame = match arrived {
                 Err(_) => return Err(ApiError::new(ErrorCode::RequestTimeout, "the body came too slowly").closing()),
                 Ok(None) => return Ok(None),
                 Ok(Some(Err(_))) => {

@@ -52,7 +52,7 @@ pub(crate) fn require_range<N: Copy + PartialOrd + fmt::Display>(
 ///
 /// # Errors
 /// 400 `unknown-parameter` with `parameter` and `did_you_mean`; 400 `malformed-parameter` with `parameter`.
-fn parse<T: DeserializeOwned>(query: &str) -> Result<T, ApiError> {
+pub(crate) fn parse<T: DeserializeOwned>(query: &str) -> Result<T, ApiError> {
     let mut pairs = Vec::new();
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
@@ -72,6 +72,9 @@ const PARAMETERS_MAX: usize = 64;
 
 /// Decodes a name or value: `+` is a space, `%xx` a byte.
 fn decoded(text: &str) -> Result<Cow<'_, str>, ApiError> {
+    if !text.bytes().any(|byte| matches!(byte, b'+' | b'%')) {
+        return Ok(text.into());
+    }
     let spaced: Cow<'_, str> = if text.contains('+') { text.replace('+', " ").into() } else { text.into() };
     let utf8 = || ApiError::new(ErrorCode::MalformedParameter, "the query does not decode to UTF-8");
     match spaced {
