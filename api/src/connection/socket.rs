@@ -24,6 +24,9 @@ const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
 /// How long bytes are read from a client that does not stop sending after the last response.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 
+/// Slices of up to this size in all are copied and sent as one. The copy costs less than `writev`, which passes the kernel's file layer.
+const JOINED_BYTES_MAX: usize = 512;
+
 /// The unsent bytes that the kernel takes from an upgraded connection. Without the limit, a write continues only after megabytes are sent,
 /// and a slow client looks like a stalled one.
 #[cfg(target_os = "linux")]
@@ -134,6 +137,15 @@ async fn cutoff(mut guard: ConnectionGuard, activity: Arc<Activity>) -> io::Erro
     }
 }
 
+fn poll_write_slices(io: &mut TokioIo<TcpStream>, context: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    if slices.iter().map(|slice| slice.len()).sum::<usize>() > JOINED_BYTES_MAX {
+        return Pin::new(io).poll_write_vectored(context, slices);
+    }
+    let mut joined = [0; JOINED_BYTES_MAX];
+    let length = io::Write::write_vectored(&mut joined.as_mut_slice(), slices)?;
+    Pin::new(io).poll_write(context, &joined[..length])
+}
+
 impl Read for Socket {
     fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, mut buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
         if !self.prefix.is_empty() {
@@ -204,9 +216,9 @@ impl Write for Socket {
     fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         let polled = match &mut this.files {
-            None => Pin::new(&mut this.io).poll_write_vectored(context, slices),
+            None => poll_write_slices(&mut this.io, context, slices),
             Some(files) => match files.queue().next(slices)? {
-                Next::Slices(count) => Pin::new(&mut this.io).poll_write_vectored(context, &slices[..count]),
+                Next::Slices(count) => poll_write_slices(&mut this.io, context, &slices[..count]),
                 Next::File(piece) => files.poll_send(this.io.inner(), context, &piece),
             },
         };
