@@ -20,12 +20,13 @@ const BYTES_MIN: u64 = 1 << 10;
 /// Compressing more than this would block a runtime thread for longer than about a millisecond.
 const INLINE_BYTES_MAX: usize = 64 << 10;
 
-/// Compresses the response with `coding` if that makes it shorter.
+/// Whether the response is long enough, and of a type that is compressed.
+pub(super) fn applies_to(response: &Response) -> bool {
+    response.body().size_hint().exact().is_some_and(|length| length > BYTES_MIN) && is_compressible(response.status(), response.headers())
+}
+
+/// Compresses a response that [`applies_to`] accepts with `coding`, if that makes it shorter.
 pub(super) async fn response(mut response: Response, coding: Option<ContentCoding>) -> Response {
-    let long = response.body().size_hint().exact().is_some_and(|length| length > BYTES_MIN);
-    if !long || !is_compressible(response.status(), response.headers()) {
-        return response;
-    }
     response.headers_mut().append(VARY, HeaderValue::from_static("accept-encoding"));
     let Some(coding) = coding else {
         return response;

@@ -23,7 +23,7 @@ use std::time::{Duration, Instant};
 use axum::body::Body;
 use axum::extract::{MatchedPath, Request};
 use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, REFERRER_POLICY, VARY, X_CONTENT_TYPE_OPTIONS};
-use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
+use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
 use tidegate_cluster::fetch_wait::measured;
@@ -47,6 +47,9 @@ const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-
 /// The longest path and query. Common clients and proxies support as much.
 const URI_BYTES_MAX: usize = 8 << 10;
 
+/// A response that the middleware and a handler are working on.
+type Answer = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+
 /// Adds [`Middleware`] to a service.
 #[derive(Debug, Clone)]
 pub(crate) struct MiddlewareLayer {
@@ -66,13 +69,58 @@ impl MiddlewareLayer {
         };
         Self { config: Arc::new(config) }
     }
+
+    /// Answers a request with the middleware around `handle`. `template` is the path of the request's route, such as `/v1/topics/{topic}`.
+    /// The future of `handle` must do nothing before it is polled.
+    pub(crate) fn around<F>(&self, request: Request, template: Option<&str>, handle: impl FnOnce(Request) -> F) -> Answer
+    where
+        F: Future<Output = Result<Response, Infallible>> + Send + 'static,
+    {
+        let config = Arc::clone(&self.config);
+        let (mut request, body) = body_watcher::watch(request);
+        let mut context = config.begin(&request, template, body);
+        if request.method() == Method::GET {
+            // Live streams report problems after the response's head.
+            request.headers_mut().insert(REQUEST_ID, context.id.clone());
+        }
+        // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the id themselves.
+        let span = tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
+        let handled = match (config.refuse(&request), Demands::of(&request, template)) {
+            (Some(refusal), _) => Err(Box::new(refusal)),
+            (None, Err(error)) => Err(Box::new(error.into_response())),
+            // Rare steps are boxed, here and below. Otherwise each request would copy their large futures.
+            (None, Ok(demands)) => Ok((demands.map(Box::new), handle(request))),
+        };
+        let finished = async move {
+            let mut response = match handled {
+                Ok((demands, response)) => {
+                    if let Some(demands) = demands
+                        && let Err(error) = Box::pin(demands.check(&config.state)).await
+                    {
+                        error.into_response()
+                    } else {
+                        let (response, waited) = measured(response).await;
+                        context.waited = waited;
+                        response?
+                    }
+                }
+                Err(refusal) => *refusal,
+            };
+            if !response.status().is_success() || !response.extensions().is_empty() || compress::applies_to(&response) {
+                response = Box::pin(finish_body(response, &context)).await;
+            }
+            config.finish(context, &mut response);
+            Ok(response)
+        };
+        if span.is_disabled() { Box::pin(finished) } else { Box::pin(finished.instrument(span)) }
+    }
 }
 
 impl<S> Layer<S> for MiddlewareLayer {
     type Service = Middleware<S>;
 
     fn layer(&self, inner: S) -> Middleware<S> {
-        Middleware { inner, config: Arc::clone(&self.config) }
+        Middleware { inner, layer: self.clone() }
     }
 }
 
@@ -80,7 +128,7 @@ impl<S> Layer<S> for MiddlewareLayer {
 #[derive(Debug, Clone)]
 pub(crate) struct Middleware<S> {
     inner: S,
-    config: Arc<MiddlewareConfig>,
+    layer: MiddlewareLayer,
 }
 
 #[derive(Debug)]
@@ -100,44 +148,15 @@ where
 {
     type Response = Response;
     type Error = Infallible;
-    type Future = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+    type Future = Answer;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request) -> Self::Future {
-        let config = Arc::clone(&self.config);
-        let (mut request, body) = body_watcher::watch(request);
-        let mut context = config.begin(&request, body);
-        if request.method() == Method::GET {
-            // Live streams report problems after the response's head.
-            request.headers_mut().insert(REQUEST_ID, context.id.clone());
-        }
-        // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the id themselves.
-        let span = tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
-        let handled = match (config.refuse(&request), Demands::of(&request)) {
-            (Some(refusal), _) => Err(refusal),
-            (None, Err(error)) => Err(error.into_response()),
-            (None, Ok(demands)) => Ok((demands, self.inner.call(request))),
-        };
-        let finished = async move {
-            let response = match handled {
-                Ok((demands, response)) => {
-                    if let Some(demands) = demands
-                        && let Err(error) = demands.check(&config.state).await
-                    {
-                        return Ok(config.finish(context, error.into_response()).await);
-                    }
-                    let (response, waited) = measured(response).await;
-                    context.waited = waited;
-                    response?
-                }
-                Err(refusal) => refusal,
-            };
-            Ok(config.finish(context, response).await)
-        };
-        Box::pin(finished.instrument(span))
+    fn call(&mut self, request: Request) -> Answer {
+        let template = request.extensions().get::<MatchedPath>().cloned();
+        self.layer.around(request, template.as_ref().map(MatchedPath::as_str), |request| self.inner.call(request))
     }
 }
 
@@ -159,9 +178,8 @@ struct RequestContext {
 }
 
 impl MiddlewareConfig {
-    fn begin(&self, request: &Request, body: BodyWatcher) -> RequestContext {
+    fn begin(&self, request: &Request, template: Option<&str>, body: BodyWatcher) -> RequestContext {
         let headers = request.headers();
-        let path = request.extensions().get::<MatchedPath>().map(MatchedPath::as_str);
         RequestContext {
             id: self.ids.of(headers),
             started: Instant::now(),
@@ -172,7 +190,7 @@ impl MiddlewareConfig {
             waited: Duration::ZERO,
             coding: accepted_coding(headers),
             origin: self.cors.allowed_origin(headers),
-            metrics: self.metrics.operation(request.method(), path),
+            metrics: self.metrics.operation(request.method(), template),
         }
     }
 
@@ -201,32 +219,13 @@ impl MiddlewareConfig {
         Ok(())
     }
 
-    async fn finish(&self, context: RequestContext, response: Response) -> Response {
-        let mut response = as_problem(response);
-        if let Some(error) = response.extensions_mut().remove::<ApiError>() {
-            let path = context.uri.path();
-            let error = hints::on_path(error, &context.method, path).with_kafka_rest_fields(path);
-            write_problem(&mut response, &error, &context);
-        } else {
-            response = with_ignored_fields(response).await;
-        }
-        if context.method != Method::HEAD {
-            response = compress::response(response, context.coding).await;
-        }
-        self.set_headers(response.headers_mut(), &context);
-        // Otherwise long polls and endless streams would look like slow requests.
-        let waited = context.waited.saturating_add(context.body.waited());
-        context.metrics.count(response.status(), context.started.elapsed().saturating_sub(waited));
-        let (status, elapsed_us) = (response.status().as_u16(), context.started.elapsed().as_micros());
-        tracing::debug!(status, elapsed_us, uri = %context.uri, "answered");
-        response
-    }
-
-    fn set_headers(&self, headers: &mut HeaderMap, context: &RequestContext) {
+    /// Sets the headers of a response, counts it and logs it.
+    fn finish(&self, context: RequestContext, response: &mut Response) {
+        let headers = response.headers_mut();
         headers.insert(X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
         headers.insert(CROSS_ORIGIN_RESOURCE_POLICY, HeaderValue::from_static("same-origin"));
         headers.insert(REFERRER_POLICY, HeaderValue::from_static("no-referrer"));
-        headers.insert(REQUEST_ID, context.id.clone());
+        headers.insert(REQUEST_ID, context.id);
         routing::add_version(headers, &self.state);
         if self.cors.is_on() {
             headers.append(VARY, HeaderValue::from_static("origin"));
@@ -241,7 +240,27 @@ impl MiddlewareConfig {
             // The unread rest of a body would be read as the next request, so the connection has to close.
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
+        // Otherwise long polls and endless streams would look like slow requests.
+        let (elapsed, waited) = (context.started.elapsed(), context.waited.saturating_add(context.body.waited()));
+        context.metrics.count(response.status(), elapsed.saturating_sub(waited));
+        tracing::debug!(status = response.status().as_u16(), elapsed_us = elapsed.as_micros(), uri = %context.uri, "answered");
     }
+}
+
+/// Writes the body of a problem, adds ignored fields, and compresses the body.
+async fn finish_body(response: Response, context: &RequestContext) -> Response {
+    let mut response = as_problem(response);
+    if let Some(error) = response.extensions_mut().remove::<ApiError>() {
+        let path = context.uri.path();
+        let error = hints::on_path(error, &context.method, path).with_kafka_rest_fields(path);
+        write_problem(&mut response, &error, context);
+    } else {
+        response = with_ignored_fields(response).await;
+    }
+    if context.method != Method::HEAD && compress::applies_to(&response) {
+        response = compress::response(response, context.coding).await;
+    }
+    response
 }
 
 /// Replaces errors of the web framework by problems.

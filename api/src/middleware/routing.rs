@@ -1,16 +1,18 @@
 //! The request headers that concern a cluster: `Metadata-Version` and `Route`.
 
-use axum::extract::{MatchedPath, Request};
+use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName};
 use tidegate_types::{ErrorCode, PartitionIndex};
 
 use crate::error::ApiError;
+use crate::headers::has_any;
 use crate::state::ApiState;
 
 /// In a response, the version of the metadata on the node. In a request, the version that the node must have before it begins.
 const METADATA_VERSION: HeaderName = HeaderName::from_static("metadata-version");
 /// With the value `direct`, a request for one partition is refused unless the node leads it.
 const ROUTE: HeaderName = HeaderName::from_static("route");
+static DEMANDS: [HeaderName; 2] = [METADATA_VERSION, ROUTE];
 
 /// What a request demands of the node.
 #[derive(Debug)]
@@ -21,16 +23,20 @@ pub(super) struct Demands {
 }
 
 impl Demands {
-    /// `None` if the request demands nothing.
+    /// `None` if the request demands nothing. `template` is the path of its route.
     ///
     /// # Errors
     /// 400 `malformed-header`.
-    pub(super) fn of(request: &Request) -> Result<Option<Self>, ApiError> {
+    pub(super) fn of(request: &Request, template: Option<&str>) -> Result<Option<Self>, ApiError> {
         let headers = request.headers();
+        if !has_any(headers, &DEMANDS) {
+            return Ok(None);
+        }
         let version = headers.get(METADATA_VERSION).map(|value| value.to_str().ok().and_then(|text| text.parse().ok()));
         let version = version.map(|read| read.ok_or_else(|| ApiError::malformed_header("Metadata-Version", "it is not a number")));
         let is_direct = headers.get(ROUTE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"direct"));
-        let demands = Self { version: version.transpose()?, led: is_direct.then(|| partition_in_path(request)).flatten() };
+        let demands =
+            Self { version: version.transpose()?, led: is_direct.then(|| partition_in_path(request.uri().path(), template?)).flatten() };
         Ok((demands.version.is_some() || demands.led.is_some()).then_some(demands))
     }
 
@@ -51,11 +57,12 @@ impl Demands {
 
 /// Adds the metadata version to a response, unless the node is alone.
 pub(super) fn add_version(headers: &mut HeaderMap, state: &ApiState) {
-    headers.extend(state.started().and_then(tidegate_cluster::Gateway::shared_version).map(|version| (METADATA_VERSION, version.into())));
+    if let Some(version) = state.started().and_then(tidegate_cluster::Gateway::shared_version) {
+        headers.insert(METADATA_VERSION, version.into());
+    }
 }
 
-fn partition_in_path(request: &Request) -> Option<(String, PartitionIndex)> {
-    let pattern = request.extensions().get::<MatchedPath>()?.as_str();
-    let part = |name: &str| pattern.split('/').zip(request.uri().path().split('/')).find(|(part, _)| *part == name).map(|(_, value)| value);
+fn partition_in_path(path: &str, template: &str) -> Option<(String, PartitionIndex)> {
+    let part = |name: &str| template.split('/').zip(path.split('/')).find(|(part, _)| *part == name).map(|(_, value)| value);
     Some((part("{topic}")?.to_owned(), PartitionIndex::new(part("{partition}")?.parse().ok()?)))
 }
