@@ -20,6 +20,7 @@
 //! | [`peer`] | calls between nodes: their listener and their transport |
 //! | [`middleware`] | what applies to every request and response |
 //! | [`routes`] | handlers, each with its entry in the OpenAPI document |
+//! | [`shortcut`] | produces that reach their handlers without the router |
 //! | [`request`] | reading paths, queries and bodies |
 //! | [`records`] | reading and writing records as JSON and as raw values |
 //! | [`filter`] | selecting records by key, headers, text and expression |
@@ -49,6 +50,7 @@ pub mod request;
 mod response;
 mod routes;
 mod search;
+mod shortcut;
 mod socket;
 pub mod state;
 
@@ -65,21 +67,22 @@ use tokio::net::TcpListener;
 
 use connection::HttpServer;
 use listener::ListenerConfig;
+use middleware::MiddlewareLayer;
 
 pub use error::ApiError;
 pub use listener::listen;
 pub use state::{ApiConfig, ApiState, RenderMetrics};
 
-/// All routes with the middleware around them.
-pub fn router(state: ApiState) -> Router {
+/// The server of all routes, with the middleware around them.
+fn http_server(state: &ApiState) -> HttpServer {
     let (routes, document) = openapi::routes().split_for_parts();
-    let layer = middleware::MiddlewareLayer::new(&state, &document);
+    let layer = MiddlewareLayer::new(state, &document);
     let mut methods: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for (method, path, _) in openapi::operations(&document) {
         methods.entry(path.to_owned()).or_default().push(method);
     }
     let methods = Arc::new(methods);
-    routes
+    let router: Router = routes
         .merge(routes::docs::router(openapi::page_document_json))
         .merge(routes::console::router())
         .route("/asyncapi.json", axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], openapi::async_api_json())))
@@ -97,14 +100,15 @@ pub fn router(state: ApiState) -> Router {
             };
             std::future::ready(ApiError::new(ErrorCode::MethodNotAllowed, detail))
         })
-        .with_state(state)
-        .layer(layer)
+        .with_state(state.clone())
+        .layer(layer.clone());
+    HttpServer::new(router, state.limits()).with_shortcut(shortcut::to_produces(state.clone(), layer))
 }
 
 /// Serves `listener` until `shutdown` completes. Returns when every request in progress has its response, or after
 /// [`ApiConfig::drain_linger`] and [`ApiConfig::drain_timeout`], when the other connections are cut off.
 pub async fn serve(listener: TcpListener, state: ApiState, shutdown: impl Future<Output = ()>) {
-    let server = Arc::new(HttpServer::new(router(state.clone()), state.limits()));
+    let server = Arc::new(http_server(&state));
     let config = ListenerConfig {
         connections_max: state.limits().connections,
         refusal: connection::TOO_MANY,

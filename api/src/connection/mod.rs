@@ -19,12 +19,15 @@ mod service;
 mod socket;
 
 use std::io;
+use std::ops::ControlFlow;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::Router;
 use bytes::Bytes;
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tidegate_types::Limits;
@@ -35,6 +38,7 @@ use self::activity::Activity;
 pub(crate) use self::activity::{IdleAllowed, RequestConnection};
 pub(crate) use self::placeholders::{PlaceholderBody, SendfileQueue};
 use self::service::HttpService;
+pub(crate) use self::service::Shortcut;
 use self::socket::Socket;
 use crate::listener::{ConnectionGuard, ShutdownStage};
 use crate::response::stored_batches::sendfile_bytes;
@@ -69,6 +73,7 @@ type BoxError = Box<dyn std::error::Error + Send + Sync>;
 /// Serves the connections of one listener.
 pub(crate) struct HttpServer {
     app: Router,
+    shortcut: Shortcut,
     head_timeout: Duration,
     idle_timeout: Duration,
     http1: http1::Builder,
@@ -94,7 +99,13 @@ impl HttpServer {
             .max_send_buf_size(H2_SEND_BUFFER_BYTES)
             .keep_alive_interval(H2_PING_INTERVAL)
             .keep_alive_timeout(H2_PING_TIMEOUT);
-        Self { app, head_timeout: Duration::from_millis(limits.head_timeout_ms), idle_timeout: IDLE_TIMEOUT, http1, http2 }
+        let head_timeout = Duration::from_millis(limits.head_timeout_ms);
+        Self { app, shortcut: Arc::new(ControlFlow::Continue), head_timeout, idle_timeout: IDLE_TIMEOUT, http1, http2 }
+    }
+
+    /// Offers each request to `shortcut` before the router gets it.
+    pub(crate) fn with_shortcut(self, shortcut: Shortcut) -> Self {
+        Self { shortcut, ..self }
     }
 
     /// Serves one connection to its end.
@@ -117,7 +128,8 @@ impl HttpServer {
         let is_http2 = prefix.starts_with(H2_PREFACE_START);
         let head_timeout = (!is_http2).then_some(self.head_timeout);
         let socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(&activity), head_timeout);
-        let service = HttpService { app: self.app.clone(), activity: Arc::clone(&activity), guard: guard.clone(), sendfile_queue: None };
+        let (app, shortcut) = (self.app.clone(), Arc::clone(&self.shortcut));
+        let service = HttpService { app, shortcut, activity: Arc::clone(&activity), guard: guard.clone(), sendfile_queue: None };
         if is_http2 {
             drive(self.http2.serve_connection(socket, service), &activity, guard).await
         } else {
@@ -174,14 +186,19 @@ impl Connection for http2::Connection<Socket, HttpService, TokioExecutor> {
 async fn drive(connection: impl Connection, activity: &Activity, mut guard: ConnectionGuard) -> Result<(), BoxError> {
     let (mut connection, mut idle) = (pin!(connection), pin!(activity.idle()));
     loop {
+        let interruption = async {
+            tokio::select! {
+                () = idle.as_mut() => Err("nothing moved"),
+                stage = guard.shutdown() => if stage == ShutdownStage::Aborting { Err("cut off by the stop") } else { Ok(()) },
+            }
+        };
+        // The set polls its future only when that future is woken. Each poll takes a lock that all connections share.
+        let mut interruption = FuturesUnordered::from_iter([interruption]);
         tokio::select! {
             ended = connection.as_mut() => return Ok(ended?),
-            () = idle.as_mut() => return Err("nothing moved".into()),
-            stage = guard.shutdown() => match stage {
-                ShutdownStage::Aborting => return Err("cut off by the stop".into()),
-                ShutdownStage::Serving | ShutdownStage::Finishing => connection.as_mut().finish(),
-            }
+            Some(may_finish) = interruption.next() => may_finish?,
         }
+        connection.as_mut().finish();
     }
 }
 

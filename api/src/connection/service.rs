@@ -4,6 +4,7 @@
 //! can be replaced by [placeholders](super::placeholders), if no layer has changed or read that body.
 
 use std::convert::Infallible;
+use std::ops::ControlFlow;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
@@ -14,6 +15,7 @@ use axum::http::header::UPGRADE;
 use axum::http::{Method, Request, Response, StatusCode, Version};
 use axum::routing::future::RouteFuture;
 use bytes::Bytes;
+use futures_util::future::{BoxFuture, Either};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use hyper::body::Incoming;
 
@@ -22,9 +24,15 @@ use super::placeholders::{PlaceholderBody, SendfileQueue};
 use crate::listener::ConnectionGuard;
 use crate::response::stored_batches;
 
+/// Answers a request without the router, or returns it unchanged.
+pub(crate) type Shortcut = Arc<dyn Fn(Request<Body>) -> ControlFlow<Answer, Request<Body>> + Send + Sync>;
+
+type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+
 /// The routes for one connection.
 pub(super) struct HttpService {
     pub(super) app: Router,
+    pub(super) shortcut: Shortcut,
     pub(super) activity: Arc<Activity>,
     pub(super) guard: ConnectionGuard,
     /// Takes stored batches that are sent by `sendfile`; `None` if the connection can only write bytes.
@@ -36,8 +44,13 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
     type Error = Infallible;
     type Future = ResponseFuture;
 
-    fn call(&self, mut request: Request<Incoming>) -> ResponseFuture {
+    fn call(&self, request: Request<Incoming>) -> ResponseFuture {
         self.activity.set_phase(BUSY);
+        let activity = Arc::clone(&self.activity);
+        let mut request = match (self.shortcut)(request.map(Body::new)) {
+            ControlFlow::Break(answer) => return ResponseFuture { response: Either::Left(answer), activity, sendfile_queue: None },
+            ControlFlow::Continue(request) => request,
+        };
         if !request.body().is_end_stream() {
             request.extensions_mut().insert(RequestConnection(Arc::clone(&self.activity)));
         }
@@ -46,14 +59,14 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
         }
         let can_send_files = request.method() == Method::GET && request.version() == Version::HTTP_11;
         let sendfile_queue = self.sendfile_queue.clone().filter(|_| can_send_files);
-        let response = tower::Service::call(&mut self.app.clone(), request);
-        ResponseFuture { response, activity: Arc::clone(&self.activity), sendfile_queue }
+        let response = Either::Right(tower::Service::call(&mut self.app.clone(), request));
+        ResponseFuture { response, activity, sendfile_queue }
     }
 }
 
 /// A response that the routes are working on.
 pub(super) struct ResponseFuture {
-    response: RouteFuture<Infallible>,
+    response: Either<Answer, RouteFuture<Infallible>>,
     activity: Arc<Activity>,
     sendfile_queue: Option<Arc<SendfileQueue>>,
 }

@@ -227,7 +227,7 @@ fn partition(params: &RawPathParams) -> Result<PartitionIndex, ApiError> {
 }
 
 /// Reads a number without sign and leading zeros, so that each resource has exactly one path.
-fn number<N: FromStr>(text: &str) -> Option<N> {
+pub(crate) fn number<N: FromStr>(text: &str) -> Option<N> {
     let is_plain = text.bytes().all(|b| b.is_ascii_digit()) && (text.len() == 1 || !text.starts_with('0'));
     text.parse().ok().filter(|_| is_plain)
 }
