@@ -1,7 +1,7 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help run cluster bench-replicas bench-journal faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
+.PHONY: help run cluster bench-replicas bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -101,6 +101,10 @@ bench-replicas: setup ## Measure one replica against three, and forwarded reques
 bench-journal: setup ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path/to/older/tidegate PEER=path/to/durable-streams-server ROUNDS=3)
 	@$(CARGO) build $(SAME) --bin tidegate
 	@exec tests/bench-journal.sh $(BIN)/tidegate
+
+bench-journal-nodes: setup ## Measure the journal on three nodes, at a start after a kill, and beside Kafka with KAFKA_HOME (ARGS="replicas start kafka" ROUNDS=2)
+	$(CARGO) build $(SAME) --bins
+	@exec tests/bench-journal-nodes.sh $(BIN)/tidegate $(ARGS)
 
 faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut KEEP=1)
 	$(CARGO) build $(SAME) --bins

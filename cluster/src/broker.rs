@@ -4,6 +4,7 @@ mod cluster_config;
 mod registration;
 
 use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
@@ -71,6 +72,8 @@ struct Inner {
     unpacking: Arc<Semaphore>,
     /// Cancelled when the node begins to stop: fetches that wait for records return at once.
     draining: CancellationToken,
+    /// The same, without the lock of the token: each request reads it.
+    is_draining: AtomicBool,
     fetch_context: Arc<FetchContext>,
     leaders: Arc<Leaders>,
     logs: Logs,
@@ -127,6 +130,7 @@ impl Broker {
             unpacking: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, NonZeroUsize::get))),
             partitions,
             draining: fetch_context.draining.clone(),
+            is_draining: AtomicBool::new(false),
             fetch_context,
             config,
         };
@@ -151,6 +155,7 @@ impl Broker {
 
     /// Refuses new calls from now on, and ends fetches that wait for records. Appends that were admitted continue.
     pub fn drain(&self) {
+        self.inner.is_draining.store(true, Ordering::Release);
         self.inner.draining.cancel();
     }
 
@@ -166,7 +171,7 @@ impl Broker {
 
     /// Whether [`Broker::drain`] was called.
     pub fn is_draining(&self) -> bool {
-        self.inner.draining.is_cancelled()
+        self.inner.is_draining.load(Ordering::Acquire)
     }
 
     /// Waits until [`Broker::drain`] is called.

@@ -24,6 +24,36 @@ struct JournalJob {
     write: Box<dyn FnOnce(&mut PartitionLog) -> Done + Send>,
 }
 
+/// How [`DiskPool::write_and_sync`] runs a write and its sync.
+pub enum WriteMode {
+    /// The journal's thread runs the write, and the writes of other logs wait for it: see [`PartitionLog::is_quick_append`].
+    Quick,
+    /// A thread of the pool runs the write.
+    Plain,
+    /// As `Plain`, but the log may come back before its segment is synced, so that the next write runs during the sync. The function is
+    /// called when [`PartitionLog::take_detached_syncs`] has news.
+    Overlapped(Box<dyn FnOnce() + Send>),
+}
+
+impl std::fmt::Debug for WriteMode {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("WriteMode").finish_non_exhaustive()
+    }
+}
+
+/// Counts and paces the syncs of [`DiskPool::write_and_sync`]. `()` does neither.
+pub trait SyncObserver: Send + Sync {
+    /// Gets the duration of each sync.
+    fn synced(&self, _time: Duration) {}
+
+    /// The shortest time from the start of the journal's last sync to the start of the next writes.
+    fn journal_interval(&self) -> Duration {
+        Duration::ZERO
+    }
+}
+
+impl SyncObserver for () {}
+
 /// The threads of one data directory. A partition has at most one job in the queues, which bounds their lengths.
 pub struct DiskPool {
     shared: Arc<Shared>,
@@ -34,7 +64,7 @@ pub struct DiskPool {
 struct Shared {
     jobs: Queue<Job>,
     journal_jobs: Queue<JournalJob>,
-    on_sync: Box<dyn Fn(Duration) + Send + Sync>,
+    observer: Box<dyn SyncObserver>,
 }
 
 impl std::fmt::Debug for DiskPool {
@@ -106,8 +136,20 @@ impl Shared {
     /// Syncs the log's own segment, unless all its records are durable.
     fn sync_segment(&self, mut log: Box<PartitionLog>, done: Done) {
         let (start, is_durable) = (Instant::now(), log.is_writable() && log.synced_end() == log.log_end());
-        let synced = if is_durable { Ok(()) } else { log.sync().inspect(|()| (self.on_sync)(start.elapsed())) };
+        let synced = if is_durable { Ok(()) } else { log.sync().inspect(|()| self.observer.synced(start.elapsed())) };
         done(log, synced);
+    }
+
+    /// Returns the log, and then syncs its segment.
+    fn sync_detached(&self, mut log: Box<PartitionLog>, done: Done, notify: impl FnOnce()) {
+        let (sync, start) = (log.detach_sync(), Instant::now());
+        done(log, Ok(()));
+        if let Some(sync) = sync {
+            if sync.run() {
+                self.observer.synced(start.elapsed());
+            }
+            notify();
+        }
     }
 
     fn run_journal(self: &Arc<Self>) {
@@ -117,7 +159,8 @@ impl Shared {
             let start = Instant::now();
             let syncs = PartitionLog::sync_in_journal(written.iter_mut().map(|(_, log)| log.as_mut()));
             let time = start.elapsed();
-            (0..syncs).for_each(|_| (self.on_sync)(time / syncs));
+            (0..syncs).for_each(|_| self.observer.synced(time / syncs));
+            let interval = if syncs > 0 { self.observer.journal_interval() } else { Duration::ZERO };
             for (done, log) in written.drain(..) {
                 if log.is_writable() && log.synced_end() == log.log_end() {
                     done(log, Ok(()));
@@ -126,17 +169,18 @@ impl Shared {
                     self.submit(move || shared.sync_segment(log, done));
                 }
             }
+            std::thread::sleep(interval.saturating_sub(start.elapsed()));
         }
     }
 }
 
 impl DiskPool {
-    /// Starts `threads` threads, and the journal's. `on_sync` gets the duration of each sync that [`DiskPool::write_and_sync`] causes.
+    /// Starts `threads` threads, and the journal's.
     ///
     /// # Errors
     /// If the system cannot start a thread.
-    pub fn new(threads: usize, on_sync: impl Fn(Duration) + Send + Sync + 'static) -> std::io::Result<Self> {
-        let shared = Arc::new(Shared { jobs: Queue::new(), journal_jobs: Queue::new(), on_sync: Box::new(on_sync) });
+    pub fn new(threads: usize, observer: impl SyncObserver + 'static) -> std::io::Result<Self> {
+        let shared = Arc::new(Shared { jobs: Queue::new(), journal_jobs: Queue::new(), observer: Box::new(observer) });
         let mut pool = Self { shared: Arc::clone(&shared), threads: Vec::new(), journal_thread: None };
         for i in 0..threads.max(1) {
             let shared = Arc::clone(&shared);
@@ -158,12 +202,10 @@ impl DiskPool {
 
     /// Runs `write` with the log, makes the log's records durable, and passes the log and both results to `done`. The error of the sync is
     /// that of [`PartitionLog::sync`].
-    ///
-    /// With `is_quick` ([`PartitionLog::is_quick_append`]) the journal's thread runs `write`, and the writes of other logs wait for it.
     pub fn write_and_sync<T: Send + 'static>(
         &self,
         mut log: Box<PartitionLog>,
-        is_quick: bool,
+        mode: WriteMode,
         write: impl FnOnce(&mut PartitionLog) -> T + Send + 'static,
         done: impl FnOnce(Box<PartitionLog>, T, Result<(), Error>) + Send + 'static,
     ) {
@@ -171,7 +213,7 @@ impl DiskPool {
             let written = write(log);
             Box::new(move |log, synced| done(log, written, synced))
         };
-        if is_quick {
+        if matches!(mode, WriteMode::Quick) {
             let pushed = self.shared.journal_jobs.push(JournalJob { log, write: Box::new(write) });
             return assert!(pushed.is_ok(), "the threads run until the pool is dropped");
         }
@@ -179,6 +221,9 @@ impl DiskPool {
         self.submit(move || {
             let done = write(&mut log);
             let is_small = log.waits_for_journal();
+            if let (WriteMode::Overlapped(notify), true) = (mode, !is_small && log.can_detach_sync()) {
+                return shared.sync_detached(log, done, notify);
+            }
             let job = JournalJob { log, write: Box::new(|_| done) };
             if let Err(JournalJob { mut log, write }) = if is_small { shared.journal_jobs.push(job) } else { Err(job) } {
                 let done = write(&mut log);

@@ -49,7 +49,7 @@ use crate::suspect_segments::SuspectSegments;
 pub const DIRECTORY: &str = "journal";
 
 /// A group of this size or more is synced in its own segment: writing it twice would cost more than the sync.
-pub(crate) const GROUP_BYTES_MAX: u64 = 128 << 10;
+pub(crate) const GROUP_BYTES_MAX: u64 = 64 << 10;
 
 /// Batches that are in their segment and wait for a sync.
 #[derive(Debug)]

@@ -70,7 +70,7 @@ mod torn_tail;
 mod truncation;
 
 pub use compaction::{Compacted, CompactionPolicy, CompactionReport, CompactionResult, CompactionRun, Compactor, DirtyRatio};
-pub use disk_pool::DiskPool;
+pub use disk_pool::{DiskPool, SyncObserver, WriteMode};
 pub use error::Error;
 pub use journal::{Journal, JournalStatus, LogKey};
 pub use log::{ExpiredSegments, LogConfig, PartitionLog, RemovedSegments, ReplacedSegments, RetentionPolicy};

@@ -25,6 +25,7 @@ use crate::segment_manifest::ManifestEntry;
 use crate::truncation::Truncation;
 
 mod clock;
+mod detached_sync;
 mod journaled;
 mod producer_files;
 mod producer_state;
@@ -36,6 +37,8 @@ mod roll;
 mod trim;
 mod truncate;
 
+#[cfg(test)]
+pub(crate) use detached_sync::DetachedSync;
 use journaled::JournalUse;
 pub(crate) use producer_files::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
@@ -101,6 +104,10 @@ pub struct PartitionLog {
     now: Moment,
     log_end: Offset,
     synced_end: Offset,
+    /// The active segment's length at the synced end, while that lies before the log's end.
+    synced_bytes: u64,
+    /// The end that detached syncs will reach, as long as it lies after the synced end.
+    detached_end: Option<Offset>,
     /// Both ends, for the node's checkpoints.
     ends: Arc<LogEnds>,
     checkpoints: LogCheckpoints,
@@ -147,6 +154,8 @@ impl PartitionLog {
             disk,
             directory,
             config,
+            synced_bytes: active.bytes(),
+            detached_end: None,
             active: Some(active),
             shared,
             now,
@@ -191,6 +200,7 @@ impl PartitionLog {
     fn set_ends(&mut self, log_end: Offset, synced_end: Offset) {
         (self.log_end, self.synced_end) = (log_end, synced_end);
         self.ends.set(log_end, synced_end);
+        self.detached_end.take_if(|end| *end <= synced_end || synced_end == log_end);
         if synced_end == log_end {
             self.journal.clear_staged();
         }
@@ -212,7 +222,9 @@ impl PartitionLog {
 
     /// Changes the configs, beginning with the next append.
     pub fn set_config(&mut self, config: LogConfig) {
-        self.config = config;
+        if std::mem::replace(&mut self.config, config) == config {
+            return;
+        }
         self.producers.set_rules(config.keys);
         if let Some(active) = &mut self.active {
             active.set_index_interval(config.index_interval_bytes);
@@ -249,8 +261,12 @@ impl PartitionLog {
         let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
         self.disk.free_space.take(bytes)?;
         self.roll_if_needed(bytes, end)?;
+        self.bound_unsynced(bytes)?;
         let is_journaled = self.fits_journal(bytes);
         let active = self.active.as_mut().ok_or_else(no_active_segment)?;
+        if self.synced_end == self.log_end {
+            self.synced_bytes = active.bytes();
+        }
         let segment_bytes = Some(self.config.segment_bytes).filter(|_| self.config.syncs_each_append && !is_journaled);
         // If only the prepared zeros do not fit the disk, the batches are written without them.
         let prepares = segment_bytes.is_some_and(|most| self.disk.free_space.has(active.prepared_by(bytes, most)).unwrap_or(false));
@@ -349,8 +365,13 @@ impl PartitionLog {
     /// Closes the log to writes. The returned error never says that nothing was written, also if the cause is a full disk, which the system
     /// may report as late as at a sync.
     fn poison(&mut self, error: &Error) -> Error {
-        tracing::error!(directory = %self.directory.display(), %error, "the log takes no writes until its last segment has been rewritten");
         self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
+        self.close_to_writes(error)
+    }
+
+    /// As [`PartitionLog::poison`], without the marker on the disk.
+    fn close_to_writes(&mut self, error: &Error) -> Error {
+        tracing::error!(directory = %self.directory.display(), %error, "the log takes no writes until its last segment has been rewritten");
         let reason = error.to_string();
         self.poisoned = Some(reason.clone());
         Error::Poisoned { reason }

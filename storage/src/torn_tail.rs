@@ -1,7 +1,7 @@
 //! Decides whether damage at a log's end is an incomplete write, which recovery cuts, or damage to synced data, which it refuses.
 //!
 //! A crash can only tear the writes since the last sync. A segment is synced before the next one exists, so they are at the end of the last
-//! segment, after the recovery point. If each write is synced before the next, only one write can be incomplete.
+//! segment, after the recovery point. With `durability=fsync` their size is bounded.
 
 use bytes::BytesMut;
 use tidegate_types::{Offset, StoredBatch, limits};
@@ -52,8 +52,8 @@ pub(crate) fn why_refused(
 
 /// Whether damage before good batches is damage to synced data, and not an incomplete write.
 ///
-/// Each write is synced before the next one, so everything after an incomplete batch belongs to the same write. After a power cut, blocks
-/// that did not reach the disk read as zeros. So if there is no block of zeros before the good batch, all bytes were once on the disk.
+/// No sync has covered anything after an incomplete batch. After a power cut, blocks that did not reach the disk read as zeros.
+/// So if there is no block of zeros before the good batch, all bytes were once on the disk.
 fn is_rot(file: &dyn File, position: u64, damage: &Damage, next_offset: Offset) -> std::io::Result<bool> {
     /// The smallest unit that a disk writes as a whole. Units begin at multiples of this size in the file.
     const BLOCK: usize = 512;

@@ -56,8 +56,13 @@ impl Disk {
     }
 
     fn given_to(self, nodes: &mut Nodes, node: u8) -> Self {
-        nodes.set(node, "log.dirs", &self.folder.path().join("mounted/data").to_string_lossy());
+        nodes.set(node, "log.dirs", &self.data().to_string_lossy());
         self
+    }
+
+    /// The data directory on this disk.
+    pub fn data(&self) -> PathBuf {
+        self.folder.path().join("mounted/data")
     }
 
     fn image(&self) -> PathBuf {

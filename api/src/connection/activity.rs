@@ -57,7 +57,7 @@ impl Activity {
     }
 }
 
-/// The connection that a request came on, among the extensions of each request with a body.
+/// The connection that a request came on, among the extensions of each request with a body that takes the router.
 #[derive(Debug, Clone)]
 pub(crate) struct RequestConnection(pub(super) Arc<Activity>);
 

@@ -25,6 +25,7 @@ use crate::{Acks, AppendReceipt, BrokerConfig, EnsureOutcome, FetchRequest, Gate
 mod compact;
 mod durability;
 mod health;
+mod journal;
 mod produce;
 mod ranges;
 mod replication;

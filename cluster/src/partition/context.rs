@@ -9,6 +9,7 @@ use tokio::sync::{Semaphore, watch};
 
 use super::counts::Counts;
 use super::in_sync::Proposals;
+use crate::admission::Admission;
 use crate::idempotence::MemoryBudget;
 use crate::metadata::image::VersionedImage;
 use crate::peer::link::Links;
@@ -26,6 +27,8 @@ pub(crate) struct PartitionContext {
     pub(crate) memory: Arc<MemoryBudget>,
     pub(crate) metadata: watch::Receiver<VersionedImage>,
     pub(crate) counts: Counts,
+    /// Counts the appends that the partitions have not answered yet. It has no limit.
+    pub(crate) appends: Admission,
     /// The sessions with the leaders of the partitions that this node follows.
     pub(crate) links: Arc<Links>,
     /// The changes of in-sync replicas that wait for the controller.

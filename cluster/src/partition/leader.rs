@@ -140,7 +140,7 @@ impl Leader {
         }
         if write.is_empty() && !log.is_writable() {
             // Duplicates of records that no sync will reach.
-            self.pending.fail(log.synced_end(), log.log_end(), &Error::WriteOutcomeUnknown);
+            self.sync_failed(log);
         }
         write
     }
@@ -255,6 +255,11 @@ impl Leader {
         // If the log takes no more writes, it is not synced either.
         let lost_from = if log.is_writable() { log.log_end() } else { log.synced_end() };
         self.pending.fail(lost_from, log.log_end(), error);
+    }
+
+    /// Answers the appends that wait for a sync that has failed.
+    pub(super) fn sync_failed(&mut self, log: &PartitionLog) {
+        self.pending.fail(log.synced_end(), log.log_end(), &Error::WriteOutcomeUnknown);
     }
 
     /// Continues after the log was repaired: it is synced up to its end, which may be earlier than before. Returns how many records could

@@ -1,6 +1,6 @@
 //! Where a partition's log is: with its task, or with a disk thread for one job.
 
-use tidegate_storage::{DiskPool, PartitionLog};
+use tidegate_storage::{DiskPool, PartitionLog, WriteMode};
 use tokio::sync::oneshot;
 
 use super::mailbox::Reply;
@@ -11,21 +11,13 @@ use crate::error::Error;
 pub(super) enum Done {
     Written(Box<WriteBatch>, Result<(), Error>),
     Job(Reply),
+    /// A detached sync has ended.
+    Synced,
     Repaired(Result<(), tidegate_storage::Error>),
 }
 
 /// The log as it comes back, what was done with it, and the result of the sync after that, if there was one.
 pub(super) type Returned = (Box<PartitionLog>, Done, Result<(), tidegate_storage::Error>);
-
-/// What follows a job.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Then {
-    Return,
-    /// A sync. `is_quick` is the result of [`PartitionLog::is_quick_append`] for the job.
-    Sync {
-        is_quick: bool,
-    },
-}
 
 pub(super) enum LogState {
     Idle(Box<PartitionLog>),
@@ -36,24 +28,30 @@ pub(super) enum LogState {
 }
 
 impl LogState {
-    /// Gives the log to a disk thread.
+    /// Gives the log to a disk thread. With `sync`, the log is synced after the job.
     pub(super) fn submit(
         disk: &DiskPool,
         mut log: Box<PartitionLog>,
-        then: Then,
+        sync: Option<WriteMode>,
         job: impl FnOnce(&mut PartitionLog) -> Done + Send + 'static,
     ) -> Self {
         let (sender, returned) = oneshot::channel();
         // If the task has ended with its runtime, the log is closed here.
         let send = move |log, done, synced| drop(sender.send((log, done, synced)));
-        match then {
-            Then::Sync { is_quick } => disk.write_and_sync(log, is_quick, job, send),
-            Then::Return => disk.submit(move || {
+        match sync {
+            Some(mode) => disk.write_and_sync(log, mode, job, send),
+            None => disk.submit(move || {
                 let done = job(&mut log);
                 send(log, done, Ok(()));
             }),
         }
         Self::Busy(returned)
+    }
+
+    /// Takes the idle log as if a disk thread had returned it after a sync.
+    pub(super) fn take_synced(&mut self) -> Option<Returned> {
+        let Self::Idle(log) = std::mem::replace(self, Self::Lost) else { return None };
+        Some((log, Done::Synced, Ok(())))
     }
 
     /// Waits until the disk thread returns the log; `None` if the thread panicked.

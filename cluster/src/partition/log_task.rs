@@ -1,5 +1,6 @@
 //! The task that owns a partition's log. It gives the log to a disk thread for one job at a time: a write, or a job of
-//! [`Partition::with_log`](super::Partition::with_log). While a write is synced, the next appends gather.
+//! [`Partition::with_log`](super::Partition::with_log). While a small write is synced, the next appends gather. After a large one they
+//! are written during the sync, unless the partition has other replicas.
 //!
 //! | an append is answered | on the disk by then |
 //! |---|---|
@@ -16,7 +17,7 @@ use std::sync::Arc;
 use tidegate_storage::{LogConfig, PartitionLog};
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::Instant;
 
 use super::context::PartitionContext;
@@ -26,7 +27,7 @@ use super::hand_over::HandOver;
 use super::high_watermark::PartitionOffsets;
 use super::in_sync::Review;
 use super::leader::{Leader, LeaderContext};
-use super::log_state::{Done, LogState, Returned, Then};
+use super::log_state::{Done, LogState, Returned};
 use super::mailbox::{LogJob, Message, finish_tasks, refuse};
 use super::role::Assignment;
 use crate::error::Error;
@@ -40,6 +41,8 @@ pub(super) struct LogTask {
     context: PartitionContext,
     config: watch::Receiver<TopicConfig>,
     log: LogState,
+    /// Notified when a sync has ended that has run beside the log.
+    synced: Arc<Notify>,
     jobs: VecDeque<LogJob>,
     leader: Leader,
     hand_over: HandOver,
@@ -72,6 +75,7 @@ impl LogTask {
             context,
             config,
             log: LogState::Idle(Box::new(log)),
+            synced: Arc::default(),
             jobs: VecDeque::new(),
             leader,
             hand_over: HandOver::default(),
@@ -102,9 +106,14 @@ impl LogTask {
                 LogState::Busy(_) => self.stall_at(),
                 LogState::Lost => None,
             };
+            let is_unsynced = matches!(&self.log, LogState::Idle(log) if log.synced_end() < log.log_end());
             tokio::select! {
                 biased;
                 done = self.log.returned(), if is_busy => self.finish_job(done),
+                () = self.synced.notified(), if is_unsynced => {
+                    let done = self.log.take_synced();
+                    self.finish_job(done);
+                }
                 Ok(()) = self.config.changed() => self.apply_config(),
                 message = inbox.recv(), if self.closing.is_empty() => self.receive(message, &mut inbox),
                 () = sleep_until(wake_at) => if is_busy { self.faults.stalled() },
@@ -119,10 +128,14 @@ impl LogTask {
         refuse(&mut inbox);
     }
 
+    fn is_sole_replica(&self) -> bool {
+        let offsets = self.offsets.borrow();
+        offsets.followers.is_none() && offsets.role.refusal().is_none()
+    }
+
     /// When the running job counts as stalled. A log without other replicas has no such limit.
     fn stall_at(&mut self) -> Option<Instant> {
-        let PartitionOffsets { role, followers, .. } = *self.offsets.borrow();
-        if followers.is_none() && role.refusal().is_none() {
+        if self.is_sole_replica() {
             return None;
         }
         self.faults.stall_at(|| Instant::now() + self.context.metadata.borrow().image.controller_config.replica_lag_max)
@@ -178,11 +191,11 @@ impl LogTask {
         // A log that is being closed is repaired by the next start.
         if self.closing.is_empty() && self.faults.repair_at().is_some_and(|at| at <= instant) {
             self.faults.clear_schedule();
-            return LogState::submit(&self.context.disk, log, Then::Return, move |log| Done::Repaired(log.mend(now)));
+            return LogState::submit(&self.context.disk, log, None, move |log| Done::Repaired(log.mend(now)));
         }
         if let Some(job) = self.jobs.pop_front() {
-            let then = job.synced.map_or(Then::Return, |append| Then::Sync { is_quick: append.is_quick(&log) });
-            return LogState::submit(&self.context.disk, log, then, |log| Done::Job((job.run)(Some(log))));
+            let sync = job.synced.map(|append| append.mode(&log));
+            return LogState::submit(&self.context.disk, log, sync, |log| Done::Job((job.run)(Some(log))));
         }
         let image = Arc::clone(&self.context.metadata.borrow().image);
         let context = LeaderContext {
@@ -194,15 +207,18 @@ impl LogTask {
         };
         let mut write = Box::new(self.leader.next_write(&log, context));
         let is_flush_due = self.flush_at.is_some_and(|at| at <= instant);
-        if write.is_empty() && !(log.is_writable() && (is_flush_due || self.leader.needs_sync())) {
+        // With followers, a stalled sync has to count as a stalled job.
+        let may_overlap = config.durability == Durability::Fsync && self.closing.is_empty() && self.is_sole_replica();
+        let needs_sync = self.leader.needs_sync() && !(may_overlap && log.is_syncing());
+        if write.is_empty() && !(log.is_writable() && (is_flush_due || needs_sync)) {
             return LogState::Idle(log);
         }
         let unsynced_records = write.end().since(log.synced_end());
         let sync = config.durability == Durability::Fsync || unsynced_records >= config.flush_records || is_flush_due;
         let counts = self.context.counts.clone();
         // Also after a failed write, because the records before it may need the sync.
-        let then = if sync { Then::Sync { is_quick: write.is_quick(&log) } } else { Then::Return };
-        LogState::submit(&self.context.disk, log, then, move |log| {
+        let sync = sync.then(|| write.mode(&log, may_overlap.then_some(&self.synced)));
+        LogState::submit(&self.context.disk, log, sync, move |log| {
             let result = write.run(log, &counts);
             Done::Written(write, result)
         })
@@ -221,11 +237,12 @@ impl LogTask {
 
     /// Takes the log back, and answers the appends and jobs that are done.
     fn finish_job(&mut self, done: Option<Returned>) {
-        let Some((log, done, synced)) = done else {
+        let Some((mut log, done, synced)) = done else {
             // The disk thread panicked. What it has written is not known.
             self.log = LogState::Lost;
             return;
         };
+        let has_detached_failed = log.take_detached_syncs().is_err();
         // First, so that a client whose write has failed finds the reason in the node's health.
         self.faults.check(&log);
         if let Done::Repaired(result) = &done {
@@ -242,8 +259,11 @@ impl LogTask {
                 None
             }
             Done::Job(reply) => Some((reply, synced)),
-            Done::Repaired(_) => None,
+            Done::Synced | Done::Repaired(_) => None,
         };
+        if has_detached_failed {
+            self.leader.sync_failed(&log);
+        }
         self.update_offsets();
         if let Some((reply, synced)) = reply {
             reply(synced.map_err(Error::from));

@@ -1,6 +1,6 @@
 //! The messages to the task that owns a partition's log, and what becomes of them when the log is closed.
 
-use tidegate_storage::PartitionLog;
+use tidegate_storage::{PartitionLog, WriteMode};
 use tidegate_types::{LeaderEpoch, Offset};
 use tokio::sync::{mpsc, oneshot};
 
@@ -41,8 +41,12 @@ pub(super) struct SyncedAppend {
 
 impl SyncedAppend {
     /// Batches that begin before the log's end need a truncation.
-    pub(super) fn is_quick(self, log: &PartitionLog) -> bool {
-        self.first == log.log_end() && log.is_quick_append(self.bytes, self.end, self.epoch)
+    pub(super) fn mode(self, log: &PartitionLog) -> WriteMode {
+        if self.first == log.log_end() && log.is_quick_append(self.bytes, self.end, self.epoch) {
+            WriteMode::Quick
+        } else {
+            WriteMode::Plain
+        }
     }
 }
 

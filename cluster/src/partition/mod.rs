@@ -16,6 +16,7 @@
 //! | [`in_sync`] | the followers that the leader waits for |
 //! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
+//! | [`sync_pacing`] | how often the journal is synced |
 //! | [`disk_faults`], [`counts`] | what operators see |
 
 mod compaction;
@@ -34,6 +35,7 @@ mod mailbox;
 mod pending_acks;
 mod replica_server;
 mod role;
+mod sync_pacing;
 mod trim;
 mod write_batch;
 
@@ -56,6 +58,7 @@ use self::log_task::LogTask;
 use self::mailbox::{LogJob, Message, Reply, SyncedAppend};
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
+pub(crate) use self::sync_pacing::SyncPacing;
 use crate::admission::{Admission, Permit};
 use crate::append::{Acks, Append, AppendReceipt, AppendReply, BatchStamps, Payload, PendingAppend, Redirect};
 use crate::error::Error;
@@ -180,7 +183,7 @@ impl Partition {
     /// [`Error::Overloaded`], or [`Error::LeaderUnavailable`] if the partition is closed.
     pub(crate) fn reserve(&self, bytes: usize, node: &Admission) -> Result<AppendSlot, Error> {
         // The node counts the records until they are written: the client may disconnect before.
-        self.slot(vec![node.admit(bytes)?, self.bytes.admit(bytes)?, self.requests.admit(1)?])
+        self.slot(vec![node.admit(bytes)?, self.bytes.admit(bytes)?, self.requests.admit(1)?, self.context.appends.admit(1)?])
     }
 
     fn slot(&self, admitted: Vec<Permit>) -> Result<AppendSlot, Error> {

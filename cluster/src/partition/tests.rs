@@ -25,7 +25,7 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (disk, pool) = (Faulty::new(), Arc::new(DiskPool::new(1, |_| ()).unwrap()));
+        let (disk, pool) = (Faulty::new(), Arc::new(DiskPool::new(1, ()).unwrap()));
         let clock = Arc::new(ManualClock::at(Timestamp::from_millis(1_763_709_600_000)));
         let memory = MemoryBudget::new(usize::MAX, Duration::from_millis(1));
         let id = TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) };
@@ -40,6 +40,7 @@ impl Fixture {
             memory: Arc::clone(&memory),
             metadata: watch::channel(VersionedImage::default()).1,
             counts: Counts::new(),
+            appends: Admission::new("tests", usize::MAX),
             links: crate::peer::link::Links::none(),
             proposals: Arc::default(),
             trims: Arc::new(tokio::sync::Semaphore::new(1)),

@@ -3,11 +3,13 @@
 //! The records of one append are never split over several writes, and records without a producer never over several batches.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Instant;
 
-use tidegate_storage::PartitionLog;
+use tidegate_storage::{PartitionLog, WriteMode};
 use tidegate_types::topic_config::TimestampType;
 use tidegate_types::{BatchBuilder, LeaderEpoch, Offset, RecordBatch, SequencedBatch, Timestamp, TopicConfig, limits};
+use tokio::sync::Notify;
 
 use super::counts::Counts;
 use crate::append::{Append, AppendReceipt, AppendReply, Payload};
@@ -16,6 +18,9 @@ use crate::error::Error;
 /// The most bytes of one write, unless a single append is larger. That is enough for the disk's full speed, and does not delay later
 /// appends for long.
 const WRITE_BYTES_MAX: usize = 4 << 20;
+
+/// After a smaller write the next one waits for the sync: it would be too short to gain anything.
+const OVERLAP_BYTES_MIN: usize = 64 << 10;
 
 /// Batches for the end of a log.
 #[derive(Debug)]
@@ -122,9 +127,13 @@ impl WriteBatch {
         self.batches.extend(self.shared.take().map(BatchBuilder::finish));
     }
 
-    /// Whether the write needs so little time that those of other partitions may wait for it.
-    pub(super) fn is_quick(&self, log: &PartitionLog) -> bool {
-        self.config.compression.is_none() && log.is_quick_append(self.bytes as u64, self.end, self.epoch)
+    /// How the write and its sync run. If the next write may run during the sync, `synced` is notified after it.
+    pub(super) fn mode(&self, log: &PartitionLog, synced: Option<&Arc<Notify>>) -> WriteMode {
+        if self.config.compression.is_none() && log.is_quick_append(self.bytes as u64, self.end, self.epoch) {
+            return WriteMode::Quick;
+        }
+        let synced = synced.filter(|_| self.bytes >= OVERLAP_BYTES_MIN).cloned();
+        synced.map_or(WriteMode::Plain, |synced| WriteMode::Overlapped(Box::new(move || synced.notify_one())))
     }
 
     /// Writes the batches. Blocks: for a disk thread.

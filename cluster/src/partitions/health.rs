@@ -85,7 +85,7 @@ impl PartitionRegistry {
     /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
     pub(crate) fn set_health_metrics(&self) {
         metrics::gauge!("tidegate_disk_full").set(f64::from(u8::from(self.store.why_full().is_some())));
-        let journal = self.store.journal().status();
+        let journal = self.journal_status();
         metrics::gauge!("tidegate_journal_accepting").set(f64::from(u8::from(journal.is_accepting)));
         metrics::gauge!("tidegate_journal_used_bytes").set(journal.used_bytes as f64);
         let image = Arc::clone(&self.metadata.borrow().image);

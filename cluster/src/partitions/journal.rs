@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use tidegate_storage::LogKey;
+use tidegate_storage::{JournalStatus, LogKey};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
@@ -33,16 +33,23 @@ impl PartitionRegistry {
             } else if settled == 0 {
                 tokio::select! {
                     () = work.notified() => {}
+                    // A partition that is being opened cannot be found yet.
+                    () = sleep(self.config.mending_backoff), if !self.store.journal().due().is_empty() => {}
                     Ok(()) = metadata.changed(), if !is_allowed => {}
                 }
             }
         }
     }
 
+    /// The state of the journal.
+    pub(crate) fn journal_status(&self) -> JournalStatus {
+        self.store.journal().status()
+    }
+
     /// Returns the number of logs that were settled.
     async fn settle_due(&self) -> usize {
         let (mut due, mut settled) = (self.store.journal().due().into_iter(), 0);
-        while self.store.journal().status().is_accepting
+        while self.journal_status().is_accepting
             && let Some(log) = due.next()
         {
             settled += usize::from(self.settle(log).await);

@@ -3,6 +3,7 @@
 //! Readers look partitions up in a map that is replaced as a whole. Only one task at a time changes the map.
 
 use std::collections::HashMap;
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
@@ -15,13 +16,14 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::session::Sessions;
+use crate::admission::Admission;
 use crate::config::BrokerConfig;
 use crate::error::Error;
 use crate::faults::Faults;
 use crate::idempotence::MemoryBudget;
 use crate::metadata::command::PartitionId;
 use crate::metadata::image::{Topic, VersionedImage};
-use crate::partition::{Counts, Partition, PartitionContext, Proposals};
+use crate::partition::{Counts, Partition, PartitionContext, Proposals, SyncPacing};
 use crate::peer::Transport;
 use crate::peer::link::Links;
 use crate::peer::message::NodeIdentity;
@@ -108,9 +110,10 @@ impl PartitionRegistry {
         metadata: watch::Receiver<VersionedImage>,
         transport: Arc<dyn Transport>,
     ) -> Result<Arc<Self>, Error> {
-        let counts = Counts::new();
-        let of_syncs = counts.clone();
-        let disk = DiskPool::new(config.disk_threads, move |time| of_syncs.synced(time)).map_err(|source| tidegate_storage::Error::Io {
+        let (counts, appends) = (Counts::new(), Admission::new("appends", usize::MAX));
+        let cores = std::thread::available_parallelism().ok().and_then(|cores| cores.try_into().ok()).unwrap_or(NonZeroU32::MIN);
+        let pacing = SyncPacing { counts: counts.clone(), appends: appends.clone(), cores };
+        let disk = DiskPool::new(config.disk_threads, pacing).map_err(|source| tidegate_storage::Error::Io {
             action: "start disk threads for",
             path: store.root().to_owned(),
             source,
@@ -125,6 +128,7 @@ impl PartitionRegistry {
             memory: MemoryBudget::new(config.idempotency_memory, IDLE_PRODUCER_CHECK),
             metadata: metadata.clone(),
             counts,
+            appends,
             links: Links::new(transport, node, metadata.clone()),
             proposals: Arc::default(),
             trims: Arc::clone(&trims),

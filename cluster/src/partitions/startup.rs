@@ -96,12 +96,12 @@ impl PartitionRegistry {
             let partition = PartitionIndex::new(partition.parse().ok()?);
             image.topic(topic)?.partition(partition)
         };
-        self.store.retain_notes(|tp| image.topic(tp.topic.as_str()).is_some_and(|topic| topic.partition(tp.partition).is_some()))?;
         let topics: BTreeMap<_, _> = image.topics.values().map(|topic| (topic.id, topic)).collect();
         let is_here = |log: LogKey| topics.get(&log.topic).is_some_and(|topic| self.assignment(topic, log.partition).is_some());
         if let Err(error) = self.store.retain_in_journal(is_here) {
             tracing::warn!(%error, "the journal still has records of removed partitions");
         }
+        self.store.retain_notes(|tp| image.topic(tp.topic.as_str()).is_some_and(|topic| topic.partition(tp.partition).is_some()))?;
         for name in self.store.partition_directories()? {
             if is_known(&name).is_none() {
                 tracing::warn!(directory = %name, "the metadata knows no such partition; the directory is left alone");

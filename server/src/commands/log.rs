@@ -66,6 +66,8 @@ pub(crate) enum LogCommand {
 
 pub(super) fn run(command: &LogCommand, session: &Session) -> Result<(), Failure> {
     let output = &session.output;
+    // A check of the journal opens a segment of each partition at once.
+    crate::open_files::raise();
     match command {
         LogCommand::Dump { path, records, indexes } => {
             warn_if_held(path, output);

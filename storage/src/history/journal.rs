@@ -1,4 +1,5 @@
 //! The moves of a history whose data directory has a journal. Its files have room for one to four frames, so they are reused soon.
+//! Some syncs of segments are detached, and run turns later.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -25,6 +26,10 @@ impl World {
                     partition.log().advance_producers(moment, i64::MAX);
                     partition.may_forget_producers |= self.faulty_for > 0 && partition.model.start == partition.model.end;
                     match partition.write(random, self.now, &format!("{turn}r{round}")) {
+                        Outcome::Done if random.one_in(8) && partition.log().can_detach_sync() => {
+                            let sync = partition.log().detach_sync();
+                            partition.detached.extend(sync);
+                        }
                         Outcome::Done => written.push(partition),
                         failed => outcomes.push(failed),
                     }
@@ -40,11 +45,26 @@ impl World {
         Ok(())
     }
 
+    /// Runs some of the syncs that were detached from their logs. Much may have happened to the logs since.
+    fn run_detached_syncs(&mut self, random: &mut SplitMix) -> Check {
+        for at in 0..self.partitions.len() {
+            let partition = &mut self.partitions[at];
+            let Some(sync) = partition.detached.pop_if(|_| random.one_in(2)) else { continue };
+            sync.run();
+            let outcome = partition.log().take_detached_syncs().map_or_else(|error| partition.failed(error), |()| Outcome::Done);
+            partition.update_synced_end();
+            self.report(format!("   detached sync of {at}: {outcome:?}"));
+            self.may_refuse(outcome)?;
+        }
+        Ok(())
+    }
+
     /// Does the journal's maintenance as a node does, but often late or in part.
     pub(super) fn maintain_journal(&mut self, random: &mut SplitMix) -> Check {
         if self.journal_bytes == 0 || self.disk.is_off() || random.one_in(4) {
             return Ok(());
         }
+        self.run_detached_syncs(random)?;
         for log in self.store.as_ref().unwrap().journal().due() {
             let due = self.partitions.iter_mut().find(|partition| (partition.topic, partition.tp.partition) == (log.topic, log.partition));
             if let Some(partition) = due.filter(|partition| !partition.is_poisoned && !random.one_in(4)) {

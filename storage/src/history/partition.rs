@@ -13,6 +13,7 @@ use super::reading::Clients;
 use super::scan::scan;
 use super::{Check, ensure, offset};
 use crate::io::SplitMix;
+use crate::log::DetachedSync;
 use crate::{Error, LogConfig, PartitionLog, RemovedSegments, RetentionPolicy};
 
 /// The result of an operation that may fail while something is wrong with the disk.
@@ -43,6 +44,8 @@ pub(super) struct Partition {
     pub(super) ahead: i64,
     /// Files that wait to be removed.
     pub(super) removed: Vec<RemovedSegments>,
+    /// Syncs that wait to be run.
+    pub(super) detached: Vec<DetachedSync>,
     /// The log was closed without an error, so the next start must not read it.
     pub(super) was_closed: bool,
     pub(super) clients: Clients,
@@ -63,6 +66,7 @@ impl Partition {
             time: 0,
             ahead: 0,
             removed: Vec::new(),
+            detached: Vec::new(),
             was_closed: false,
             clients: Clients::default(),
         }
@@ -76,6 +80,7 @@ impl Partition {
     pub(super) fn end(&mut self) {
         self.log = None;
         self.removed.clear();
+        self.detached.clear();
         self.clients.stop();
         (self.is_poisoned, self.is_compaction_broken) = (false, false);
     }

@@ -50,13 +50,27 @@ pub(super) fn root_of(directory: &Path) -> &Path {
     directory.parent().map_or(Path::new("/"), |parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }
 
+/// Whether the format version of the data directory is one with a journal.
+fn has_journal(io: &dyn Io, root: &Path) -> bool {
+    read_identity(io, root).is_ok_and(|identity| identity.is_some_and(|identity| identity.format >= JOURNAL_FORMAT))
+}
+
+/// Removes the marker of a clean shutdown. A copy of the directory may have left out the empty journal, which is needed from now on.
+///
+/// # Errors
+/// [`Error::Io`].
+pub(super) fn take_back_clean_stop(io: &dyn Io, root: &Path) -> Result<(), Error> {
+    if has_journal(io, root) && shutdown_marker::is_clean(io, root) {
+        Journal::create(io, root)?;
+    }
+    shutdown_marker::take_back(io, root)
+}
+
 /// Replays the journal in `root` as `mode` says for each log's directory.
 fn replay_as(io: &dyn Io, root: &Path, mode: impl Fn(&Path) -> Result<Mode, Error>) -> Result<Option<Replayed>, Error> {
     let directory = root.join(DIRECTORY);
     let Some(checkpoint) = Checkpoint::read(io, &directory)? else {
-        let has_journal = read_identity(io, root).is_ok_and(|identity| identity.is_some_and(|identity| identity.format >= JOURNAL_FORMAT));
-        let is_lost = has_journal && !shutdown_marker::is_clean(io, root);
-        return if is_lost { Err(checkpoint::lost(&directory)) } else { Ok(None) };
+        return if has_journal(io, root) && !shutdown_marker::is_clean(io, root) { Err(checkpoint::lost(&directory)) } else { Ok(None) };
     };
     let directories = if checkpoint.files == 0 { BTreeMap::new() } else { log_directories(io, root)? };
     let target = |directory: &PathBuf| Target::last_segment(io, directory, mode(directory)?);
@@ -97,17 +111,21 @@ pub fn only_in_journal(io: &dyn Io, directory: &Path) -> Result<Option<Finding>,
     Ok(check_journal(io, root_of(directory))?.lacking_in(directory).cloned())
 }
 
-/// Writes all that can be read of the journal into the segments, and syncs them. Damage is no error.
+/// Writes all that can be read of the journal into the segments, and syncs them. Damage is an error unless `is_damage_known`.
 ///
 /// # Errors
-/// [`Error::Io`].
-pub(super) fn replay_readable(io: &dyn Io, root: &Path) -> Result<(), Error> {
+/// [`Error::Io`], [`Error::Corrupt`].
+pub(super) fn replay_readable(io: &dyn Io, root: &Path, is_damage_known: bool) -> Result<(), Error> {
     let suspects = SuspectSegments::default();
     let mode = |directory: &Path| Ok(if suspects.contains(io, directory)? { Mode::Rewrite } else { Mode::Complete });
-    let unless_damage = |error: Error| if error.is_damage() { Ok(()) } else { Err(error) };
-    let replayed = replay_as(io, root, mode).or_else(|error| unless_damage(error).map(|()| None))?;
-    let mut logs = replayed.into_iter().flat_map(|replayed| replayed.logs.into_values());
-    logs.try_for_each(|target| target.map_or_else(unless_damage, |target| target.sync(io, &suspects)))
+    let unless_known = |error: Error| if is_damage_known && error.is_damage() { Ok(()) } else { Err(error) };
+    let Some(replayed) = replay_as(io, root, mode).or_else(|error| unless_known(error).map(|()| None))? else { return Ok(()) };
+    replayed.lost_frames.into_iter().try_for_each(unless_known)?;
+    for target in replayed.logs.into_values() {
+        let synced = target.and_then(|target| target.sync(io, &suspects).map(|()| target));
+        synced.and_then(Target::into_whole).map(drop).or_else(unless_known)?;
+    }
+    Ok(())
 }
 
 /// Empties the journal, and creates its directory if it is gone.

@@ -10,7 +10,7 @@ use tidegate_types::{Offset, TopicPartition};
 use super::checkpoint_files::CheckpointFiles;
 use super::data_directory::{Report, check_root, is_data_directory, partitions, verify_all};
 use super::finding::{Finding, Kind};
-use super::journal::{JournalCheck, check_journal, empty_journal, replay_readable, root_of};
+use super::journal::{JournalCheck, check_journal, empty_journal, replay_readable, root_of, take_back_clean_stop};
 use super::partition::{PartitionCheck, check_partition};
 use super::repair_plan::{RebuiltIndex, RepairAction, RepairPlan, plan};
 use crate::Error;
@@ -158,7 +158,7 @@ impl Repair {
     pub fn apply(&self, plan: &RepairPlan, now: &str) -> Result<Option<PathBuf>, Error> {
         let mut work = RepairRun { repair: self, plan, now, aside: None };
         // After the repair, the files are no longer those of the last clean shutdown.
-        crate::shutdown_marker::take_back(self.io.as_ref(), &self.root)?;
+        take_back_clean_stop(self.io.as_ref(), &self.root)?;
         for action in &plan.actions {
             work.act(action)?;
         }
@@ -198,7 +198,7 @@ impl RepairRun<'_> {
         let directory = &self.plan.directory;
         tracing::info!(directory = %directory.display(), action = action.name(), file = ?action.file(), "repair");
         match action {
-            RepairAction::ReplayJournal => replay_readable(self.io(), &self.repair.root),
+            RepairAction::ReplayJournal => replay_readable(self.io(), &self.repair.root, !self.plan.left.is_empty()),
             RepairAction::EmptyJournal => empty_journal(self.io(), &self.repair.root),
             RepairAction::Copy { file } => self.copy(file),
             RepairAction::Move { file } => self.move_aside(file),

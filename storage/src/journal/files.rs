@@ -1,11 +1,15 @@
 //! The journal's files `0` to `3`: creating them, and reading their frames.
 
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+use uuid::Uuid;
 
 use super::checkpoint::Checkpoint;
 use super::frame::{BLOCK_BYTES, HEAD_BYTES, Head, StoredGroup};
 use crate::Error;
+use crate::error::is_unreadable;
 use crate::io::{File, Io, read_exact_at};
 use crate::segment_files::remove_if_there;
 
@@ -87,23 +91,35 @@ pub(crate) fn read_frames(
         }
         let mut position = 0;
         while position + BLOCK_BYTES <= length {
-            let mut head = [0; HEAD_BYTES];
-            read_exact_at(file.as_ref(), &mut head, position).map_err(Error::io("read", &path))?;
-            // Frames of an earlier turn have smaller numbers.
-            let head = Head::parse(&head, checkpoint.id).filter(|head| head.number >= next && position + head.frame_bytes() <= length);
-            if let Some(head) = head {
-                buffer.resize(usize::try_from(head.frame_bytes()).unwrap_or(0), 0);
-                read_exact_at(file.as_ref(), &mut buffer, position).map_err(Error::io("read", &path))?;
-                if let Some(groups) = head.groups(&buffer) {
-                    if head.number > next {
-                        lost.push(corrupt(position, format!("frames {next} to {} of the journal are lost", head.number - 1)));
-                    }
-                    visit(&Frame { path: &path, position, number: head.number, groups });
-                    next = head.number.saturating_add(1);
+            let head = match read_frame(file.as_ref(), position..length, checkpoint.id, next, &mut buffer) {
+                Err(error) if is_unreadable(&error) => {
+                    lost.push(corrupt(position, format!("a block of the journal cannot be read: {error}")));
+                    None
                 }
+                read => read.map_err(Error::io("read", &path))?,
+            };
+            if let Some((number, groups)) = head.and_then(|head| Some((head.number, head.groups(&buffer)?))) {
+                if number > next {
+                    lost.push(corrupt(position, format!("frames {next} to {} of the journal are lost", number - 1)));
+                }
+                visit(&Frame { path: &path, position, number, groups });
+                next = number.saturating_add(1);
             }
             position += head.map_or(BLOCK_BYTES, |head| head.frame_bytes());
         }
     }
     Ok(lost)
+}
+
+/// Reads the frame at the start of `within` into `buffer`, if there is one whose number is at least `next`. Frames of an earlier turn have
+/// smaller numbers.
+fn read_frame(file: &dyn File, within: Range<u64>, id: Uuid, next: u64, buffer: &mut Vec<u8>) -> std::io::Result<Option<Head>> {
+    let mut head = [0; HEAD_BYTES];
+    read_exact_at(file, &mut head, within.start)?;
+    let head = Head::parse(&head, id).filter(|head| head.number >= next && within.start + head.frame_bytes() <= within.end);
+    if let Some(head) = head {
+        buffer.resize(usize::try_from(head.frame_bytes()).unwrap_or(0), 0);
+        read_exact_at(file, buffer, within.start)?;
+    }
+    Ok(head)
 }

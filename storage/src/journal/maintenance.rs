@@ -117,10 +117,10 @@ impl Journal {
     }
 
     fn add_file(&self, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
-        let missing = lock(&self.state).open().and_then(|open| Some((open.ring.missing_file(open.is_full)?, open.ring.file_bytes())));
-        let Some((missing, bytes)) = missing else { return Ok(()) };
+        let plan = |open: &mut OpenJournal| Some((open.ring.missing_file(open.is_full)?, open.ring.file_bytes(), open.files.len()));
+        let Some((missing, bytes, prepared)) = lock(&self.state).open().and_then(plan) else { return Ok(()) };
         // A failed write of the checkpoint may have named the file already, so a second attempt must not remove it.
-        if lock(&self.state).open().is_some_and(|open| open.files.len() == missing) {
+        if prepared == missing {
             let file = self.prepare(missing, bytes, take_space)?;
             lock(&self.state).open().into_iter().for_each(|open| open.files.push(Arc::clone(&file)));
         }

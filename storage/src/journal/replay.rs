@@ -197,7 +197,8 @@ pub(crate) fn replay(
     Ok(Replayed { logs: logs.collect(), lost_frames })
 }
 
-/// The directory of each log in the data directory `root`. A log whose `partition.metadata` cannot be read is left out.
+/// The directory of each log in the data directory `root`. A log whose `partition.metadata` cannot be read is left out, and so is one
+/// that two directories claim: one of them is a copy.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -205,11 +206,16 @@ pub(crate) fn log_directories(io: &dyn Io, root: &Path) -> Result<BTreeMap<LogKe
     let entries = io.list(root).map_err(Error::io("list", root))?;
     let directories = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| root.join(entry.name));
     let with_key = |directory: PathBuf| partition_ids(io, &directory).map(|(topic, partition)| (LogKey { topic, partition }, directory));
-    Ok(directories.filter_map(with_key).collect())
+    let mut claimed = BTreeMap::new();
+    for (log, directory) in directories.filter_map(with_key) {
+        claimed.entry(log).and_modify(|only| *only = None).or_insert(Some(directory));
+    }
+    Ok(claimed.into_iter().filter_map(|(log, only)| Some((log, only?))).collect())
 }
 
 /// The error of a log that has groups in the journal and no directory.
 pub(crate) fn no_directory(root: &Path, log: LogKey) -> Error {
-    let reason = format!("the journal has records of partition {} of topic {}, but no directory belongs to it", log.partition, log.topic);
+    let LogKey { topic, partition } = log;
+    let reason = format!("the journal has records of partition {partition} of topic {topic}, which has no directory or more than one");
     Error::Corrupt { path: root.to_owned(), position: 0, reason }
 }

@@ -121,6 +121,7 @@ impl Journal {
         if let Some(target) = self.replay_into(log, self.target(directory)?)? {
             self.sync(&target)?;
         }
+        lock(&self.state).logs.entry(log).and_modify(|log| log.directory = Some(directory.to_owned()));
         self.settled(log);
         Ok(())
     }

@@ -18,6 +18,7 @@ use crate::reader::{ReadMode, ReadResult};
 use crate::{RecoveryReport, Store};
 
 mod arrivals;
+mod detached;
 mod journal;
 mod located;
 mod mend;

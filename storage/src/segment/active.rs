@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use tidegate_types::{BatchHeader, Offset, SequencedBatch};
 
 use super::index_files::IndexFiles;
+use super::sync_gate::SyncGate;
 use super::{Body, Sealed, Segment};
 use crate::Error;
 use crate::arrivals::{Arrivals, SharedArrivals, Traces};
@@ -24,6 +25,7 @@ use crate::time_index::{TimeEntry, TimeIndex};
 pub(crate) struct ActiveSegment {
     shared: Arc<Segment>,
     opened: Arc<OpenSegment>,
+    gate: Arc<SyncGate>,
     rule: IndexRule,
     /// The largest timestamp, and the first batch that has it.
     latest: Option<TimeEntry>,
@@ -41,7 +43,7 @@ pub(crate) struct ActiveSegment {
 /// which takes nearly twice as long on ext4. Therefore a small write also writes zeros for the next writes.
 pub(crate) const PREPARE_BYTES: u64 = 256 << 10;
 /// Larger writes write no zeros, which would double their size.
-const PREPARED_WRITE_BYTES_MAX: u64 = 128 << 10;
+const PREPARED_WRITE_BYTES_MAX: u64 = 64 << 10;
 
 /// The position at which a file ends after a write of `[begin, end)`. Before the write, its zeros ended at `prepared`.
 pub(crate) fn prepare_to(begin: u64, end: u64, prepared: u64, segment_bytes: u64) -> u64 {
@@ -92,7 +94,7 @@ impl ActiveSegment {
         let arrivals = SharedArrivals::new(Arrivals::NONE);
         let shared = Arc::new(Segment { base, path, bytes, max_timestamp, arrivals, body });
         let rule = IndexRule::new(index_interval_bytes);
-        Self { shared, opened, rule, latest: None, first_timestamp: None, prepared: 0, cut_unsynced: false }
+        Self { shared, opened, gate: Arc::default(), rule, latest: None, first_timestamp: None, prepared: 0, cut_unsynced: false }
     }
 
     /// A segment over an open file that has the batches in `known`, with these indexes. `first` is the header of its first batch,
@@ -261,9 +263,13 @@ impl ActiveSegment {
 
     /// Syncs the file, including a cut.
     pub(crate) fn sync(&mut self) -> std::io::Result<()> {
-        self.opened.file.sync_data()?;
+        self.gate.sync(self.opened.file.as_ref())?;
         self.cut_unsynced = false;
         Ok(())
+    }
+
+    pub(crate) fn gate(&self) -> &Arc<SyncGate> {
+        &self.gate
     }
 
     /// Whether a power cut may bring back bytes that were cut off.

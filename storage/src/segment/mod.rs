@@ -16,12 +16,14 @@ use crate::segment_manifest::{IndexChecksums, ManifestEntry};
 
 mod active;
 mod index_files;
+mod sync_gate;
 
 #[cfg(test)]
 pub(crate) use active::prepare_to;
 pub(crate) use active::{ActiveSegment, PREPARE_BYTES};
 pub(crate) use index_files::{IndexFiles, read_indexes};
 use index_files::{SegmentExtent, rebuild_indexes};
+pub(crate) use sync_gate::{SegmentEnd, SyncGate};
 
 /// The part of a segment that readers share.
 #[derive(Debug)]

@@ -62,11 +62,14 @@ impl Store {
         self.disk.journal.maintain(bytes, |file_bytes| self.disk.free_space.check_spare(file_bytes))
     }
 
-    /// Gives up the records in the journal of logs that could not take them at the start, and for which `is_known` returns false.
+    /// Gives up the records in the journal of logs for which `is_known` returns false. Call this at the start, before any log is opened.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn retain_in_journal(&self, is_known: impl Fn(LogKey) -> bool) -> Result<(), Error> {
+        for log in self.disk.journal.due().into_iter().filter(|log| !is_known(*log)) {
+            tracing::warn!(topic_id = %log.topic, partition = %log.partition, "the journal gives up the records of an unknown partition");
+        }
         self.disk.journal.void(|log, _| !is_known(log))
     }
 

@@ -1,7 +1,9 @@
 //! Power cuts on a real file system.
 
 use std::collections::BTreeMap;
+use std::process::Command;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_api::peer::{HttpTransport, PeerSecret};
 use tidegate_cluster::peer::message::{Kind, NodeIdentity, PeerRequest, PeerResponse};
@@ -9,12 +11,59 @@ use tidegate_cluster::peer::{PeerAddress, Transport};
 use tidegate_tests::disk::{self, Disk};
 use tidegate_tests::failover::load::{self, Load};
 use tidegate_tests::nodes::{Nodes, SECRET};
+use tidegate_tests::process::binary;
 use tidegate_types::NodeId;
 
 /// Cuts the power of all nodes at once, and starts them on what their disks have.
 fn cut_power(nodes: &mut Nodes, disks: &mut [Disk]) {
     disk::cut_power(nodes, disks).unwrap();
     (1..).take(disks.len()).for_each(|node| nodes.start(node).unwrap());
+}
+
+/// A node creates its journal after it has started.
+pub(super) fn until_journal_accepts(nodes: &Nodes, node: u8) {
+    let accepts = || nodes.at.call(node, "GET", "/metrics", &Value::Null).ok().filter(|found| found.text().contains("journal_accepting 1"));
+    nodes.until("the journal accepts appends", accepts).unwrap();
+}
+
+/// Records that only the journal has on the disk survive power cuts, also after its files were reused. Until the next start `log verify`
+/// names them; after a clean stop the segments are whole.
+#[test]
+fn the_journal_survives_power_cuts() {
+    let mut nodes = Nodes::new(1).unwrap();
+    let Some(mut disks) = Disk::for_nodes(&mut nodes, 1) else { return };
+    nodes.set(1, "journal.bytes", "262144").start_all().unwrap();
+    super::must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 8}));
+    let verify = |disks: &[Disk]| {
+        let output = Command::new(binary().unwrap()).args(["log", "verify"]).arg(disks[0].data()).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+        String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
+    };
+    let mut written = 0;
+    for records in [1, 20, 33] {
+        until_journal_accepts(&nodes, 1);
+        for (value, partition) in (written..written + records).flat_map(|value| (0..8).map(move |partition| (value, partition))) {
+            super::must(
+                &nodes,
+                1,
+                "POST",
+                &format!("/v1/topics/t/partitions/{partition}/records"),
+                &json!({"records": [{"value": value}]}),
+            );
+        }
+        written += records;
+        disk::cut_power(&mut nodes, &mut disks).unwrap();
+        assert!(verify(&disks).contains("are only in the journal") || records > 1, "the segments were on the disk");
+        nodes.start_all().unwrap();
+        for partition in 0..8 {
+            let page = super::must(&nodes, 1, "GET", &format!("/v1/topics/t/partitions/{partition}/records?offset=0"), &Value::Null);
+            let values: Vec<_> = page["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect();
+            assert_eq!(values, (0..written).collect::<Vec<_>>());
+        }
+    }
+    super::write(&nodes, 1, "t", &json!("last"));
+    nodes.signal(1, Signal::TERM).unwrap();
+    assert!(nodes.ended(1).unwrap().success() && !verify(&disks).contains("journal"));
 }
 
 /// All acknowledged changes of the metadata and all acknowledged records survive power cuts of the whole cluster.

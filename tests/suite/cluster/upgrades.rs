@@ -21,11 +21,11 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     copy_directory(&fixture("data-directory-1"), &nodes.data(1));
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 2"), "{plan}");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 3"), "{plan}");
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
-    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 2; there is nothing to finalize"));
+    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 3; there is nothing to finalize"));
     nodes.healthy().unwrap();
     must(&nodes, 2, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "prices", "partition": 0, "replicas": [2]}]}));
     nodes.shows(2, "/v1/topics/prices", |topic| topic["partitions"][0]["leader"] == 2).unwrap();
@@ -46,6 +46,30 @@ fn directories_of_cluster_version_2_are_opened() {
     write(&nodes, 1, "orders", &json!("new"));
     assert_eq!(values(&nodes, 1, "orders"), ["first", "second", "new"]);
     nodes.same_metadata().unwrap();
+}
+
+/// The journal is first used when the upgrade is finalized. Until then the directory keeps the format of the previous program.
+#[test]
+fn the_journal_waits_for_the_finalized_upgrade() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-1"), &nodes.data(1));
+    nodes.start_all().unwrap();
+    let has_format = |format| std::fs::read_to_string(nodes.data(1).join("meta.properties")).unwrap().contains(format);
+    must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
+    write(&nodes, 1, "t", &json!(1));
+    assert!(has_format("tidegate.format=1\n") && !nodes.data(1).join("journal").exists());
+    command(&nodes, 1, "cluster upgrade finalize");
+    super::power_cuts::until_journal_accepts(&nodes, 1);
+    assert!(has_format("tidegate.format=2\n"));
+}
+
+/// A directory of cluster version 3 is opened after a power cut, with its last records only in the journal.
+#[test]
+fn a_directory_with_a_journal_is_opened() {
+    let mut nodes = Nodes::new(1).unwrap();
+    copy_directory(&fixture("data-directory-2"), &nodes.data(1));
+    nodes.start_all().unwrap();
+    assert_eq!(values(&nodes, 1, "orders"), ["first", "second", "third"]);
 }
 
 /// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way.

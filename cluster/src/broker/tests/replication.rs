@@ -1,6 +1,6 @@
 //! Several brokers with shared metadata and a transport in memory. Leadership moves between them while clients write.
 
-mod cluster;
+pub(super) mod cluster;
 mod failures;
 mod forwarding;
 mod truncation;

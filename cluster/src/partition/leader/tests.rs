@@ -78,7 +78,8 @@ impl Fixture {
             if write.is_empty() {
                 return;
             }
-            write.run(&mut self.log, true, &Counts::new()).unwrap();
+            write.run(&mut self.log, &Counts::new()).unwrap();
+            self.log.sync().unwrap();
             self.leader.advance(&self.log);
             self.leader.release();
         }

@@ -4,7 +4,7 @@ use std::sync::mpsc;
 
 use super::*;
 use crate::io::read_small;
-use crate::{DiskPool, inspect};
+use crate::{DiskPool, WriteMode, inspect};
 
 mod damage;
 
@@ -95,14 +95,14 @@ fn one_sync_serves_all_logs() {
     }
 }
 
-/// A group of 128 KiB is synced in its segment, and so is one after records that no sync has covered.
+/// A group of 64 KiB is synced in its segment, and so is one after records that no sync has covered.
 #[test]
 fn large_groups_and_gaps_stay_out() {
     let mut node = Node::start(&Faulty::new());
     let log = &mut node.logs[0];
-    assert!(log.is_quick_append((128 << 10) - 1, Offset::ZERO.next(), LeaderEpoch::ZERO));
+    assert!(log.is_quick_append((64 << 10) - 1, Offset::ZERO.next(), LeaderEpoch::ZERO));
     assert!(!log.is_quick_append(1, Offset::ZERO.next(), LeaderEpoch::new(1)), "the new epoch needs a sync");
-    for padding in [50_000, 0] {
+    for padding in [22_000, 0] {
         log.append(&[batch(log.log_end(), 3, padding)]).unwrap();
         assert!(!log.waits_for_journal());
     }
@@ -146,10 +146,12 @@ fn a_failed_sync_of_the_journal_fails_no_append() {
         let mut node = Node::start(&Faulty::new());
         node.append_all();
         node.fail_next(Operation::Sync, 1, seed);
-        let (pool, (sender, returned)) = (DiskPool::new(2, |_| ()).unwrap(), mpsc::channel());
+        let (pool, (sender, returned)) = (DiskPool::new(2, ()).unwrap(), mpsc::channel());
         for log in node.logs.drain(..) {
             let (write, sender) = (|log: &mut PartitionLog| log.append(&[batch(log.log_end(), 1, 0)]), sender.clone());
-            pool.write_and_sync(Box::new(log), true, write, move |log, written, synced| sender.send((log, written.and(synced))).unwrap());
+            pool.write_and_sync(Box::new(log), WriteMode::Quick, write, move |log, written, synced| {
+                sender.send((log, written.and(synced))).unwrap()
+            });
         }
         node.logs = returned.iter().take(3).map(|(log, result)| result.map(|()| *log).unwrap()).collect();
         assert_eq!(records_after(&node.disk, Crash::LoseAll), [2; 3]);

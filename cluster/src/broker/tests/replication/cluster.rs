@@ -12,7 +12,7 @@ use crate::{ProduceOptions, RequestIdentity};
 pub(super) const FIRST: PartitionIndex = PartitionIndex::new(0);
 
 /// Waits for something that has to happen.
-pub(super) async fn until<T>(what: &str, future: impl Future<Output = T>) -> T {
+pub(crate) async fn until<T>(what: &str, future: impl Future<Output = T>) -> T {
     tokio::time::timeout(LONG, future).await.unwrap_or_else(|_| panic!("waited in vain until {what}"))
 }
 
@@ -215,7 +215,7 @@ async fn start_broker(shared: &Arc<SharedMetadata>, network: &Arc<Network>, node
     let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), id(node), Uuid::new_v4()).unwrap();
     let (peer_address, rack) = (is_active.then(|| "in memory".to_owned()), Some(node.min(1).to_string()));
     let parts = BrokerParts {
-        config: BrokerConfig { node_id: id(node), peer_address, rack, ..config() },
+        config: BrokerConfig { node_id: id(node), peer_address, rack, journal_bytes: 1 << 20, ..config() },
         store: Arc::new(store),
         quorum: Arc::new(Member { node, shared: Arc::clone(shared), at_start: shared.image() }),
         controller: None,

@@ -146,3 +146,30 @@ fn an_emptied_log_gets_no_old_records() {
     open_log(&node.store, 2).unwrap();
     assert_eq!(records_after(&node.disk, Crash::LoseAll), [1, 1, 0]);
 }
+
+/// A copy of a log's directory does not get the records instead of the log.
+#[test]
+fn a_copied_directory_takes_no_records() {
+    let disk = after_power_cut();
+    for copy in ["a-0", "z-0"] {
+        disk.create_dir_all(&path(copy)).unwrap();
+        for name in ["partition.metadata", "00000000000000000000.log"] {
+            write_atomically(&disk, &path(copy).join(name), &read_small(&disk, &path("t-0").join(name)).unwrap().unwrap()).unwrap();
+        }
+    }
+    assert_eq!(outcome(&disk).unwrap(), [Some(3); 3]);
+}
+
+/// Whichever read or write of a repair fails as on a damaged disk, the journal is not emptied without a copy.
+#[test]
+fn a_repair_on_a_failing_disk_keeps_the_journal() {
+    let whole = after_power_cut();
+    for (on, skip) in [Operation::Read, Operation::Write].into_iter().flat_map(|on| (0..30).map(move |skip| (on, skip))) {
+        let disk = whole.after_crash(Crash::KeepAll);
+        let repair = inspect::Repair::plan(Arc::new(disk.clone()), Path::new(ROOT), false).unwrap();
+        let failure = Failure { on: Some(on), skip, times: 1, kind: std::io::ErrorKind::InvalidData };
+        disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+        let _ = repair.apply(&repair.plans()[0], "now");
+        assert_eq!(outcome(&disk).unwrap(), [Some(3); 3], "{on:?} {skip}");
+    }
+}

@@ -1,0 +1,75 @@
+//! A sync that runs on another thread while the log takes the next appends.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use super::{MANIFEST_INTERVAL_BYTES, PartitionLog};
+use crate::Error;
+use crate::disk::Disk;
+use crate::segment::{SegmentEnd, SyncGate};
+use crate::segment_cache::OpenSegment;
+use crate::torn_tail::UNSYNCED_BYTES_MAX;
+
+/// A sync of a log's active segment. It has to be run.
+#[derive(Debug)]
+#[must_use = "the log waits for this sync"]
+pub(crate) struct DetachedSync {
+    disk: Disk,
+    directory: PathBuf,
+    segment: Arc<OpenSegment>,
+    gate: Arc<SyncGate>,
+}
+
+impl DetachedSync {
+    /// Blocks until the records are durable that have asked for a sync so far. Returns whether this call has made them so.
+    pub(crate) fn run(self) -> bool {
+        let synced = self.gate.sync_requested(self.segment.file.as_ref());
+        synced.inspect_err(|_| self.disk.suspects.add(self.disk.io.as_ref(), &self.directory)).unwrap_or(false)
+    }
+}
+
+impl PartitionLog {
+    /// Whether [`PartitionLog::detach_sync`] can be used. An entry in the manifest needs a log that is synced up to its end.
+    pub(crate) fn can_detach_sync(&self) -> bool {
+        let is_plain = self.active.as_ref().is_some_and(|active| active.bytes() < self.recorded_bytes + MANIFEST_INTERVAL_BYTES);
+        self.is_writable() && self.synced_end < self.log_end && is_plain
+    }
+
+    /// Asks for a sync of all appended records. `None` if an earlier [`DetachedSync`] has not begun yet, and will cover them.
+    pub(crate) fn detach_sync(&mut self) -> Option<DetachedSync> {
+        let active = self.active.as_ref()?;
+        self.detached_end = Some(self.log_end);
+        let is_new = active.gate().request(SegmentEnd { offset: self.log_end, bytes: active.bytes() });
+        let (segment, gate) = (active.opened(), Arc::clone(active.gate()));
+        is_new.then(|| DetachedSync { disk: self.disk.clone(), directory: self.directory.clone(), segment, gate })
+    }
+
+    /// Whether a detached sync will make all records durable.
+    pub fn is_syncing(&self) -> bool {
+        self.is_writable() && self.detached_end == Some(self.log_end)
+    }
+
+    /// Raises [`PartitionLog::synced_end`] by the detached syncs that have finished. Does not block.
+    ///
+    /// # Errors
+    /// [`Error::Poisoned`] if one has failed.
+    pub fn take_detached_syncs(&mut self) -> Result<(), Error> {
+        let Some(active) = self.active.as_ref().filter(|_| self.detached_end.is_some() && self.is_writable()) else { return Ok(()) };
+        match active.gate().progress() {
+            Ok(Some(end)) if end.offset > self.synced_end => {
+                self.set_ends(self.log_end, end.offset);
+                self.synced_bytes = end.bytes;
+            }
+            Ok(_) => {}
+            // The thread of the sync writes the marker.
+            Err(source) => return Err(self.close_to_writes(&Error::Io { action: "sync", path: active.shared().path.clone(), source })),
+        }
+        Ok(())
+    }
+
+    /// Recovery takes more unsynced bytes than those of the largest request for damage.
+    pub(super) fn bound_unsynced(&mut self, incoming_bytes: u64) -> Result<(), Error> {
+        let bytes = self.active.as_ref().map_or(0, |active| active.bytes()) + incoming_bytes;
+        if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX { self.sync() } else { Ok(()) }
+    }
+}

@@ -1,0 +1,51 @@
+//! Syncs that run while the log takes the next appends.
+
+use super::*;
+
+fn start() -> (Faulty, PartitionLog) {
+    let disk = Faulty::new();
+    let (log, _) = open_as(&(Arc::new(disk.clone()) as _), &TopicConfig::default()).unwrap();
+    (disk, log)
+}
+
+fn append(log: &mut PartitionLog, records: u64, padding: usize) {
+    log.append(&[batch(log.log_end(), records, padding)]).unwrap();
+}
+
+/// A sync covers the appends that have asked for one before it begins, and no others.
+#[test]
+fn a_waiting_sync_covers_later_requests() {
+    let (_, mut log) = start();
+    append(&mut log, 1, 0);
+    let sync = log.detach_sync().unwrap();
+    append(&mut log, 1, 0);
+    assert!(log.detach_sync().is_none() && log.is_syncing());
+    append(&mut log, 1, 0);
+    assert!(!log.is_syncing() && log.take_detached_syncs().is_ok() && log.synced_end() == Offset::ZERO);
+    assert!(sync.run() && log.take_detached_syncs().is_ok());
+    assert_eq!(log.synced_end().get(), 2);
+}
+
+/// After a detached sync has failed, the log's own sync fails too, although the system would report no error again.
+#[test]
+fn a_failure_reaches_the_next_sync() {
+    let (disk, mut log) = start();
+    append(&mut log, 1, 0);
+    let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
+    disk.set_plan(FaultPlan { failures: vec![failure], seed: 1, ..FaultPlan::default() });
+    assert!(!log.detach_sync().unwrap().run());
+    assert!(disk.length(&log.directory().join("sync-failed")).is_ok());
+    assert!(log.sync().is_err() && log.synced_end() == Offset::ZERO);
+}
+
+/// While a sync is stalled, the unsynced bytes stay below what recovery takes for an incomplete write.
+#[test]
+fn unsynced_bytes_are_bounded() {
+    let (_, mut log) = start();
+    let mut waiting = Vec::new();
+    for _ in 0..60 {
+        append(&mut log, 16, 60_000);
+        waiting.extend(log.detach_sync());
+        assert!(log.log_end().since(log.synced_end()) * 60_000 <= crate::torn_tail::UNSYNCED_BYTES_MAX);
+    }
+}

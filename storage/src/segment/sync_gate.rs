@@ -1,0 +1,79 @@
+//! The syncs of an active segment's file, which the log's writer and other threads start.
+//!
+//! Linux reports a failed write-back to only one of two concurrent syncs of an open file. So the syncs run one after the other, and after
+//! a failure none succeeds.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use tidegate_types::Offset;
+
+use crate::io::File;
+
+/// A place in a segment.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct SegmentEnd {
+    /// The offset after the batches.
+    pub(crate) offset: Offset,
+    /// Their size.
+    pub(crate) bytes: u64,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct SyncGate {
+    /// Held during a sync.
+    syncing: Mutex<()>,
+    /// Never held during I/O.
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// What the next sync is asked to cover.
+    requested: Option<SegmentEnd>,
+    /// The last request that a sync has covered.
+    synced: Option<SegmentEnd>,
+    failure: Option<String>,
+}
+
+impl SyncGate {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Asks for a sync up to `end`, which is written. Returns false if a sync that has not begun yet will cover it.
+    pub(crate) fn request(&self, end: SegmentEnd) -> bool {
+        self.state().requested.replace(end).is_none()
+    }
+
+    /// Waits for the running sync, and syncs the file.
+    pub(crate) fn sync(&self, file: &dyn File) -> std::io::Result<()> {
+        self.sync_if(file, |_| true).map(drop)
+    }
+
+    /// As [`SyncGate::sync`], unless another sync has taken the request meanwhile. Returns whether it has synced the file.
+    pub(crate) fn sync_requested(&self, file: &dyn File) -> std::io::Result<bool> {
+        self.sync_if(file, |is_requested| is_requested)
+    }
+
+    fn sync_if(&self, file: &dyn File, is_needed: fn(bool) -> bool) -> std::io::Result<bool> {
+        let _alone = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
+        let requested = self.state().requested.take();
+        if !is_needed(requested.is_some()) {
+            return Ok(false);
+        }
+        self.progress()?;
+        let synced = file.sync_data();
+        let mut state = self.state();
+        match &synced {
+            Ok(()) => state.synced = requested.or(state.synced),
+            Err(error) => state.failure = Some(error.to_string()),
+        }
+        synced.map(|()| true)
+    }
+
+    /// The last request that a sync has covered, or the error of a sync. Does not block.
+    pub(crate) fn progress(&self) -> std::io::Result<Option<SegmentEnd>> {
+        let state = self.state();
+        state.failure.clone().map_or(Ok(state.synced), |failure| Err(std::io::Error::other(failure)))
+    }
+}
