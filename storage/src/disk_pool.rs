@@ -32,7 +32,7 @@ pub enum WriteMode {
     Plain,
     /// As `Plain`, but the log may come back before its segment is synced, so that the next write runs during the sync. The function is
     /// called when [`PartitionLog::take_detached_syncs`] has news.
-    Overlapped(Box<dyn FnOnce() + Send>),
+    Overlapped(Box<dyn Fn() + Send>),
 }
 
 impl std::fmt::Debug for WriteMode {
@@ -141,15 +141,14 @@ impl Shared {
     }
 
     /// Returns the log, and then syncs its segment.
-    fn sync_detached(&self, mut log: Box<PartitionLog>, done: Done, notify: impl FnOnce()) {
-        let (sync, start) = (log.detach_sync(), Instant::now());
+    fn sync_detached(&self, mut log: Box<PartitionLog>, done: Done, notify: impl Fn()) {
+        let sync = log.detach_sync();
         done(log, Ok(()));
-        if let Some(sync) = sync {
-            if sync.run() {
-                self.observer.synced(start.elapsed());
-            }
+        let Some(sync) = sync else { return };
+        sync.run(|time| {
+            time.into_iter().for_each(|time| self.observer.synced(time));
             notify();
-        }
+        });
     }
 
     fn run_journal(self: &Arc<Self>) {

@@ -26,6 +26,7 @@ use crate::truncation::Truncation;
 
 mod clock;
 mod detached_sync;
+mod journal_use;
 mod journaled;
 mod producer_files;
 mod producer_state;
@@ -39,7 +40,7 @@ mod truncate;
 
 #[cfg(test)]
 pub(crate) use detached_sync::DetachedSync;
-use journaled::JournalUse;
+use journal_use::JournalUse;
 pub(crate) use producer_files::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
 pub use retention::{ExpiredSegments, RetentionPolicy};

@@ -42,6 +42,7 @@ use crate::shutdown_marker::{self, PreviousShutdown};
 use crate::torn_tail::UNSYNCED_BYTES_MAX;
 
 mod journal;
+mod replay;
 
 pub use crate::directory_identity::{DirectoryIdentity, FIRST_FORMAT, JOURNAL_FORMAT};
 
@@ -93,7 +94,7 @@ impl Store {
         remove_leftovers(io.as_ref(), root)?;
         let recovery_points = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(RECOVERY_POINT))?);
         let suspects = Arc::default();
-        let journal = Arc::new(journal::recover(&io, root, identity.format, &suspects, &recovery_points)?);
+        let journal = Arc::new(replay::recover(&io, root, identity.format, &suspects, &recovery_points)?);
         let last_stop = shutdown_marker::begin(io.as_ref(), root, is_new)?;
         let high_watermarks = Arc::new(OffsetCheckpoint::open_or_begin(Arc::clone(&io), root.join(HIGH_WATERMARK))?);
         let log_starts = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(LOG_START))?);

@@ -58,8 +58,6 @@ impl Plan {
 /// The cluster or a client does not recover, or the history has anomalies. The error has the tables and the folder with the history.
 pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     let mut nodes = if plan.events.iter().any(|event| event.needs_links()) { Nodes::new(3)?.with_links()? } else { Nodes::new(3)? };
-    // So small that its files are reused between two faults.
-    nodes.set_all("journal.bytes", "1048576");
     nodes.set_all("replica.lag.time.max.ms", &(plan.hold * 2 / 3).as_millis().to_string());
     let wants_images = plan.events.iter().any(|event| event.needs_images() || *event == Event::Combined);
     let disks = wants_images.then(|| Disk::for_nodes(&mut nodes, 3)).flatten().unwrap_or_default();

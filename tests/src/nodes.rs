@@ -176,6 +176,8 @@ impl Nodes {
         ensure!(!self.children.contains_key(&node), "node {node} is running");
         self.set(node, "log.format", "pretty");
         let mut command = Command::new(&self.program);
+        // An earlier program may not know the variable.
+        command.envs((self.program == crate::process::binary()?).then_some(crate::process::SMALL_JOURNAL));
         command.arg("serve").args(self.configs[&node].iter().flat_map(|(key, value)| ["--set".to_owned(), format!("{key}={value}")]));
         let log = fs::File::options().create(true).append(true).open(self.log_path(node))?;
         self.children.insert(node, command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?);

@@ -32,6 +32,9 @@ pub struct Process {
     readers: Vec<JoinHandle<()>>,
 }
 
+/// The environment variable for the journal of a test's node. A small journal is ready at once, and its files are reused within a test.
+pub(crate) const SMALL_JOURNAL: (&str, &str) = ("TIDEGATE_JOURNAL_BYTES", "1048576");
+
 /// The output of a child so far, standard output and error together.
 #[derive(Debug, Clone, Default)]
 struct Output(Arc<Mutex<Vec<String>>>);
@@ -81,6 +84,14 @@ impl Process {
         Self::start_by(command, data, arguments)
     }
 
+    /// Starts a node whose journal has the default size, with additional environment variables.
+    ///
+    /// # Errors
+    /// As [`Process::start`].
+    pub fn start_measured(data: &Path, environment: &[(&str, &str)]) -> anyhow::Result<Self> {
+        Self::start_in(data, &[], &[environment, &[(SMALL_JOURNAL.0, "268435456")]].concat())
+    }
+
     /// Starts a node in a shell that first runs `setting`, such as `ulimit -n 700`. SIGHUP is not ignored, even if the parent of the tests
     /// ignores it.
     ///
@@ -93,6 +104,9 @@ impl Process {
     }
 
     fn start_by(mut command: Command, data: &Path, arguments: &[&str]) -> anyhow::Result<Self> {
+        if command.get_envs().all(|(name, _)| name != SMALL_JOURNAL.0) {
+            command.env(SMALL_JOURNAL.0, SMALL_JOURNAL.1);
+        }
         command.arg("serve").arg("--data-dir").arg(data).args(["--listen", "127.0.0.1:0"]).args(arguments);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let output = Output::default();

@@ -1,8 +1,13 @@
 //! A group skips no record silently: where it begins in a topic, and where it continues after records or topics were deleted.
 
+use std::sync::Arc;
+
 use serde_json::{Value, json};
+use tidegate_storage::Store;
+use tidegate_storage::io::RealIo;
 use tidegate_tests::http::Request;
 use tidegate_tests::process::Process;
+use tidegate_types::NodeId;
 
 use crate::groups::Member;
 
@@ -159,8 +164,9 @@ fn offsets_can_be_set_for_some_partitions() {
     assert_eq!(places(&member.poll(25_000)), ["orders-0@1", "orders-0@2"]);
 }
 
-/// Flips a bit in the first segment of a partition, within `text`.
+/// Flips a bit in the first segment of a partition, within `text`. The journal is emptied first, because a start would mend the segment.
 pub(crate) fn damage(data: &std::path::Path, partition: &str, text: &str) {
+    drop(Store::open(Arc::new(RealIo), data, NodeId::new(1), uuid::Uuid::nil()).unwrap());
     let path = data.join(partition).join("00000000000000000000.log");
     let mut bytes = std::fs::read(&path).unwrap();
     let at = bytes.windows(text.len()).position(|bytes| bytes == text.as_bytes()).unwrap();

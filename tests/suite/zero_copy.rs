@@ -29,7 +29,8 @@ impl Node {
 
     fn with_segments(bytes: usize) -> Self {
         let data = tempfile::tempdir().unwrap();
-        let process = Process::start(data.path()).unwrap();
+        // Without the journal, small writes leave zeros after the batches.
+        let process = Process::start_with(data.path(), &["--set", "journal.bytes=0"]).unwrap();
         let topic = format!(r#"{{"name":"t","partitions":1,"config":{{"segment.bytes":"{bytes}"}}}}"#);
         assert_eq!(Request::json("/v1/topics", topic).send(process.address()).unwrap().status, 201);
         for n in 0..RECORDS {

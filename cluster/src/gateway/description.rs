@@ -137,7 +137,8 @@ impl Gateway {
             offline_partitions,
             under_replicated_partitions: partitions.filter(|partition| partition.is_under_replicated()).count(),
             health: self.broker.health(),
-            voters: membership.voters,
+            // A new voter cannot make up for a lost one before the change is complete.
+            voters: membership.previous_voters.unwrap_or(membership.voters),
             published,
         }
     }

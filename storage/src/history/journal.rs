@@ -50,7 +50,7 @@ impl World {
         for at in 0..self.partitions.len() {
             let partition = &mut self.partitions[at];
             let Some(sync) = partition.detached.pop_if(|_| random.one_in(2)) else { continue };
-            sync.run();
+            sync.run(|_| ());
             let outcome = partition.log().take_detached_syncs().map_or_else(|error| partition.failed(error), |()| Outcome::Done);
             partition.update_synced_end();
             self.report(format!("   detached sync of {at}: {outcome:?}"));

@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use super::{MANIFEST_INTERVAL_BYTES, PartitionLog};
 use crate::Error;
@@ -10,7 +11,7 @@ use crate::segment::{SegmentEnd, SyncGate};
 use crate::segment_cache::OpenSegment;
 use crate::torn_tail::UNSYNCED_BYTES_MAX;
 
-/// A sync of a log's active segment. It has to be run.
+/// The syncs of a log's active segment that one thread has to run.
 #[derive(Debug)]
 #[must_use = "the log waits for this sync"]
 pub(crate) struct DetachedSync {
@@ -21,10 +22,19 @@ pub(crate) struct DetachedSync {
 }
 
 impl DetachedSync {
-    /// Blocks until the records are durable that have asked for a sync so far. Returns whether this call has made them so.
-    pub(crate) fn run(self) -> bool {
-        let synced = self.gate.sync_requested(self.segment.file.as_ref());
-        synced.inspect_err(|_| self.disk.suspects.add(self.disk.io.as_ref(), &self.directory)).unwrap_or(false)
+    /// Syncs until no more appends ask for it. After each sync `on_end` gets its duration, or `None` if it has failed.
+    pub(crate) fn run(self, mut on_end: impl FnMut(Option<Duration>)) {
+        loop {
+            let start = Instant::now();
+            match self.gate.sync_requested(self.segment.file.as_ref()) {
+                Ok(true) => on_end(Some(start.elapsed())),
+                Ok(false) => return,
+                Err(_) => {
+                    self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
+                    return on_end(None);
+                }
+            }
+        }
     }
 }
 
@@ -35,7 +45,7 @@ impl PartitionLog {
         self.is_writable() && self.synced_end < self.log_end && is_plain
     }
 
-    /// Asks for a sync of all appended records. `None` if an earlier [`DetachedSync`] has not begun yet, and will cover them.
+    /// Asks for a sync of all appended records. `None` if an earlier [`DetachedSync`] has not ended yet, and will cover them.
     pub(crate) fn detach_sync(&mut self) -> Option<DetachedSync> {
         let active = self.active.as_ref()?;
         self.detached_end = Some(self.log_end);

@@ -32,6 +32,8 @@ struct State {
     requested: Option<SegmentEnd>,
     /// The last request that a sync has covered.
     synced: Option<SegmentEnd>,
+    /// Whether a thread calls [`SyncGate::sync_requested`] until there is no request.
+    has_runner: bool,
     failure: Option<String>,
 }
 
@@ -40,27 +42,33 @@ impl SyncGate {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks for a sync up to `end`, which is written. Returns false if a sync that has not begun yet will cover it.
+    /// Asks for a sync up to `end`, which is written. Returns true if the caller has to call [`SyncGate::sync_requested`] until that returns
+    /// false; otherwise another thread does.
     pub(crate) fn request(&self, end: SegmentEnd) -> bool {
-        self.state().requested.replace(end).is_none()
+        let mut state = self.state();
+        state.requested = Some(end);
+        !std::mem::replace(&mut state.has_runner, true)
     }
 
     /// Waits for the running sync, and syncs the file.
     pub(crate) fn sync(&self, file: &dyn File) -> std::io::Result<()> {
-        self.sync_if(file, |_| true).map(drop)
+        self.sync_as(file, false).map(drop)
     }
 
-    /// As [`SyncGate::sync`], unless another sync has taken the request meanwhile. Returns whether it has synced the file.
+    /// As [`SyncGate::sync`], if there is a request that no sync has taken. Returns whether it has synced the file.
     pub(crate) fn sync_requested(&self, file: &dyn File) -> std::io::Result<bool> {
-        self.sync_if(file, |is_requested| is_requested)
+        self.sync_as(file, true)
     }
 
-    fn sync_if(&self, file: &dyn File, is_needed: fn(bool) -> bool) -> std::io::Result<bool> {
+    fn sync_as(&self, file: &dyn File, is_runner: bool) -> std::io::Result<bool> {
         let _alone = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
-        let requested = self.state().requested.take();
-        if !is_needed(requested.is_some()) {
+        let mut state = self.state();
+        let requested = state.requested.take();
+        if is_runner && requested.is_none() {
+            state.has_runner = false;
             return Ok(false);
         }
+        drop(state);
         self.progress()?;
         let synced = file.sync_data();
         let mut state = self.state();

@@ -24,7 +24,7 @@ async fn main() -> anyhow::Result<()> {
     let idle: u32 = std::env::args().nth(1).map_or(Ok(15_000), |text| text.parse())?;
     let data = tempfile::tempdir()?;
     // Few partitions leave more open files to connections.
-    let node = Process::start_in(data.path(), &[], &[("TIDEGATE_LIMIT_PARTITIONS", "1000")])?;
+    let node = Process::start_measured(data.path(), &[("TIDEGATE_LIMIT_PARTITIONS", "1000")])?;
     let client = Client::new(&node.url())?;
     client.create_topic(TOPIC, &NewTopic { partitions: Some(PARTITIONS), ..NewTopic::default() }).await?;
     for partition in 0..PARTITIONS {

@@ -136,8 +136,7 @@ impl Scene {
 
 async fn start(data: &TempDir) -> anyhow::Result<Process> {
     let path = data.path().to_owned();
-    // So small that its files are reused between two kills.
-    spawn_blocking(move || Process::start_with(&path, &["--set", "journal.bytes=4194304"])).await?.context("the node does not start")
+    spawn_blocking(move || Process::start(&path)).await?.context("the node does not start")
 }
 
 async fn next_kill(proxy: &Proxy, schedule: KillSchedule, random: &mut Random) {

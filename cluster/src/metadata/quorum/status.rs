@@ -47,6 +47,8 @@ pub struct QuorumMembership {
     pub learners: Vec<NodeId>,
     /// The new voters, while the voters are being changed. `voters` has the old and the new ones then.
     pub next_voters: Option<Vec<NodeId>>,
+    /// The old voters, while the voters are being changed.
+    pub previous_voters: Option<Vec<NodeId>>,
     /// The voters and the learners.
     pub members: BTreeMap<NodeId, QuorumMember>,
 }

@@ -12,7 +12,7 @@ fn append(log: &mut PartitionLog, records: u64, padding: usize) {
     log.append(&[batch(log.log_end(), records, padding)]).unwrap();
 }
 
-/// A sync covers the appends that have asked for one before it begins, and no others.
+/// A sync covers the appends that have asked for one before it begins, and no others. The same thread runs the next one.
 #[test]
 fn a_waiting_sync_covers_later_requests() {
     let (_, mut log) = start();
@@ -22,8 +22,15 @@ fn a_waiting_sync_covers_later_requests() {
     assert!(log.detach_sync().is_none() && log.is_syncing());
     append(&mut log, 1, 0);
     assert!(!log.is_syncing() && log.take_detached_syncs().is_ok() && log.synced_end() == Offset::ZERO);
-    assert!(sync.run() && log.take_detached_syncs().is_ok());
-    assert_eq!(log.synced_end().get(), 2);
+    let mut ends = Vec::new();
+    sync.run(|_| {
+        log.take_detached_syncs().unwrap();
+        ends.push(log.synced_end().get());
+        assert!(ends.len() > 1 || log.detach_sync().is_none());
+    });
+    assert_eq!(ends, [2, 3]);
+    append(&mut log, 1, 0);
+    assert!(log.detach_sync().is_some());
 }
 
 /// After a detached sync has failed, the log's own sync fails too, although the system would report no error again.
@@ -33,7 +40,7 @@ fn a_failure_reaches_the_next_sync() {
     append(&mut log, 1, 0);
     let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
     disk.set_plan(FaultPlan { failures: vec![failure], seed: 1, ..FaultPlan::default() });
-    assert!(!log.detach_sync().unwrap().run());
+    log.detach_sync().unwrap().run(|time| assert_eq!(time, None));
     assert!(disk.length(&log.directory().join("sync-failed")).is_ok());
     assert!(log.sync().is_err() && log.synced_end() == Offset::ZERO);
 }

@@ -25,7 +25,7 @@ const BATCHES: u32 = 10_000;
 /// Fills one partition with keys and another with producers, then restarts the node with and without the files about them.
 pub(crate) async fn measure() -> anyhow::Result<Other> {
     let data = tempfile::tempdir()?;
-    let node = Process::start(data.path())?;
+    let node = Process::start_measured(data.path(), &[])?;
     create_topic(node.address(), "keys", 1)?;
     create_topic(node.address(), "producers", 1)?;
     let mut figure = format!("{} MiB resident before", resident_mib(node.id())?);
@@ -75,7 +75,7 @@ async fn fill_producers(node: &Process) -> anyhow::Result<()> {
 
 fn start(data: &Path) -> anyhow::Result<(Process, Duration)> {
     let begun = Instant::now();
-    Ok((Process::start(data)?, begun.elapsed()))
+    Ok((Process::start_measured(data, &[])?, begun.elapsed()))
 }
 
 fn stop(node: Process) -> anyhow::Result<()> {

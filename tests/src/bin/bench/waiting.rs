@@ -25,7 +25,7 @@ pub(crate) struct Other {
 pub(crate) async fn measure(duration: Duration) -> anyhow::Result<Vec<Other>> {
     let mut figures = long_polls(duration).await?;
     let data = tempfile::tempdir()?;
-    let node = Process::start(data.path())?;
+    let node = Process::start_measured(data.path(), &[])?;
     create_topic(node.address(), "many", 100)?;
     let figure = format!("{} MiB resident", resident_mib(node.id())?);
     figures.push(Other { what: "idle node with 100 partitions".to_owned(), figure, goal: "below 60 MiB" });
@@ -35,7 +35,7 @@ pub(crate) async fn measure(duration: Duration) -> anyhow::Result<Vec<Other>> {
 async fn long_polls(duration: Duration) -> anyhow::Result<Vec<Other>> {
     const WAITING: u32 = 10_000;
     let data = tempfile::tempdir()?;
-    let node = Process::start(data.path())?;
+    let node = Process::start_measured(data.path(), &[])?;
     create_topic(node.address(), "idle", 1)?;
     create_topic(node.address(), "live", 1)?;
     let late = wake_ups(node.address()).await?;

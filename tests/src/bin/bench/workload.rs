@@ -65,7 +65,7 @@ struct Processes {
 impl Processes {
     fn start() -> anyhow::Result<Self> {
         let data = tempfile::tempdir()?;
-        Ok(Self { node: Process::start(&data.path().join("node"))?, bare: Bare::start()?, peers: Vec::new(), data })
+        Ok(Self { node: Process::start_measured(&data.path().join("node"), &[])?, bare: Bare::start()?, peers: Vec::new(), data })
     }
 
     fn load(address: SocketAddr, requests: Vec<Vec<u8>>, connections: usize) -> Load {

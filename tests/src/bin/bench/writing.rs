@@ -23,7 +23,7 @@ pub(crate) async fn measure(duration: Duration) -> anyhow::Result<Vec<Other>> {
 
 async fn syncs(duration: Duration) -> anyhow::Result<Vec<Other>> {
     let data = tempfile::tempdir()?;
-    let node = Process::start(data.path())?;
+    let node = Process::start_measured(data.path(), &[])?;
     create_topic(node.address(), "bench", 1)?;
     let mut figures = Vec::new();
     for connections in [1, 16, 256] {
@@ -55,7 +55,7 @@ async fn deletion(duration: Duration) -> anyhow::Result<Other> {
     const ROUNDS: usize = 3;
     const SEGMENT_BYTES: usize = 1 << 30;
     let data = tempfile::tempdir()?;
-    let node = Process::start(data.path())?;
+    let node = Process::start_measured(data.path(), &[])?;
     let config = format!(r#"{{"durability":"replicated","segment.bytes":"{SEGMENT_BYTES}"}}"#);
     create(node.address(), &format!(r#"{{"name":"old","partitions":1,"config":{config}}}"#))?;
     create_topic(node.address(), "live", 1)?;

@@ -51,7 +51,7 @@ impl Server {
         let child = match kind {
             Kind::Tidegate | Kind::Batched => {
                 // Few partitions leave more open files to connections.
-                let node = Process::start_in(data.path(), &[], &[("TIDEGATE_LIMIT_PARTITIONS", "100")])?;
+                let node = Process::start_measured(data.path(), &[("TIDEGATE_LIMIT_PARTITIONS", "100")])?;
                 Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address())?;
                 return Ok(Self { kind, address: node.address(), process: node.id(), child: None, _node: Some(node), _data: data });
             }

@@ -21,10 +21,13 @@ impl RaftQuorum {
             let matched_index = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?).map(|entry| entry.index);
             (NodeId::new(*id), QuorumMember { peer_address: member.peer_address.clone(), store_id: member.store_id, matched_index })
         };
+        let configs = membership.get_joint_config();
+        let of_change = |place: usize| (configs.len() > 1).then(|| configs[place].iter().copied().map(NodeId::new).collect());
         QuorumMembership {
             voters: membership.voter_ids().map(NodeId::new).collect(),
             learners: membership.learner_ids().map(NodeId::new).collect(),
-            next_voters: membership.get_joint_config().get(1).map(|next| next.iter().copied().map(NodeId::new).collect()),
+            next_voters: of_change(1),
+            previous_voters: of_change(0),
             members: membership.nodes().map(member).collect(),
         }
     }
