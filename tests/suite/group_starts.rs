@@ -164,9 +164,14 @@ fn offsets_can_be_set_for_some_partitions() {
     assert_eq!(places(&member.poll(25_000)), ["orders-0@1", "orders-0@2"]);
 }
 
+/// Replays and empties the journal of a node that does not run.
+pub(crate) fn empty_journal(data: &std::path::Path) {
+    Store::open(Arc::new(RealIo), data, NodeId::new(1), uuid::Uuid::nil()).unwrap();
+}
+
 /// Flips a bit in the first segment of a partition, within `text`. The journal is emptied first, because a start would mend the segment.
 pub(crate) fn damage(data: &std::path::Path, partition: &str, text: &str) {
-    drop(Store::open(Arc::new(RealIo), data, NodeId::new(1), uuid::Uuid::nil()).unwrap());
+    empty_journal(data);
     let path = data.join(partition).join("00000000000000000000.log");
     let mut bytes = std::fs::read(&path).unwrap();
     let at = bytes.windows(text.len()).position(|bytes| bytes == text.as_bytes()).unwrap();

@@ -42,8 +42,8 @@ impl SyncGate {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Asks for a sync up to `end`, which is written. Returns true if the caller has to call [`SyncGate::sync_requested`] until that returns
-    /// false; otherwise another thread does.
+    /// Asks for a sync up to `end`, which is written. Returns true if the caller has to call [`SyncGate::sync_requested`] until that
+    /// returns false; otherwise another thread does.
     pub(crate) fn request(&self, end: SegmentEnd) -> bool {
         let mut state = self.state();
         state.requested = Some(end);
