@@ -139,6 +139,22 @@ fn a_crash_at_every_step_of_a_replay_loses_nothing() {
     }
 }
 
+/// A start may be killed after it has emptied the journal and before that is durable. A truncation after the next start still holds.
+#[test]
+fn an_emptied_journal_stays_empty() {
+    let before = after_power_cut();
+    let whole = before.after_crash(Crash::KeepAll);
+    open_store(&whole).unwrap();
+    for step in 0..whole.steps() {
+        let disk = before.after_crash(Crash::KeepAll);
+        disk.set_plan(FaultPlan { cut_at: Some(step), ..FaultPlan::default() });
+        let _ = open_store(&disk);
+        let disk = disk.after_crash(Crash::Kill);
+        open_log(&open_store(&disk).unwrap(), 0).unwrap().truncate_to(Offset::ZERO).unwrap();
+        assert_eq!(records_after(&disk, Crash::LoseAll), [0, 3, 3], "step {step}");
+    }
+}
+
 /// If a sync of the journal fails, the pool syncs the segments: no append fails, and none is lost. The journal opens again later.
 #[test]
 fn a_failed_sync_of_the_journal_fails_no_append() {
