@@ -52,8 +52,7 @@ async fn damaged_files_are_repaired() {
     fill(&node, "rotten").await;
     fill(&node, "fresh").await;
     node.kill().unwrap();
-    // A start would mend the segment from the journal.
-    crate::group_starts::empty_journal(data);
+    crate::group_starts::empty_journal(data); // A start would mend the segment from it.
 
     // The middle of the value of record 25.
     let path = first_log(data, "rotten");
