@@ -98,11 +98,11 @@ bench-replicas: setup ## Measure one replica against three, and forwarded reques
 	$(CARGO) build $(SAME) --bins
 	@exec tests/bench-replicas.sh $(BIN)/tidegate
 
-bench-journal: setup ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path/to/older/tidegate PEER=path/to/durable-streams-server ROUNDS=3)
+bench-journal: setup ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
 	@$(CARGO) build $(SAME) --bin tidegate
 	@exec tests/bench-journal.sh $(BIN)/tidegate
 
-bench-journal-nodes: setup ## Measure the journal on three nodes, at a start after a kill, and beside Kafka with KAFKA_HOME (ARGS="replicas start kafka" ROUNDS=2)
+bench-journal-nodes: setup ## Measure the journal in a cluster, at a start, and beside Kafka (ARGS="replicas start kafka" KAFKA_HOME=…)
 	$(CARGO) build $(SAME) --bins
 	@exec tests/bench-journal-nodes.sh $(BIN)/tidegate $(ARGS)
 

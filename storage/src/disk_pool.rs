@@ -1,11 +1,10 @@
 //! The threads that write and sync, so that a slow disk does not block the runtime.
 //!
-//! ```text
-//!   submit ───────────────────────> a thread of the pool: the job
-//!   write_and_sync ─┬─ slow write ─> a thread of the pool: write ─┬─ large ─> sync of the segment ──────────────────┬─> done
-//!                   │                                             └─ small ─┐                     ^ full or failed  │
-//!                   └─ quick write ─> the journal's thread: all writes that wait, then one sync of the journal ─────┘
-//! ```
+//! | append | written by | made durable by |
+//! |---|---|---|
+//! | small | the journal's thread | one sync of the journal for all appends that wait |
+//! | small, but with a roll, a new epoch or compression | a thread of the pool | the same |
+//! | large, or the journal takes no appends | a thread of the pool | a sync of its segment |
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
@@ -31,7 +30,7 @@ pub enum WriteMode {
     /// A thread of the pool runs the write.
     Plain,
     /// As `Plain`, but the log may come back before its segment is synced, so that the next write runs during the sync. The function is
-    /// called when [`PartitionLog::take_detached_syncs`] has news.
+    /// called after each such sync; [`PartitionLog::take_detached_syncs`] gets the result.
     Overlapped(Box<dyn Fn() + Send>),
 }
 
