@@ -19,6 +19,7 @@
 //! | [`connection`] | one HTTP connection: time limits, `sendfile`, upgrades |
 //! | [`peer`] | calls between nodes: their listener and their transport |
 //! | [`middleware`] | what applies to every request and response |
+//! | [`auth`] | credentials, the right that each route needs, audit events |
 //! | [`routes`] | handlers, each with its entry in the OpenAPI document |
 //! | [`shortcut`] | produces that reach their handlers without the router |
 //! | [`request`] | reading paths, queries and bodies |
@@ -34,6 +35,7 @@
 //! | [`openapi`] | the OpenAPI document, generated from the routes |
 //! | [`state`] | what all handlers share |
 
+mod auth;
 pub mod connection;
 pub mod error;
 mod filter;
@@ -58,7 +60,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{MatchedPath, State};
+use axum::extract::MatchedPath;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
 use axum::response::IntoResponse;
@@ -71,7 +73,7 @@ use middleware::MiddlewareLayer;
 
 pub use error::ApiError;
 pub use listener::listen;
-pub use state::{ApiConfig, ApiState, RenderMetrics};
+pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};
 
 /// The server of all routes, with the middleware around them.
 fn http_server(state: &ApiState) -> HttpServer {
@@ -87,7 +89,7 @@ fn http_server(state: &ApiState) -> HttpServer {
         .merge(routes::console::router())
         .route("/asyncapi.json", axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], openapi::async_api_json())))
         .merge(routes::health::defaults_of_load_balancers())
-        .fallback(async |state: State<ApiState>, method: Method, uri: Uri| {
+        .fallback(async |state: ApiState, method: Method, uri: Uri| {
             if method == Method::OPTIONS && uri.path() == "*" {
                 return routes::health::ask_readiness(state).await.map(IntoResponse::into_response);
             }

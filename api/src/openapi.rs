@@ -20,7 +20,7 @@ use crate::state::ApiState;
 #[openapi(
     info(
         title = "Tidegate",
-        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster answers any request. Two request headers apply to all operations. `Metadata-Version` repeats that header of an earlier response, and makes the node wait until it has this version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.",
+        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster answers any request. Two request headers apply to all operations. `Metadata-Version` repeats that header of an earlier response, and makes the node wait until it has this version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation needs the right that its `x-tidegate-access` names.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     tags(
@@ -30,6 +30,7 @@ use crate::state::ApiState;
         (name = "live", description = "Follow topics as they are written: server-sent events, NDJSON and WebSocket"),
         (name = "producers", description = "Producer ids and epochs: a producer can repeat requests without writing records twice"),
         (name = "cluster", description = "Nodes, the metadata quorum, leaders and replicas of partitions, configs and limits"),
+        (name = "security", description = "Users, API keys, tokens, ACLs and quotas"),
         (name = "stats", description = "Sizes, rates and lag, now and in the last hour"),
         (name = "kafka-rest", description = "Produce records with senders that are made for the Kafka REST proxy, version 2"),
         (name = "health", description = "Health checks, metrics and the OpenAPI document"),
@@ -67,6 +68,9 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .merge(routes::quorum::router())
         .merge(routes::reassignments::router())
         .merge(routes::elections::router())
+        .merge(routes::tokens::router())
+        .merge(routes::users::router())
+        .merge(routes::acls::router())
         .merge(routes::stats::router())
         .merge(routes::limits::router())
         .merge(routes::kafka_rest::router())

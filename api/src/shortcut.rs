@@ -7,7 +7,7 @@ use std::convert::Infallible;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::CONNECTION;
 use axum::http::{Method, Version};
 use axum::response::{IntoResponse, Response};
@@ -25,10 +25,11 @@ use crate::state::ApiState;
 
 /// The shortcut to `produceRaw`, `produceRecords` and `produceToPartition`.
 pub(crate) fn to_produces(state: ApiState, middleware: MiddlewareLayer) -> Shortcut {
-    Arc::new(move |request| match Produce::of(&request) {
+    Arc::new(move |request, client| match Produce::of(&request) {
         Some(produce) => {
-            let template = Some(produce.template());
-            ControlFlow::Break(middleware.around(request, template, |request| produce.call(State(state.clone()), request).map(respond)))
+            let (template, state) = (Some(produce.template()), state.clone());
+            let handle = |request, caller| produce.call(state.for_caller(caller), request).map(respond);
+            ControlFlow::Break(middleware.around(request, template, client, handle))
         }
         None => ControlFlow::Continue(request),
     })
@@ -76,7 +77,7 @@ impl Produce {
         }
     }
 
-    fn call(self, state: State<ApiState>, request: Request) -> BoxFuture<'static, Result<Response, ApiError>> {
+    fn call(self, state: ApiState, request: Request) -> BoxFuture<'static, Result<Response, ApiError>> {
         match self {
             Self::Raw(path, query) => Box::pin(produce_raw(state, path, Query(query), request)),
             Self::Records(path, query) => Box::pin(produce_records(state, path, Query(query), request)),

@@ -1,10 +1,14 @@
 //! The state that all handlers share: the gateway, as soon as the node has started, and the configuration of the API.
 
+use std::convert::Infallible;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
+use axum::extract::FromRequestParts;
+use axum::http::request::Parts;
+use tidegate_cluster::security::CredentialFault;
 use tidegate_cluster::{Gateway, GroupStats};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, Limits};
@@ -18,11 +22,22 @@ pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats) -> String + S
 /// The most pairs of group and topic with series of their own in the metrics. Prometheus keeps all series in memory.
 const LISTED_GROUPS_MAX: usize = 1_000;
 
+/// The configuration of a node that needs credentials.
+#[derive(Debug, Clone)]
+pub struct AuthConfig {
+    /// The name of the cookie that holds a token.
+    pub cookie_name: String,
+    /// Other sites whose pages may use the credentials that browsers add by themselves: the cookie, `Basic` and certificates.
+    pub cookie_origins: Vec<String>,
+}
+
 /// Configuration of the API.
 #[derive(Clone)]
 pub struct ApiConfig {
     /// Limits on what clients send and hold.
     pub limits: Limits,
+    /// `None` if the node needs no credentials. Then every caller may do everything.
+    pub auth: Option<AuthConfig>,
     /// Other sites whose pages may call the node (`https://app.example.com`); `*` allows all. If empty, CORS is off.
     pub cors_origins: Vec<String>,
     /// The addresses (`host:port`) that clients are told to use.
@@ -50,6 +65,7 @@ impl Default for ApiConfig {
     fn default() -> Self {
         Self {
             limits: Limits::default(),
+            auth: None,
             cors_origins: Vec::new(),
             own_hosts: Vec::new(),
             allowed_hosts: Vec::new(),
@@ -76,10 +92,20 @@ impl fmt::Debug for ApiConfig {
     }
 }
 
-/// The state of all handlers. Cheap to clone; clones are the same state.
+/// The state of all handlers, and the caller of one request. Cheap to clone; clones are the same state.
 #[derive(Debug, Clone)]
 pub struct ApiState {
     inner: Arc<Inner>,
+    caller: Option<Gateway>,
+}
+
+/// Handlers take the state as an argument. That of axum's `State` has no caller.
+impl FromRequestParts<Self> for ApiState {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(parts: &mut Parts, state: &Self) -> Result<Self, Infallible> {
+        Ok(parts.extensions.get::<Self>().unwrap_or(state).clone())
+    }
 }
 
 #[derive(Debug)]
@@ -103,10 +129,16 @@ impl ApiState {
                 closing: AtomicBool::new(false),
                 live: LiveCache::new(),
             }),
+            caller: None,
         }
     }
 
-    /// Ends the start. From now on requests are processed.
+    /// The state for a request of this caller.
+    pub(crate) fn for_caller(self, caller: Option<Gateway>) -> Self {
+        Self { caller, ..self }
+    }
+
+    /// Ends the start. From now on requests are processed. `gateway` is that of a trusted caller.
     ///
     /// # Panics
     /// If it is called twice.
@@ -114,23 +146,41 @@ impl ApiState {
         assert!(self.inner.gateway.set(gateway).is_ok(), "the gateway is set once");
     }
 
-    /// The gateway to the cluster.
+    /// The gateway of the request's caller.
+    ///
+    /// # Errors
+    /// 503 `starting` before [`ApiState::set_gateway`], 503 `draining` during a shutdown, 401 `unauthenticated` without a caller.
+    pub fn gateway(&self) -> Result<&Gateway, ApiError> {
+        self.node()?;
+        self.gateway_of_admitted()
+    }
+
+    /// The caller's gateway for a request that was accepted before a shutdown. Such requests are completed.
+    ///
+    /// # Errors
+    /// 503 `starting` before [`ApiState::set_gateway`], 401 `unauthenticated` without a caller.
+    pub(crate) fn gateway_of_admitted(&self) -> Result<&Gateway, ApiError> {
+        match (&self.caller, self.node_of_admitted()?) {
+            (Some(caller), _) => Ok(caller),
+            (None, node) if self.inner.config.auth.is_none() => Ok(node),
+            (None, _) => Err(CredentialFault::Missing.into()),
+        }
+    }
+
+    /// The trusted gateway, for the node's own concerns: its health, its memory, verifying credentials.
     ///
     /// # Errors
     /// 503 `starting` before [`ApiState::set_gateway`], 503 `draining` during a shutdown.
-    pub fn gateway(&self) -> Result<&Gateway, ApiError> {
-        let gateway = self.gateway_of_admitted()?;
+    pub(crate) fn node(&self) -> Result<&Gateway, ApiError> {
+        let gateway = self.node_of_admitted()?;
         if gateway.is_draining() {
             return Err(ApiError::new(ErrorCode::Draining, "the node is stopping"));
         }
         Ok(gateway)
     }
 
-    /// The gateway for a request that was accepted before a shutdown. Such requests are completed.
-    ///
-    /// # Errors
-    /// 503 `starting` before [`ApiState::set_gateway`].
-    pub(crate) fn gateway_of_admitted(&self) -> Result<&Gateway, ApiError> {
+    /// As [`ApiState::node`], also during a shutdown.
+    pub(crate) fn node_of_admitted(&self) -> Result<&Gateway, ApiError> {
         self.inner.gateway.get().ok_or_else(|| {
             let reason = self.inner.waits_for.lock().unwrap_or_else(PoisonError::into_inner);
             let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
@@ -138,7 +188,7 @@ impl ApiState {
         })
     }
 
-    /// The gateway; `None` while the node starts.
+    /// The trusted gateway; `None` while the node starts.
     pub(crate) fn started(&self) -> Option<&Gateway> {
         self.inner.gateway.get()
     }

@@ -31,6 +31,10 @@ use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::rates::RateHistory;
+use crate::security::audit::AuditQueue;
+use crate::security::caller::Context;
+use crate::security::password::PasswordChecks;
+use crate::security::quota::Meters;
 use crate::subscription::{FetchContext, KeyIndexes};
 
 /// The parts of a broker. Nothing else may write to the store while the broker runs.
@@ -81,6 +85,9 @@ struct Inner {
     groups: Groups,
     key_indexes: KeyIndexes,
     rates: Mutex<RateHistory>,
+    meters: Meters,
+    password_checks: PasswordChecks,
+    audit_queue: AuditQueue,
 }
 
 impl Broker {
@@ -119,6 +126,9 @@ impl Broker {
             groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
             key_indexes: KeyIndexes::new(),
             rates: Mutex::default(),
+            meters: Meters::default(),
+            password_checks: PasswordChecks::default(),
+            audit_queue: AuditQueue::default(),
             producer_ids: ProducerIds::new(Arc::clone(&quorum)),
             quorum,
             controller,
@@ -290,6 +300,20 @@ impl Broker {
     /// The last hour of rates.
     pub(crate) fn rates(&self) -> MutexGuard<'_, RateHistory> {
         self.inner.rates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Passes the current accounts to `check`. No metadata is published until it returns.
+    pub(crate) fn with_accounts<T>(&self, check: impl FnOnce(Context<'_>) -> T) -> T {
+        let Inner { metadata, config, meters, clock, .. } = &*self.inner;
+        check(Context { accounts: &metadata.borrow().image.accounts, super_users: &config.super_users, meters, clock: clock.as_ref() })
+    }
+
+    pub(crate) fn password_checks(&self) -> &PasswordChecks {
+        &self.inner.password_checks
+    }
+
+    pub(crate) fn audit_queue(&self) -> &AuditQueue {
+        &self.inner.audit_queue
     }
 
     /// The producer ids that this node assigns.

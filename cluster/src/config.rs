@@ -6,6 +6,7 @@ use std::time::Duration;
 use tidegate_types::{Limits, NodeId};
 
 use crate::metadata::node::Roles;
+use crate::principal::Principal;
 
 /// What the broker needs to know of its node.
 #[derive(Debug, Clone)]
@@ -24,6 +25,8 @@ pub struct BrokerConfig {
     pub roles: Roles,
     /// Its rack, if it has one.
     pub rack: Option<String>,
+    /// The users and groups to which no ACL applies.
+    pub super_users: Vec<Principal>,
     /// Threads that write and sync.
     pub disk_threads: usize,
     /// The size of the journal in bytes; 0 means none (`journal.bytes`).

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use crate::cursor::InvalidCursor;
 use crate::groups::{CommitError, MemberError};
+use crate::security::{AccessError, CredentialFault};
 use tidegate_types::{BatchError, ErrorCode, NodeId, Offset, PartitionIndex, TopicName};
 
 /// One broken rule of a request: which field, and why.
@@ -186,6 +187,9 @@ pub enum Error {
     /// The cursor of a member cannot be used.
     #[error(transparent)]
     Cursor(#[from] InvalidCursor),
+    /// The caller is refused.
+    #[error(transparent)]
+    Access(#[from] AccessError),
     /// The metadata quorum did not decide in time; it may still do so.
     #[error("the metadata quorum did not answer: {0}")]
     Quorum(String),
@@ -205,6 +209,12 @@ pub enum Error {
 impl From<tidegate_storage::Error> for Error {
     fn from(error: tidegate_storage::Error) -> Self {
         Self::Storage(Arc::new(error))
+    }
+}
+
+impl From<CredentialFault> for Error {
+    fn from(fault: CredentialFault) -> Self {
+        Self::Access(fault.into())
     }
 }
 
@@ -249,6 +259,7 @@ impl Error {
             Self::Commit(CommitError::OffsetChanged { .. }) => ErrorCode::OffsetChanged,
             Self::Commit(CommitError::NotAssigned { .. }) => ErrorCode::PartitionNotAssigned,
             Self::Cursor(_) => ErrorCode::InvalidCursor,
+            Self::Access(error) => error.code(),
             Self::Quorum(_) => ErrorCode::MetadataUnavailable,
             Self::OnLeader { code, .. } => *code,
             Self::Internal(_) => ErrorCode::Internal,

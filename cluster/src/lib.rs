@@ -6,6 +6,7 @@
 //! |---|---|
 //! | [`gateway`] | the entry for protocols: topics, producing, reading |
 //! | [`broker`] | the state of a running node |
+//! | [`security`] | accounts, and who may do what |
 //! | [`admission`] | how many bytes may be under way |
 //! | [`metadata`] | topics, nodes and configs, replicated by Raft |
 //! | [`controller`] | joining a cluster, heartbeats, and the duties of the controller |
@@ -42,6 +43,7 @@ pub mod peer;
 pub mod peer_service;
 pub mod principal;
 pub mod rates;
+pub mod security;
 pub mod subscription;
 
 pub use admission::{Admission, Permit};
@@ -61,7 +63,7 @@ pub use gateway::{
     RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription,
     TopicOverview, TopicStats, Work,
 };
-pub use gateway::{ElectionOutcome, NewMove, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription};
+pub use gateway::{ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription};
 pub use groups::assignor::Assignor;
 pub use groups::{
     CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,

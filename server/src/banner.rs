@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+const CURL: &str = "curl -H \"Authorization: Bearer $TIDEGATE_TOKEN\"";
+
 /// Returns three commands for a shell: create a topic, write a record, read it. They can be repeated.
 pub fn curl_lines(base_url: &str) -> [String; 3] {
     [
@@ -11,12 +13,36 @@ pub fn curl_lines(base_url: &str) -> [String; 3] {
     ]
 }
 
+/// What the text says about credentials.
+#[derive(Debug, Clone, Copy)]
+pub enum Credentials<'k> {
+    /// The node needs none.
+    None,
+    /// The node needs them, and they exist already.
+    Existing,
+    /// This start has made the administrator's key.
+    New(&'k str),
+}
+
 /// Returns the whole text.
-pub fn text(version: &str, data_dir: &Path, base_url: &str) -> String {
-    let [create, produce, fetch] = curl_lines(base_url);
+pub fn text(version: &str, data_dir: &Path, base_url: &str, credentials: Credentials<'_>) -> String {
+    let (note, curl) = match credentials {
+        Credentials::None => (String::new(), "curl"),
+        Credentials::Existing => {
+            ("Requests need a token in TIDEGATE_TOKEN; `tidegate login` keeps one for the commands.\n\n".to_owned(), CURL)
+        }
+        Credentials::New(key) => {
+            let file = crate::first_key::path(data_dir);
+            (
+                format!("The API key of the user admin is shown once, and kept in {}:\n  export TIDEGATE_TOKEN={key}\n\n", file.display()),
+                CURL,
+            )
+        }
+    };
+    let [create, produce, fetch] = curl_lines(base_url).map(|line| line.replacen("curl", curl, 1));
     let data_dir = data_dir.display();
     format!(
         "tidegate {version} is ready\n  address  {base_url}\n  data     {data_dir}\n  console  {base_url}/console/\n  docs     {base_url}/docs\n\n\
-         Make a topic, write a record, read it back:\n  {create}\n  {produce}\n  {fetch}\n\nCtrl-C stops it; what was acknowledged stays.\n"
+         {note}Make a topic, write a record, read it back:\n  {create}\n  {produce}\n  {fetch}\n\nCtrl-C stops it; what was acknowledged stays.\n"
     )
 }

@@ -15,6 +15,7 @@
 //! `PEER://` is the listener for other nodes. `advertised.listeners` has the addresses that the node gives to clients and other nodes.
 
 mod address;
+mod auth;
 mod definition;
 mod peers;
 mod properties;
@@ -31,6 +32,7 @@ use tidegate_types::{ClusterId, Limits, NodeId};
 
 pub use address::Address;
 use address::Listeners;
+pub use auth::AccessConfig;
 pub use definition::{DEFINITIONS, Definition, Kind};
 pub use peers::{PeerConfig, Secret};
 pub use setting::{ClusterSetting, Setting, Source};
@@ -55,6 +57,8 @@ pub struct Config {
     pub listener: Address,
     /// The address that clients are told to use; `None` means the listener's.
     pub advertised: Option<Address>,
+    /// Who may call the node.
+    pub access: AccessConfig,
     /// How the node talks to other nodes; `None` if it is alone.
     pub peers: Option<PeerConfig>,
     /// What the node does.
@@ -128,11 +132,7 @@ impl Config {
         let values = Values { by_name: settings.iter().map(|s| (s.definition.name, s.value.as_str())).collect() };
         let (listener, advertised, data_dir) = (client_listener(&values), advertised(&values), data_dir(&values));
         let limits = values.limits();
-        let mut problems = Vec::new();
-        let insecure = values.text("insecure.listen") == "true";
-        for outcome in [check_exposure(&listener, insecure), check_limits(&limits)] {
-            problems.extend(outcome.err());
-        }
+        let mut problems = Vec::from_iter(check_limits(&limits).err());
         let (peers, roles, cluster_id) = (PeerConfig::of(&values), peers::roles(&values), peers::cluster_id(&values));
         let (Ok(listener), Ok(advertised), Ok(data_dir), Ok(peers), Ok(roles), Ok(cluster_id), true) =
             (&listener, &advertised, &data_dir, &peers, &roles, &cluster_id, problems.is_empty())
@@ -145,6 +145,7 @@ impl Config {
         Ok(Self {
             node_id: NodeId::new(values.number("node.id")),
             listener: listener.clone(),
+            access: AccessConfig::of(&values, listener, peers.as_ref()).map_err(|problem| ConfigError { problems: vec![problem] })?,
             advertised: advertised.clone(),
             peers: peers.clone(),
             roles: *roles,
@@ -194,17 +195,6 @@ fn data_dir(values: &Values<'_>) -> Result<PathBuf, String> {
         [one] => Ok(PathBuf::from(one)),
         [] => Err("log.dirs: a node needs a data directory".to_owned()),
         [_, _, ..] => Err("log.dirs: a node has one data directory in this version; give one path".to_owned()),
-    }
-}
-
-/// There are no accounts yet, so a listener that other machines can reach needs an explicit permission.
-fn check_exposure(listener: &Result<Address, String>, insecure: bool) -> Result<(), String> {
-    match listener {
-        Ok(address) if !address.is_loopback() && !insecure => Err(format!(
-            "listeners: {address} is open to other machines, and there are no accounts yet: whoever reaches it may read, write and delete \
-             everything. If that is meant, say --insecure-listen (insecure.listen=true)"
-        )),
-        _ => Ok(()),
     }
 }
 

@@ -20,6 +20,7 @@
 pub mod banner;
 pub mod commands;
 pub mod config;
+pub mod first_key;
 mod membership;
 pub mod node;
 pub mod notify;

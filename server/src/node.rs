@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use tidegate_api::{ApiConfig, ApiState, listen};
 use tidegate_cluster::broker::BrokerParts;
+use tidegate_cluster::security::TokenSecret;
 use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, MENDING_BACKOFF, Principal};
 use tidegate_storage::Store;
 use tidegate_storage::directory_check::{check_place, is_open_to_others, make_metadata_directory};
@@ -25,7 +26,7 @@ use crate::config::{Address, ClusterSetting, Config};
 use crate::membership::Membership;
 pub use crate::start::StartError;
 use crate::start::{advertised_address, off_runtime, random_uuid};
-use crate::{open_files, telemetry};
+use crate::{first_key, open_files, telemetry};
 
 /// The files of the web console, as `build.rs` lists them.
 const CONSOLE: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
@@ -74,6 +75,9 @@ pub struct Node {
     membership: Membership,
     serving: Serving,
     sampling: JoinHandle<()>,
+    /// The task that writes the audit topic, and what stops it.
+    auditing: (JoinHandle<()>, oneshot::Sender<()>),
+    first_key: Option<TokenSecret>,
 }
 
 impl Node {
@@ -105,6 +109,7 @@ impl Node {
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
         let state = ApiState::new(ApiConfig {
             limits: config.limits.clone(),
+            auth: config.access.auth.clone(),
             cors_origins: config.cors_origins.clone(),
             own_hosts: own_hosts(config, address),
             allowed_hosts: config.allowed_hosts.clone(),
@@ -142,6 +147,11 @@ impl Node {
         base_url(self.address)
     }
 
+    /// The administrator's API key, if this start has made it.
+    pub const fn first_key(&self) -> Option<&TokenSecret> {
+        self.first_key.as_ref()
+    }
+
     /// Waits until the cluster no longer accepts the node, because it was removed. Returns the reason.
     pub async fn until_refused(&self) -> String {
         self.membership.until_refused().await
@@ -151,6 +161,9 @@ impl Node {
     /// files.
     pub async fn stop(self) {
         self.broker.hand_over().await;
+        // A draining broker takes no records, so the audit events are written before. The task is never cancelled.
+        drop(self.auditing.1);
+        let _ = self.auditing.0.await;
         self.broker.drain();
         // The task ends with the drain.
         let _ = self.sampling.await;
@@ -174,10 +187,12 @@ impl Listening {
     pub async fn recover(self) -> Result<Node, StartError> {
         let Self { parts, store, state, serving } = self;
         match Box::pin(parts.open(store, &state)).await {
-            Ok((broker, membership)) => {
+            Ok((broker, membership, first_key)) => {
                 state.set_gateway(Gateway::new(&broker, Principal::ANONYMOUS));
                 let sampling = tokio::spawn(Gateway::new(&broker, Principal::NODE).sample_rates());
-                Ok(Node { address: parts.address, broker, membership, serving, sampling })
+                let (stop, stopped) = oneshot::channel();
+                let auditing = (tokio::spawn(Gateway::new(&broker, Principal::NODE).write_audit(async { _ = stopped.await })), stop);
+                Ok(Node { address: parts.address, broker, membership, serving, sampling, auditing, first_key })
             }
             Err(error) => {
                 serving.finish().await;
@@ -188,10 +203,10 @@ impl Listening {
 }
 
 impl Parts {
-    async fn open(&self, store: Store, state: &ApiState) -> Result<(Broker, Membership), StartError> {
+    async fn open(&self, store: Store, state: &ApiState) -> Result<(Broker, Membership, Option<TokenSecret>), StartError> {
         let membership = Membership::start(&self.config, &store).await?;
         match Box::pin(self.start_broker(store, &membership, state)).await {
-            Ok(broker) => Ok((broker, membership)),
+            Ok((broker, first_key)) => Ok((broker, membership, first_key)),
             Err(error) => {
                 membership.stop().await;
                 Err(error)
@@ -199,7 +214,12 @@ impl Parts {
         }
     }
 
-    async fn start_broker(&self, store: Store, membership: &Membership, state: &ApiState) -> Result<Broker, StartError> {
+    async fn start_broker(
+        &self,
+        store: Store,
+        membership: &Membership,
+        state: &ApiState,
+    ) -> Result<(Broker, Option<TokenSecret>), StartError> {
         membership.join(|reason| state.set_waiting(reason)).await?;
         let broker = Broker::start(BrokerParts {
             config: self.broker_config(membership.peer_address()),
@@ -212,7 +232,17 @@ impl Parts {
         let broker = broker.await?;
         membership.serve_partitions(&broker).await;
         self.warn_of_other_defaults(&broker);
-        Ok(broker)
+        let (node, access) = (Gateway::new(&broker, Principal::NODE), &self.config.access);
+        if access.auth.is_none() {
+            return Ok((broker, None));
+        }
+        match first_key::create(&node, &self.config.data_dir, access.recovers_admin).await {
+            Ok(key) => Ok((broker, key)),
+            Err(error) => {
+                broker.stop().await;
+                Err(error)
+            }
+        }
     }
 
     /// Logs a warning for each config of the cluster that differs from what this node was given, which is only used for a new cluster.
@@ -243,6 +273,7 @@ impl Parts {
             roles: self.config.roles,
             client_address: client_address(&self.config, self.address),
             rack: self.config.rack.clone(),
+            super_users: self.config.access.super_users.clone(),
             journal_bytes: self.config.journal_bytes,
             disk_threads: self.config.disk_threads,
             checkpoint_interval: CHECKPOINT_INTERVAL,

@@ -37,6 +37,12 @@ pub enum StartError {
     /// The process id could not be written.
     #[error("cannot write pid.file: {0}")]
     PidFile(io::Error),
+    /// The file of the first API key could not be read or written.
+    #[error("cannot keep the first API key in admin.token: {0}")]
+    FirstKey(io::Error),
+    /// The cluster cannot store accounts, for this reason.
+    #[error("clients need credentials, but the cluster cannot store accounts yet: {0}. Until then, start the node as before")]
+    NoAccounts(String),
     /// The broker could not be started.
     #[error(transparent)]
     Broker(#[from] tidegate_cluster::Error),

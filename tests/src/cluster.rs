@@ -53,6 +53,7 @@ impl TestNode {
         let listener = listen("127.0.0.1", 0).await?;
         let address = listener.local_addr()?;
         let config = BrokerConfig {
+            super_users: Vec::new(),
             node_id,
             limits: limits.clone(),
             cluster_config: std::collections::BTreeMap::new(),

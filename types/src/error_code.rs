@@ -92,6 +92,24 @@ error_codes! {
     /// The request names a host that the node does not know as its own. Refusing it prevents DNS rebinding.
     HostNotAllowed = "host-not-allowed", "Host not allowed", retryable: false, side_effects: None,
         advice: "Call the node by its address, or add the name to the node's `allowed.hosts`.";
+    /// The request has no valid credential. `reason` is `missing`, `invalid`, `expired` or `revoked`.
+    Unauthenticated = "unauthenticated", "Not authenticated", retryable: false, side_effects: None,
+        advice: "Send a valid token in `Authorization: Bearer`; `tidegate login` gets one.";
+    /// The caller lacks the right that `operation`, `resource_type` and `resource` name. The resource need not exist.
+    Forbidden = "forbidden", "Forbidden", retryable: false, side_effects: None,
+        advice: "Ask an administrator for the right. `tidegate acl check` says why it is missing.";
+    /// The caller has used up the quota that `quota` names.
+    QuotaExceeded = "quota-exceeded", "Quota exceeded", retryable: true, side_effects: None,
+        advice: "Repeat the request after `Retry-After`, and send less.";
+    /// The node cannot get the keys of the token's issuer, so it cannot tell whether the token is valid.
+    IssuerUnavailable = "issuer-unavailable", "Issuer unavailable", retryable: true, side_effects: None,
+        advice: "Repeat the request after `Retry-After`. The node's log says why the issuer does not answer.";
+    /// The user does not exist, or its name is invalid.
+    UserNotFound = "user-not-found", "No such user", retryable: false, side_effects: None,
+        advice: "Use a user that `/v1/security/users` lists.";
+    /// The token does not exist, or the caller may not revoke it.
+    TokenNotFound = "token-not-found", "No such token", retryable: false, side_effects: None,
+        advice: "Use the id of a token that `/v1/security/tokens` lists.";
     /// The path does not exist.
     RouteNotFound = "route-not-found", "No such path", retryable: false, side_effects: None,
         advice: "Compare the path with those in `/docs`.";

@@ -97,6 +97,8 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_in_flight_bytes", &[], Unit::Bytes, "Size of the requests and responses in progress; `limit.in.flight.bytes` is the limit."),
     gauge("tidegate_live_subscriptions", &[], Unit::Count, "Open subscriptions over WebSocket, server-sent events and NDJSON."),
     counter("tidegate_live_encoded_records_total", &[], Unit::Count, "Records that were encoded for subscriptions. Subscriptions at the same position share them."),
+    counter("tidegate_access_refusals_total", &[Label { name: "code", values: &["unauthenticated", "forbidden", "origin-not-allowed", "quota-exceeded"] }], Unit::Count, "Requests and frames that were refused for their credential, rights, origin or quota, on a node that needs credentials."),
+    counter("tidegate_audit_events_dropped_total", &[Label { name: "kind", values: &["change", "refusal", "token"] }], Unit::Count, "Events that were not written to the audit topic: refusals beyond 100 in a second, and events for which the topic was not available."),
     // Topics.
     counter("tidegate_topic_records_in_total", &[TOPIC], Unit::Count, "Records written to the topic since the node started."),
     counter("tidegate_topic_bytes_in_total", &[TOPIC], Unit::Bytes, "Bytes written to the topic since the node started, as stored."),

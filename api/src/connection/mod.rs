@@ -13,6 +13,7 @@
 //! limit and its double reach the middleware and are answered with a problem.
 
 mod activity;
+mod client;
 mod placeholders;
 mod sendfile;
 mod service;
@@ -36,6 +37,7 @@ use tokio::net::TcpStream;
 
 use self::activity::Activity;
 pub(crate) use self::activity::{IdleAllowed, RequestConnection};
+pub(crate) use self::client::Client;
 pub(crate) use self::placeholders::{PlaceholderBody, SendfileQueue};
 use self::service::HttpService;
 pub(crate) use self::service::Shortcut;
@@ -100,7 +102,14 @@ impl HttpServer {
             .keep_alive_interval(H2_PING_INTERVAL)
             .keep_alive_timeout(H2_PING_TIMEOUT);
         let head_timeout = Duration::from_millis(limits.head_timeout_ms);
-        Self { app, shortcut: Arc::new(ControlFlow::Continue), head_timeout, idle_timeout: IDLE_TIMEOUT, http1, http2 }
+        Self {
+            app,
+            shortcut: Arc::new(|request, _| ControlFlow::Continue(request)),
+            head_timeout,
+            idle_timeout: IDLE_TIMEOUT,
+            http1,
+            http2,
+        }
     }
 
     /// Offers each request to `shortcut` before the router gets it.
@@ -124,12 +133,13 @@ impl HttpServer {
         if prefix.is_empty() {
             return Ok(());
         }
+        let client = Arc::new(Client::new(stream.peer_addr()?.ip(), false, None));
         let activity = Arc::new(Activity::new(self.idle_timeout));
         let is_http2 = prefix.starts_with(H2_PREFACE_START);
         let head_timeout = (!is_http2).then_some(self.head_timeout);
         let socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(&activity), head_timeout);
         let (app, shortcut) = (self.app.clone(), Arc::clone(&self.shortcut));
-        let service = HttpService { app, shortcut, activity: Arc::clone(&activity), guard: guard.clone(), sendfile_queue: None };
+        let service = HttpService { app, shortcut, client, activity: Arc::clone(&activity), guard: guard.clone(), sendfile_queue: None };
         if is_http2 {
             drive(self.http2.serve_connection(socket, service), &activity, guard).await
         } else {

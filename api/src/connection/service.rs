@@ -20,12 +20,13 @@ use http_body::{Body as HttpBody, Frame, SizeHint};
 use hyper::body::Incoming;
 
 use super::activity::{Activity, BUSY, IDLE, RequestConnection, UPGRADED};
+use super::client::Client;
 use super::placeholders::{PlaceholderBody, SendfileQueue};
 use crate::listener::ConnectionGuard;
 use crate::response::stored_batches;
 
 /// Answers a request without the router, or returns it unchanged.
-pub(crate) type Shortcut = Arc<dyn Fn(Request<Body>) -> ControlFlow<Answer, Request<Body>> + Send + Sync>;
+pub(crate) type Shortcut = Arc<dyn Fn(Request<Body>, &Arc<Client>) -> ControlFlow<Answer, Request<Body>> + Send + Sync>;
 
 type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
@@ -33,6 +34,7 @@ type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 pub(super) struct HttpService {
     pub(super) app: Router,
     pub(super) shortcut: Shortcut,
+    pub(super) client: Arc<Client>,
     pub(super) activity: Arc<Activity>,
     pub(super) guard: ConnectionGuard,
     /// Takes stored batches that are sent by `sendfile`; `None` if the connection can only write bytes.
@@ -47,10 +49,11 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
     fn call(&self, request: Request<Incoming>) -> ResponseFuture {
         self.activity.set_phase(BUSY);
         let activity = Arc::clone(&self.activity);
-        let mut request = match (self.shortcut)(request.map(Body::new)) {
+        let mut request = match (self.shortcut)(request.map(Body::new), &self.client) {
             ControlFlow::Break(answer) => return ResponseFuture { response: Either::Left(answer), activity, sendfile_queue: None },
             ControlFlow::Continue(request) => request,
         };
+        request.extensions_mut().insert(Arc::clone(&self.client));
         if !request.body().is_end_stream() {
             request.extensions_mut().insert(RequestConnection(Arc::clone(&self.activity)));
         }

@@ -1,8 +1,10 @@
 //! Problems for the errors of the cluster.
 
 use axum::http::HeaderValue;
+use axum::http::header::{RETRY_AFTER, WWW_AUTHENTICATE};
 use serde_json::{Value, json};
 use tidegate_cluster::error::{Difference, RangeReason};
+use tidegate_cluster::security::{AccessError, CredentialFault};
 use tidegate_cluster::{CommitError, MemberError};
 use tidegate_types::suggest::nearest;
 use tidegate_types::{BatchError, Offset, cluster_config, topic_config};
@@ -37,6 +39,7 @@ impl From<tidegate_cluster::Error> for ApiError {
                 .with("earliest_offset", earliest.get())
                 .with("latest_offset", latest.get())
                 .with("reason", reason_name(reason)),
+            Error::Access(error) => access_extras(problem, error),
             Error::Batch(error) => batch_extras(problem, &error),
             Error::Overloaded { .. } | Error::LeaderUnavailable | Error::Draining | Error::WriteTimeout | Error::WriteOutcomeUnknown => {
                 problem
@@ -69,6 +72,35 @@ impl From<tidegate_cluster::Error> for ApiError {
             // Paths and messages of the operating system are for the log. Operators find them there by the request id.
             Error::Storage(_) | Error::OnLeader { .. } | Error::Internal(_) => Self::fault(problem.code(), problem.detail()),
         }
+    }
+}
+
+impl From<CredentialFault> for ApiError {
+    fn from(fault: CredentialFault) -> Self {
+        tidegate_cluster::Error::from(fault).into()
+    }
+}
+
+fn access_extras(problem: ApiError, error: AccessError) -> ApiError {
+    match error {
+        AccessError::Unauthenticated(fault) => {
+            // RFC 6750, section 3.
+            let challenge = match fault {
+                CredentialFault::Missing => r#"Bearer realm="tidegate""#,
+                _ => r#"Bearer realm="tidegate", error="invalid_token""#,
+            };
+            problem.with("reason", fault.as_str()).header(WWW_AUTHENTICATE, HeaderValue::from_static(challenge))
+        }
+        AccessError::Forbidden { right, name, .. } => problem
+            .with_some("operation", right.map(|(operation, _)| operation.as_str()))
+            .with_some("resource_type", right.map(|(_, resource_type)| resource_type.as_str()))
+            .with_some("resource", name),
+        AccessError::QuotaExceeded { quota, retry_after } => {
+            metrics::counter!("tidegate_access_refusals_total", "code" => problem.code().as_str()).increment(1);
+            let ms = u32::try_from(retry_after.as_millis()).unwrap_or(u32::MAX).saturating_add(1);
+            problem.with("quota", quota.as_str()).with("retry_after_ms", ms).header(RETRY_AFTER, HeaderValue::from(ms.div_ceil(1_000)))
+        }
+        AccessError::UserNotFound | AccessError::TokenNotFound => problem,
     }
 }
 

@@ -17,7 +17,8 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | ErrorCode::InvalidFrame
         | ErrorCode::UnknownField
         | ErrorCode::UnknownParameter => StatusCode::BAD_REQUEST,
-        ErrorCode::OriginNotAllowed | ErrorCode::HostNotAllowed => StatusCode::FORBIDDEN,
+        ErrorCode::Unauthenticated => StatusCode::UNAUTHORIZED,
+        ErrorCode::Forbidden | ErrorCode::OriginNotAllowed | ErrorCode::HostNotAllowed => StatusCode::FORBIDDEN,
         ErrorCode::RouteNotFound
         | ErrorCode::TopicNotFound
         | ErrorCode::PartitionNotFound
@@ -25,6 +26,8 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | ErrorCode::NodeNotFound
         | ErrorCode::ReassignmentNotFound
         | ErrorCode::GroupNotFound
+        | ErrorCode::UserNotFound
+        | ErrorCode::TokenNotFound
         | ErrorCode::UnknownMember => StatusCode::NOT_FOUND,
         ErrorCode::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
         ErrorCode::RequestTimeout => StatusCode::REQUEST_TIMEOUT,
@@ -46,7 +49,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         ErrorCode::HeadTooLarge => StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE,
         ErrorCode::UnsupportedMediaType | ErrorCode::UnsupportedContentEncoding => StatusCode::UNSUPPORTED_MEDIA_TYPE,
         ErrorCode::OffsetOutOfRange => StatusCode::RANGE_NOT_SATISFIABLE,
-        ErrorCode::TooManyInFlight => StatusCode::TOO_MANY_REQUESTS,
+        ErrorCode::TooManyInFlight | ErrorCode::QuotaExceeded => StatusCode::TOO_MANY_REQUESTS,
         ErrorCode::NotLeader => StatusCode::MISDIRECTED_REQUEST,
         ErrorCode::RecordRejected
         | ErrorCode::ValidationFailed
@@ -59,6 +62,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         ErrorCode::Starting
         | ErrorCode::Draining
         | ErrorCode::Overloaded
+        | ErrorCode::IssuerUnavailable
         | ErrorCode::LeaderUnavailable
         | ErrorCode::NotEnoughReplicas
         | ErrorCode::StorageFailed

@@ -156,6 +156,19 @@ impl Feed {
         Ok(())
     }
 
+    /// # Errors
+    /// 401 `unauthenticated` or 403 `forbidden` if the caller may not read all of the subscription any more.
+    pub(crate) fn check_rights(&self) -> Result<(), ApiError> {
+        let gateway = &self.reader.options.gateway;
+        Ok(match &self.origin {
+            Origin::Topic { name, .. } => gateway.authorize_reading([name.as_str()]),
+            Origin::Group(member) => {
+                let topics = (0..self.reader.positions().len()).map(|part| self.reader.log(part).id().topic.as_str());
+                gateway.authorize_member(member.group(), topics)
+            }
+        }?)
+    }
+
     pub(crate) fn member(&mut self) -> Option<&mut Member> {
         if let Origin::Group(member) = &mut self.origin { Some(member) } else { None }
     }
@@ -227,6 +240,8 @@ impl Feed {
                 (frames::encode(&AckedFrame { id, sub, cursor }, is_binary), id.map_or(Effect::None, Effect::Answered))
             }
             MemberEvent::Assign { epoch, add, revoke, deadline_ms } => {
+                // The rights may have changed since the logs were opened.
+                self.check_rights()?;
                 self.make_room()?;
                 let add = add.iter().map(|(at, next)| PartitionPosition::new(at, *next)).collect();
                 let (revoke, cursor) = (revoke.iter().map(PartitionName::from).collect(), self.cursor(deadline_ms.is_some()));

@@ -80,6 +80,10 @@ impl Member {
         }
     }
 
+    pub(super) fn group(&self) -> &tidegate_types::GroupId {
+        &self.path.group
+    }
+
     /// The time between two heartbeats, and between two pings.
     pub(crate) fn interval(&self) -> Duration {
         millis(self.subscription.session_timeout_ms) / 3

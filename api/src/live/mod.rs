@@ -23,6 +23,7 @@ pub(crate) mod frames;
 mod job;
 pub(crate) mod member;
 pub(crate) mod reader;
+pub(crate) mod rights;
 pub(crate) mod schemas;
 mod snapshot;
 pub(crate) mod start;

@@ -259,3 +259,11 @@ pub(crate) struct ReconnectFrame {
     #[schema(value_type = String)]
     pub(crate) reason: &'static str,
 }
+
+/// The socket's credential expires soon. The client sends `auth`; otherwise the socket closes with 4401.
+#[derive(Debug, Serialize, ToSchema)]
+#[serde(tag = "op", rename = "token_expiring")]
+pub(crate) struct TokenExpiringFrame {
+    /// The time that is left, in ms: a minute, or half of the time that the credential had.
+    pub(crate) in_ms: u32,
+}

@@ -1,4 +1,4 @@
-//! Protects a node without accounts from web pages: pages of other origins may only read, and the node answers only to names that can't
+//! Protects a node from web pages: pages of other origins may only read, and the node answers only to names that can't
 //! belong to another site.
 //!
 //! Any page on the web can make a browser send requests to `http://127.0.0.1:8080`. The browser then sends the page's `Origin`. If the
@@ -20,7 +20,7 @@ use std::net::IpAddr;
 use axum::extract::Request;
 use axum::http::header::{HOST, ORIGIN, UPGRADE};
 use axum::http::uri::Authority;
-use axum::http::{HeaderMap, Method, Version};
+use axum::http::{HeaderMap, Method, Uri, Version};
 use tidegate_types::ErrorCode;
 
 use super::cors::Cors;
@@ -81,6 +81,17 @@ impl HostAndOriginCheck {
             return Ok(());
         }
         Err(ApiError::new(ErrorCode::OriginNotAllowed, "pages of this origin may only read; `cors.origins` lists those that may do more"))
+    }
+
+    /// Whether a request comes from a page of this node, or from no page. Browsers send no `Origin` when a page embeds or links a URL;
+    /// `Sec-Fetch-Site` says it then.
+    pub(super) fn is_from_own_page(&self, uri: &Uri, headers: &HeaderMap) -> bool {
+        let mut origins = headers.get_all(ORIGIN).iter();
+        let Some(origin) = origins.next() else {
+            return headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin" || site == "none");
+        };
+        let host = uri.authority().cloned().or_else(|| stated_host(headers).ok().flatten());
+        origins.next().is_none() && origin.to_str().is_ok_and(|origin| self.is_own(origin, host.as_ref()))
     }
 
     fn check_host(&self, request: &Request) -> Result<Option<Authority>, ApiError> {

@@ -1,10 +1,11 @@
 //! What applies to every request and response, in one tower layer.
 //!
 //! ```text
-//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ metadata version, route ─ handler
-//!   response ─ body of a problem ─ ignored fields ─ compression ─ headers ─ metrics, log
+//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ metadata version ─ caller, quota, right ─ route ─ handler
+//!   response ─ audit ─ body of a problem ─ ignored fields ─ compression ─ quota ─ headers ─ metrics, log
 //! ```
 
+mod access;
 mod body_watcher;
 mod compress;
 mod cors;
@@ -26,17 +27,20 @@ use axum::http::header::{CONNECTION, CONTENT_LENGTH, CONTENT_TYPE, REFERRER_POLI
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Uri, Version};
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
+use tidegate_cluster::Gateway;
 use tidegate_cluster::fetch_wait::measured;
 use tidegate_types::ErrorCode;
 use tower::{Layer, Service};
 use tracing::Instrument;
 
+use self::access::{AccessControl, Visit};
 use self::body_watcher::BodyWatcher;
 use self::cors::Cors;
 use self::host_check::HostAndOriginCheck;
 use self::request_id::RequestIds;
 use self::request_metrics::{OperationMetrics, RequestMetrics};
 use self::routing::Demands;
+use crate::connection::Client;
 use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
 use crate::hints;
@@ -61,6 +65,7 @@ impl MiddlewareLayer {
         let api = state.config();
         let config = MiddlewareConfig {
             host_and_origin: HostAndOriginCheck::new(api),
+            access: AccessControl::new(state, document),
             cors: Cors::new(&api.cors_origins),
             ids: RequestIds::new(Arc::clone(&api.clock)),
             metrics: RequestMetrics::new(document),
@@ -71,13 +76,15 @@ impl MiddlewareLayer {
     }
 
     /// Answers a request with the middleware around `handle`. `template` is the path of the request's route, such as `/v1/topics/{topic}`.
-    /// The future of `handle` must do nothing before it is polled.
-    pub(crate) fn around<F>(&self, request: Request, template: Option<&str>, handle: impl FnOnce(Request) -> F) -> Answer
+    /// `handle` gets the gateway of the caller, if the request has one.
+    pub(crate) fn around<H, F>(&self, request: Request, template: Option<&str>, client: &Arc<Client>, handle: H) -> Answer
     where
+        H: FnOnce(Request, Option<Gateway>) -> F + Send + 'static,
         F: Future<Output = Result<Response, Infallible>> + Send + 'static,
     {
         let config = Arc::clone(&self.config);
         let (mut request, body) = body_watcher::watch(request);
+        let mut visit = config.access.as_ref().map(|access| access.begin(&mut request, template, client));
         let mut context = config.begin(&request, template, body);
         if request.method() == Method::GET {
             // Live streams report problems after the response's head.
@@ -85,35 +92,40 @@ impl MiddlewareLayer {
         }
         // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the id themselves.
         let span = tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
-        let handled = match (config.refuse(&request), Demands::of(&request, template)) {
-            (Some(refusal), _) => Err(Box::new(refusal)),
-            (None, Err(error)) => Err(Box::new(error.into_response())),
-            // Rare steps are boxed, here and below. Otherwise each request would copy their large futures.
-            (None, Ok(demands)) => Ok((demands.map(Box::new), handle(request))),
+        // Rare steps are boxed, here and below. Otherwise each request would copy their large futures.
+        let demands = match config.refuse(&request) {
+            Some(refusal) => Err(Box::new(refusal)),
+            None => Demands::of(&request, template).map(|it| it.map(Box::new)).map_err(|error| Box::new(error.into_response())),
         };
+        let is_audited = visit.as_ref().is_some_and(Visit::is_audited);
         let finished = async move {
-            let mut response = match handled {
-                Ok((demands, response)) => {
-                    if let Some(demands) = demands
-                        && let Err(error) = Box::pin(demands.check(&config.state)).await
-                    {
-                        error.into_response()
-                    } else {
-                        let (response, waited) = measured(response).await;
-                        context.waited = waited;
-                        response?
-                    }
-                }
+            let mut response = match demands {
+                Ok(None) if visit.is_none() => context.measure(handle(request, None)).await,
+                Ok(demands) => match config.admit(demands, visit.as_mut(), &mut request, context.started).await {
+                    Ok(caller) => context.measure(handle(request, caller)).await,
+                    Err(error) => error.into_response(),
+                },
                 Err(refusal) => *refusal,
             };
+            if let Some((access, visit)) = config.access.as_ref().zip(visit.as_ref()) {
+                access.audit(visit, &response, (context.metrics.api(), &context.uri, &context.id));
+            }
             if !response.status().is_success() || !response.extensions().is_empty() || compress::applies_to(&response) {
                 response = Box::pin(finish_body(response, &context)).await;
             }
+            visit.into_iter().for_each(|visit| visit.finish(&mut response, &context.method));
             config.finish(context, &mut response);
             Ok(response)
         };
-        if span.is_disabled() { Box::pin(finished) } else { Box::pin(finished.instrument(span)) }
+        let answer: Answer = if span.is_disabled() { Box::pin(finished) } else { Box::pin(finished.instrument(span)) };
+        if is_audited { detached(answer) } else { answer }
     }
+}
+
+/// Completes a request in a task. Otherwise a client that disconnects could make a change without its audit event.
+fn detached(answer: Answer) -> Answer {
+    let task = tokio::spawn(answer);
+    Box::pin(async { task.await.unwrap_or_else(|error| Ok(ApiError::fault(ErrorCode::Internal, error).into_response())) })
 }
 
 impl<S> Layer<S> for MiddlewareLayer {
@@ -134,6 +146,7 @@ pub(crate) struct Middleware<S> {
 #[derive(Debug)]
 struct MiddlewareConfig {
     host_and_origin: HostAndOriginCheck,
+    access: Option<AccessControl>,
     cors: Cors,
     ids: RequestIds,
     metrics: RequestMetrics,
@@ -143,7 +156,7 @@ struct MiddlewareConfig {
 
 impl<S> Service<Request> for Middleware<S>
 where
-    S: Service<Request, Response = Response, Error = Infallible>,
+    S: Service<Request, Response = Response, Error = Infallible> + Clone + Send + 'static,
     S::Future: Send + 'static,
 {
     type Response = Response;
@@ -156,7 +169,17 @@ where
 
     fn call(&mut self, request: Request) -> Answer {
         let template = request.extensions().get::<MatchedPath>().cloned();
-        self.layer.around(request, template.as_ref().map(MatchedPath::as_str), |request| self.inner.call(request))
+        let Some(client) = request.extensions().get::<Arc<Client>>().cloned() else {
+            return Box::pin(async { Ok(ApiError::fault(ErrorCode::Internal, "a request has no connection").into_response()) });
+        };
+        // Routes are always ready, so a clone can be called.
+        let (mut route, state) = (self.inner.clone(), self.layer.config.state.clone());
+        self.layer.around(request, template.as_ref().map(MatchedPath::as_str), &client, move |mut request, caller| {
+            if caller.is_some() {
+                request.extensions_mut().insert(state.for_caller(caller));
+            }
+            route.call(request)
+        })
     }
 }
 
@@ -177,7 +200,37 @@ struct RequestContext {
     metrics: OperationMetrics,
 }
 
+impl RequestContext {
+    /// Waits for the response of a handler, and notes how long that waited for new records.
+    async fn measure(&mut self, handler: impl Future<Output = Result<Response, Infallible>>) -> Response {
+        let (Ok(response), waited) = measured(handler).await;
+        self.waited = waited;
+        response
+    }
+}
+
 impl MiddlewareConfig {
+    /// Returns the caller of a request that may go on to its handler, if it has one.
+    async fn admit(
+        &self,
+        demands: Option<Box<Demands>>,
+        visit: Option<&mut Visit>,
+        request: &mut Request,
+        now: Instant,
+    ) -> Result<Option<Gateway>, ApiError> {
+        // The demanded version may have the caller's token or ACL.
+        if let Some(demands) = &demands {
+            Box::pin(demands.catch_up(&self.state)).await?;
+        }
+        let mut caller = None;
+        if let Some((access, visit)) = self.access.as_ref().zip(visit) {
+            access.admit(visit, request, now).await?;
+            caller.clone_from(&visit.caller);
+        }
+        demands.map_or(Ok(()), |demands| demands.check_leader(caller.as_ref().or(self.state.started())))?;
+        Ok(caller)
+    }
+
     fn begin(&self, request: &Request, template: Option<&str>, body: BodyWatcher) -> RequestContext {
         let headers = request.headers();
         RequestContext {

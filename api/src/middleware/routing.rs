@@ -2,6 +2,7 @@
 
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName};
+use tidegate_cluster::Gateway;
 use tidegate_types::{ErrorCode, PartitionIndex};
 
 use crate::error::ApiError;
@@ -40,24 +41,30 @@ impl Demands {
         Ok((demands.version.is_some() || demands.led.is_some()).then_some(demands))
     }
 
-    /// Waits for the metadata, and checks the leader. A node that is starting leaves the answer to the handler.
+    /// Waits for the metadata. A node that is starting leaves the answer to the handler.
     ///
     /// # Errors
-    /// 503 `leader-unavailable` if the node does not get the version in time; 421 `not-leader`.
-    pub(super) async fn check(self, state: &ApiState) -> Result<(), ApiError> {
+    /// 503 `leader-unavailable` if the node does not get the version in time.
+    pub(super) async fn catch_up(&self, state: &ApiState) -> Result<(), ApiError> {
         let Some(gateway) = state.started() else { return Ok(()) };
         if let Some(version) = self.version
             && !gateway.catch_up(version).await
         {
             return Err(ApiError::new(ErrorCode::LeaderUnavailable, format!("this node does not have metadata version {version} yet")));
         }
-        Ok(self.led.map_or(Ok(()), |(topic, partition)| gateway.check_leader(&topic, partition))?)
+        Ok(())
+    }
+
+    /// # Errors
+    /// 421 `not-leader`.
+    pub(super) fn check_leader(&self, gateway: Option<&Gateway>) -> Result<(), ApiError> {
+        Ok(self.led.as_ref().zip(gateway).map_or(Ok(()), |((topic, partition), gateway)| gateway.check_leader(topic, *partition))?)
     }
 }
 
 /// Adds the metadata version to a response, unless the node is alone.
 pub(super) fn add_version(headers: &mut HeaderMap, state: &ApiState) {
-    if let Some(version) = state.started().and_then(tidegate_cluster::Gateway::shared_version) {
+    if let Some(version) = state.started().and_then(Gateway::shared_version) {
         headers.insert(METADATA_VERSION, version.into());
     }
 }

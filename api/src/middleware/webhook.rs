@@ -1,5 +1,5 @@
 //! Services that deliver CloudEvents, such as Azure Event Grid, first ask for permission with an `OPTIONS` request (CloudEvents, HTTP
-//! webhooks, section 4). A node gives it for the paths that take events: whoever reaches the node may produce.
+//! webhooks, section 4). A node gives it for the paths that take events: each delivery is authorized by itself.
 
 use axum::body::Body;
 use axum::extract::Request;

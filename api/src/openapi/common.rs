@@ -4,6 +4,7 @@
 //! - Schemas of responses allow additional fields, because later releases add some. Schemas of requests do not, because the node refuses
 //!   them.
 //! - Headers about repeated requests are declared for all operations that send them.
+//! - `x-tidegate-access` says what an operation needs on a node with accounts.
 
 use std::collections::BTreeSet;
 
@@ -12,8 +13,10 @@ use utoipa::Number;
 use utoipa::openapi::header::{Header, HeaderBuilder};
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, SchemaFormat, Type};
+use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
 use utoipa::openapi::{Components, ContentBuilder, ObjectBuilder, OpenApi, PathItem, Ref, RefOr, Response, ResponseBuilder, Schema};
 
+use crate::auth::rules::Need;
 use crate::headers::PROBLEM_JSON;
 
 /// The largest integer that every JSON reader can represent: 2⁵³ − 1.
@@ -53,13 +56,18 @@ enum Kind {
 pub(super) fn apply(document: &mut OpenApi) {
     let problem = ResponseBuilder::new()
         .description("The request failed. The body is a problem (RFC 9457)")
-        .header("Retry-After", header(Kind::Integer, "Seconds to wait before the request is repeated; sent with 503"))
+        .header("Retry-After", header(Kind::Integer, "Seconds to wait before the request is repeated; sent with 429 and 503"))
         .content(PROBLEM_JSON, ContentBuilder::new().schema(Some(Ref::from_schema_name("Problem"))).build())
         .build();
     document.components.get_or_insert_with(Components::default).responses.insert("Problem".to_owned(), RefOr::T(problem));
+    for (name, scheme) in [("bearer", HttpAuthScheme::Bearer), ("basic", HttpAuthScheme::Basic)] {
+        document.components.get_or_insert_default().add_security_scheme(name, SecurityScheme::Http(Http::new(scheme)));
+        document.security.get_or_insert_default().push(SecurityRequirement::new(name, [""; 0]));
+    }
     for operation in document.paths.paths.values_mut().flat_map(operations) {
         operation.responses.responses.insert("default".to_owned(), RefOr::Ref(Ref::from_response_name("Problem")));
         declare_headers(operation);
+        declare_access(operation);
         bound_headers(operation);
     }
     let in_responses = references_of(document, "responses");
@@ -87,6 +95,14 @@ fn header(kind: Kind, description: &str) -> Header {
             .maximum(Some(INTEGER_MAX)),
     };
     HeaderBuilder::new().schema(Some(schema.build())).description(Some(description)).build()
+}
+
+fn declare_access(operation: &mut Operation) {
+    let (need, _) = operation.operation_id.as_deref().and_then(Need::of).unwrap_or((Need::Administrator, None));
+    operation.extensions.get_or_insert_default().insert("x-tidegate-access".to_owned(), need.text().into());
+    if matches!(need, Need::Public | Need::Optional) {
+        operation.security = Some(Vec::new());
+    }
 }
 
 fn declare_headers(operation: &mut Operation) {

@@ -51,10 +51,12 @@ pub(super) fn add_to(document: &mut OpenApi) {
         frame::<schemas::AssignFrame>(all, &["assign"]),
         frame::<schemas::AckedFrame>(all, &["acked"]),
         frame::<schemas::ProducedFrame>(all, &["produced"]),
+        frame::<schemas::TokenExpiringFrame>(all, &["token_expiring"]),
         frame::<schemas::PongFrame>(all, &["pong"]),
     ];
     let requests = [
         frame::<requests::HelloFrame>(all, &["hello"]),
+        frame::<requests::AuthFrame>(all, &["auth"]),
         frame::<requests::SubscribeFrame>(all, &["subscribe"]),
         frame::<requests::JoinFrame>(all, &["join"]),
         frame::<requests::CreditFrame>(all, &["credit"]),

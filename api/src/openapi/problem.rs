@@ -81,9 +81,25 @@ pub(crate) struct Problem {
     /// The partition's log end offset, which the next record gets (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     log_end_offset: Option<u64>,
-    /// Why the offset has no records: `trimmed` or `future` (`offset-out-of-range`).
+    /// Why the offset has no records: `trimmed` or `future` (`offset-out-of-range`). What is wrong with the credential: `missing`,
+    /// `invalid`, `expired` or `revoked` (`unauthenticated`).
     #[schema(nullable = false)]
     reason: Option<String>,
+    /// The operation for which the caller lacks the right.
+    #[schema(nullable = false)]
+    operation: Option<String>,
+    /// The type of that operation's resource: `topic`, `group` or `cluster`.
+    #[schema(nullable = false)]
+    resource_type: Option<String>,
+    /// The name of that resource, which need not exist.
+    #[schema(nullable = false)]
+    resource: Option<String>,
+    /// The quota that is used up: a field of `Rate`, or `failed_logins`.
+    #[schema(nullable = false)]
+    quota: Option<String>,
+    /// The time until the quota admits a request, in ms.
+    #[schema(nullable = false)]
+    retry_after_ms: Option<u32>,
     /// The node's id.
     #[schema(nullable = false)]
     node_id: Option<u32>,

@@ -39,7 +39,7 @@ const WHOLE_MAX: Duration = Duration::from_secs(600);
 /// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503 `overloaded`, `starting` or
 /// `draining`.
 pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
-    read_whole(state.gateway()?.in_flight(), state.limits(), headers, body).await
+    read_whole(state.node()?.in_flight(), state.limits(), headers, body).await
 }
 
 async fn read_whole(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {

@@ -13,6 +13,7 @@ use tidegate_types::ErrorCode;
 
 use super::strict::{FieldTracker, Tracked};
 use super::{read_body, require_json};
+use crate::auth::audit::AuditedBody;
 use crate::error::ApiError;
 use crate::state::ApiState;
 
@@ -75,6 +76,9 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
         require_json(&parts.headers)?;
         let (bytes, permit) = read_body(state, &parts.headers, body).await?;
         let (value, ignored) = parse_json_as(&bytes, Handling::of(&parts.headers))?;
+        if let Some(audited) = parts.extensions.get::<AuditedBody>() {
+            audited.keep(&bytes, &ignored.0);
+        }
         Ok(Self { value, ignored, permit })
     }
 }

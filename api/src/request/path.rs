@@ -6,6 +6,7 @@ use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use tidegate_cluster::security::TokenId;
 use tidegate_cluster::{Error, GroupCursor, InvalidCursor};
 use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, PartitionIndex, TopicName};
 use utoipa::IntoParams;
@@ -107,6 +108,41 @@ impl<S: Send + Sync> FromRequestParts<S> for ProducerPath {
             return Err(ApiError::invalid("/name", "producer-name", "a producer's name is 1 to 128 visible ASCII characters"));
         }
         Ok(Self { name: name.to_owned() })
+    }
+}
+
+/// `{user}` of the path.
+#[derive(Debug, Clone, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct UserPath {
+    /// The user's name.
+    #[param(min_length = 1, max_length = 64, pattern = "^[A-Za-z0-9._@-]+$", example = "alice")]
+    pub user: String,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for UserPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        Ok(Self { user: param(&path_params(parts, state).await?, "user").to_owned() })
+    }
+}
+
+/// `{token_id}` of the path.
+#[derive(Debug, Clone, IntoParams)]
+#[into_params(parameter_in = Path)]
+pub struct TokenPath {
+    /// The id of the token or the key, not its secret.
+    #[param(value_type = String, example = "3fa91c0d5e7b2a64")]
+    pub token_id: TokenId,
+}
+
+impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
+    type Rejection = ApiError;
+
+    async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
+        let id = TokenId::parse(param(&path_params(parts, state).await?, "token_id"));
+        Ok(Self { token_id: id.ok_or_else(|| ApiError::new(ErrorCode::TokenNotFound, "the id of a token is 16 hexadecimal digits"))? })
     }
 }
 

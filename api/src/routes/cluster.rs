@@ -1,6 +1,5 @@
 //! The cluster and its nodes.
 
-use axum::extract::State;
 use serde::Serialize;
 use tidegate_cluster::{ClusterDescription, Error, Gateway, NodeDescription, NodeState};
 use tidegate_types::NodeId;
@@ -25,7 +24,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     get, path = "/v1/cluster", operation_id = "getCluster", tag = "cluster",
     responses((status = 200, description = "The state of the cluster", body = ClusterDetail))
 )]
-async fn get_cluster(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<ClusterDetail>, ApiError> {
+async fn get_cluster(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<ClusterDetail>, ApiError> {
     Ok(JsonBody(ClusterDetail::from(&state.gateway()?.describe_cluster())))
 }
 
@@ -34,7 +33,7 @@ async fn get_cluster(State(state): State<ApiState>, _: Query<NoParameters>) -> R
     get, path = "/v1/nodes", operation_id = "listNodes", tag = "cluster",
     responses((status = 200, description = "All nodes", body = NodeList))
 )]
-async fn list_nodes(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<NodeList>, ApiError> {
+async fn list_nodes(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<NodeList>, ApiError> {
     let cluster = state.gateway()?.describe_cluster();
     Ok(JsonBody(NodeList { items: cluster.nodes.iter().map(NodeDetail::from).collect() }))
 }
@@ -44,7 +43,7 @@ async fn list_nodes(State(state): State<ApiState>, _: Query<NoParameters>) -> Re
     get, path = "/v1/nodes/{node_id}", operation_id = "getNode", tag = "cluster", params(NodePath),
     responses((status = 200, description = "The node", body = NodeDetail))
 )]
-async fn get_node(State(state): State<ApiState>, path: NodePath, _: Query<NoParameters>) -> Result<JsonBody<NodeDetail>, ApiError> {
+async fn get_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Result<JsonBody<NodeDetail>, ApiError> {
     describe_node(state.gateway()?, path.node_id)
 }
 

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tidegate_types::cluster_config::{self, ClusterConfigDefinition};
@@ -27,7 +26,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     get, path = "/v1/cluster/config", operation_id = "getClusterConfig", tag = "cluster",
     responses((status = 200, description = "All configs of the cluster", body = ClusterConfig))
 )]
-async fn get_cluster_config(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<ClusterConfig>, ApiError> {
+async fn get_cluster_config(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<ClusterConfig>, ApiError> {
     Ok(JsonBody(ClusterConfig::new(state.gateway()?.metadata().image.config.as_ref())))
 }
 
@@ -41,7 +40,7 @@ async fn get_cluster_config(State(state): State<ApiState>, _: Query<NoParameters
     responses((status = 200, description = "The configs after the change", body = ClusterConfig))
 )]
 async fn alter_cluster_config(
-    State(state): State<ApiState>,
+    state: ApiState,
     Query(query): Query<AlterQuery>,
     body: Json<AlterClusterConfig>,
 ) -> Result<Response, ApiError> {

@@ -4,7 +4,6 @@
 use std::io::Read as _;
 
 use axum::Router;
-use axum::extract::State;
 use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, VARY};
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -31,7 +30,7 @@ pub(crate) fn router() -> Router<ApiState> {
 }
 
 /// Every path outside `assets/` is a view, and gets the one page.
-async fn serve(State(state): State<ApiState>, uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
+async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
     let (files, path) = (state.config().console, uri.path().strip_prefix("/console/").unwrap_or_default());
     let name = if path.starts_with("assets/") { path } else { "index.html" };
     let Some(&(_, packed)) = files.iter().find(|file| file.0 == name) else {

@@ -1,6 +1,5 @@
 //! Elections of the leaders of partitions, on request.
 
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::metadata::command::RequestedElection;
@@ -29,7 +28,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     request_body(content = ElectLeaders, content_type = "application/json"),
     responses((status = 200, description = "The result for each partition", body = ElectionResults))
 )]
-async fn elect_leaders(State(state): State<ApiState>, _: Query<NoParameters>, body: Json<ElectLeaders>) -> Result<Response, ApiError> {
+async fn elect_leaders(state: ApiState, _: Query<NoParameters>, body: Json<ElectLeaders>) -> Result<Response, ApiError> {
     let kind = match body.value.kind {
         ElectionKind::Preferred => RequestedElection::Preferred,
         ElectionKind::Unclean => RequestedElection::Unclean,

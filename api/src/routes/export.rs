@@ -1,7 +1,6 @@
 //! Downloading the result of a search as one file of any size.
 
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::Version;
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
@@ -88,7 +87,7 @@ struct ExportQuery {
     get, path = "/v1/topics/{topic}/export.ndjson", operation_id = "exportNdjson", tag = "records", params(TopicPath, ExportQuery),
     responses((status = 200, description = "The records", body = ExportedRecords, content_type = "application/x-ndjson"))
 )]
-async fn export_ndjson(State(state): State<ApiState>, path: TopicPath, Query(query): Query<ExportQuery>) -> Result<Response, ApiError> {
+async fn export_ndjson(state: ApiState, path: TopicPath, Query(query): Query<ExportQuery>) -> Result<Response, ApiError> {
     let layout = Layout::Lines(ValueFormat { shape: ValueShape::Auto, json_depth: state.limits().json_depth });
     export(state, path, query, layout).await
 }
@@ -101,7 +100,7 @@ async fn export_ndjson(State(state): State<ApiState>, path: TopicPath, Query(que
     get, path = "/v1/topics/{topic}/export.csv", operation_id = "exportCsv", tag = "records", params(TopicPath, ExportQuery),
     responses((status = 200, description = "The records", body = ExportedRecords, content_type = "text/csv"))
 )]
-async fn export_csv(State(state): State<ApiState>, path: TopicPath, Query(query): Query<ExportQuery>) -> Result<Response, ApiError> {
+async fn export_csv(state: ApiState, path: TopicPath, Query(query): Query<ExportQuery>) -> Result<Response, ApiError> {
     export(state, path, query, Layout::Csv).await
 }
 

@@ -8,7 +8,7 @@ pub(super) mod query;
 
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -65,7 +65,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     )
 )]
 async fn fetch_records(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: PartitionPath,
     Query(query): Query<FetchQuery>,
     request: Request,
@@ -123,12 +123,7 @@ async fn fetch_records(
         (status = 304, description = "The record matches `If-None-Match`"),
     )
 )]
-async fn fetch_value(
-    State(state): State<ApiState>,
-    path: RecordPath,
-    _: Query<NoParameters>,
-    request: Request,
-) -> Result<Response, ApiError> {
+async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
     let one_batch = FetchRequest {
@@ -179,7 +174,7 @@ async fn fetch_value(
     )
 )]
 async fn fetch_batches(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: PartitionPath,
     Query(query): Query<FetchBatchesQuery>,
     request: Request,

@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
-use axum::extract::State;
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, VARY};
 use axum::http::{HeaderMap, HeaderName, Uri, Version};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -29,6 +28,7 @@ use crate::live::chunk::{Credit, Format};
 use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
 use crate::live::frames;
 use crate::live::reader::ReadOptions;
+use crate::live::rights::RightsWatch;
 use crate::live::schemas::{OkFrame, PingFrame, ReconnectFrame};
 use crate::live::start::{LiveStart, Place};
 use crate::records::write_json::{ValueFormat, ValueShape};
@@ -128,7 +128,7 @@ struct FollowQuery {
     )
 )]
 async fn follow_topic(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: TopicPath,
     Query(query): Query<FollowQuery>,
     uri: Uri,
@@ -152,8 +152,18 @@ async fn follow_topic(
         opened => opened?,
     };
     let (gateway, request_id, cursor) = (state.gateway_of_admitted()?.clone(), header(REQUEST_ID.as_str()), feed.cursor(false));
-    let follower =
-        Follower { feed: Some(feed), gateway, state, request_id, path: uri.path().to_owned(), version, is_event, follows, comments: 0 };
+    let follower = Follower {
+        feed: Some(feed),
+        rights: RightsWatch::default(),
+        gateway,
+        state,
+        request_id,
+        path: uri.path().to_owned(),
+        version,
+        is_event,
+        follows,
+        comments: 0,
+    };
     // The first event has an id. So a client that began at the end and reconnects before the first record misses nothing.
     let ok = follower.wrap(frames::encode(&OkFrame { id: None, sub: None, cursor: Some(cursor.clone()) }, false), &cursor);
     let first = Bytes::from([if is_event { RETRY.as_bytes() } else { b"" }, &ok].concat());
@@ -222,6 +232,7 @@ fn parse_partitions(text: &str) -> Option<BTreeSet<u32>> {
 struct Follower {
     /// `None` after the last frame.
     feed: Option<Feed>,
+    rights: RightsWatch,
     gateway: Gateway,
     state: ApiState,
     request_id: String,
@@ -234,11 +245,17 @@ struct Follower {
 
 impl Follower {
     async fn next(&mut self) -> Option<Bytes> {
-        let feed = self.feed.as_mut()?;
+        let (feed, rights, gateway) = (self.feed.as_mut()?, &mut self.rights, &self.gateway);
+        let next = poll_fn(|context| {
+            if rights.is_due(gateway, context) {
+                feed.check_rights()?;
+            }
+            feed.poll_frame(context, UNLIMITED)
+        });
         let frame = tokio::select! {
             biased;
             () = self.gateway.until_draining() => return Some(self.end(&ReconnectFrame { after_ms: 1_000, reason: "draining" })),
-            frame = poll_fn(|context| feed.poll_frame(context, UNLIMITED)) => frame,
+            frame = next => frame,
             () = tokio::time::sleep(HEARTBEAT) => return Some(self.heartbeat()),
         };
         let sent = frame.and_then(|frame| {

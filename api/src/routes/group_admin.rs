@@ -1,6 +1,5 @@
 //! Consumer groups from outside: listing, describing with lag, and deleting.
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
@@ -168,7 +167,7 @@ struct GroupLag {
     get, path = "/v1/groups", operation_id = "listGroups", tag = "groups",
     responses((status = 200, description = "The groups", body = GroupPage))
 )]
-async fn list_groups(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn list_groups(state: ApiState, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let groups = state.gateway()?.list_groups().await?;
     Ok(JsonBody(GroupPage { items: groups.iter().map(GroupItem::from).collect() }).into_response())
 }
@@ -180,7 +179,7 @@ async fn list_groups(State(state): State<ApiState>, _: Query<NoParameters>) -> R
     get, path = "/v1/groups/{group}", operation_id = "getGroup", tag = "groups", params(GroupPath),
     responses((status = 200, description = "The group", body = GroupDetail))
 )]
-async fn get_group(State(state): State<ApiState>, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn get_group(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let group = gateway.describe_group(&path.group).await?;
     let lag = gateway.group_lag(&group).await;
@@ -194,7 +193,7 @@ async fn get_group(State(state): State<ApiState>, path: GroupPath, _: Query<NoPa
     get, path = "/v1/groups/{group}/lag", operation_id = "getGroupLag", tag = "groups", params(GroupPath),
     responses((status = 200, description = "The lag", body = GroupLag))
 )]
-async fn get_group_lag(State(state): State<ApiState>, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn get_group_lag(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let group = gateway.describe_group(&path.group).await?;
     let GroupDetail { lag_records, lag_seconds, partitions, .. } = GroupDetail::new(&group, &gateway.group_lag(&group).await);
@@ -209,7 +208,7 @@ async fn get_group_lag(State(state): State<ApiState>, path: GroupPath, _: Query<
     delete, path = "/v1/groups/{group}", operation_id = "deleteGroup", tag = "groups", params(GroupPath),
     responses((status = 204, description = "The group was deleted"))
 )]
-async fn delete_group(State(state): State<ApiState>, path: GroupPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
+async fn delete_group(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
     state.gateway()?.delete_group(&path.group).await?;
     Ok(StatusCode::NO_CONTENT)
 }

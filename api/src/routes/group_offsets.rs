@@ -2,7 +2,6 @@
 
 use std::collections::HashSet;
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
@@ -160,7 +159,7 @@ struct PlannedOffset {
     get, path = "/v1/groups/{group}/offsets", operation_id = "getGroupOffsets", tag = "groups", params(GroupPath),
     responses((status = 200, description = "The offsets", body = GroupOffsets))
 )]
-async fn get_group_offsets(State(state): State<ApiState>, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn get_group_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let group = state.gateway()?.describe_group(&path.group).await?;
     let offsets = group.offsets.into_iter().map(|(at, committed)| CommittedOffset {
         topic: at.topic.to_string(),
@@ -181,12 +180,7 @@ async fn get_group_offsets(State(state): State<ApiState>, path: GroupPath, _: Qu
     request_body(content = ResetOffsets, content_type = "application/json"),
     responses((status = 200, description = "The plan", body = ResetPlan))
 )]
-async fn reset_offsets(
-    State(state): State<ApiState>,
-    path: GroupPath,
-    _: Query<NoParameters>,
-    body: Json<ResetOffsets>,
-) -> Result<Response, ApiError> {
+async fn reset_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>, body: Json<ResetOffsets>) -> Result<Response, ApiError> {
     let ResetOffsets { topics, at, offset, timestamp, tail, shift_by, dry_run } = body.value;
     let positions = [
         at.map(StartPosition::from),
@@ -223,7 +217,7 @@ async fn reset_offsets(
     responses((status = 204, description = "All offsets are committed"))
 )]
 async fn commit_offsets(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: GroupPath,
     _: Query<NoParameters>,
     body: Json<CommitOffsets>,
@@ -242,7 +236,7 @@ async fn commit_offsets(
     responses((status = 204, description = "All offsets are committed"))
 )]
 async fn commit_member_offsets(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: GroupMemberPath,
     _: Query<NoParameters>,
     body: Json<CommitMemberOffsets>,

@@ -3,7 +3,7 @@
 //! The cursor in each answer has the member's positions. The next call returns it. A call that is repeated with the same cursor, because
 //! its answer was lost, gets the same records.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use base64::Engine as _;
@@ -106,12 +106,7 @@ struct LeaveGroup {
     request_body(content = JoinGroup, content_type = "application/json"),
     responses((status = 200, description = "The member, with its first partitions", body = MemberState))
 )]
-async fn join_group(
-    State(state): State<ApiState>,
-    path: GroupMemberPath,
-    _: Query<NoParameters>,
-    body: Json<JoinGroup>,
-) -> Result<Response, ApiError> {
+async fn join_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<JoinGroup>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let cursor = body.value.cursor.as_deref().map(|cursor| path.read_cursor(cursor)).transpose()?;
     let (start, takes_over) = (body.value.start(), body.value.takes_over());
@@ -131,12 +126,7 @@ async fn join_group(
     request_body(content = PollGroup, content_type = "application/json"),
     responses((status = 200, description = "The records, possibly none, and the next cursor", body = PollResponse))
 )]
-async fn poll_group(
-    State(state): State<ApiState>,
-    path: GroupMemberPath,
-    _: Query<NoParameters>,
-    body: Json<PollGroup>,
-) -> Result<Response, ApiError> {
+async fn poll_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<PollGroup>) -> Result<Response, ApiError> {
     let Json { value: poll, ignored, permit: _ } = body;
     let (limits, page_limits) = poll.limits(state.limits())?;
     let cursor = path.read_cursor(&poll.cursor)?;
@@ -159,12 +149,7 @@ async fn poll_group(
     request_body(content = Heartbeat, content_type = "application/json"),
     responses((status = 200, description = "The member", body = MemberState))
 )]
-async fn heartbeat(
-    State(state): State<ApiState>,
-    path: GroupMemberPath,
-    _: Query<NoParameters>,
-    body: Json<Heartbeat>,
-) -> Result<Response, ApiError> {
+async fn heartbeat(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<Heartbeat>) -> Result<Response, ApiError> {
     let max_wait = body_wait(body.value.max_wait_ms.unwrap_or(0), state.limits())?;
     let cursor = path.read_cursor(&body.value.cursor)?;
     let acknowledges = body.value.ack.unwrap_or(false);
@@ -179,11 +164,7 @@ async fn heartbeat(
     delete, path = "/v1/groups/{group}/members/{member}", operation_id = "leaveGroup", tag = "groups", params(GroupMemberPath, LeaveGroup),
     responses((status = 204, description = "The group has no such member any more"))
 )]
-async fn leave_group(
-    State(state): State<ApiState>,
-    path: GroupMemberPath,
-    Query(leave): Query<LeaveGroup>,
-) -> Result<StatusCode, ApiError> {
+async fn leave_group(state: ApiState, path: GroupMemberPath, Query(leave): Query<LeaveGroup>) -> Result<StatusCode, ApiError> {
     leave.run(&state, &path).await
 }
 
@@ -197,7 +178,7 @@ async fn leave_group(
     responses((status = 204, description = "The group has no such member any more"))
 )]
 async fn leave_group_by_post(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: GroupMemberPath,
     _: Query<NoParameters>,
     request: Request,

@@ -1,12 +1,13 @@
 //! Liveness, readiness and metrics of the node. They are available while the node starts and stops.
 
 use axum::Router;
-use axum::extract::{RawQuery, State};
+use axum::extract::RawQuery;
 use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFRESH};
 use axum::response::IntoResponse;
 use axum::routing::{get, options};
 use serde::Serialize;
 use tidegate_cluster::ClusterDescription;
+use tidegate_cluster::security::{Operation, Resource};
 use tidegate_types::ErrorCode;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -34,7 +35,7 @@ pub(crate) fn defaults_of_load_balancers() -> Router<ApiState> {
 }
 
 /// A page with links to the console and the documentation. It is no redirect, because many load balancers accept only status 200.
-async fn get_root(State(state): State<ApiState>) -> Result<impl IntoResponse, ApiError> {
+async fn get_root(state: ApiState) -> Result<impl IntoResponse, ApiError> {
     const PAGE: &str = "<!DOCTYPE html>\n<title>Tidegate</title>\n<p>The node is ready. <a href=\"console/\">Its console</a>, <a href=\"docs/\">its API</a></p>\n";
     ready_cluster(&state, false)?;
     let headers = [
@@ -47,14 +48,14 @@ async fn get_root(State(state): State<ApiState>) -> Result<impl IntoResponse, Ap
 }
 
 /// The response to `OPTIONS`. Its status is that of readiness.
-pub(crate) async fn ask_readiness(State(state): State<ApiState>) -> Result<impl IntoResponse, ApiError> {
+pub(crate) async fn ask_readiness(state: ApiState) -> Result<impl IntoResponse, ApiError> {
     ready_cluster(&state, false)?;
     Ok([(ALLOW, METHODS), (CACHE_CONTROL, NO_STORE)])
 }
 
 /// The cluster, if the node accepts requests.
 fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescription, ApiError> {
-    let gateway = state.gateway().map_err(|error| {
+    let gateway = state.node().map_err(|error| {
         let check = if error.code() == ErrorCode::Starting { "started" } else { "not-draining" };
         error.with("checks", vec![check])
     })?;
@@ -102,9 +103,13 @@ async fn get_liveness() -> impl IntoResponse {
         (status = 200, description = "The node accepts requests", body = HealthReport, example = json!({"status": "ready"})),
     )
 )]
-async fn get_readiness(State(state): State<ApiState>, RawQuery(query): RawQuery) -> Result<impl IntoResponse, ApiError> {
+async fn get_readiness(state: ApiState, RawQuery(query): RawQuery) -> Result<impl IntoResponse, ApiError> {
     let query = ReadinessQuery::read(&query.unwrap_or_default());
     let cluster = ready_cluster(&state, query.demands_in_sync())?;
+    if query.is_verbose() {
+        // Faults name topics.
+        state.gateway()?.authorize(Operation::Describe, Resource::CLUSTER)?;
+    }
     let health = query.is_verbose().then(|| Health::from(&cluster.health));
     Ok(([(CACHE_CONTROL, NO_STORE)], JsonBody(HealthReport { status: "ready", health })))
 }
@@ -121,6 +126,6 @@ pub(crate) struct MetricsText(());
     get, path = "/metrics", operation_id = "getMetrics", tag = "health",
     responses((status = 200, description = "The metrics", body = MetricsText, content_type = "text/plain"))
 )]
-async fn get_metrics(State(state): State<ApiState>) -> impl IntoResponse {
+async fn get_metrics(state: ApiState) -> impl IntoResponse {
     ([(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8"), (CACHE_CONTROL, NO_STORE)], state.metrics().await)
 }

@@ -7,7 +7,7 @@ mod write;
 
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::http::header::CONTENT_TYPE;
 use axum::response::{IntoResponse, Response};
@@ -146,11 +146,11 @@ struct NamesQuery {
     get, path = "/topics", operation_id = "kafkaRestListTopics", tag = "kafka-rest", params(NamesQuery),
     responses((status = 200, description = "The names", body = KafkaRestTopics, content_type = "application/vnd.kafka.v2+json"))
 )]
-async fn list_names(State(state): State<ApiState>, Query(query): Query<NamesQuery>) -> Result<Response, ApiError> {
+async fn list_names(state: ApiState, Query(query): Query<NamesQuery>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let names = match query.topic {
         Some(name) => vec![gateway.topic(&name)?.name.to_string()],
-        None => gateway.metadata().image.topics.keys().map(ToString::to_string).collect(),
+        None => gateway.metadata().image.topics.keys().filter(|name| gateway.sees_topic(name.as_str())).map(ToString::to_string).collect(),
     };
     let mut response = JsonBody(KafkaRestTopics(names)).into_response();
     response.headers_mut().insert(CONTENT_TYPE, ANSWER);
@@ -168,7 +168,7 @@ async fn list_names(State(state): State<ApiState>, Query(query): Query<NamesQuer
         (status = 200, description = "All records are written", body = KafkaRestResponse, content_type = "application/vnd.kafka.v2+json"),
     )
 )]
-async fn produce(State(state): State<ApiState>, path: TopicPath, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
+async fn produce(state: ApiState, path: TopicPath, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
     let topic = state.gateway()?.topic(path.topic.as_str())?;
     produce_records(&state, &topic, None, request).await
 }
@@ -185,7 +185,7 @@ async fn produce(State(state): State<ApiState>, path: TopicPath, _: Query<NoPara
     )
 )]
 async fn produce_to_partition(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: PartitionPath,
     _: Query<NoParameters>,
     request: Request,

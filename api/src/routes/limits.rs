@@ -1,6 +1,5 @@
 //! The limits of the node.
 
-use axum::extract::State;
 use serde::Serialize;
 use tidegate_types::{Limits, limits};
 use utoipa::ToSchema;
@@ -23,8 +22,8 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     get, path = "/v1/limits", operation_id = "getLimits", tag = "cluster",
     responses((status = 200, description = "The limits", body = LimitsResponse))
 )]
-async fn get_limits(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<LimitsResponse>, ApiError> {
-    state.gateway()?; // While the node starts, this answers like everything else.
+async fn get_limits(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<LimitsResponse>, ApiError> {
+    state.node()?; // While the node starts, this answers like everything else.
     Ok(JsonBody(LimitsResponse::from(state.limits())))
 }
 

@@ -1,6 +1,5 @@
 //! Adding, removing, replacing and draining nodes.
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
@@ -33,7 +32,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
         (status = 202, description = "The node is a member", body = AcceptedNode, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
     )
 )]
-async fn add_node(State(state): State<ApiState>, _: Query<NoParameters>, body: Json<AddNode>) -> Result<Response, ApiError> {
+async fn add_node(state: ApiState, _: Query<NoParameters>, body: Json<AddNode>) -> Result<Response, ApiError> {
     let node_id = state.gateway()?.change_members(&MemberChange::Add { peer_address: checked(body.value.peer_address)? }).await?;
     Ok((body.ignored, accepted("nodes/", node_id, JsonBody(AcceptedNode { node_id: node_id.get() }))).into_response())
 }
@@ -46,7 +45,7 @@ async fn add_node(State(state): State<ApiState>, _: Query<NoParameters>, body: J
     delete, path = "/v1/nodes/{node_id}", operation_id = "removeNode", tag = "cluster", params(NodePath),
     responses((status = 204, description = "The node was removed"))
 )]
-async fn remove_node(State(state): State<ApiState>, path: NodePath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
+async fn remove_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
     state.gateway()?.change_members(&MemberChange::Remove { node_id: path.node_id }).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -62,12 +61,7 @@ async fn remove_node(State(state): State<ApiState>, path: NodePath, _: Query<NoP
         (status = 202, description = "The new node is a member", body = AcceptedNode, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
     )
 )]
-async fn replace_node(
-    State(state): State<ApiState>,
-    path: NodePath,
-    _: Query<NoParameters>,
-    body: Json<ReplaceNode>,
-) -> Result<Response, ApiError> {
+async fn replace_node(state: ApiState, path: NodePath, _: Query<NoParameters>, body: Json<ReplaceNode>) -> Result<Response, ApiError> {
     let change = MemberChange::Replace { node_id: path.node_id, peer_address: body.value.peer_address.map(checked).transpose()? };
     let node_id = state.gateway()?.change_members(&change).await?;
     Ok((body.ignored, accepted("../", node_id, JsonBody(AcceptedNode { node_id: node_id.get() }))).into_response())
@@ -83,7 +77,7 @@ async fn replace_node(
         (status = 202, description = "The node is being drained", body = NodeDetail, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
     )
 )]
-async fn drain_node(State(state): State<ApiState>, path: NodePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn drain_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     set_drained(&state, path.node_id, true).await
 }
 
@@ -96,7 +90,7 @@ async fn drain_node(State(state): State<ApiState>, path: NodePath, _: Query<NoPa
         (status = 202, description = "The node is not drained", body = NodeDetail, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
     )
 )]
-async fn undrain_node(State(state): State<ApiState>, path: NodePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn undrain_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     set_drained(&state, path.node_id, false).await
 }
 

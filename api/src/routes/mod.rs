@@ -1,5 +1,6 @@
 //! Handlers, each with its entry in the OpenAPI document. A handler reads the request, calls the gateway, and writes the response.
 
+pub(crate) mod acls;
 pub(crate) mod cluster;
 pub(crate) mod cluster_config;
 pub(crate) mod console;
@@ -29,12 +30,15 @@ pub(crate) mod producers;
 pub(crate) mod quorum;
 pub(crate) mod reassignments;
 pub(crate) mod search;
+mod security_json;
 pub(crate) mod stats;
 mod stats_json;
 pub(crate) mod stream;
+pub(crate) mod tokens;
 pub(crate) mod topic_json;
 pub(crate) mod topics;
 pub(crate) mod trim;
+pub(crate) mod users;
 pub(crate) mod values;
 pub(crate) mod websocket;
 mod write_lines;

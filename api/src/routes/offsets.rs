@@ -1,6 +1,5 @@
 //! `GET …/offsets`: the first and last offset of a partition, and the offset that belongs to a timestamp.
 
-use axum::extract::State;
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::{OffsetAnswer, OffsetQuery};
 use tidegate_types::PartitionIndex;
@@ -110,7 +109,7 @@ impl PartitionOffsets {
     responses((status = 200, description = "The offsets", body = PartitionOffsets))
 )]
 async fn get_offsets(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: PartitionPath,
     Query(query): Query<OffsetsQuery>,
 ) -> Result<JsonBody<PartitionOffsets>, ApiError> {

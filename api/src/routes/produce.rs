@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
 use tidegate_cluster::{Acks, Gateway, PendingProduce, ProduceOptions, Topic, Work};
@@ -103,7 +103,7 @@ impl AckOptions {
     )
 )]
 pub(crate) async fn produce_records(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: TopicPath,
     Query(query): Query<ProduceQuery>,
     request: Request,
@@ -127,7 +127,7 @@ pub(crate) async fn produce_records(
     )
 )]
 pub(crate) async fn produce_to_partition(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: PartitionPath,
     Query(query): Query<ProduceQuery>,
     request: Request,

@@ -3,7 +3,7 @@
 //! Copies keep their offsets. They are written only if the partition's log ends at the expected offset. After the first write the log ends
 //! later, so a repeated request is refused with 409 `offset-mismatch`.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde::Deserialize;
@@ -89,7 +89,7 @@ pub(crate) enum BatchKind {
     )
 )]
 async fn produce_batches(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: PartitionPath,
     Query(query): Query<ProduceBatchesQuery>,
     request: Request,

@@ -1,6 +1,5 @@
 //! Ids and epochs of producers. With them, a producer can repeat requests without writing records twice.
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use serde::Serialize;
@@ -41,7 +40,7 @@ struct Producer {
     post, path = "/v1/producers", operation_id = "initProducer", tag = "producers",
     responses((status = 201, description = "The new producer id", body = Producer))
 )]
-async fn init_producer(State(state): State<ApiState>) -> Result<Response, ApiError> {
+async fn init_producer(state: ApiState) -> Result<Response, ApiError> {
     let identity = state.gateway()?.init_producer().await?;
     Ok((StatusCode::CREATED, JsonBody(Producer { name: None, producer_id: identity.producer_id, epoch: identity.epoch })).into_response())
 }
@@ -55,7 +54,7 @@ async fn init_producer(State(state): State<ApiState>) -> Result<Response, ApiErr
     put, path = "/v1/producers/{name}", operation_id = "bindProducer", tag = "producers", params(ProducerPath),
     responses((status = 200, description = "The producer's id and new epoch", body = Producer))
 )]
-async fn bind_producer(State(state): State<ApiState>, path: ProducerPath) -> Result<Response, ApiError> {
+async fn bind_producer(state: ApiState, path: ProducerPath) -> Result<Response, ApiError> {
     let identity = state.gateway()?.bind_producer(&path.name).await?;
     Ok(JsonBody(Producer { name: Some(path.name), producer_id: identity.producer_id, epoch: identity.epoch }).into_response())
 }
@@ -68,7 +67,7 @@ async fn bind_producer(State(state): State<ApiState>, path: ProducerPath) -> Res
     delete, path = "/v1/producers/{name}", operation_id = "unbindProducer", tag = "producers", params(ProducerPath),
     responses((status = 204, description = "The name has no assigned id"))
 )]
-async fn unbind_producer(State(state): State<ApiState>, path: ProducerPath) -> Result<StatusCode, ApiError> {
+async fn unbind_producer(state: ApiState, path: ProducerPath) -> Result<StatusCode, ApiError> {
     state.gateway()?.unbind_producer(&path.name).await?;
     Ok(StatusCode::NO_CONTENT)
 }

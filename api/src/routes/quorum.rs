@@ -1,6 +1,5 @@
 //! The metadata quorum, and the cluster version.
 
-use axum::extract::State;
 use serde::Serialize;
 use tidegate_cluster::{MetadataImage, Node, QuorumDescription};
 use utoipa::ToSchema;
@@ -23,7 +22,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     get, path = "/v1/cluster/quorum", operation_id = "getQuorum", tag = "cluster",
     responses((status = 200, description = "The state of the quorum", body = QuorumDetail))
 )]
-async fn get_quorum(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<QuorumDetail>, ApiError> {
+async fn get_quorum(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<QuorumDetail>, ApiError> {
     Ok(JsonBody(QuorumDetail::from(state.gateway()?.describe_quorum().await?)))
 }
 
@@ -34,7 +33,7 @@ async fn get_quorum(State(state): State<ApiState>, _: Query<NoParameters>) -> Re
     get, path = "/v1/cluster/upgrade", operation_id = "planUpgrade", tag = "cluster",
     responses((status = 200, description = "The versions", body = UpgradePlan))
 )]
-async fn plan_upgrade(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<UpgradePlan>, ApiError> {
+async fn plan_upgrade(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<UpgradePlan>, ApiError> {
     Ok(JsonBody(UpgradePlan::from(&*state.gateway()?.metadata().image)))
 }
 
@@ -46,7 +45,7 @@ async fn plan_upgrade(State(state): State<ApiState>, _: Query<NoParameters>) -> 
     post, path = "/v1/cluster/upgrade/finalize", operation_id = "finalizeUpgrade", tag = "cluster",
     responses((status = 200, description = "The versions after the change", body = UpgradePlan))
 )]
-async fn finalize_upgrade(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<UpgradePlan>, ApiError> {
+async fn finalize_upgrade(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<UpgradePlan>, ApiError> {
     let gateway = state.gateway()?;
     gateway.finalize_version().await?;
     Ok(JsonBody(UpgradePlan::from(&*gateway.metadata().image)))

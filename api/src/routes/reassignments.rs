@@ -1,6 +1,5 @@
 //! Moving partitions to other replicas.
 
-use axum::extract::State;
 use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
@@ -34,11 +33,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
         (status = 202, description = "The reassignment has begun", body = ReassignmentDetail, headers(("Location" = String, description = "The reassignment's URL, relative to that of the request"))),
     )
 )]
-async fn create_reassignment(
-    State(state): State<ApiState>,
-    _: Query<NoParameters>,
-    body: Json<CreateReassignment>,
-) -> Result<Response, ApiError> {
+async fn create_reassignment(state: ApiState, _: Query<NoParameters>, body: Json<CreateReassignment>) -> Result<Response, ApiError> {
     let CreateReassignment { partitions, throttle_bytes_per_second: throttle } = body.value;
     if throttle.is_some_and(|throttle| !THROTTLES.contains(&throttle)) {
         let detail = format!("the throttle is {} to {} bytes per second", THROTTLES.start(), THROTTLES.end());
@@ -60,7 +55,7 @@ async fn create_reassignment(
     get, path = "/v1/reassignments", operation_id = "listReassignments", tag = "cluster",
     responses((status = 200, description = "The reassignments", body = ReassignmentList))
 )]
-async fn list_reassignments(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<ReassignmentList>, ApiError> {
+async fn list_reassignments(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<ReassignmentList>, ApiError> {
     Ok(JsonBody(ReassignmentList { items: state.gateway()?.reassignments().iter().map(ReassignmentDetail::from).collect() }))
 }
 
@@ -69,7 +64,7 @@ async fn list_reassignments(State(state): State<ApiState>, _: Query<NoParameters
     get, path = "/v1/reassignments/{reassignment_id}", operation_id = "getReassignment", tag = "cluster", params(ReassignmentPath),
     responses((status = 200, description = "The reassignment", body = ReassignmentDetail))
 )]
-async fn get_reassignment(State(state): State<ApiState>, path: ReassignmentPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn get_reassignment(state: ApiState, path: ReassignmentPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     Ok(JsonBody(ReassignmentDetail::from(&state.gateway()?.reassignment(path.reassignment_id)?)).into_response())
 }
 
@@ -80,11 +75,7 @@ async fn get_reassignment(State(state): State<ApiState>, path: ReassignmentPath,
     delete, path = "/v1/reassignments/{reassignment_id}", operation_id = "cancelReassignment", tag = "cluster", params(ReassignmentPath),
     responses((status = 204, description = "No partition of the reassignment is being moved"))
 )]
-async fn cancel_reassignment(
-    State(state): State<ApiState>,
-    path: ReassignmentPath,
-    _: Query<NoParameters>,
-) -> Result<StatusCode, ApiError> {
+async fn cancel_reassignment(state: ApiState, path: ReassignmentPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
     state.gateway()?.cancel_reassignment(path.reassignment_id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

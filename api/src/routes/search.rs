@@ -3,7 +3,6 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use axum::extract::State;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderValue};
 use axum::response::{IntoResponse, Response};
@@ -139,12 +138,7 @@ struct UnsearchedRange {
     request_body(content = SearchTopic, content_type = "application/json"),
     responses((status = 200, description = "The records, possibly none", body = SearchPage))
 )]
-async fn search_topic(
-    State(state): State<ApiState>,
-    path: TopicPath,
-    _: Query<NoParameters>,
-    body: Json<SearchTopic>,
-) -> Result<Response, ApiError> {
+async fn search_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, body: Json<SearchTopic>) -> Result<Response, ApiError> {
     let (request, gateway) = (body.value, state.gateway()?);
     let (topic, limit) = (gateway.topic(path.topic.as_str())?, request.max_records.unwrap_or(100));
     require_range("/max_records", limit, 1, 10_000)?;

@@ -1,6 +1,5 @@
 //! Sizes, rates and lag: sorted lists of topics and groups, and the last hour of each.
 
-use axum::extract::State;
 use serde::Deserialize;
 use tidegate_cluster::{GroupOverview, TopicOverview};
 use utoipa::{IntoParams, ToSchema};
@@ -100,7 +99,7 @@ struct GroupStatsQuery {
     get, path = "/v1/stats/cluster", operation_id = "getClusterStats", tag = "stats",
     responses((status = 200, description = "The numbers", body = ClusterStats))
 )]
-async fn get_cluster_stats(State(state): State<ApiState>, _: Query<NoParameters>) -> Result<JsonBody<ClusterStats>, ApiError> {
+async fn get_cluster_stats(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<ClusterStats>, ApiError> {
     let gateway = state.gateway()?;
     let image = gateway.metadata().image;
     Ok(JsonBody(ClusterStats {
@@ -118,10 +117,7 @@ async fn get_cluster_stats(State(state): State<ApiState>, _: Query<NoParameters>
     get, path = "/v1/stats/topics", operation_id = "listTopicStats", tag = "stats", params(TopicStatsQuery),
     responses((status = 200, description = "A page of topics", body = TopicStatsPage))
 )]
-async fn list_topic_stats(
-    State(state): State<ApiState>,
-    Query(query): Query<TopicStatsQuery>,
-) -> Result<JsonBody<TopicStatsPage>, ApiError> {
+async fn list_topic_stats(state: ApiState, Query(query): Query<TopicStatsQuery>) -> Result<JsonBody<TopicStatsPage>, ApiError> {
     let is_wanted = name_matcher(query.contains);
     let mut all =
         state.gateway()?.topic_overviews(|name| (query.internal == Some(true) || !name.is_internal()) && is_wanted(name.as_str())).await;
@@ -142,11 +138,7 @@ async fn list_topic_stats(
     get, path = "/v1/stats/topics/{topic}", operation_id = "getTopicStats", tag = "stats", params(TopicPath),
     responses((status = 200, description = "The rates of the last hour", body = TrafficHistory))
 )]
-async fn get_topic_stats(
-    State(state): State<ApiState>,
-    path: TopicPath,
-    _: Query<NoParameters>,
-) -> Result<JsonBody<TrafficHistory>, ApiError> {
+async fn get_topic_stats(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> Result<JsonBody<TrafficHistory>, ApiError> {
     let gateway = state.gateway()?;
     Ok(JsonBody(TrafficHistory::new(gateway.rate_history(Some(gateway.topic(path.topic.as_str())?.id)))))
 }
@@ -158,10 +150,7 @@ async fn get_topic_stats(
     get, path = "/v1/stats/groups", operation_id = "listGroupStats", tag = "stats", params(GroupStatsQuery),
     responses((status = 200, description = "A page of groups", body = GroupStatsPage))
 )]
-async fn list_group_stats(
-    State(state): State<ApiState>,
-    Query(query): Query<GroupStatsQuery>,
-) -> Result<JsonBody<GroupStatsPage>, ApiError> {
+async fn list_group_stats(state: ApiState, Query(query): Query<GroupStatsQuery>) -> Result<JsonBody<GroupStatsPage>, ApiError> {
     let (gateway, is_wanted) = (state.gateway()?, name_matcher(query.contains));
     let mut all = gateway.group_overviews().await?;
     let has_topic = |it: &GroupOverview| query.topic.as_ref().is_none_or(|wanted| it.topics().any(|topic| topic.as_str() == wanted));
@@ -181,11 +170,7 @@ async fn list_group_stats(
     get, path = "/v1/stats/groups/{group}", operation_id = "getGroupStats", tag = "stats", params(GroupPath),
     responses((status = 200, description = "The lag and the rates of the last hour", body = GroupHistory))
 )]
-async fn get_group_stats(
-    State(state): State<ApiState>,
-    path: GroupPath,
-    _: Query<NoParameters>,
-) -> Result<JsonBody<GroupHistory>, ApiError> {
+async fn get_group_stats(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<JsonBody<GroupHistory>, ApiError> {
     let gateway = state.gateway()?;
     gateway.describe_group(&path.group).await?;
     Ok(JsonBody(GroupHistory::new(gateway.pace_history(&path.group))))

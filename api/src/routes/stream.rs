@@ -1,6 +1,6 @@
 //! Producing a stream of records as JSON, one on each line. [`write_lines`](super::write_lines) writes them as they arrive.
 
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::response::Response;
 use tidegate_cluster::ProduceOptions;
@@ -50,7 +50,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     )
 )]
 async fn produce_stream(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: TopicPath,
     Query(query): Query<ProduceQuery>,
     request: Request,

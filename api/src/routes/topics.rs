@@ -2,7 +2,6 @@
 
 use std::ops::Bound;
 
-use axum::extract::State;
 use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -32,7 +31,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
         (status = 201, description = "The topic was created", body = TopicDetail, headers(("Location" = String, description = "The topic's URL, relative to that of the request"))),
     )
 )]
-async fn create_topic(State(state): State<ApiState>, _: Query<NoParameters>, body: Json<CreateTopic>) -> Result<Response, ApiError> {
+async fn create_topic(state: ApiState, _: Query<NoParameters>, body: Json<CreateTopic>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let topic = gateway.create_topic(NewTopic::try_from(body.value)?).await?;
     Ok((body.ignored, created(gateway, topic.name.as_str(), "topics/").await?).into_response())
@@ -45,12 +44,12 @@ async fn create_topic(State(state): State<ApiState>, _: Query<NoParameters>, bod
     get, path = "/v1/topics", operation_id = "listTopics", tag = "topics", params(ListTopicsQuery),
     responses((status = 200, description = "A page of topics", body = TopicPage))
 )]
-async fn list_topics(State(state): State<ApiState>, Query(query): Query<ListTopicsQuery>) -> Result<Response, ApiError> {
+async fn list_topics(state: ApiState, Query(query): Query<ListTopicsQuery>) -> Result<Response, ApiError> {
     require_range("?limit", query.limit, 1, 1000)?;
     let after = query.page_token.as_deref().map(read_page_token).transpose()?;
-    let published = state.gateway()?.metadata();
+    let gateway = state.gateway()?;
     let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
-    Ok(JsonBody(page(&published.image, &query.prefix, after.as_deref(), limit)).into_response())
+    Ok(JsonBody(page(&gateway.metadata().image, &query.prefix, after.as_deref(), limit, |name| gateway.sees_topic(name))).into_response())
 }
 
 /// Describe a topic
@@ -60,7 +59,7 @@ async fn list_topics(State(state): State<ApiState>, Query(query): Query<ListTopi
     get, path = "/v1/topics/{topic}", operation_id = "getTopic", tag = "topics", params(TopicPath),
     responses((status = 200, description = "The topic", body = TopicDetail))
 )]
-async fn get_topic(State(state): State<ApiState>, path: TopicPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn get_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     Ok(JsonBody(described(state.gateway()?, path.topic.as_str()).await?).into_response())
 }
 
@@ -76,12 +75,7 @@ async fn get_topic(State(state): State<ApiState>, path: TopicPath, _: Query<NoPa
         (status = 201, description = "The topic was created", body = TopicDetail, headers(("Location" = String, description = "The topic's URL, relative to that of the request"))),
     )
 )]
-async fn ensure_topic(
-    State(state): State<ApiState>,
-    path: TopicPath,
-    _: Query<NoParameters>,
-    body: Json<EnsureTopic>,
-) -> Result<Response, ApiError> {
+async fn ensure_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, body: Json<EnsureTopic>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let answer = match gateway.ensure_topic(body.value.named(path.topic)).await? {
         EnsureOutcome::Created(topic) => created(gateway, topic.name.as_str(), "").await?,
@@ -99,7 +93,7 @@ async fn ensure_topic(
     responses((status = 200, description = "The topic after the change", body = TopicDetail))
 )]
 async fn alter_topic(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: TopicPath,
     Query(query): Query<AlterQuery>,
     body: Json<AlterTopic>,
@@ -120,7 +114,7 @@ async fn alter_topic(
     delete, path = "/v1/topics/{topic}", operation_id = "deleteTopic", tag = "topics", params(TopicPath),
     responses((status = 204, description = "The topic was deleted"))
 )]
-async fn delete_topic(State(state): State<ApiState>, path: TopicPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
+async fn delete_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
     state.gateway()?.delete_topic(path.topic.as_str()).await?;
     Ok(StatusCode::NO_CONTENT)
 }
@@ -139,8 +133,8 @@ async fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Respons
     Ok(response)
 }
 
-/// `limit` topics with `prefix` that come after `after`.
-fn page(image: &MetadataImage, prefix: &str, after: Option<&str>, limit: usize) -> TopicPage {
+/// `limit` visible topics with `prefix` that come after `after`.
+fn page(image: &MetadataImage, prefix: &str, after: Option<&str>, limit: usize, is_visible: impl Fn(&str) -> bool) -> TopicPage {
     let start = match after {
         Some(after) if after >= prefix => Bound::Excluded(after),
         _ => Bound::Included(prefix),
@@ -149,6 +143,7 @@ fn page(image: &MetadataImage, prefix: &str, after: Option<&str>, limit: usize) 
         .topics
         .range::<str, _>((start, Bound::Unbounded))
         .take_while(|(name, _)| name.as_str().starts_with(prefix))
+        .filter(|(name, _)| is_visible(name.as_str()))
         .map(|(_, topic)| topic);
     let items: Vec<TopicSummary> = matching.by_ref().take(limit).map(|topic| TopicSummary::from(topic.as_ref())).collect();
     let has_more = matching.next().is_some();
@@ -185,14 +180,14 @@ mod tests {
     /// Successive pages list every topic with the prefix once. The last page has no token.
     #[test]
     fn pages_list_each_topic_once() {
-        let image = image(&["a", "b", "ba", "bb", "bbb", "c", "z"]);
+        let image = image(&["a", "b", "ba", "bb", "bbb", "bc", "c", "z"]);
         for (prefix, expected) in
             [("b", &["b", "ba", "bb", "bbb"][..]), ("", &["a", "b", "ba", "bb", "bbb", "c", "z"]), ("bb", &["bb", "bbb"]), ("x", &[])]
         {
             for limit in 1..9 {
                 let (mut after, mut listed, mut pages) = (None, Vec::new(), 0);
                 loop {
-                    let page = page(&image, prefix, after.as_deref(), limit);
+                    let page = page(&image, prefix, after.as_deref(), limit, |name| name != "bc");
                     listed.extend(page.items.into_iter().map(|item| item.name));
                     pages += 1;
                     assert!(pages < 10, "the pages end");

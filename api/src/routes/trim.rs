@@ -1,6 +1,5 @@
 //! Trimming: deleting the oldest records of a partition.
 
-use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tidegate_types::Offset;
@@ -30,7 +29,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     responses((status = 200, description = "The partition's new earliest offset", body = PartitionTrimmed))
 )]
 async fn trim_partition(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: PartitionPath,
     _: Query<NoParameters>,
     body: Json<TrimPartition>,

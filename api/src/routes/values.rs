@@ -11,7 +11,7 @@
 //! written. Other lines are written as they arrive.
 
 use axum::body::Body;
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::HeaderMap;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
 use axum::http::request::Parts;
@@ -94,7 +94,7 @@ struct ProduceValuesQuery {
     )
 )]
 async fn produce_values(
-    State(state): State<ApiState>,
+    state: ApiState,
     path: TopicPath,
     Query(query): Query<ProduceValuesQuery>,
     request: Request,

@@ -1,6 +1,9 @@
 //! The handshake of the WebSocket (RFC 6455, section 4.2).
 
-use axum::extract::{Request, State};
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::Request;
 use axum::http::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
@@ -8,6 +11,7 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use crate::connection::Client;
 use crate::error::ApiError;
 use crate::headers::REQUEST_ID;
 use crate::request::{NoParameters, Query};
@@ -21,8 +25,7 @@ const BINARY: &str = "tidegate.v1.bin";
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
     let router = OpenApiRouter::new().routes(routes!(open_socket));
     #[cfg(feature = "echo")]
-    let router =
-        router.route("/v1/ws-echo", axum::routing::get(async |state: State<ApiState>, request| upgrade(&state, request, Wire::echo)));
+    let router = router.route("/v1/ws-echo", axum::routing::get(async |state: ApiState, request| upgrade(&state, request, Wire::echo)));
     router
 }
 
@@ -31,19 +34,26 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 /// One socket carries subscriptions, members of groups and produces. The subprotocol is `tidegate.v1.json` (the default; text messages)
 /// or `tidegate.v1.bin` (binary messages: the length of the frame in 4 bytes, big-endian, the frame, and record batches). The first frame
 /// is `hello`. `/asyncapi.json` describes the frames.
+///
+/// On a node that needs credentials, a browser offers the subprotocol `bearer.TOKEN` beside one of the two, or sends `token` in `hello`.
 #[utoipa::path(
     get, path = "/v1/ws", operation_id = "openSocket", tag = "live",
     responses((status = 101, description = "The connection is a WebSocket from now on"))
 )]
-async fn open_socket(State(state): State<ApiState>, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
+async fn open_socket(
+    state: ApiState,
+    Extension(client): Extension<Arc<Client>>,
+    _: Query<NoParameters>,
+    request: Request,
+) -> Result<Response, ApiError> {
     let headers = request.headers();
     let protocol = tokens(headers, &SEC_WEBSOCKET_PROTOCOL).find_map(|offered| [JSON, BINARY].into_iter().find(|known| *known == offered));
     if protocol.is_none() && tokens(headers, &SEC_WEBSOCKET_PROTOCOL).next().is_some() {
         return Err(ApiError::malformed_header(SEC_WEBSOCKET_PROTOCOL.as_str(), format_args!("it offers neither {JSON} nor {BINARY}")));
     }
     let id = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
-    let (own, gateway) = (state.clone(), state.gateway()?.clone());
-    let mut response = upgrade(&state, request, move |wire| serve(wire, own, gateway, id, protocol == Some(BINARY)))?;
+    let own = state.clone();
+    let mut response = upgrade(&state, request, move |wire| serve(wire, own, client, id, protocol == Some(BINARY)))?;
     response.headers_mut().extend(protocol.map(|name| (SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name))));
     Ok(response)
 }
@@ -69,7 +79,7 @@ fn upgrade<F: Future<Output = ()> + Send>(
     let key = request.headers().get(SEC_WEBSOCKET_KEY).filter(|key| key.len() == 24);
     let key = key.ok_or_else(|| ApiError::malformed_header(SEC_WEBSOCKET_KEY.as_str(), "it is 16 bytes as base64"))?;
     let accept = derive_accept_key(key.as_bytes());
-    let (upgrade, gateway, limits) = (hyper::upgrade::on(&mut request), state.gateway()?.clone(), state.limits().clone());
+    let (upgrade, gateway, limits) = (hyper::upgrade::on(&mut request), state.node()?.clone(), state.limits().clone());
     tokio::spawn(async move {
         // An error means that the client has disconnected.
         if let Ok(connection) = upgrade.await {

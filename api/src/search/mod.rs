@@ -108,6 +108,7 @@ impl Search {
     /// # Errors
     /// 404 `topic-not-found`, 422 `filter-too-expensive`, 503 `overloaded`, or why a log cannot be read. They end the search.
     pub(crate) async fn page(&mut self, layout: Layout) -> Result<Page, ApiError> {
+        self.gateway.authorize_reading([self.topic.name.as_str()])?;
         // Open segments stay readable after their topic is deleted.
         if self.gateway.topic(self.topic.name.as_str())?.id != self.topic.id {
             return Err(ApiError::topic_not_found(self.topic.name.as_str()));

@@ -8,6 +8,7 @@
 //! | [`subscribe`], [`produce`] | carrying out requests |
 //! | [`task`] | the loop |
 
+mod access;
 mod produce;
 pub(crate) mod requests;
 mod session;

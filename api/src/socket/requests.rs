@@ -17,12 +17,13 @@ use crate::request::parse_json;
 use crate::routes::group_json::{AssignorName, GroupReset};
 use crate::routes::produce::AcksName;
 
-const OPS: [&str; 12] =
-    ["hello", "subscribe", "join", "credit", "ack", "pause", "resume", "unsubscribe", "seek", "produce", "ping", "pong"];
+const OPS: [&str; 13] =
+    ["hello", "auth", "subscribe", "join", "credit", "ack", "pause", "resume", "unsubscribe", "seek", "produce", "ping", "pong"];
 
 #[derive(Debug)]
 pub(super) enum Request {
     Hello(HelloFrame),
+    Auth(AuthFrame),
     Subscribe(Box<SubscribeFrame>),
     Join(Box<JoinFrame>),
     Credit(CreditFrame),
@@ -56,6 +57,7 @@ impl Request {
             "produce" => Self::Produce(parse_json(json)?, message.slice_ref(batches)),
             _ if !batches.is_empty() => return Err(invalid_frame("only produce has bytes after its JSON")),
             "hello" => Self::Hello(parse_json(json)?),
+            "auth" => Self::Auth(parse_json(json)?),
             "subscribe" => Self::Subscribe(parse_json(json)?),
             "join" => Self::Join(parse_json(json)?),
             "credit" => Self::Credit(parse_json(json)?),
@@ -77,6 +79,7 @@ impl Request {
         match self {
             Self::Hello(HelloFrame { id, .. }) | Self::Ack(AckFrame { id, .. }) | Self::Seek(SeekFrame { id, .. }) => *id,
             Self::Pause(frame) | Self::Resume(frame) | Self::Unsubscribe(frame) => frame.id,
+            Self::Auth(frame) => frame.id,
             Self::Subscribe(frame) => frame.id,
             Self::Join(frame) => frame.id,
             Self::Produce(frame, _) => Some(frame.id),
@@ -97,6 +100,9 @@ pub(crate) struct HelloFrame {
     /// The name of the client's program, for the node's log.
     #[schema(nullable = false)]
     pub(super) client: Option<String>,
+    /// A token, an API key or a JWT. It replaces the credential of the handshake. Without that, the frame has at most 64 KiB.
+    #[schema(nullable = false)]
+    pub(super) token: Option<String>,
     /// The largest message that the client takes. A record that does not fit is sent as `omitted`.
     #[schema(nullable = false, minimum = 32_768, maximum = 4_194_304, default = 32_768)]
     pub(super) max_message_bytes: Option<usize>,
@@ -106,6 +112,19 @@ pub(crate) struct HelloFrame {
     /// Subscriptions to begin at once.
     #[schema(nullable = false, max_items = 100)]
     pub(super) subs: Option<Vec<SubscribeFrame>>,
+}
+
+/// Replaces the socket's credential by another one of the same principal. The answer is `ok`. After an error the old one stays.
+#[derive(Debug, Deserialize, ToSchema)]
+pub(crate) struct AuthFrame {
+    #[serde(default, rename = "op")]
+    #[schema(ignore, value_type = String)]
+    _op: IgnoredAny,
+    /// A number that the answer repeats.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    pub(super) id: Option<u64>,
+    /// A token, an API key or a JWT.
+    pub(super) token: String,
 }
 
 /// What the node may send before the client gives more credit.

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -14,16 +15,19 @@ use tidegate_cluster::{Gateway, Permit};
 use tidegate_types::ErrorCode;
 use tokio::time::{Instant, Sleep, sleep};
 
+use super::access::Access;
 use super::produce::{self, Producing};
-use super::requests::{Request, invalid_frame};
+use super::requests::{HelloFrame, Request, invalid_frame};
 use super::session::{Flow, IN_FLIGHT_MAX, Refusal, SUBSCRIPTIONS_MAX, Session, Subscription};
 use super::subscribe::Terms;
 use super::wire::{End, Received, Wire};
+use crate::connection::Client;
 use crate::error::ApiError;
 use crate::live::feed::{Effect, Feed};
 use crate::live::frames;
 use crate::live::schemas::{
     AckedFrame, CreditNeededFrame, ErrorFrame, LiveLimits, OkFrame, PingFrame, PongFrame, ProducedFrame, ReadyFrame, ReconnectFrame,
+    TokenExpiringFrame,
 };
 use crate::state::ApiState;
 
@@ -36,7 +40,9 @@ const ROUND_MESSAGES: usize = 64;
 struct Task {
     wire: Wire,
     terms: Terms,
+    /// The trusted gateway, for the node's time and its stop. Requests use that of `terms`.
     gateway: Gateway,
+    access: Access,
     /// The id of the request that opened the socket.
     id: String,
     session: Session<Box<Feed>>,
@@ -48,9 +54,13 @@ struct Task {
 }
 
 /// Serves a socket to its end.
-pub(crate) async fn serve(wire: Wire, state: ApiState, gateway: Gateway, id: String, is_binary: bool) {
-    let (terms, timer) = (Terms::new(state, is_binary), Box::pin(sleep(HELLO_TIME)));
-    let mut task = Task { wire, terms, gateway, id, session: Session::new(), producing: FuturesUnordered::new(), timer, sending: None };
+pub(crate) async fn serve(mut wire: Wire, state: ApiState, client: Arc<Client>, id: String, is_binary: bool) {
+    // The handshake was accepted, so the node has started.
+    let Some(gateway) = state.started().cloned() else { return };
+    wire.set_unknown(state.gateway_of_admitted().is_err());
+    let (terms, timer, access) = (Terms::new(state, is_binary), Box::pin(sleep(HELLO_TIME)), Access::new(client));
+    let (session, producing) = (Session::new(), FuturesUnordered::new());
+    let mut task = Task { wire, terms, gateway, access, id, session, producing, timer, sending: None };
     let Err(end) = task.run().await;
     tracing::debug!(request_id = task.id, ?end, "the socket ends");
     // Rare steps are boxed, so that an idle socket does not hold their memory.
@@ -78,6 +88,7 @@ impl Task {
                 self.wire.discard();
                 return Err(End::OVERLOADED);
             }
+            self.access.sent(self.wire.queued_bytes);
             self.wire.flush().await?;
             self.sending = None;
             if is_busy {
@@ -88,6 +99,7 @@ impl Task {
 
     /// The next message of the client, or `None` when the round has something to write.
     fn poll_round(&mut self, context: &mut Context<'_>, messages: usize) -> Poll<Result<Option<Received>, End>> {
+        self.poll_access(context)?;
         let has_room = messages < ROUND_MESSAGES && self.wire.queued_bytes < ROUND_BYTES;
         if has_room && let Poll::Ready(received) = self.wire.poll_receive(context) {
             return Poll::Ready(received.map(Some));
@@ -106,8 +118,26 @@ impl Task {
         {
             self.answer_produce(produced);
         }
-        self.poll_feeds(context)?;
+        if self.access.may_send(context) {
+            self.poll_feeds(context)?;
+        }
         if messages > 0 || self.wire.queued_bytes > 0 { Poll::Ready(Ok(None)) } else { Poll::Pending }
+    }
+
+    /// Ends the socket with its credential, and each subscription with its right.
+    fn poll_access(&mut self, context: &mut Context<'_>) -> Result<(), End> {
+        let is_due = self.access.poll_rights(context).map_err(|error| self.violation(None, &error))?;
+        while is_due
+            && let Some((place, error)) =
+                self.session.subscriptions.iter().enumerate().find_map(|(n, it)| Some((n, it.feed.check_rights().err()?)))
+        {
+            let Some(subscription) = self.session.subscriptions.remove(place) else { break };
+            self.end_subscription(subscription, &error)?;
+        }
+        if let Some(left) = self.access.poll_warning(context) {
+            self.send(&TokenExpiringFrame { in_ms: u32::try_from(left.as_millis()).unwrap_or(u32::MAX) });
+        }
+        Ok(())
     }
 
     /// Members are pinged more often, because the answer is their sign of life.
@@ -159,6 +189,8 @@ impl Task {
         self.send_error(None, Some(subscription.number), error);
         match error.code() {
             _ if !self.session.subscriptions.is_empty() || !self.producing.is_empty() => Ok(()),
+            code @ ErrorCode::Unauthenticated => Err(End::Close(4401, code)),
+            code @ ErrorCode::Forbidden => Err(End::Close(4403, code)),
             code @ ErrorCode::FencedMemberEpoch => Err(End::Close(4409, code)),
             code @ ErrorCode::TopicNotFound => Err(End::Close(4410, code)),
             _ => Ok(()),
@@ -179,6 +211,7 @@ impl Task {
             true => Request::parse(&bytes, is_binary),
             false => Err(invalid_frame("tidegate.v1.json has only text messages, and tidegate.v1.bin only binary ones")),
         };
+        let mut bytes = bytes.len();
         let mut requests = vec![request.map_err(|error| self.violation(None, &error))?];
         while let Some(request) = requests.pop() {
             if !requests.is_empty() {
@@ -190,7 +223,7 @@ impl Task {
                 Request::Join(frame) => (frame.id, Some(frame.sub)),
                 other => (other.id(), None),
             };
-            match self.carry_out(request, &mut requests).await {
+            match self.carry_out(request, std::mem::take(&mut bytes), &mut requests).await {
                 Ok(()) => {}
                 Err(Refusal::Failure(error)) => self.send_error(id, sub, &error),
                 Err(Refusal::Violation(error)) => return Err(self.violation(id, &error)),
@@ -199,19 +232,21 @@ impl Task {
         Ok(())
     }
 
-    /// Carries out a request. Those that it contains are added to `later`, the last one first.
-    async fn carry_out(&mut self, request: Request, later: &mut Vec<Request>) -> Result<(), Refusal> {
+    /// Carries out a request of so many bytes. Those that it contains are added to `later`, the last one first.
+    async fn carry_out(&mut self, request: Request, bytes: usize, later: &mut Vec<Request>) -> Result<(), Refusal> {
         self.session.admit(&request)?;
+        if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
+            self.access.admit(bytes)?;
+        }
         let id = request.id();
         match request {
             Request::Hello(hello) => {
-                self.terms.agree(&hello).map_err(Refusal::Violation)?;
-                tracing::debug!(request_id = self.id, client = hello.client, "hello");
-                let (max_frame_bytes, max_message_bytes) = (self.wire.received_bytes_max, self.terms.max_message_bytes);
-                let limits = LiveLimits { max_frame_bytes, max_message_bytes, max_subs: SUBSCRIPTIONS_MAX, in_flight: IN_FLIGHT_MAX };
-                self.send(&ReadyFrame { id, session: self.id.clone(), ping_ms: PING_MS, limits });
-                self.timer.as_mut().reset(Instant::now() + Duration::from_millis(PING_MS));
+                Box::pin(self.greet(&hello)).await.map_err(Refusal::Violation)?;
                 later.extend(hello.subs.into_iter().flatten().rev().map(|frame| Request::Subscribe(Box::new(frame))));
+            }
+            Request::Auth(frame) => {
+                Box::pin(self.access.renew(&self.terms.state, &frame.token)).await?;
+                self.send(&OkFrame { id, sub: None, cursor: None });
             }
             Request::Subscribe(frame) => {
                 let (number, flow, mut feed) =
@@ -252,6 +287,18 @@ impl Task {
             Request::Ping(ping) => self.send(&PongFrame { t: ping.t }),
             Request::Credit(_) | Request::Pong => {}
         }
+        Ok(())
+    }
+
+    async fn greet(&mut self, hello: &HelloFrame) -> Result<(), ApiError> {
+        self.terms.state = self.access.greet(&self.terms.state, hello.token.as_deref()).await?;
+        self.wire.set_unknown(false);
+        self.terms.agree(hello)?;
+        tracing::debug!(request_id = self.id, client = hello.client, "hello");
+        let (max_frame_bytes, max_message_bytes) = (self.wire.received_bytes_max, self.terms.max_message_bytes);
+        let limits = LiveLimits { max_frame_bytes, max_message_bytes, max_subs: SUBSCRIPTIONS_MAX, in_flight: IN_FLIGHT_MAX };
+        self.send(&ReadyFrame { id: hello.id, session: self.id.clone(), ping_ms: PING_MS, limits });
+        self.timer.as_mut().reset(Instant::now() + Duration::from_millis(PING_MS));
         Ok(())
     }
 
@@ -301,12 +348,17 @@ impl Task {
     }
 
     fn send_error(&mut self, id: Option<u64>, sub: Option<u32>, error: &ApiError) {
+        self.access.audit(&self.terms.state, &self.id, error);
         self.send(&ErrorFrame { id, sub, ..frames::error(error, &self.id, "/v1/ws") });
     }
 
     fn violation(&mut self, id: Option<u64>, error: &ApiError) -> End {
         // With the id of a request in flight, the problem would say that nothing of that one was written.
         self.send_error(id.filter(|id| !self.session.in_flight.contains(id)), None, error);
-        End::Close(4400, error.code())
+        match error.code() {
+            code @ ErrorCode::Unauthenticated => End::Close(4401, code),
+            code if code.is_retryable() => End::Close(1013, code),
+            code => End::Close(4400, code),
+        }
     }
 }

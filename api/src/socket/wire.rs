@@ -25,6 +25,9 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// The size of a client's message, unless bodies have a lower limit.
 const RECEIVED_BYTES_MAX: usize = 4 << 20;
+/// The size of the message of a client that has presented no credential yet. It stays below [`KEPT_BYTES_MAX`], so that such clients cannot
+/// take the memory of others.
+const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 /// Each socket has a buffer of this size, and clears it for each read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
 /// tungstenite's buffers never shrink. If they have held more than this, they count in the node's memory until they are replaced.
@@ -71,6 +74,7 @@ struct Meter {
     peak: usize,
     memory: Admission,
     permit: Option<Permit>,
+    is_unknown: bool,
 }
 
 /// Follows the frames in a client's bytes.
@@ -119,7 +123,7 @@ impl Arrival {
 
 impl Meter {
     fn new(io: Option<TokioIo<Upgraded>>, memory: Admission) -> Self {
-        Self { io, written: 0, arrival: Arrival::default(), peak: 0, memory, permit: None }
+        Self { io, written: 0, arrival: Arrival::default(), peak: 0, memory, permit: None, is_unknown: false }
     }
 
     fn io(&mut self) -> io::Result<Pin<&mut TokioIo<Upgraded>>> {
@@ -162,6 +166,11 @@ impl Wire {
         let socket = WebSocketStream::from_raw_socket(meter, Role::Server, Some(config)).await;
         let message_time = Duration::from_millis(limits.body_idle_timeout_ms);
         Self { socket, gateway, queued: Vec::new(), queued_bytes: 0, received_bytes_max, message_time, arriving: None, is_drained: true }
+    }
+
+    /// Says whether the client has yet to present a credential.
+    pub(super) fn set_unknown(&mut self, is_unknown: bool) {
+        self.socket.get_mut().is_unknown = is_unknown;
     }
 
     pub(super) fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Received, End>> {
@@ -279,6 +288,7 @@ fn end_of(error: &Error) -> End {
         Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::ByClient,
         Error::Protocol(_) => End::Close(1002, ErrorCode::InvalidFrame),
         Error::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => End::OVERLOADED,
+        Error::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => End::Close(1009, ErrorCode::BodyTooLarge),
         _ => End::ByClient,
     }
 }
@@ -288,6 +298,9 @@ impl AsyncRead for Meter {
         let before = buffer.filled().len();
         ready!(self.io()?.poll_read(context, buffer))?;
         self.peak = self.arrival.add(&buffer.filled()[before..]).max(self.peak);
+        if self.is_unknown && self.peak > UNKNOWN_BYTES_MAX {
+            return Poll::Ready(Err(io::ErrorKind::PermissionDenied.into()));
+        }
         Poll::Ready(self.count_buffers())
     }
 }

@@ -8,6 +8,7 @@ use super::Gateway;
 use super::topics::config_violation;
 use crate::error::Error;
 use crate::metadata::command::Command;
+use crate::security::{Operation, Resource};
 
 impl Gateway {
     /// Sets configs of the cluster, or with `None` resets them to their defaults. When this returns, the new values apply on this node,
@@ -16,6 +17,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::UnknownClusterConfig`], [`Error::Invalid`], or the error of the quorum. Nothing was changed.
     pub async fn alter_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<(), Error> {
+        self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
         let (set, unset) = split(change)?;
         match self.broker.propose(Command::AlterClusterConfig { set, unset }).await? {
             Ok(version) => {
@@ -31,6 +33,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::UnknownClusterConfig`], [`Error::Invalid`].
     pub fn plan_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<BTreeMap<String, String>, Error> {
+        self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
         let ((set, unset), mut config) = (split(change)?, self.metadata().image.config.clone().unwrap_or_default());
         config.retain(|name, _| !unset.contains(name));
         config.extend(set);

@@ -11,6 +11,7 @@ use crate::error::Error;
 use crate::forward::Log;
 use crate::metadata::command::Command;
 use crate::metadata::image::Topic;
+use crate::security::{Operation, Resource};
 use crate::subscription::{
     FetchError, FetchLimits, Fetched, FileRanges, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription, answer,
 };
@@ -46,6 +47,7 @@ impl Gateway {
     }
 
     async fn open_all(&self, from: Vec<(TopicPartition, StartPosition)>) -> Result<Vec<(Log, StartPosition)>, FetchError> {
+        self.authorize_reading(from.iter().map(|(id, _)| id.topic.as_str())).map_err(|error| FetchError { partition: None, error })?;
         let logs = self.broker.logs().open(&Vec::from_iter(from.iter().map(|(id, _)| id.clone()))).await;
         let mut opened = Vec::with_capacity(from.len());
         for ((id, position), log) in from.into_iter().zip(logs) {
@@ -82,7 +84,7 @@ impl Gateway {
         self.broker.leaders().is_alone() || self.broker.partition(topic, partition).is_ok()
     }
 
-    /// Reads on in one partition, up to the high watermark.
+    /// Reads on in one partition, up to the high watermark. It does not check the caller's rights.
     pub(super) async fn subscribe_to(
         &self,
         topic: &Topic,
@@ -99,8 +101,11 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::subscribe`], and [`Error::Overloaded`].
     pub async fn fetch(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched, Error> {
-        let FetchRequest { position, reset, limits } = request;
-        self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await
+        let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
+        self.authorize_reading(name)?;
+        let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
+        // The caller may have lost the right during the wait.
+        self.authorize_reading(name).and(fetched)
     }
 
     /// Reads stored batches of several partitions, up to the high watermark, with one wait for all of them. Returns one entry for each
@@ -114,9 +119,12 @@ impl Gateway {
         reset: OffsetReset,
         limits: FetchLimits,
     ) -> Result<Vec<Fetched>, FetchError> {
-        let from = self.open_all(from).await?;
-        let context = Arc::clone(self.broker.fetch_context());
-        Subscription::new(context, from, reset, ReadBound::HighWatermark).await?.begin_by_offsets().fetch_each(limits).await
+        let (from, context) = (self.open_all(from).await?, Arc::clone(self.broker.fetch_context()));
+        let fetched =
+            Subscription::new(context, from, reset, ReadBound::HighWatermark).await?.begin_by_offsets().fetch_each(limits).await?;
+        self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str()))
+            .map_err(|error| FetchError { partition: None, error })?;
+        Ok(fetched)
     }
 
     /// Finds stored batches in their files, without reading them. Otherwise as [`Gateway::fetch`].
@@ -124,8 +132,11 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::subscribe`].
     pub async fn fetch_files(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched<FileRanges>, Error> {
-        let FetchRequest { position, reset, limits } = request;
-        self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await
+        let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
+        self.authorize_reading(name)?;
+        let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
+        // The caller may have lost the right during the wait.
+        self.authorize_reading(name).and(fetched)
     }
 
     /// The offsets of a partition, with the answer to `query`.
@@ -133,6 +144,7 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::subscribe`], without [`Error::OffsetOutOfRange`].
     pub async fn offsets(&self, topic: &Topic, partition: PartitionIndex, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
+        self.authorize(Operation::Describe, Resource::topic(topic.name.as_str()))?;
         let partition = self.open(topic, partition).await?;
         answer(&partition, query).await.map_err(|error| self.broker.fetch_context().explain(&partition, error))
     }

@@ -14,6 +14,7 @@ use crate::forward::Patience;
 use crate::groups::{
     CommitError, CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
 };
+use crate::security::{Operation, Resource};
 
 /// How far a group is in a partition.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,36 +34,45 @@ pub struct PartitionLag {
 }
 
 impl Gateway {
-    /// All groups, by name.
+    /// The groups that the caller may describe, by name.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if a coordinator is not available, or why its partition is closed. A list is never incomplete.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, Error> {
         let mut all = Vec::new();
-        let Ok(topic) = self.topic(OFFSETS_TOPIC) else { return Ok(all) };
+        let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Ok(all) };
         if let Some(error) = self.broker.partitions().first_failure(&topic).filter(|_| self.broker.leaders().is_alone()) {
             return Err(error);
         }
         let coordinators = self.coordinators();
         for listed in join_all(coordinators.iter().map(|coordinator| self.ask(coordinator, GroupCall::List)).collect::<Vec<_>>()).await {
             let GroupReply::Listed(groups) = listed? else { return Err(unexpected()) };
-            all.extend(groups);
+            all.extend(groups.into_iter().filter(|it| self.may(Operation::Describe, Resource::group(it.group.as_str()))));
         }
         all.sort_by(|a, b| a.group.cmp(&b.group));
         Ok(all)
     }
 
-    /// Describes a group.
+    /// Describes a group, without the topics that the caller may not describe.
     ///
     /// # Errors
     /// [`CommitError::GroupNotFound`], [`Error::LeaderUnavailable`].
     pub async fn describe_group(&self, group: &GroupId) -> Result<GroupDescription, Error> {
+        self.authorize(Operation::Describe, Resource::group(group.as_str()))?;
         let not_found = || Error::Commit(CommitError::GroupNotFound(group.clone()));
-        if self.topic(OFFSETS_TOPIC).is_err() {
+        if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(not_found());
         }
         let described = self.ask(&self.coordinator(group).await?, GroupCall::Describe { group: group.clone() }).await?;
-        if let GroupReply::Described(description) = described { description.ok_or_else(not_found) } else { Err(unexpected()) }
+        let GroupReply::Described(description) = described else { return Err(unexpected()) };
+        let mut description = description.ok_or_else(not_found)?;
+        description.offsets.retain(|(at, _)| self.sees_topic(at.topic.as_str()));
+        for member in &mut description.members {
+            member.assignment.retain(|at| self.sees_topic(at.topic.as_str()));
+            member.revoking.retain(|at| self.sees_topic(at.topic.as_str()));
+            member.subscription.topics.retain(|topic| self.sees_topic(topic.as_str()));
+        }
+        Ok(description)
     }
 
     /// How far a group is in each partition that it reads or has committed offsets for.
@@ -103,6 +113,8 @@ impl Gateway {
         member: Option<(MemberId, GroupCursor)>,
         commits: Vec<OffsetCommit>,
     ) -> Result<(), Error> {
+        self.authorize_member(group, [])?;
+        self.authorize_reading(commits.iter().map(|commit| commit.partition.topic.as_str()))?;
         let mut checked = Vec::with_capacity(commits.len());
         let logs = self.broker.logs().describe(commits.iter().map(|commit| commit.partition.clone()).collect(), Patience::Wait).await;
         for (index, mut commit) in commits.into_iter().enumerate() {
@@ -128,8 +140,9 @@ impl Gateway {
     /// # Errors
     /// [`Error::Commit`], and the errors of a write.
     pub async fn delete_group(&self, group: &GroupId) -> Result<(), Error> {
+        self.authorize(Operation::Delete, Resource::group(group.as_str()))?;
         let id = group.clone();
-        if self.topic(OFFSETS_TOPIC).is_err() {
+        if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(CommitError::GroupNotFound(id).into());
         }
         self.ask(&self.coordinator(group).await?, GroupCall::Delete { group: id }).await.map(|_| ())

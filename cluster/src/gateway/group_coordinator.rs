@@ -1,17 +1,12 @@
 //! Calls the coordinator of a consumer group, on whichever node it is.
 
-use std::sync::Arc;
-
-use tidegate_types::{GroupId, PartitionIndex, TopicName};
+use tidegate_types::{GroupId, PartitionIndex};
 
 use super::Gateway;
-use super::description::NewTopic;
 use crate::error::Error;
 use crate::forward::{PartitionRef, Retry};
 use crate::groups::{GroupCall, GroupReply, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
-use crate::metadata::image::Topic;
 use crate::peer::message::Kind;
-use crate::principal::Principal;
 
 impl Gateway {
     /// The partition whose leader coordinates a group. The topic with the groups' state is created at the first use.
@@ -19,10 +14,8 @@ impl Gateway {
         if self.is_draining() {
             return Err(Error::Draining);
         }
-        let topic = match self.topic(OFFSETS_TOPIC) {
-            Ok(topic) => topic,
-            Err(_) => self.create_offsets_topic().await?,
-        };
+        let config = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
+        let topic = self.internal_topic(OFFSETS_TOPIC, OFFSETS_PARTITIONS, &config).await?;
         Ok(PartitionRef::new(&topic, PartitionIndex::new(group.partition(topic.partition_count()))))
     }
 
@@ -68,20 +61,8 @@ impl Gateway {
 
     /// The partitions of all coordinators.
     pub(super) fn coordinators(&self) -> Vec<PartitionRef> {
-        let Ok(topic) = self.topic(OFFSETS_TOPIC) else { return Vec::new() };
+        let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Vec::new() };
         (0..topic.partition_count()).map(|index| PartitionRef::new(&topic, PartitionIndex::new(index))).collect()
-    }
-
-    async fn create_offsets_topic(&self) -> Result<Arc<Topic>, Error> {
-        let name = TopicName::new(OFFSETS_TOPIC).map_err(|error| Error::Internal(error.to_string()))?;
-        let config = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
-        let config = config.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
-        let new = NewTopic { name, partitions: Some(OFFSETS_PARTITIONS), replication_factor: None, config };
-        match Self::new(&self.broker, Principal::NODE).create_topic(new).await {
-            // Another request was faster.
-            Err(Error::TopicExists(_)) => self.topic(OFFSETS_TOPIC),
-            created => created,
-        }
     }
 }
 

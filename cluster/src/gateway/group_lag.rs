@@ -8,11 +8,11 @@ use futures_util::future::join_all;
 use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName};
 use tokio::time::{Instant, timeout_at};
 
-use super::{FetchRequest, Gateway, Work};
+use super::{Gateway, Work};
 use crate::forward::{LogStates, PartitionRef, Patience};
 use crate::groups::{GroupCall, GroupReply};
 use crate::metadata::image::Topic;
-use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
+use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
 
 /// How long the metrics wait for coordinators that are loading, and for records on a slow disk.
 pub(super) const STATS_TIMEOUT: Duration = Duration::from_secs(1);
@@ -92,8 +92,9 @@ impl Gateway {
     /// The age of the first record from `next_offset` on, by its timestamp. `None` if there is none, or it cannot be read.
     pub(super) async fn unread_age(&self, topic: &Arc<Topic>, partition: PartitionIndex, next_offset: Offset) -> Option<Duration> {
         let limits = FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO };
-        let request = FetchRequest { position: StartPosition::Offset(next_offset.get()), reset: OffsetReset::Earliest, limits };
-        let fetched = self.fetch(topic, partition, request).await.ok()?;
+        // Only a timestamp leaves the node, so the caller need not be allowed to read.
+        let log = self.subscribe_to(topic, partition, StartPosition::Offset(next_offset.get()), OffsetReset::Earliest).await;
+        let fetched: Fetched = log.ok()?.fetch_one(limits).await.ok()?;
         let work = Work::on_batches(&fetched.batches);
         let first = move || {
             for batch in StoredBatches::new(fetched.batches).flatten() {

@@ -79,12 +79,17 @@ impl Gateway {
         if let Some(Err(error)) = subscription.topic_regex.as_deref().map(compile) {
             return Err(violation("/topic_regex", "invalid-pattern", error.to_string()));
         }
+        self.authorize_member(group, [])?;
+        self.authorize_reading(subscription.topics.iter().map(TopicName::as_str))?;
+        subscription.topic_regex.iter().try_for_each(|pattern| self.authorize_pattern(pattern))?;
         let coordinator = self.coordinator(group).await?;
-        let (group, member, presented) = (group.clone(), member.clone(), cursor.map(|cursor| cursor.presented));
+        let (id, group, member, presented) = (group, group.clone(), member.clone(), cursor.map(|cursor| cursor.presented));
         let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };
         let GroupReply::Prepared(known) = self.ask(&coordinator, prepare).await? else { return Err(unexpected()) };
         let starts = self.starts(&subscription, start, &known).await?;
         let state = self.ask_member(&coordinator, GroupCall::Join { group, member, presented, subscription, starts, takes_over }).await?;
+        // The member may still own partitions of its earlier subscription.
+        self.authorize_member(id, state.owned.iter().map(|owned| owned.topic.as_str()))?;
         let known = cursor.map(|cursor| cursor.positions.clone()).unwrap_or_default();
         let logs = self.logs_of(&state, &known).await;
         Ok(self.member(state, &known, &logs))
@@ -129,6 +134,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::LeaderUnavailable`], and the errors of a write.
     pub async fn leave_group(&self, group: &GroupId, member: &MemberId, cursor: Option<&GroupCursor>, holds: bool) -> Result<bool, Error> {
+        self.authorize_cursor(group, cursor)?;
         let coordinator = self.coordinator(group).await?;
         let progress = match cursor {
             Some(cursor) => Some(self.progress(cursor, true).await),
@@ -136,6 +142,12 @@ impl Gateway {
         };
         let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, holds };
         if let GroupReply::Left(was_there) = self.ask(&coordinator, leave).await? { Ok(was_there) } else { Err(unexpected()) }
+    }
+
+    /// Checks the right to commit the positions of a cursor.
+    fn authorize_cursor(&self, group: &GroupId, cursor: Option<&GroupCursor>) -> Result<(), Error> {
+        let names = cursor.filter(|_| !self.is_trusted()).map(|cursor| self.names(&positions(cursor))).unwrap_or_default();
+        self.authorize_member(group, names.iter().map(|at| at.topic.as_str()))
     }
 
     async fn ask_member(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<MemberState, Error> {
@@ -185,6 +197,8 @@ impl Gateway {
         cursor: &GroupCursor,
         poll: &GroupPoll,
     ) -> Result<(GroupMember, Vec<Fetched>), Error> {
+        self.authorize_cursor(group, Some(cursor))?;
+        self.authorize_reading(poll.seek.iter().map(|(at, _)| at.topic.as_str()))?;
         let limits = poll.limits;
         let deadline = Instant::now() + limits.max_wait;
         let coordinator = self.coordinator(group).await?;
@@ -201,6 +215,7 @@ impl Gateway {
                 (called, _) => called?,
             };
             guard.call = Some(state.call);
+            self.authorize_member(group, state.owned.iter().map(|owned| owned.topic.as_str()))?;
             rejected.extend(state.rejected.iter().copied());
             let (news, logs) = (state.news.take(), self.logs_of(&state, &known).await);
             let mut now = self.member(state, &known, &logs);
@@ -225,6 +240,8 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
+            // The caller may have lost a right during the wait.
+            self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched);
             guard.answer(!fetched.is_empty());
             return Ok((now, fetched));

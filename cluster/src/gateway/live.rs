@@ -13,11 +13,13 @@ use crate::subscription::{LatestOffsets, LogHandle};
 const INDEX_STEP_BYTES: usize = 1 << 20;
 
 impl Gateway {
-    /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created.
+    /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created. The handle checks no rights:
+    /// a reader that keeps it for long uses [`Gateway::until_rights_change`].
     ///
     /// # Errors
     /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], or why the partition is closed.
     pub async fn open_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
+        self.authorize_reading([topic.name.as_str()])?;
         if let Err(Error::LeaderUnavailable) = self.broker.partition(topic, partition) {
             self.broker.partitions().wait_for_version(self.metadata().version).await;
         }

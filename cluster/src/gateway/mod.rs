@@ -1,5 +1,8 @@
 //! The only entry for protocols: each operation on topics, records and the cluster has a caller.
 
+mod access;
+mod accounts;
+mod audit;
 mod cluster_config;
 mod cpu;
 mod description;
@@ -29,11 +32,13 @@ mod topics;
 mod trim;
 mod written_timestamps;
 
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_types::{PartitionIndex, Timestamp, TopicName};
 
+pub use self::accounts::NewToken;
 pub use self::cpu::Work;
 pub use self::description::{
     ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeStanding, PartitionDescription, TopicChange, TopicDescription,
@@ -62,33 +67,43 @@ use crate::idempotence::ProducerIdentity;
 use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::Partition;
 use crate::principal::Principal;
+use crate::security::caller::Caller;
+use crate::security::{Identity, Method, Operation, Resource};
 
 /// How long a request waits for the metadata that its client has seen on another node.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 /// All operations of a node, on behalf of one caller. Cheap to clone.
+///
+/// Operations on topics, groups, the cluster and accounts check the caller's rights, and can fail with [`Error::Access`]. Lists leave out what
+/// the caller may not describe. Functions that return no `Result` check nothing.
 #[derive(Debug, Clone)]
 pub struct Gateway {
     broker: Broker,
-    caller: Principal,
+    caller: Arc<Caller>,
 }
 
 impl Gateway {
-    /// Creates the gateway of `caller` to `broker`.
+    /// Creates the gateway of a trusted caller, which may do everything. [`Gateway::on_behalf_of`] makes those of other callers.
     pub fn new(broker: &Broker, caller: Principal) -> Self {
-        Self { broker: broker.clone(), caller }
+        Self { broker: broker.clone(), caller: Arc::new(Caller::new(Identity::new(Method::None, caller, Vec::new(), None), None)) }
     }
 
     /// The caller of the operations.
     pub fn caller(&self) -> &Principal {
-        &self.caller
+        &self.caller.principal
     }
 
     /// Finds a topic.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`].
+    /// [`Error::Access`] unless the caller may describe it; only then [`Error::TopicNotFound`].
     pub fn topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
+        self.topic_for(Operation::Describe, name)
+    }
+
+    fn topic_for(&self, operation: Operation, name: &str) -> Result<Arc<Topic>, Error> {
+        self.authorize(operation, Resource::topic(name))?;
         self.broker.topic(name)
     }
 
@@ -97,7 +112,7 @@ impl Gateway {
         self.broker.now()
     }
 
-    /// The current metadata on this node.
+    /// The current metadata on this node, with all topics. See [`Gateway::sees_topic`].
     pub fn metadata(&self) -> VersionedImage {
         self.broker.metadata()
     }
@@ -158,6 +173,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::Quorum`].
     pub async fn init_producer(&self) -> Result<ProducerIdentity, Error> {
+        self.authorize_producer()?;
         Ok(ProducerIdentity { producer_id: self.broker.producer_ids().assign().await?, epoch: 0 })
     }
 
@@ -166,7 +182,8 @@ impl Gateway {
     /// # Errors
     /// [`Error::Invalid`] if too many names are bound; [`Error::Quorum`].
     pub async fn bind_producer(&self, name: &str) -> Result<ProducerIdentity, Error> {
-        self.broker.producer_ids().bind(name).await
+        self.authorize_producer()?;
+        self.broker.producer_ids().bind(&self.producer_name(name)).await
     }
 
     /// Removes the binding of a producer's name. Returns whether there was one.
@@ -174,15 +191,21 @@ impl Gateway {
     /// # Errors
     /// [`Error::Quorum`].
     pub async fn unbind_producer(&self, name: &str) -> Result<bool, Error> {
-        self.broker.producer_ids().unbind(name).await
+        self.authorize_producer()?;
+        self.broker.producer_ids().unbind(&self.producer_name(name)).await
     }
 
-    /// Whether the caller may create, change, delete, write to and trim a topic with this name.
+    /// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no spaces.
+    fn producer_name<'n>(&self, name: &'n str) -> Cow<'n, str> {
+        if self.is_trusted() { name.into() } else { format!("{} {name}", self.caller()).into() }
+    }
+
+    /// Checks that a topic with this name can be created, changed, deleted, written to and trimmed.
     ///
     /// # Errors
     /// [`Error::Invalid`] for internal topics, unless the caller is the node itself.
-    fn check_access(&self, topic: &TopicName) -> Result<(), Error> {
-        if !topic.is_internal() || self.caller == Principal::NODE {
+    fn check_not_internal(&self, topic: &TopicName) -> Result<(), Error> {
+        if !topic.is_internal() || *self.caller() == Principal::NODE {
             return Ok(());
         }
         let detail = "names that begin with '__' belong to the product itself".to_owned();

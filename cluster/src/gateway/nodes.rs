@@ -8,6 +8,7 @@ use crate::error::Error;
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::quorum::{QuorumMembership, QuorumMetrics};
 use crate::metadata::state::MetadataState;
+use crate::security::{Operation, Resource};
 
 /// The metadata quorum, as this node sees it.
 #[derive(Debug, Clone)]
@@ -32,6 +33,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::Internal`] if the node is stopping.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
         let (published, quorum) = (self.metadata(), self.broker.quorum());
         let (metrics, membership) = (quorum.metrics(), quorum.membership());
         let hash = move || {
@@ -49,6 +51,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
     pub async fn change_members(&self, change: &MemberChange) -> Result<NodeId, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let advice = "this node has no peer listener; add PEER://host:port to `listeners`, and start it again";
         self.broker.controller().ok_or_else(|| Error::ClusterChangeRefused(advice.to_owned()))?.change_members(change).await
     }
@@ -58,6 +61,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
     pub async fn drain_node(&self, node_id: NodeId, drained: bool) -> Result<(), Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
         self.decide(Command::DrainNode { node_id, drained }).await.map(|_| ())
     }
 
@@ -66,6 +70,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::ClusterChangeRefused`] if an older program has registered meanwhile, or the error of the quorum.
     pub async fn finalize_version(&self) -> Result<(), Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let image = self.metadata().image;
         let version = image.highest_common_version();
         if version > image.cluster_version {

@@ -114,7 +114,7 @@ impl Gateway {
     /// The numbers of the topics whose names `is_wanted` accepts, by name.
     pub async fn topic_overviews(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<TopicOverview> {
         let (image, readers) = (self.metadata().image, self.broker.rates().readers());
-        let topics: Vec<_> = image.topics.values().filter(|topic| is_wanted(&topic.name)).collect();
+        let topics: Vec<_> = image.topics.values().filter(|topic| is_wanted(&topic.name) && self.sees_topic(topic.name.as_str())).collect();
         let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
         let overview = |topic: &Arc<Topic>| {
             let (rates, readers) = (self.broker.rates().current_rates(Some(topic.id)), readers.get(&topic.id).copied().unwrap_or_default());
@@ -141,7 +141,7 @@ impl Gateway {
             return Err(Error::LeaderUnavailable);
         };
         let mut by_group = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for ((group, topic), positions) in all {
+        for ((group, topic), positions) in all.into_iter().filter(|((_, topic), _)| self.sees_topic(topic.as_str())) {
             by_group.entry(group).or_default().insert(topic, positions);
         }
         let overview = |summary: GroupSummary| {

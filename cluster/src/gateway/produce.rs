@@ -23,6 +23,7 @@ use crate::forward::{PartitionRef, Slot};
 use crate::idempotence::stamp_of_key;
 use crate::metadata::image::Topic;
 use crate::partition::Partition;
+use crate::security::Operation;
 
 /// What applies to all records of a produce.
 #[derive(Debug, Clone, Default)]
@@ -90,9 +91,9 @@ impl Gateway {
     /// [`Error::TopicNotFound`], also if another topic has taken the name; [`Error::Invalid`] for internal topics and for a producer's
     /// epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the cluster starts for the first time.
     pub fn produce(&self, topic: &Topic, options: ProduceOptions) -> Result<Produce<'_>, Error> {
-        let current = self.topic(topic.name.as_str()).ok().filter(|current| current.id == topic.id);
+        let current = Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
-        self.check_access(&topic.name)?;
+        self.check_not_internal(&topic.name)?;
         let stamp = RequestStamp::new(self, &topic, &options.identity, options.piece)?;
         // A retry has to go to the same partition.
         let keyless = options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(&topic)));
@@ -238,7 +239,7 @@ impl<'g> Produce<'g> {
             // If `max.message.bytes` was changed to or from less than 1 MiB, a retry has other batches. It is refused, because some of its
             // records could be written twice.
             let content = stamp.content_with(&records.to_be_bytes());
-            Ok((stamp_of_key(&image, self.topic.id, key, piece, content)?, records))
+            Ok((stamp_of_key(&image, self.gateway.caller(), self.topic.id, key, piece, content)?, records))
         };
         (self.options.piece..).zip(part.batches()).map(of_batch).collect()
     }

@@ -9,6 +9,7 @@ use super::topics::violation;
 use crate::error::Error;
 use crate::metadata::command::{Command, PartitionId, RequestedElection};
 use crate::metadata::image::{MetadataImage, PartitionState, Reassignment};
+use crate::security::{Operation, Resource};
 
 /// The most partitions that a request can name. One entry of the metadata log has them all.
 const PARTITIONS_MAX: usize = 10_000;
@@ -74,6 +75,7 @@ impl Gateway {
         kind: RequestedElection,
         partitions: Option<&[PartitionName]>,
     ) -> Result<Vec<PartitionElection>, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let before = self.metadata().image;
         let ids = partitions.map(|partitions| resolve(&before, partitions.iter())).transpose()?;
         let named: Option<BTreeSet<_>> = ids.as_ref().map(|ids| ids.iter().copied().collect());
@@ -101,6 +103,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::Invalid`], [`Error::ReassignmentInProgress`], [`Error::ClusterChangeRefused`], or the error of the quorum.
     pub async fn reassign(&self, moves: &[NewMove], throttle: Option<u64>) -> Result<ReassignmentDescription, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let image = self.metadata().image;
         let ids = resolve(&image, moves.iter().map(|new| &new.partition))?;
         for (place, NewMove { replicas, .. }) in moves.iter().enumerate() {
@@ -122,6 +125,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::ReassignmentNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
     pub async fn cancel_reassignment(&self, id: u64) -> Result<ReassignmentDescription, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
         self.decide(Command::CancelReassignment { id }).await?;
         self.reassignment(id)
     }
@@ -131,6 +135,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::ReassignmentNotFound`].
     pub fn reassignment(&self, id: u64) -> Result<ReassignmentDescription, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
         self.reassignments().into_iter().find(|description| description.id == id).ok_or(Error::ReassignmentNotFound)
     }
 

@@ -51,8 +51,12 @@ impl RequestStamp {
         let image = || gateway.metadata().image;
         let (stamp, content) = match identity {
             RequestIdentity::None => return Ok(None),
-            RequestIdentity::Key(key) => (stamp_of_key(&image(), topic.id, key, piece, 0)?, Some(ContentHash::new(&image())?)),
-            RequestIdentity::Sequence { producer, epoch, sequence } => (stamp_of_name(&image(), producer, *epoch, *sequence)?, None),
+            RequestIdentity::Key(key) => {
+                (stamp_of_key(&image(), gateway.caller(), topic.id, key, piece, 0)?, Some(ContentHash::new(&image())?))
+            }
+            RequestIdentity::Sequence { producer, epoch, sequence } => {
+                (stamp_of_name(&image(), &gateway.producer_name(producer), *epoch, *sequence)?, None)
+            }
         };
         Ok(Some(Self { stamp, content }))
     }

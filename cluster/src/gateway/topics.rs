@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidegate_types::{NodeId, PartitionIndex, TopicId, limits, topic_config};
+use tidegate_types::{NodeId, PartitionIndex, TopicId, TopicName, limits, topic_config};
 use uuid::Uuid;
 
 use super::Gateway;
@@ -15,6 +15,8 @@ use crate::forward::{LogStates, Patience};
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::placement::Placement;
+use crate::principal::Principal;
+use crate::security::{Operation, Resource};
 
 impl Gateway {
     /// Creates a topic. When this returns, the topic accepts records.
@@ -23,10 +25,11 @@ impl Gateway {
     /// [`Error::TopicExists`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], why a partition could not be
     /// opened, or the error of the quorum. No topic is left behind.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Arc<Topic>, Error> {
+        self.authorize(Operation::Create, Resource::topic(new.name.as_str()))?;
         if self.is_draining() {
             return Err(Error::Draining);
         }
-        self.check_access(&new.name)?;
+        self.check_not_internal(&new.name)?;
         let image = self.metadata().image;
         let partitions = new.partitions.unwrap_or_else(|| image.default_partitions());
         let replication_factor = new.replication_factor.unwrap_or_else(|| image.default_replication_factor());
@@ -67,6 +70,8 @@ impl Gateway {
     /// # Errors
     /// [`Error::TopicDiffers`], else as [`Gateway::create_topic`].
     pub async fn ensure_topic(&self, new: NewTopic) -> Result<EnsureOutcome, Error> {
+        // An existing topic is only described; a missing one needs `create` as well.
+        self.authorize(Operation::Describe, Resource::topic(new.name.as_str()))?;
         let name = new.name.clone();
         let existing = match self.topic(name.as_str()) {
             Ok(topic) => topic,
@@ -89,8 +94,9 @@ impl Gateway {
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], or the error of the quorum.
     pub async fn alter_topic(&self, name: &str, change: TopicChange) -> Result<Arc<Topic>, Error> {
+        self.authorize_change(name, &change)?;
         let topic = self.topic(name)?;
-        self.check_access(&topic.name)?;
+        self.check_not_internal(&topic.name)?;
         let partition_count = topic.partition_count();
         let added = added_partitions(partition_count, change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
@@ -115,9 +121,10 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::alter_topic`].
     pub async fn plan_topic_change(&self, name: &str, change: TopicChange) -> Result<TopicDescription, Error> {
+        self.authorize_change(name, &change)?;
         let mut description = self.describe_topic(name).await?;
         let topic = Arc::make_mut(&mut description.topic);
-        self.check_access(&topic.name)?;
+        self.check_not_internal(&topic.name)?;
         let added = added_partitions(topic.partition_count(), change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
         let _planned = self.broker.partitions().plan_partitions(&assign(&self.metadata().image, topic, added))?;
@@ -126,13 +133,35 @@ impl Gateway {
         Ok(description)
     }
 
+    /// Adding partitions needs `alter`. Every other change, also an empty one, needs `alter_configs`.
+    fn authorize_change(&self, name: &str, change: &TopicChange) -> Result<(), Error> {
+        let adds = change.partitions.is_some();
+        let needed = [adds.then_some(Operation::Alter), (!adds || !change.config.is_empty()).then_some(Operation::AlterConfigs)];
+        needed.into_iter().flatten().try_for_each(|operation| self.authorize(operation, Resource::topic(name)))
+    }
+
+    /// An internal topic, which is created if it is missing.
+    pub(super) async fn internal_topic(&self, name: &str, partitions: u32, config: &[(&str, &str)]) -> Result<Arc<Topic>, Error> {
+        if let Ok(topic) = self.broker.topic(name) {
+            return Ok(topic);
+        }
+        let config = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let own = TopicName::new(name).map_err(|error| Error::Internal(error.to_string()))?;
+        let new = NewTopic { name: own, partitions: Some(partitions), replication_factor: None, config };
+        match Box::pin(Self::new(&self.broker, Principal::NODE).create_topic(new)).await {
+            // Another request was faster.
+            Err(Error::TopicExists(_)) => self.broker.topic(name),
+            created => created,
+        }
+    }
+
     /// Deletes a topic and its records.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::Invalid`] for internal topics, or the error of the quorum.
     pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
-        let topic = self.topic(name)?;
-        self.check_access(&topic.name)?;
+        let topic = self.topic_for(Operation::Delete, name)?;
+        self.check_not_internal(&topic.name)?;
         match self.delete(&topic).await? {
             Ok(()) => Ok(()),
             Err(CommandRejection::TopicNotFound) => Err(Error::TopicNotFound(name.to_owned())),

@@ -11,6 +11,7 @@ use super::topics::violation;
 use crate::error::Error;
 use crate::forward::{PartitionCall, PartitionRef};
 use crate::metadata::image::Topic;
+use crate::security::Operation;
 
 /// How long a trim waits for other trims, and then for the disk.
 const TIMEOUT: Duration = Duration::from_secs(30);
@@ -29,8 +30,8 @@ impl Gateway {
             return Err(Error::Draining);
         }
         // The request may have taken long to arrive: the topic's current configuration applies.
-        let topic = &self.topic(topic.name.as_str())?;
-        self.check_access(&topic.name)?;
+        let topic = &self.topic_for(Operation::Delete, topic.name.as_str())?;
+        self.check_not_internal(&topic.name)?;
         let (of, partition) = (PartitionRef::new(topic, partition), self.led_here(topic, partition)?);
         if !topic.config.cleanup_policy.delete {
             let detail = "the topic is compacted: its records are deleted by their keys, unless cleanup.policy has 'delete' as well";

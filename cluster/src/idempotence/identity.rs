@@ -49,8 +49,15 @@ fn secret(image: &MetadataImage) -> Result<ClusterSecret, Error> {
 ///
 /// # Errors
 /// [`Error::LeaderUnavailable`] if the cluster has no secret yet.
-pub(crate) fn stamp_of_key(image: &MetadataImage, topic: TopicId, key: &str, piece: u64, content: i32) -> Result<ProducerStamp, Error> {
-    let (principal, topic) = (Principal::ANONYMOUS, topic.get());
+pub(crate) fn stamp_of_key(
+    image: &MetadataImage,
+    principal: &Principal,
+    topic: TopicId,
+    key: &str,
+    piece: u64,
+    content: i32,
+) -> Result<ProducerStamp, Error> {
+    let topic = topic.get();
     let fields = [principal.name().as_bytes(), topic.as_bytes(), key.as_bytes(), &piece.to_be_bytes()];
     Ok(ProducerStamp { id: secret(image)?.derive_id(IDEMPOTENCY_KEY_IDS, &fields), epoch: 0, sequence: content })
 }
@@ -66,7 +73,7 @@ pub(crate) fn stamp_of_name(image: &MetadataImage, name: &str, epoch: i64, seque
         Some(bound) if epoch == bound.epoch => bound.producer_id,
         Some(bound) if epoch < bound.epoch => return Err(Error::ProducerFenced { current: bound.epoch }),
         _ => {
-            let detail = format!("epochs from {FIRST_ASSIGNED_EPOCH} on are given out by PUT /v1/producers/{name}, and this one was not");
+            let detail = format!("epochs from {FIRST_ASSIGNED_EPOCH} on are given out by PUT /v1/producers/{{name}}, and this one was not");
             return Err(Error::Invalid(vec![Violation { pointer: "Producer-Epoch".to_owned(), code: "epoch-not-given", detail }]));
         }
     };
@@ -91,7 +98,8 @@ mod tests {
         (0..).zip(&mut bytes).for_each(|(n, byte)| *byte = n);
         let secret = ClusterSecret::new(bytes);
         let image = MetadataImage { secret: Some(secret), ..MetadataImage::default() };
-        let id_of_key = |piece| stamp_of_key(&image, TopicId::new(uuid::Uuid::from_u128(7)), "k", piece, 0).unwrap().id;
+        let id_of_key =
+            |piece| stamp_of_key(&image, &Principal::ANONYMOUS, TopicId::new(uuid::Uuid::from_u128(7)), "k", piece, 0).unwrap().id;
         let ids = [3_528_772_265_397_908_704, 6_597_072_189_154_371_190, 5_676_814_576_746_476_022];
         assert_eq!([secret.id_of_name("meter-7"), id_of_key(0), id_of_key(1)], ids);
         let content = |fields: &[&[u8]]| {

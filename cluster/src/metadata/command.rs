@@ -11,7 +11,8 @@ use uuid::Uuid;
 
 use super::node::NodeProcess;
 use super::secret::ClusterSecret;
-use super::version::{self, FIRST, NODES};
+use super::version::{self, ACCOUNTS, FIRST, NODES};
+use crate::security::{AccountChange, AccountRejection};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -208,6 +209,8 @@ pub enum Command {
         /// The id of the reassignment.
         id: u64,
     },
+    /// Changes users, tokens, ACLs or quotas.
+    Accounts(Box<AccountChange>),
 }
 
 impl Command {
@@ -236,6 +239,7 @@ impl Command {
             | Self::ElectLeaders { .. }
             | Self::Reassign { .. }
             | Self::CancelReassignment { .. } => NODES,
+            Self::Accounts(_) => ACCOUNTS,
         }
     }
 }
@@ -371,6 +375,9 @@ pub enum CommandRejection {
         /// The partition.
         partition: PartitionIndex,
     },
+    /// A change of the accounts was refused.
+    #[error(transparent)]
+    Accounts(#[from] AccountRejection),
 }
 
 #[cfg(test)]

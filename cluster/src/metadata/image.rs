@@ -11,6 +11,7 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, 
 pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub use super::secret::ClusterSecret;
+use crate::security::Accounts;
 
 /// An image, and its position in the metadata log (`Metadata-Version` in HTTP).
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -44,6 +45,8 @@ pub struct MetadataImage {
     pub topics: BTreeMap<TopicName, Arc<Topic>>,
     /// Assigned producer ids, and the names that are bound to them.
     pub producers: Producers,
+    /// Users, tokens, ACLs and quotas. The pointer changes only when they do.
+    pub accounts: Arc<Accounts>,
 }
 
 impl MetadataImage {

@@ -12,6 +12,7 @@ use super::image::{
     ClusterSecret, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
 };
 use super::version;
+use crate::security::accounts::AccountRecord;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ClusterRecord {
@@ -108,6 +109,8 @@ pub(super) struct StateRecord {
     pub(super) topics: Vec<TopicRecord>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) producers: Vec<ProducerRecord>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) accounts: Vec<AccountRecord>,
 }
 
 impl StateRecord {
@@ -117,6 +120,7 @@ impl StateRecord {
             nodes: image.nodes.values().map(NodeRecord::from).collect(),
             topics: image.topics.values().map(|topic| TopicRecord::from(topic.as_ref())).collect(),
             producers: image.producers.iter().map(|(name, producer)| ProducerRecord::of(name, producer)).collect(),
+            accounts: image.accounts.keys().filter_map(|key| image.accounts.record(&key)).collect(),
         }
     }
 }

@@ -19,6 +19,7 @@ use super::command::{Command, CommandRejection, CommandResult};
 use super::election::Effect;
 use super::image::{ClusterSecret, MetadataImage, Node, NodeState, PartitionState, Producer, Topic};
 use super::records::{self, ClusterRecord, ProducerRecord};
+use crate::security::AccountChange;
 
 /// The metadata after the entries that were applied so far.
 ///
@@ -123,10 +124,8 @@ impl MetadataState {
             Command::BindProducer { name, producer_id, epoch } => {
                 self.bind_producer(name, Producer { producer_id: *producer_id, epoch: *epoch })?
             }
-            Command::UnbindProducer { name, retired_epoch } => {
-                changes.keys.extend(self.unbind_producer(name, *retired_epoch)?);
-                return Ok(());
-            }
+            Command::UnbindProducer { name, retired_epoch } => return self.unbind_producer(name, *retired_epoch, changes),
+            Command::Accounts(change) => return self.change_accounts(change, changes),
         };
         changes.keys.insert(key);
         Ok(())
@@ -247,10 +246,18 @@ impl MetadataState {
         Ok(MetadataKey::Producer(name.to_owned()))
     }
 
-    fn unbind_producer(&mut self, name: &str, retired_epoch: i64) -> Result<Vec<MetadataKey>, CommandRejection> {
+    fn unbind_producer(&mut self, name: &str, retired_epoch: i64, changes: &mut Changes) -> Result<(), CommandRejection> {
         let image = self.image_mut();
         image.producers.unbind(name, retired_epoch, image.secret)?;
-        Ok(vec![MetadataKey::Producer(name.to_owned()), MetadataKey::Cluster])
+        changes.keys.extend([MetadataKey::Producer(name.to_owned()), MetadataKey::Cluster]);
+        Ok(())
+    }
+
+    fn change_accounts(&mut self, change: &AccountChange, changes: &mut Changes) -> Result<(), CommandRejection> {
+        let (accounts, keys) = self.image.accounts.apply(change)?;
+        self.image_mut().accounts = Arc::new(accounts);
+        changes.keys.extend(keys.into_iter().map(MetadataKey::Account));
+        Ok(())
     }
 
     fn put_producer(&mut self, record: &ProducerRecord) {

@@ -8,6 +8,7 @@
 //! | 1 | one node: topics, configs, producers |
 //! | 2 | several nodes: fencing, elections, in-sync replicas, reassignments |
 //! | 3 | the journal, which raises the format version of each data directory |
+//! | 4 | accounts: users, tokens, ACLs, quotas |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must reach the same state.
 
@@ -21,6 +22,8 @@ pub const FIRST: u8 = 1;
 pub const NODES: u8 = 2;
 /// The first version in which nodes use the journal.
 pub const JOURNAL: u8 = 3;
+/// The first version with accounts.
+pub const ACCOUNTS: u8 = 4;
 
 /// A range of versions, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,7 +36,7 @@ pub struct Versions {
 
 impl Versions {
     /// The cluster versions of this program. A new cluster gets the highest one.
-    pub const SUPPORTED: Self = Self { min: FIRST, max: JOURNAL };
+    pub const SUPPORTED: Self = Self { min: FIRST, max: ACCOUNTS };
 
     /// Whether the range has this version.
     pub fn contains(self, version: u8) -> bool {

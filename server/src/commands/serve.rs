@@ -7,6 +7,7 @@ use tidegate_cli::output::Output;
 use tidegate_cli::signals::{Signals, StopSignal};
 
 use super::config::{NodeArguments, load_or_fail};
+use crate::banner::Credentials;
 use crate::config::Config;
 use crate::node::{Node, StartError};
 use crate::{banner, notify, telemetry};
@@ -87,7 +88,9 @@ fn with_advice(error: &StartError, config: &Config) -> String {
 
 /// Prints the banner. The node continues if that fails.
 fn greet(config: &Config, node: &Node, output: &Output) {
-    if output.text(&banner::text(env!("CARGO_PKG_VERSION"), &config.data_dir, &node.base_url())).is_err() {
+    let known = if config.access.auth.is_some() { Credentials::Existing } else { Credentials::None };
+    let credentials = node.first_key().map_or(known, |key| Credentials::New(key.reveal()));
+    if output.text(&banner::text(env!("CARGO_PKG_VERSION"), &config.data_dir, &node.base_url(), credentials)).is_err() {
         tracing::warn!("the greeting could not be written to standard output");
     }
 }

@@ -123,6 +123,10 @@ const _: () = assert!(limits::BODY_BYTES_DEFAULT == limits::BATCH_BYTES_MAX && l
 pub const DEFINITIONS: &[Definition] = &[
     define("advertised.listeners", Kind::List, "", "The addresses that clients (CLIENT://host:port) and other nodes (PEER://host:port) use to reach the node; by default those in listeners."),
     define("allowed.hosts", Kind::Hosts, "", "Names by which clients and proxies can call the node, besides its addresses, its advertised host and names of private networks. *.example.com allows all names below example.com; * allows every name, and with it DNS rebinding."),
+    define("auth.admin.recover", Kind::Boolean, "false", "Whether this start makes a new API key for the user admin and writes it to admin.token in the data directory; for a key that was lost."),
+    define("auth.cookie.name", Kind::Text, "tidegate_session", "The name of the cookie that holds a browser's token."),
+    define("auth.cookie.origins", Kind::Origins, "", "Other origins whose web pages can use the credentials that a browser adds by itself: the cookie, Basic and certificates. They must be in cors.origins too; * is not allowed."),
+    define("auth.required", Kind::Boolean, "false", "Whether clients need credentials on a loopback listener too. On other listeners they do unless insecure.listen is set."),
     define("broker.rack", Kind::Text, "", "The node's rack; replicas are spread over racks."),
     define("cluster.id", Kind::Text, "", "The id of the node's cluster, a UUID. The node joins no other cluster, and a new cluster gets this id; if empty, any."),
     Definition { secret: true, ..define("cluster.secret", Kind::Text, "", "The secret that all nodes of the cluster prove to each other, at least 16 characters. A peer listener that other machines can reach needs one.") },
@@ -168,6 +172,7 @@ pub const DEFINITIONS: &[Definition] = &[
     define("pid.file", Kind::Text, "", "A file to which the node writes its process id."),
     define("process.roles", Kind::List, "broker,controller", "What the node does: a broker stores partitions, a controller can vote in the metadata quorum."),
     define("producer.id.expiration.ms", int(1, i32::MAX as i64 * 1000), "86400000", "Time for which a partition stores the state of an inactive producer, in ms."),
+    define("super.users", Kind::Text, "User:admin", "The users and groups to which no ACL applies, separated by semicolons; the same on all nodes."),
 ];
 
 /// Kafka's older names of keys.

@@ -16,7 +16,8 @@
 //! | 9 metadata: topic | topic id (16) | opaque |
 //! | 10 snapshot header | – | last index + 1 (8, big-endian), then opaque |
 //! | 11 snapshot data | – | opaque |
-//! | 12 metadata: producer | name (UTF-8, 1 to 128 bytes) | opaque |
+//! | 12 metadata: producer | name (UTF-8, not empty) | opaque |
+//! | 13 metadata: account | name (opaque, not empty) | opaque |
 
 use tidegate_types::{NodeId, TopicId};
 use uuid::Uuid;
@@ -37,6 +38,7 @@ pub(super) enum KeyKind {
     SnapshotHeader = 10,
     SnapshotData = 11,
     MetadataProducer = 12,
+    MetadataAccount = 13,
 }
 
 impl KeyKind {
@@ -69,7 +71,7 @@ pub(super) const LOG_END: [u8; 1] = [KeyKind::LogEntry.ordinal() + 1];
 /// The ranges of keys of the metadata. Each range has its first key and the first key after it.
 pub(super) const METADATA: [([u8; 1], [u8; 1]); 2] = [
     ([KeyKind::MetadataCluster.ordinal()], [KeyKind::MetadataTopic.ordinal() + 1]),
-    ([KeyKind::MetadataProducer.ordinal()], [KeyKind::MetadataProducer.ordinal() + 1]),
+    ([KeyKind::MetadataProducer.ordinal()], [KeyKind::MetadataAccount.ordinal() + 1]),
 ];
 
 const _: () = assert!(KeyKind::MetadataCluster.ordinal() < KeyKind::MetadataNode.ordinal());
@@ -86,6 +88,8 @@ pub enum MetadataKey {
     Topic(TopicId),
     /// A producer name.
     Producer(String),
+    /// A user, a token, some ACLs or a quota.
+    Account(Vec<u8>),
 }
 
 impl MetadataKey {
@@ -95,6 +99,7 @@ impl MetadataKey {
             Self::Node(id) => numbered(KeyKind::MetadataNode, id.get()).to_vec(),
             Self::Topic(id) => [KeyKind::MetadataTopic.only().as_slice(), id.get().as_bytes()].concat(),
             Self::Producer(name) => [KeyKind::MetadataProducer.only().as_slice(), name.as_bytes()].concat(),
+            Self::Account(name) => [KeyKind::MetadataAccount.only().as_slice(), name].concat(),
         }
     }
 
@@ -109,6 +114,8 @@ impl MetadataKey {
             Some(Self::Topic(TopicId::new(Uuid::from_slice(rest).ok()?)))
         } else if *kind == KeyKind::MetadataProducer.ordinal() {
             Some(Self::Producer(std::str::from_utf8(rest).ok().filter(|name| !name.is_empty())?.to_owned()))
+        } else if *kind == KeyKind::MetadataAccount.ordinal() && !rest.is_empty() {
+            Some(Self::Account(rest.to_vec()))
         } else {
             None
         }
@@ -141,7 +148,8 @@ mod tests {
         assert_eq!(MetadataKey::Node(NodeId::new(3)).encode(), [8, 0, 0, 0, 0, 0, 0, 0, 3]);
         assert_eq!(MetadataKey::Topic(TopicId::new(Uuid::from_u128(5))).encode(), [9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]);
         assert_eq!(MetadataKey::Producer("ab".to_owned()).encode(), [12, b'a', b'b']);
-        assert_eq!(METADATA, [([7], [10]), ([12], [13])]);
+        assert_eq!(METADATA, [([7], [10]), ([12], [14])]);
+        assert_eq!(MetadataKey::Account(vec![1, 2]).encode(), [13, 1, 2]);
         assert_eq!(KeyKind::SnapshotHeader.only(), [10]);
         assert_eq!(KeyKind::SnapshotData.only(), [11]);
     }
@@ -166,7 +174,7 @@ mod tests {
             prop_assert!(log_entry(a).as_slice() < LOG_END.as_slice());
             let named = MetadataKey::Producer(format!("p{a}"));
             let topic = MetadataKey::Topic(TopicId::new(Uuid::from_u128(topic)));
-            for key in [MetadataKey::Cluster, MetadataKey::Node(NodeId::new(a)), topic, named] {
+            for key in [MetadataKey::Cluster, MetadataKey::Node(NodeId::new(a)), topic, named, MetadataKey::Account(vec![0])] {
                 let encoded = key.encode();
                 let is_in = |(from, to): &([u8; 1], [u8; 1])| encoded.as_slice() >= from.as_slice() && encoded.as_slice() < to.as_slice();
                 prop_assert!(METADATA.iter().any(is_in));

@@ -3,7 +3,6 @@
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
-use axum::extract::State;
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::{FetchLimits, Fetched, StartPosition};
@@ -133,11 +132,7 @@ struct Rest {
     request_body(content = FetchPartitions, content_type = "application/json"),
     responses((status = 200, description = "The records, possibly none", body = FetchedPartitions))
 )]
-async fn fetch_partitions(
-    State(state): State<ApiState>,
-    _: Query<NoParameters>,
-    body: Json<FetchPartitions>,
-) -> Result<Response, ApiError> {
+async fn fetch_partitions(state: ApiState, _: Query<NoParameters>, body: Json<FetchPartitions>) -> Result<Response, ApiError> {
     let Json { value: request, ignored, permit: _ } = body;
     let reset = parse_reset(request.offset_reset.as_deref()).ok_or_else(|| ApiError::invalid("/offset_reset", "offset-reset", RESETS))?;
     let from = request.starts()?;

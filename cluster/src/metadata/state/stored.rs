@@ -20,6 +20,7 @@ impl MetadataState {
             MetadataKey::Producer(name) => {
                 self.image.producers.get(name).map(|producer| codec::encode(&ProducerRecord::of(name, producer)))
             }
+            MetadataKey::Account(key) => self.image.accounts.record(key).map(|record| codec::encode(&record)),
         }
     }
 
@@ -28,7 +29,8 @@ impl MetadataState {
         let cluster = self.image.cluster_id.map(|_| MetadataKey::Cluster);
         let nodes = self.image.nodes.keys().copied().map(MetadataKey::Node);
         let producers = self.image.producers.iter().map(|(name, _)| MetadataKey::Producer(name.clone()));
-        cluster.into_iter().chain(nodes).chain(self.names.keys().copied().map(MetadataKey::Topic)).chain(producers).collect()
+        let (topics, accounts) = (self.names.keys().copied().map(MetadataKey::Topic), self.image.accounts.keys().map(MetadataKey::Account));
+        cluster.into_iter().chain(nodes).chain(topics).chain(producers).chain(accounts).collect()
     }
 
     /// Restores the state from its records.
@@ -51,6 +53,9 @@ impl MetadataState {
                 MetadataKey::Producer(_) => {
                     let record: ProducerRecord = codec::decode("a producer's record", record)?;
                     state.put_producer(&record);
+                }
+                MetadataKey::Account(_) => {
+                    Arc::make_mut(&mut state.image_mut().accounts).restore(codec::decode("an account's record", record)?)
                 }
             }
         }
@@ -80,6 +85,9 @@ impl MetadataState {
         }
         for producer in &record.producers {
             state.put_producer(producer);
+        }
+        for account in record.accounts {
+            Arc::make_mut(&mut state.image_mut().accounts).restore(account);
         }
         Ok(state)
     }

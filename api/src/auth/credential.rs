@@ -1,0 +1,134 @@
+//! Finds the credential in a request. Nothing is verified here.
+
+use axum::extract::Request;
+use axum::http::header::{AUTHORIZATION, COOKIE, SEC_WEBSOCKET_PROTOCOL};
+use axum::http::{HeaderMap, Uri};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
+use tidegate_cluster::security::CredentialFault;
+
+/// The subprotocol that carries a token begins with this.
+const BEARER_PROTOCOL: &str = "bearer.";
+const TICKET_PARAMETER: &str = "ticket=";
+
+/// A credential. It has no `Debug`, so that it cannot reach a log.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Credential<'r> {
+    /// A token or a JWT in a header, a subprotocol or a frame.
+    Bearer(&'r str),
+    /// A user and a password, as base64.
+    Basic(&'r str),
+    /// A token or a JWT in the cookie.
+    Cookie(&'r str),
+    /// The subject of a verified certificate.
+    Certificate(&'r str),
+}
+
+impl<'r> Credential<'r> {
+    /// The first of `Authorization`, the subprotocol, the cookie and the certificate that a request has.
+    ///
+    /// # Errors
+    /// There is none, or `Authorization` cannot be read.
+    pub(crate) fn of(headers: &'r HeaderMap, cookie_name: &str, subject: Option<&'r str>) -> Result<Self, CredentialFault> {
+        let mut values = headers.get_all(AUTHORIZATION).iter();
+        if let Some(value) = values.next() {
+            let parts =
+                std::str::from_utf8(value.as_bytes()).ok().and_then(|text| text.split_once(' ')).filter(|_| values.next().is_none());
+            return match parts {
+                Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => Ok(Self::Bearer(text.trim_ascii())),
+                Some((scheme, text)) if scheme.eq_ignore_ascii_case("basic") => Ok(Self::Basic(text.trim_ascii())),
+                _ => Err(CredentialFault::Invalid),
+            };
+        }
+        let protocols = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
+        let protocol = protocols.flat_map(|list| list.split(',')).find_map(|protocol| protocol.trim().strip_prefix(BEARER_PROTOCOL));
+        let found = protocol.map(Self::Bearer).or_else(|| cookie(headers, cookie_name).map(Self::Cookie));
+        found.or(subject.map(Self::Certificate)).ok_or(CredentialFault::Missing)
+    }
+
+    /// Whether a browser adds it to the requests of any page by itself.
+    pub(crate) const fn is_ambient(self) -> bool {
+        !matches!(self, Self::Bearer(_))
+    }
+
+    /// What is equal for equal credentials, and only for those.
+    pub(crate) const fn key(self) -> (u8, &'r [u8]) {
+        match self {
+            Self::Bearer(text) | Self::Cookie(text) => (0, text.as_bytes()),
+            Self::Basic(text) => (1, text.as_bytes()),
+            Self::Certificate(text) => (2, text.as_bytes()),
+        }
+    }
+}
+
+/// The value of a cookie, unless it is empty. Other cookies may have any bytes.
+pub(crate) fn cookie<'h>(headers: &'h HeaderMap, name: &str) -> Option<&'h str> {
+    let mut pairs = headers.get_all(COOKIE).iter().flat_map(|value| value.as_bytes().split(|byte| *byte == b';'));
+    let value = pairs.find_map(|pair| pair.trim_ascii().strip_prefix(name.as_bytes())?.strip_prefix(b"="))?;
+    std::str::from_utf8(value).ok().filter(|value| !value.is_empty())
+}
+
+/// The user and the password of `Basic` (RFC 7617).
+pub(super) fn user_and_password(encoded: &str) -> Option<(String, String)> {
+    let text = String::from_utf8(STANDARD_NO_PAD.decode(encoded.trim_end_matches('=')).ok()?).ok()?;
+    text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
+}
+
+/// Removes the parameter `ticket` from a request, and returns its value. So no handler and no log sees it.
+pub(crate) fn take_ticket(request: &mut Request) -> Option<String> {
+    let (uri, query) = (request.uri(), request.uri().query()?);
+    let ticket = query.split('&').find_map(|pair| pair.strip_prefix(TICKET_PARAMETER))?.to_owned();
+    let rest: Vec<_> = query.split('&').filter(|pair| !pair.starts_with(TICKET_PARAMETER)).collect();
+    let mut parts = uri.clone().into_parts();
+    parts.path_and_query = Some([uri.path(), if rest.is_empty() { "" } else { "?" }, &rest.join("&")].concat().parse().ok()?);
+    *request.uri_mut() = Uri::from_parts(parts).ok()?;
+    Some(ticket)
+}
+
+/// Whether the query has a parameter in which other APIs take tokens.
+pub(crate) fn has_token_parameter(uri: &Uri) -> bool {
+    let mut names = uri.query().unwrap_or_default().split('&').filter_map(|pair| Some(pair.split_once('=')?.0));
+    names.any(|name| matches!(name, "token" | "access_token" | "api_key" | "apikey" | "jwt"))
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+
+    fn request(uri: &str, headers: &[(&str, &str)]) -> Request {
+        headers.iter().fold(Request::get(uri), |request, (name, value)| request.header(*name, *value)).body(Body::empty()).unwrap()
+    }
+
+    /// An explicit credential wins over those that a browser adds, and a wrong one is not replaced by them.
+    #[test]
+    fn credentials_have_an_order() {
+        let (cookie, protocol) = (("cookie", "as=0; a=1; s=c"), ("sec-websocket-protocol", "tidegate.v1.json, bearer.p"));
+        for (headers, expected) in [
+            (&[("authorization", "bEARER  h"), protocol, cookie][..], Ok(Credential::Bearer("h"))),
+            (&[("authorization", "Basic b")], Ok(Credential::Basic("b"))),
+            (&[("authorization", "Digest d"), cookie], Err(CredentialFault::Invalid)),
+            (&[("authorization", "Bearer a"), ("authorization", "Bearer b")], Err(CredentialFault::Invalid)),
+            (&[protocol, cookie], Ok(Credential::Bearer("p"))),
+            (&[cookie], Ok(Credential::Cookie("c"))),
+            (&[("cookie", "s=; ss=1")], Ok(Credential::Certificate("CN=a"))),
+        ] {
+            assert!(Credential::of(request("/", headers).headers(), "s", Some("CN=a")) == expected, "{headers:?}");
+        }
+        assert!(Credential::of(&HeaderMap::new(), "s", None) == Err(CredentialFault::Missing));
+    }
+
+    /// Only the ticket leaves the query.
+    #[test]
+    fn tickets_are_taken() {
+        for (uri, ticket, rest) in [
+            ("/a?ticket=t", Some("t"), "/a"),
+            ("http://h/a?x=1&ticket=t&y=2", Some("t"), "http://h/a?x=1&y=2"),
+            ("/a?key=ticket=", None, "/a?key=ticket="),
+        ] {
+            let mut request = request(uri, &[]);
+            assert_eq!((take_ticket(&mut request).as_deref(), request.uri().to_string().as_str()), (ticket, rest));
+        }
+    }
+}

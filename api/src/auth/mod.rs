@@ -1,0 +1,15 @@
+//! Finds out who sends a request. What that caller may do is decided by [`tidegate_cluster::security`].
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`credential`] | the credential in a request |
+//! | [`authenticate`] | verifying it |
+//! | [`rules`] | the right that each route needs |
+//! | [`metered`] | bodies that count in quotas |
+//! | [`audit`] | events for the audit topic |
+
+pub(crate) mod audit;
+pub(crate) mod authenticate;
+pub(crate) mod credential;
+pub(crate) mod metered;
+pub(crate) mod rules;

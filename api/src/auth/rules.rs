@@ -1,0 +1,172 @@
+//! The right that each route needs. It is checked before the body is read.
+//!
+//! The gateway checks the rights again, and those on the topics that a body names. A route without a rule is only for administrators.
+
+use std::collections::HashMap;
+
+use axum::http::Method;
+use percent_encoding::percent_decode_str;
+use tidegate_cluster::security::{AuditKind, Operation, Resource, ResourceType};
+use tidegate_cluster::{Error, Gateway};
+
+/// What a request needs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Need {
+    /// No credential.
+    Public,
+    /// The handler decides whether it needs a credential.
+    Optional,
+    /// Any valid credential. The response has only what the caller may see.
+    Authenticated,
+    /// The right on the resource in the path, or else on those in the body.
+    Right(Operation, ResourceType),
+    /// `alter` on the cluster, and no scope.
+    Administrator,
+}
+
+const fn topic(operation: Operation) -> Need {
+    Need::Right(operation, ResourceType::Topic)
+}
+
+const fn group(operation: Operation) -> Need {
+    Need::Right(operation, ResourceType::Group)
+}
+
+const fn cluster(operation: Operation) -> Need {
+    Need::Right(operation, ResourceType::Cluster)
+}
+
+const CHANGE: Option<AuditKind> = Some(AuditKind::Change);
+
+/// Operations by what they need and by the kind of their audit events.
+const RULES: &[(Need, Option<AuditKind>, &str)] = &[
+    (Need::Public, None, "getLiveness getOpenApi"),
+    (Need::Optional, None, "getReadiness openSocket"),
+    (Need::Authenticated, None, "getLimits listNodes getNode getCaller listTokens createTicket"),
+    (Need::Authenticated, None, "listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats"),
+    (Need::Authenticated, Some(AuditKind::Token), "createToken revokeToken createSession deleteSession"),
+    (topic(Operation::Describe), None, "getTopic getTopicStats getOffsets"),
+    (topic(Operation::Describe), CHANGE, "ensureTopic alterTopic"),
+    (topic(Operation::Create), CHANGE, "createTopic"),
+    (topic(Operation::Delete), CHANGE, "deleteTopic trimPartition"),
+    (topic(Operation::Write), None, "produceRecords produceToPartition produceRaw produceValues produceStream produceBatches"),
+    (topic(Operation::Write), None, "kafkaRestProduce kafkaRestProduceToPartition initProducer bindProducer unbindProducer"),
+    (topic(Operation::Read), None, "fetchRecords fetchValue fetchBatches fetchPartitions followTopic searchTopic exportCsv exportNdjson"),
+    (group(Operation::Describe), None, "getGroup getGroupLag getGroupOffsets getGroupStats"),
+    (group(Operation::Read), None, "joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets"),
+    (group(Operation::Read), CHANGE, "resetOffsets"),
+    (group(Operation::Delete), CHANGE, "deleteGroup"),
+    (cluster(Operation::Describe), None, "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment"),
+    (cluster(Operation::Describe), None, "listUsers getUser listAcls checkAcl listQuotas"),
+    (cluster(Operation::DescribeConfigs), None, "getClusterConfig"),
+    (cluster(Operation::AlterConfigs), CHANGE, "alterClusterConfig"),
+    (cluster(Operation::Alter), CHANGE, "addNode removeNode replaceNode drainNode undrainNode finalizeUpgrade"),
+    (cluster(Operation::Alter), CHANGE, "electLeaders createReassignment cancelReassignment"),
+    (Need::Administrator, CHANGE, "putUser deleteUser createKey alterAcls setQuota"),
+];
+
+/// Routes that are not in the OpenAPI document, and have no data of the cluster.
+const PUBLIC_PAGES: [&str; 9] =
+    ["/", "/asyncapi.json", "/docs", "/docs/", "/docs/openapi.json", "/docs/{*file}", "/console", "/console/", "/console/{*path}"];
+
+impl Need {
+    /// What the operation with this id needs, and the kind of its audit events.
+    pub(crate) fn of(operation_id: &str) -> Option<(Self, Option<AuditKind>)> {
+        RULES.iter().find(|(.., ids)| ids.split(' ').any(|id| id == operation_id)).map(|(need, audit, _)| (*need, *audit))
+    }
+
+    /// Its text in the OpenAPI document.
+    pub(crate) fn text(self) -> String {
+        match self {
+            Self::Public => "public".to_owned(),
+            Self::Optional => "optional".to_owned(),
+            Self::Authenticated => "authenticated".to_owned(),
+            Self::Right(operation, resource_type) => format!("{} {}", operation.as_str(), resource_type.as_str()),
+            Self::Administrator => "administrator".to_owned(),
+        }
+    }
+}
+
+/// The rule of one operation.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Rule {
+    pub(crate) need: Need,
+    pub(crate) audit: Option<AuditKind>,
+    /// The segment of the path that names the resource.
+    segment: Option<usize>,
+}
+
+impl Rule {
+    const fn plain(need: Need) -> Self {
+        Self { need, audit: None, segment: None }
+    }
+
+    /// # Errors
+    /// [`Error::Access`].
+    pub(crate) fn check(self, caller: &Gateway, path: &str) -> Result<(), Error> {
+        match (self.need, self.segment) {
+            (Need::Administrator, _) => caller.authorize_administrator(),
+            (Need::Right(operation, ResourceType::Cluster), _) => caller.authorize(operation, Resource::CLUSTER),
+            (Need::Right(operation, resource_type), Some(segment)) => {
+                let name = percent_decode_str(path.split('/').nth(segment).unwrap_or_default()).decode_utf8_lossy();
+                caller.authorize(operation, Resource { resource_type, name: &name })
+            }
+            (Need::Public | Need::Optional | Need::Authenticated | Need::Right(..), _) => Ok(()),
+        }
+    }
+}
+
+/// The rules by path template, then by method.
+#[derive(Debug)]
+pub(crate) struct Rules(HashMap<String, Vec<(&'static str, Rule)>>);
+
+impl Rules {
+    /// `operations` are the method, the path template and the id of each operation.
+    pub(crate) fn new<'o>(operations: impl Iterator<Item = (&'static str, &'o str, &'o str)>) -> Self {
+        let mut rules: HashMap<_, Vec<_>> = HashMap::new();
+        for (method, template, id) in operations {
+            let (need, audit) = Need::of(id).unwrap_or((Need::Administrator, None));
+            let segment = template.split('/').position(|segment| matches!(segment, "{topic}" | "{group}"));
+            rules.entry(template.to_owned()).or_default().push((method, Rule { need, audit, segment }));
+        }
+        Self(rules)
+    }
+
+    /// The rule of a request. `template` is the path of its route, if it has one.
+    pub(crate) fn of(&self, method: &Method, template: Option<&str>, path: &str) -> Rule {
+        let Some(template) = template else { return Rule::plain(if path == "*" { Need::Public } else { Need::Authenticated }) };
+        let method = if method == Method::HEAD { "GET" } else { method.as_str() };
+        match self.0.get(template).map(|rules| rules.iter().find(|(known, _)| *known == method)) {
+            Some(Some((_, rule))) => *rule,
+            // Load balancers ask with OPTIONS. On other paths, the response to another method is 405.
+            Some(None) => Rule::plain(if matches!(template, "/livez" | "/readyz") { Need::Public } else { Need::Authenticated }),
+            None => Rule::plain(if PUBLIC_PAGES.contains(&template) { Need::Public } else { Need::Administrator }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each operation has exactly one rule, and each rule has its operation.
+    #[test]
+    fn rules_and_operations_agree() {
+        let document = crate::openapi::document();
+        let mut operations: Vec<_> =
+            crate::openapi::operations(&document).into_iter().map(|it| it.2.operation_id.clone().unwrap()).collect();
+        let mut ruled: Vec<_> = RULES.iter().flat_map(|(.., ids)| ids.split(' ')).collect();
+        operations.sort_unstable();
+        ruled.sort_unstable();
+        assert_eq!(operations, ruled);
+    }
+
+    /// A route that nobody has given a rule is closed.
+    #[test]
+    fn forgotten_routes_are_for_administrators() {
+        let rules = Rules::new([("GET", "/v1/new", "getNew")].into_iter());
+        for template in ["/v1/new", "/undocumented"] {
+            assert_eq!(rules.of(&Method::HEAD, Some(template), template).need, Need::Administrator);
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! The other end of a connection.
+
+use std::net::IpAddr;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use tidegate_cluster::Gateway;
+
+/// How long a connection repeats a credential without another verification. Expiry and revocation are checked for each request anyway.
+const KNOWN_TIME: Duration = Duration::from_secs(5);
+
+/// What a connection says about its client.
+#[derive(Debug)]
+pub(crate) struct Client {
+    pub(crate) address: IpAddr,
+    pub(crate) is_tls: bool,
+    /// The subject of its verified certificate.
+    pub(crate) subject: Option<String>,
+    known: Mutex<Option<Known>>,
+}
+
+/// The last credential that was verified, and the gateway of its caller.
+struct Known {
+    kind: u8,
+    credential: Vec<u8>,
+    gateway: Gateway,
+    until: Instant,
+}
+
+impl std::fmt::Debug for Known {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Known(…)")
+    }
+}
+
+impl Client {
+    pub(crate) fn new(address: IpAddr, is_tls: bool, subject: Option<String>) -> Self {
+        Self { address: address.to_canonical(), is_tls, subject, known: Mutex::default() }
+    }
+
+    fn known(&self) -> MutexGuard<'_, Option<Known>> {
+        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// The gateway for this credential, if it was the last one. A proxy sends the credentials of many clients on one connection, so the
+    /// comparison reads all bytes.
+    pub(crate) fn recall(&self, (kind, credential): (u8, &[u8]), now: Instant) -> Option<Gateway> {
+        let known = self.known();
+        let known = known.as_ref().filter(|known| known.kind == kind && known.credential.len() == credential.len() && now < known.until)?;
+        let difference = known.credential.iter().zip(credential).fold(0, |all, (a, b)| all | (a ^ b));
+        (std::hint::black_box(difference) == 0).then(|| known.gateway.clone())
+    }
+
+    pub(crate) fn remember(&self, (kind, credential): (u8, &[u8]), gateway: Gateway, now: Instant) {
+        *self.known() = Some(Known { kind, credential: credential.to_vec(), gateway, until: now + KNOWN_TIME });
+    }
+}

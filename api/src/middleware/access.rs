@@ -1,0 +1,192 @@
+//! On a node that needs credentials: finds the caller of each request, and applies its quota and the rule of the route.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use axum::extract::Request;
+use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CACHE_CONTROL, ORIGIN, UPGRADE, USER_AGENT, WWW_AUTHENTICATE};
+use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::response::Response;
+use tidegate_cluster::Gateway;
+use tidegate_cluster::security::{AuditKind, CredentialFault, InFlight};
+use tidegate_types::{ErrorCode, SideEffects};
+
+use super::host_check::HostAndOriginCheck;
+use crate::auth::audit::{Audited, AuditedBody, is_refusal};
+use crate::auth::authenticate::{authenticate, redeem};
+use crate::auth::credential::{Credential, has_token_parameter, take_ticket};
+use crate::auth::metered;
+use crate::auth::rules::{Need, Rule, Rules};
+use crate::connection::Client;
+use crate::error::ApiError;
+use crate::state::{ApiState, AuthConfig};
+
+const NO_TOKEN_IN_URL: &str = "a URL carries only a ticket, once, in a GET to the path that it was made for (POST /v1/security/tickets)";
+
+#[derive(Debug)]
+pub(super) struct AccessControl {
+    rules: Rules,
+    config: AuthConfig,
+    pages: HostAndOriginCheck,
+    state: ApiState,
+}
+
+/// What is known of the access of one request.
+pub(super) struct Visit {
+    rule: Rule,
+    client: Arc<Client>,
+    ticket: Option<String>,
+    pub(super) caller: Option<Gateway>,
+    in_flight: InFlight,
+    body: Option<AuditedBody>,
+    /// Whether the page of the request may use the credentials that its browser adds.
+    has_listed_origin: bool,
+}
+
+impl Visit {
+    /// Whether its outcome has to be recorded.
+    pub(super) fn is_audited(&self) -> bool {
+        self.rule.audit.is_some()
+    }
+}
+
+impl AccessControl {
+    /// `None` if the node needs no credentials.
+    pub(super) fn new(state: &ApiState, document: &utoipa::openapi::OpenApi) -> Option<Self> {
+        let operations = crate::openapi::operations(document).into_iter();
+        let rules = Rules::new(operations.map(|(method, path, it)| (method, path, it.operation_id.as_deref().unwrap_or_default())));
+        Some(Self { rules, config: state.config().auth.clone()?, pages: HostAndOriginCheck::new(state.config()), state: state.clone() })
+    }
+
+    /// Finds the rule of a request, and takes its ticket out of it.
+    pub(super) fn begin(&self, request: &mut Request, template: Option<&str>, client: &Arc<Client>) -> Visit {
+        let rule = self.rules.of(request.method(), template, request.uri().path());
+        let body = rule.audit.map(|_| AuditedBody::default());
+        if let Some(body) = &body {
+            request.extensions_mut().insert(body.clone());
+        }
+        let is_listed =
+            |origin: &HeaderValue| self.config.cookie_origins.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes()));
+        let has_listed_origin = !self.config.cookie_origins.is_empty() && request.headers().get(ORIGIN).is_some_and(is_listed);
+        let (client, ticket) = (Arc::clone(client), take_ticket(request));
+        Visit { rule, client, ticket, caller: None, in_flight: InFlight::default(), body, has_listed_origin }
+    }
+
+    /// Finds the caller, and checks its quota and its right.
+    ///
+    /// # Errors
+    /// 401 `unauthenticated`, 403 `forbidden`, 403 `origin-not-allowed`, 429 `quota-exceeded`, 503 if the caller cannot be verified now.
+    pub(super) async fn admit(&self, visit: &mut Visit, request: &mut Request, now: Instant) -> Result<(), ApiError> {
+        if visit.rule.need == Need::Public || (visit.rule.need == Need::Optional && self.state.started().is_none()) {
+            return Ok(());
+        }
+        let head = Head { method: request.method(), uri: request.uri(), headers: request.headers() };
+        let identified = match self.recall(visit, head, now) {
+            Some(known) => Ok(Some(known)),
+            // This step is boxed. Otherwise each request would copy its large future.
+            None => Box::pin(self.identify(visit, head, now)).await,
+        };
+        let Some(caller) = identified.map_err(|error| with_challenge(error, request.headers()))? else { return Ok(()) };
+        let caller = visit.caller.insert(caller);
+        visit.in_flight = caller.admit(true)?;
+        visit.rule.check(caller, request.uri().path())?;
+        metered::count_request(request.body_mut(), caller, &visit.in_flight, self.state.limits().body_bytes as u64);
+        Ok(())
+    }
+
+    /// The credential of a request, if its page may use it.
+    fn credential<'r>(&self, visit: &'r Visit, head: Head<'r>) -> Result<Credential<'r>, ApiError> {
+        let credential = Credential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;
+        if credential.is_ambient() && !visit.has_listed_origin && !self.pages.is_from_own_page(head.uri, head.headers) {
+            let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists those that may use other credentials";
+            return Err(ApiError::new(ErrorCode::OriginNotAllowed, detail));
+        }
+        Ok(credential)
+    }
+
+    /// The caller, if the connection has just presented the same credential and that is still valid.
+    fn recall(&self, visit: &Visit, head: Head<'_>, now: Instant) -> Option<Gateway> {
+        let credential = self.credential(visit, head).ok().filter(|_| visit.ticket.is_none())?;
+        visit.client.recall(credential.key(), now).filter(|known| known.check_credential().is_ok())
+    }
+
+    /// `None` if the request may go on without a caller.
+    async fn identify(&self, visit: &Visit, head: Head<'_>, now: Instant) -> Result<Option<Gateway>, ApiError> {
+        let explained = |error: ApiError| match error.code() {
+            ErrorCode::Unauthenticated => error.rephrased(|detail| format!("{detail}; {NO_TOKEN_IN_URL}")),
+            _ => error,
+        };
+        if let Some(ticket) = &visit.ticket {
+            let ticket = if head.method == Method::GET { ticket.as_str() } else { "" };
+            return redeem(&self.state, &visit.client, ticket, head.uri.path()).await.map(Some).map_err(explained);
+        }
+        let verified = match self.credential(visit, head) {
+            Ok(credential) => authenticate(&self.state, &visit.client, credential).await.inspect(|caller| {
+                visit.client.remember(credential.key(), caller.clone(), now);
+            }),
+            Err(error) => Err(error),
+        };
+        // A socket can present its token in `hello`, whatever its browser has added to the handshake.
+        let found = Credential::of(head.headers, &self.config.cookie_name, None);
+        let is_explicit = !matches!(found, Err(CredentialFault::Missing) | Ok(Credential::Cookie(_)));
+        let may_wait = head.uri.path() == "/readyz" || head.headers.contains_key(UPGRADE);
+        match verified {
+            Err(error) if has_token_parameter(head.uri) => Err(explained(error)),
+            Err(_) if visit.rule.need == Need::Optional && may_wait && !is_explicit => Ok(None),
+            verified => verified.map(Some),
+        }
+    }
+
+    /// Records the outcome if it is a refusal, or if the request may have changed something.
+    pub(super) fn audit(&self, visit: &Visit, response: &Response, (operation, uri, request_id): (&str, &Uri, &HeaderValue)) {
+        if !visit.is_audited() && !response.status().is_client_error() {
+            return;
+        }
+        let error = response.extensions().get::<ApiError>();
+        let (kind, path) = match error {
+            Some(error) if is_refusal(error) => (Some(AuditKind::Refusal), uri.path()),
+            Some(error) if error.side_effects() == SideEffects::None => (None, ""),
+            // The query says whether it was a dry run. That of a refusal could hold a token.
+            _ => (visit.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
+        };
+        let Some((kind, node)) = kind.zip(self.state.started()) else { return };
+        let (request_id, host) = (request_id.to_str().unwrap_or_default(), visit.client.address);
+        let (body, created) = (visit.body.as_ref().filter(|_| kind != AuditKind::Refusal), response.extensions().get().copied());
+        Audited { operation, path, request_id, host, caller: visit.caller.as_ref(), error, body, created }.record(node, kind);
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Head<'r> {
+    method: &'r Method,
+    uri: &'r Uri,
+    headers: &'r HeaderMap,
+}
+
+/// Offers `Basic` to tools that wait for it. A browser would show a dialog, and then add the password to the requests of all pages.
+fn with_challenge(error: ApiError, headers: &HeaderMap) -> ApiError {
+    let is_browser =
+        headers.contains_key("sec-fetch-mode") || headers.get(USER_AGENT).is_some_and(|it| it.as_bytes().starts_with(b"Mozilla/"));
+    if error.code() != ErrorCode::Unauthenticated || is_browser {
+        return error;
+    }
+    error.header(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"tidegate\", charset=\"UTF-8\""))
+}
+
+impl Visit {
+    /// Counts the response in the caller's quota, and keeps it out of shared caches.
+    pub(super) fn finish(self, response: &mut Response, method: &Method) {
+        if self.has_listed_origin {
+            response.headers_mut().insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
+        }
+        let Some(caller) = self.caller else { return };
+        // Shared caches keep responses to a cookie or a certificate, and a browser's cache would answer after the right has ended.
+        let is_uncached = || response.headers().get(CACHE_CONTROL).is_some_and(|value| value.as_bytes().starts_with(b"no-store"));
+        if matches!(*method, Method::GET | Method::HEAD) && !is_uncached() {
+            response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
+        }
+        if method != Method::HEAD && response.status() != StatusCode::TOO_MANY_REQUESTS {
+            metered::count_response(response.body_mut(), caller, self.in_flight);
+        }
+    }
+}

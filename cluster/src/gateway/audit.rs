@@ -1,0 +1,101 @@
+//! Writes the audit topic.
+//!
+//! An event is queued when its request has its response. A crash, or a topic that cannot be written for long, loses queued events.
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Serialize;
+use tidegate_types::{Encoding, NodeId, PartitionIndex};
+use tokio::time::{sleep, timeout};
+
+use super::Gateway;
+use super::produce::ProduceOptions;
+use super::request_identity::RequestIdentity;
+use super::topic_rules::NewRecord;
+use crate::metadata::image::Topic;
+use crate::security::audit::count_dropped;
+use crate::security::{AUDIT_TOPIC, AuditKind};
+
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// After so many attempts, events are dropped.
+const ATTEMPTS_MAX: usize = 60;
+/// How long queued events can delay the node's stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Each partition keeps 90 days, and at most 1 GiB.
+const CONFIG: [(&str, &str); 5] = [
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "7776000000"),
+    ("retention.bytes", "1073741824"),
+    ("segment.bytes", "104857600"),
+    ("max.message.bytes", "8388608"),
+];
+
+#[derive(Serialize)]
+struct Event<E> {
+    event: &'static str,
+    time: i64,
+    node_id: NodeId,
+    #[serde(flatten)]
+    fields: E,
+}
+
+impl Gateway {
+    /// Queues an event for the audit topic. `fields` returns a struct; it is not called if the event is dropped.
+    pub fn audit<E: Serialize>(&self, kind: AuditKind, fields: impl FnOnce() -> E) {
+        let event = || Event { event: kind.as_str(), time: self.now().millis(), node_id: self.broker.config().node_id, fields: fields() };
+        let encode = || serde_json::to_vec(&event()).unwrap_or_else(|_| b"{}".to_vec());
+        self.broker.audit_queue().push(kind, self.broker.fetch_context().clock.monotonic(), encode);
+    }
+
+    /// Writes queued events until `stop` completes, and then those that are left. The caller must be the node.
+    pub async fn write_audit(self, stop: impl Future<Output = ()>) {
+        let (queue, mut stop) = (self.broker.audit_queue(), pin!(stop));
+        let write_all = async || {
+            while let Some((kind, events)) = queue.take() {
+                self.write_patiently(kind, &events).await;
+            }
+        };
+        loop {
+            let mut writing = pin!(write_all());
+            tokio::select! {
+                () = &mut writing => {}
+                () = &mut stop => return drop(timeout(STOP_TIMEOUT, writing).await),
+            }
+            tokio::select! {
+                () = queue.added.notified() => {}
+                () = &mut stop => return drop(timeout(STOP_TIMEOUT, write_all()).await),
+            }
+        }
+    }
+
+    async fn write_patiently(&self, kind: AuditKind, events: &[Vec<u8>]) {
+        let key = uuid::Uuid::new_v4().to_string();
+        for attempt in 1..=ATTEMPTS_MAX {
+            let written = match self.internal_topic(AUDIT_TOPIC, 3, &CONFIG).await {
+                Ok(topic) => self.write_events(&topic, kind, events, &key).await.map_err(|error| error.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            match written {
+                Ok(()) => return,
+                Err(error) if attempt == ATTEMPTS_MAX => tracing::warn!(%error, events = events.len(), "audit events are dropped"),
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        }
+        count_dropped(kind, events.len());
+    }
+
+    async fn write_events(&self, topic: &Arc<Topic>, kind: AuditKind, events: &[Vec<u8>], key: &str) -> Result<(), super::ProduceError> {
+        let (identity, partition) = (RequestIdentity::Key(key.to_owned()), Some(PartitionIndex::new(kind as u32)));
+        let (request_bytes, divisible_records) = (events.iter().map(Vec::len).sum(), Some(events.len()));
+        let mut produce =
+            self.produce(topic, ProduceOptions { identity, partition, request_bytes, divisible_records, ..Default::default() })?;
+        for event in events {
+            let value = Some(event.as_slice());
+            produce.push(&NewRecord { partition: None, key: None, encoding: Encoding::Json, value, headers: &[], timestamp: None })?;
+        }
+        produce.submit()?.wait(WRITE_TIMEOUT).await.map(|_| ())
+    }
+}

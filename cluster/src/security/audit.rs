@@ -1,0 +1,95 @@
+//! The events that wait to be written to the audit topic. Requests never wait for them.
+
+use std::collections::VecDeque;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::sync::Notify;
+
+/// The internal topic with the events, as JSON.
+pub const AUDIT_TOPIC: &str = "__audit";
+/// The bytes of the waiting events of one kind.
+const QUEUED_BYTES_MAX: usize = 16 << 20;
+/// The bytes of the events in one write, unless the first is larger.
+const WRITE_BYTES_MAX: usize = 256 << 10;
+/// Anybody can cause refusals, so only this many in a second are recorded.
+const REFUSALS_PER_SECOND: u32 = 100;
+
+/// The kind of an event. Each has its own partition, so that a flood of refusals pushes out no change.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum AuditKind {
+    /// A request to change topics, groups, the cluster or accounts. Partition 0.
+    Change = 0,
+    /// A request that was refused for its credential or its rights. Partition 1.
+    Refusal = 1,
+    /// A request that mints or revokes a token, which every user can make. Partition 2.
+    Token = 2,
+}
+
+impl AuditKind {
+    /// The name in events and metrics.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Change => "change",
+            Self::Refusal => "refusal",
+            Self::Token => "token",
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct AuditQueue {
+    state: Mutex<State>,
+    pub(crate) added: Notify,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// By kind, with their bytes.
+    events: [(VecDeque<Vec<u8>>, usize); 3],
+    /// A second of the monotonic clock, and the refusals in it.
+    refusals: (u64, u32),
+}
+
+impl AuditQueue {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Queues the event that `encode` returns, or counts it as dropped.
+    pub(crate) fn push(&self, kind: AuditKind, now: Duration, encode: impl FnOnce() -> Vec<u8>) {
+        let mut state = self.state();
+        if kind == AuditKind::Refusal {
+            let (second, count) = state.refusals;
+            state.refusals = (now.as_secs(), if second == now.as_secs() { count.saturating_add(1) } else { 1 });
+        }
+        let is_flood = kind == AuditKind::Refusal && state.refusals.1 > REFUSALS_PER_SECOND;
+        let (events, bytes) = &mut state.events[kind as usize];
+        if is_flood || *bytes >= QUEUED_BYTES_MAX {
+            return count_dropped(kind, 1);
+        }
+        let event = encode();
+        *bytes += event.len();
+        events.push_back(event);
+        self.added.notify_one();
+    }
+
+    /// Takes the oldest events for one write; changes come first.
+    pub(crate) fn take(&self) -> Option<(AuditKind, Vec<Vec<u8>>)> {
+        let mut state = self.state();
+        let kind = [AuditKind::Change, AuditKind::Refusal, AuditKind::Token]
+            .into_iter()
+            .find(|kind| !state.events[*kind as usize].0.is_empty())?;
+        let ((events, bytes), mut taken, mut size) = (&mut state.events[kind as usize], Vec::new(), 0);
+        while let Some(event) = events.pop_front_if(|event| size == 0 || size + event.len() <= WRITE_BYTES_MAX) {
+            size += event.len();
+            taken.push(event);
+        }
+        *bytes -= size;
+        Some((kind, taken))
+    }
+}
+
+pub(crate) fn count_dropped(kind: AuditKind, events: usize) {
+    metrics::counter!("tidegate_audit_events_dropped_total", "kind" => kind.as_str()).increment(events as u64);
+}

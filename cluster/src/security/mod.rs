@@ -1,0 +1,39 @@
+//! Who may do what. The [`Gateway`](crate::Gateway) asks this module before each operation; protocols only find out who calls.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`acl`] | operations, resources, ACLs and their templates |
+//! | [`acl_index`] | all ACLs, and those that match a resource |
+//! | [`scope`] | the part of a principal's rights that a token has |
+//! | [`token`] | API keys, tokens and tickets, and their secrets |
+//! | [`password`] | stored passwords, and the limits on checking them |
+//! | [`accounts`] | users, tokens, ACLs and quotas as part of the metadata |
+//! | [`identity`] | what a credential proves, and what that allows |
+//! | [`caller`] | an identity on a connection |
+//! | [`quota`] | rates, and their meters |
+//! | [`audit`] | the queue of events for the audit topic |
+//! | [`error`] | why a caller is refused |
+
+pub mod accounts;
+pub mod acl;
+pub mod acl_index;
+pub mod audit;
+pub mod caller;
+pub mod error;
+pub mod identity;
+pub mod password;
+pub mod quota;
+pub mod scope;
+pub mod token;
+
+pub use accounts::{AccountChange, AccountRejection, Accounts, User};
+pub use acl::{Acl, Operation, PatternType, Permission, Resource, ResourceType, Template};
+pub use audit::{AUDIT_TOPIC, AuditKind};
+pub use error::{AccessError, CredentialFault};
+pub use identity::{Explanation, Identity, Method, Verdict};
+pub use quota::{Direction, InFlight, QuotaKind, Rate};
+pub use scope::{NamePattern, Scope};
+pub use token::{Token, TokenId, TokenKind, TokenSecret};
+
+#[cfg(test)]
+mod tests;

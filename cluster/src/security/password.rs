@@ -1,0 +1,143 @@
+//! Stored passwords, and the limits on checking them.
+
+use std::collections::HashSet;
+use std::fmt;
+use std::hash::{BuildHasher, RandomState};
+use std::net::IpAddr;
+use std::num::NonZeroU32;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use ring::{digest, hmac, pbkdf2};
+use serde::{Deserialize, Serialize};
+use tokio::sync::Semaphore;
+
+/// The most that Kafka allows for SCRAM.
+const ITERATIONS: NonZeroU32 = NonZeroU32::new(16_384).unwrap();
+/// Checks that may wait for the one thread that does them.
+const WAITING_MAX: usize = 64;
+/// Correct passwords that are remembered.
+const REMEMBERED_MAX: usize = 10_000;
+/// A user and an address may fail so many times at once, and then once in each interval.
+const FAILURES_MAX: u32 = 10;
+const FAILURE_INTERVAL: Duration = Duration::from_secs(6);
+/// Pairs of user and address share this many counters. So the memory is fixed, and no counter can be pushed out.
+const FAILURE_COUNTERS: u16 = 16_384;
+
+/// Random bytes that differ for each password that was set.
+pub type Salt = [u8; 16];
+
+/// A password as SCRAM-SHA-256 stores it (RFC 5802, section 3), so that Kafka's protocol can use the same users.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Password {
+    pub(super) salt: Salt,
+    iterations: NonZeroU32,
+    stored_key: [u8; 32],
+    server_key: [u8; 32],
+}
+
+impl Password {
+    /// What the password of an unknown user is compared with, so that the check takes as long as for a known one.
+    pub(crate) const UNKNOWN: Self = Self { salt: [0; 16], iterations: ITERATIONS, stored_key: [0; 32], server_key: [0; 32] };
+
+    /// Hashes a password. This takes milliseconds.
+    pub(crate) fn new(text: &str, salt: Salt) -> Self {
+        Self::derive(text, salt, ITERATIONS)
+    }
+
+    pub(super) fn derive(text: &str, salt: Salt, iterations: NonZeroU32) -> Self {
+        let mut salted = [0; 32];
+        pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, text.as_bytes(), &mut salted);
+        let (key, mut server_key) = (hmac::Key::new(hmac::HMAC_SHA256, &salted), [0; 32]);
+        server_key.copy_from_slice(hmac::sign(&key, b"Server Key").as_ref());
+        Self { salt, iterations, stored_key: sha256(hmac::sign(&key, b"Client Key").as_ref()), server_key }
+    }
+
+    /// Whether `text` is the password. This takes milliseconds. The time of the comparison depends only on a salted hash.
+    pub(crate) fn matches(&self, text: &str) -> bool {
+        Self::derive(text, self.salt, self.iterations).stored_key == self.stored_key
+    }
+
+    /// A quick hash of this password and a guess. It is kept only in memory.
+    pub(crate) fn fingerprint(&self, text: &str) -> [u8; 32] {
+        sha256(&[&self.salt, text.as_bytes()].concat())
+    }
+}
+
+impl fmt::Debug for Password {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Password(…)")
+    }
+}
+
+pub(super) fn sha256(bytes: &[u8]) -> [u8; 32] {
+    let mut hash = [0; 32];
+    hash.copy_from_slice(digest::digest(&digest::SHA256, bytes).as_ref());
+    hash
+}
+
+/// Limits the time that a node spends on passwords, and the speed of guessing.
+#[derive(Debug)]
+pub(crate) struct PasswordChecks {
+    waiting: Arc<Semaphore>,
+    running: Arc<Semaphore>,
+    hasher: RandomState,
+    /// For each counter, the monotonic time at which all its failures are forgotten.
+    failures: Mutex<Vec<Duration>>,
+    correct: Mutex<HashSet<[u8; 32]>>,
+}
+
+fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+impl Default for PasswordChecks {
+    fn default() -> Self {
+        let (waiting, running) = (Arc::new(Semaphore::new(WAITING_MAX)), Arc::new(Semaphore::new(1)));
+        Self { waiting, running, hasher: RandomState::new(), failures: Mutex::default(), correct: Mutex::default() }
+    }
+}
+
+impl PasswordChecks {
+    /// The counter of a user and an address. An IPv6 client has a whole network of addresses.
+    pub(crate) fn counter(&self, user: &str, host: IpAddr) -> usize {
+        let network = match host {
+            IpAddr::V4(address) => u128::from(address.to_bits()),
+            IpAddr::V6(address) => address.to_bits() >> 64 << 64,
+        };
+        usize::try_from(self.hasher.hash_one((user, network)) % u64::from(FAILURE_COUNTERS)).unwrap_or_default()
+    }
+
+    /// The time until the next password may be tried.
+    pub(crate) fn wait(&self, counter: usize, now: Duration) -> Duration {
+        locked(&self.failures).get(counter).map_or(Duration::ZERO, |end| end.saturating_sub(now + FAILURE_INTERVAL * (FAILURES_MAX - 1)))
+    }
+
+    pub(crate) fn count_failure(&self, counter: usize, now: Duration) {
+        let mut failures = locked(&self.failures);
+        failures.resize(FAILURE_COUNTERS.into(), Duration::ZERO);
+        failures[counter] = failures[counter].max(now) + FAILURE_INTERVAL;
+    }
+
+    pub(crate) fn is_correct(&self, fingerprint: &[u8; 32]) -> bool {
+        locked(&self.correct).contains(fingerprint)
+    }
+
+    pub(crate) fn remember(&self, fingerprint: [u8; 32]) {
+        let mut correct = locked(&self.correct);
+        if correct.len() >= REMEMBERED_MAX {
+            correct.clear();
+        }
+        correct.insert(fingerprint);
+    }
+
+    /// Runs a hash on a blocking thread, one at a time. `None` if too many wait.
+    pub(crate) async fn run<T: Send + 'static>(&self, hash: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+        let permits = (Arc::clone(&self.waiting).try_acquire_owned().ok()?, Arc::clone(&self.running).acquire_owned().await.ok()?);
+        let job = move || {
+            let _permits = permits;
+            hash()
+        };
+        tokio::task::spawn_blocking(job).await.ok()
+    }
+}

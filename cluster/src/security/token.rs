@@ -1,0 +1,162 @@
+//! API keys, tokens and tickets. The metadata has the SHA-256 of each secret, never the secret.
+
+use std::fmt::{self, Write as _};
+
+use serde::{Deserialize, Serialize};
+use tidegate_types::Timestamp;
+
+use super::password::{Salt, sha256};
+use super::quota::Rate;
+use super::scope::Scope;
+use crate::principal::Principal;
+
+const PREFIX: &str = "tg_";
+const TIME_DIGITS: usize = 8;
+const RANDOM_BYTES: usize = 24;
+/// An expired token is kept for so long, so that its caller is told that it has expired.
+const KEPT_MS: i64 = 600_000;
+/// About the memory of a token without its texts, and of a text without its characters.
+const TOKEN_BYTES: usize = 800;
+const TEXT_BYTES: usize = 48;
+
+/// The public name of a token: the first 8 bytes of its hash.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(transparent)]
+pub struct TokenId(pub(super) u64);
+
+impl TokenId {
+    /// Reads 16 hexadecimal digits in lower case.
+    pub fn parse(text: &str) -> Option<Self> {
+        u64::from_str_radix(text, 16).ok().map(Self).filter(|id| id.to_string() == text)
+    }
+
+    pub(super) fn of(hash: &[u8; 32]) -> Self {
+        Self(u64::from_be_bytes(hash.as_chunks::<8>().0[0]))
+    }
+}
+
+impl fmt::Display for TokenId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}", self.0)
+    }
+}
+
+/// What a client presents: `tg_`, then in hexadecimal digits the second of its creation (8) and 192 random bits (48).
+#[derive(Clone, PartialEq, Eq)]
+pub struct TokenSecret(String);
+
+impl TokenSecret {
+    pub(crate) fn new(now: Timestamp, random: [u8; RANDOM_BYTES]) -> Self {
+        let mut text = format!("{PREFIX}{:08x}", (now.millis() / 1_000) & 0xffff_ffff);
+        // Writing to a string cannot fail.
+        random.iter().for_each(|byte| _ = write!(text, "{byte:02x}"));
+        Self(text)
+    }
+
+    /// `None` if the text has another form.
+    pub fn parse(text: &str) -> Option<Self> {
+        let digits = text.strip_prefix(PREFIX).filter(|digits| digits.len() == TIME_DIGITS + 2 * RANDOM_BYTES)?;
+        digits.bytes().all(|byte| byte.is_ascii_hexdigit()).then(|| Self(text.to_owned()))
+    }
+
+    /// The text for the client.
+    pub fn reveal(&self) -> &str {
+        &self.0
+    }
+
+    /// The id of its token.
+    pub fn id(&self) -> TokenId {
+        TokenId::of(&self.hash())
+    }
+
+    pub(crate) fn hash(&self) -> [u8; 32] {
+        sha256(self.0.as_bytes())
+    }
+
+    /// The time between `now` and the creation that the secret states, in seconds, in either direction.
+    pub(crate) fn age_seconds(&self, now: Timestamp) -> u64 {
+        let created = i64::from_str_radix(&self.0[PREFIX.len()..][..TIME_DIGITS], 16).unwrap_or_default();
+        created.abs_diff((now.millis() / 1_000) & 0xffff_ffff)
+    }
+}
+
+impl fmt::Debug for TokenSecret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("TokenSecret(…)")
+    }
+}
+
+/// The kind of a token.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TokenKind {
+    /// An API key, which an administrator has made for a user.
+    Key,
+    /// A token that a caller has made for its own principal.
+    Token,
+    /// It stands for its caller in one request.
+    Ticket {
+        /// The path of that request.
+        path: String,
+        /// The latest time for that request.
+        redeem_by: Timestamp,
+    },
+}
+
+/// A key, a token or a ticket, as the metadata stores it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Token {
+    pub(crate) hash: [u8; 32],
+    /// Its kind.
+    pub kind: TokenKind,
+    /// Its user.
+    pub principal: Principal,
+    /// The groups that an issuer has stated for the user.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub groups: Vec<Principal>,
+    /// A label for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// The token that has minted it. Revoking that one revokes this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub parent: Option<TokenId>,
+    /// The salt of the password that has minted it. Changing the password revokes the token.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) password: Option<Salt>,
+    /// The time of its creation.
+    pub created_at: Timestamp,
+    /// The first time at which it is not valid; `None` for never.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub expires_at: Option<Timestamp>,
+    /// What it is limited to; `None` for all rights of its user.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub scope: Option<Scope>,
+    /// The limits for it and all tokens that it mints, together.
+    #[serde(default, skip_serializing_if = "Rate::is_empty")]
+    pub rate: Rate,
+    /// Whether it may mint tokens.
+    pub can_mint: bool,
+}
+
+impl Token {
+    /// Its public name.
+    pub fn id(&self) -> TokenId {
+        TokenId::of(&self.hash)
+    }
+
+    /// The time from which the creation of another token removes it.
+    pub(super) fn removed_at(&self) -> Option<Timestamp> {
+        match self.kind {
+            TokenKind::Ticket { redeem_by, .. } => Some(redeem_by),
+            TokenKind::Key | TokenKind::Token => self.expires_at.map(|end| Timestamp::from_millis(end.millis().saturating_add(KEPT_MS))),
+        }
+    }
+
+    /// About its memory, in bytes. All nodes refuse a token by this number, so it is part of the cluster version.
+    pub(super) fn weight(&self) -> usize {
+        let patterns = self.scope.iter().flat_map(|scope| scope.topics.iter().chain(&scope.groups)).map(|pattern| pattern.text());
+        let path = if let TokenKind::Ticket { path, .. } = &self.kind { Some(path.as_str()) } else { None };
+        let texts = patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(path);
+        TOKEN_BYTES + 2 * self.principal.name().len() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
+    }
+}

@@ -1,0 +1,50 @@
+//! Whether clients need credentials, and the keys that belong to that.
+
+use tidegate_api::AuthConfig;
+use tidegate_cluster::Principal;
+
+use super::address::Address;
+use super::peers::PeerConfig;
+use super::values::Values;
+
+/// Who may call the node.
+#[derive(Debug, Clone)]
+pub struct AccessConfig {
+    /// `None` if clients need no credentials.
+    pub auth: Option<AuthConfig>,
+    /// The users and groups to which no ACL applies.
+    pub super_users: Vec<Principal>,
+    /// Whether the start makes a new key for the administrator.
+    pub recovers_admin: bool,
+}
+
+impl AccessConfig {
+    pub(super) fn of(values: &Values<'_>, listener: &Address, peers: Option<&PeerConfig>) -> Result<Self, String> {
+        let is_required = match (values.text("auth.required") == "true", values.text("insecure.listen") == "true") {
+            (true, true) => return Err("auth.required and insecure.listen contradict each other".to_owned()),
+            (is_required, is_insecure) => is_required || !(is_insecure || listener.is_loopback()),
+        };
+        if is_required && peers.is_some_and(|peers| peers.secret.is_none()) {
+            return Err("cluster.secret: clients of this node need credentials, so other nodes need a secret too".to_owned());
+        }
+        let principal = |text| {
+            let parsed = Principal::parse(text).filter(|principal| *principal != Principal::ANY_USER);
+            parsed.ok_or_else(|| format!("super.users: '{text}' is not User:NAME or Group:NAME"))
+        };
+        let super_users = values.text("super.users").split(';').map(str::trim).filter(|text| !text.is_empty()).map(principal);
+        let auth = Some(cookie(values)?).filter(|_| is_required);
+        Ok(Self { auth, super_users: super_users.collect::<Result<_, _>>()?, recovers_admin: values.text("auth.admin.recover") == "true" })
+    }
+}
+
+fn cookie(values: &Values<'_>) -> Result<AuthConfig, String> {
+    let (name, origins, cors) = (values.text("auth.cookie.name"), values.list("auth.cookie.origins"), values.list("cors.origins"));
+    if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
+        return Err("auth.cookie.name: a name has letters, digits, '_' and '-'".to_owned());
+    }
+    let is_allowed = |origin: &&String| *origin != "*" && cors.iter().any(|known| known == "*" || known.eq_ignore_ascii_case(origin));
+    match origins.iter().find(|origin| !is_allowed(origin)) {
+        Some(origin) => Err(format!("auth.cookie.origins: '{origin}' is not one origin that cors.origins allows")),
+        None => Ok(AuthConfig { cookie_name: name.to_owned(), cookie_origins: origins }),
+    }
+}
