@@ -1,7 +1,7 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help run cluster bench-replicas bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
+.PHONY: help run cluster bench-accounts bench-replicas bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -97,6 +97,10 @@ chaos: setup-python ## Send records over a bad network to a node that is killed 
 bench-replicas: setup ## Measure one replica against three, and forwarded requests; beside three Kafka nodes with KAFKA_HOME (ROUNDS=2)
 	$(CARGO) build $(SAME) --bins
 	@exec tests/bench-replicas.sh $(BIN)/tidegate
+
+bench-accounts: setup ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=6)
+	@$(CARGO) build $(SAME) --bin tidegate
+	@exec tests/bench-accounts.sh $(BIN)/tidegate
 
 bench-journal: setup ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
 	@$(CARGO) build $(SAME) --bin tidegate

@@ -91,12 +91,12 @@ fn wrong_configuration() {
 
     let dir = tempfile::tempdir().unwrap();
     let data = dir.path().join("data");
-    let arguments = ["--data-dir", data.to_str().unwrap(), "--listen", "0.0.0.0:0", "--set", "num.partition=3"];
+    let arguments = ["--data-dir", data.to_str().unwrap(), "--set", "super.users=admin", "--set", "num.partition=3"];
     for verb in [&["config", "check"][..], &["serve"]] {
         let output = tidegate(&[verb, &arguments].concat());
         assert_eq!(output.status.code(), Some(1), "{verb:?}");
         let text = stderr(&output);
-        assert!(text.contains("--insecure-listen") && text.contains("did you mean 'num.partitions'?"), "{text}");
+        assert!(text.contains("super.users") && text.contains("did you mean 'num.partitions'?"), "{text}");
     }
     assert!(!data.exists());
 }

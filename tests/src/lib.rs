@@ -28,6 +28,7 @@ pub mod cluster;
 pub mod disk;
 pub mod failover;
 pub mod flights;
+pub mod guarded;
 pub mod histories;
 pub mod http;
 pub mod later;

@@ -27,7 +27,12 @@ impl Socket {
         let protocol = if is_binary { "tidegate.v1.bin" } else { "tidegate.v1.json" };
         let request = ClientRequestBuilder::new(format!("ws://{address}/v1/ws").parse()?).with_sub_protocol(protocol);
         let (inner, _) = client(request, connect(address)?).map_err(|error| anyhow!("{error}"))?;
-        Ok(Self { inner, is_binary, payload: Bytes::new(), largest: 0 })
+        Ok(Self::of(inner, is_binary))
+    }
+
+    /// A socket whose handshake is done.
+    pub fn of(inner: WebSocket<TcpStream>, is_binary: bool) -> Self {
+        Self { inner, is_binary, payload: Bytes::new(), largest: 0 }
     }
 
     pub fn send(&mut self, frame: &Value) -> anyhow::Result<()> {

@@ -53,6 +53,7 @@ mod retries;
 mod schemathesis;
 mod search;
 mod second_reader;
+mod security;
 mod senders;
 mod sick_disk;
 mod signposts;

@@ -2,29 +2,32 @@
 
 use std::process::Command;
 
+use serde_json::json;
+use tidegate_tests::guarded::Guarded;
 use tidegate_tests::http::Request;
+use tidegate_tests::issuer::Issuer;
 use tidegate_tests::oracle;
-use tidegate_tests::process::Process;
 
 /// The checks. Two are missing: a schema does not know the rules of topics, so valid bodies can be refused, and it does not know headers
 /// that are always allowed, so "invalid" requests can be accepted.
 const CHECKS: &str = "not_a_server_error,status_code_conformance,content_type_conformance,response_headers_conformance,\
-response_schema_conformance,unsupported_method,use_after_free,ensure_resource_availability";
+response_schema_conformance,unsupported_method,use_after_free,ensure_resource_availability,ignored_auth";
 
-/// The node answers all generated requests as documented.
+/// A node with accounts answers all generated requests of its administrator as documented, and refuses them without a valid token.
 #[test]
 fn the_node_follows_its_document() {
-    let data = tempfile::tempdir().unwrap();
-    let config = data.path().join("node.toml");
-    // Long polls would only take time.
-    std::fs::write(&config, "limit.max.wait.ms = 100\n").unwrap();
-    let node = Process::start_with(&data.path().join("data"), &["--config", config.to_str().unwrap()]).unwrap();
+    // Long polls would only take time. The generated requests revoke tokens and delete users, which cannot affect a JWT.
+    let (data, issuer) = (tempfile::tempdir().unwrap(), Issuer::start().unwrap());
+    let [url, audience] = issuer.arguments();
+    let guarded = Guarded::start(&[&url, &audience, "--set", "super.users=User:test/root", "--set", "limit.max.wait.ms=100"]).unwrap();
+    let (node, root) = (&guarded.process, guarded.admin.with(&issuer.token("root")));
     // The examples in the document use these names, so the generated requests find something.
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"flights","partitions":4}"#).send(node.address()).unwrap().status, 201);
+    root.must("POST", "/v1/topics", &json!({"name": "flights", "partitions": 4})).unwrap();
 
     let examples = std::env::var("SCHEMATHESIS_EXAMPLES").unwrap_or_else(|_| "25".to_owned());
     let output = Command::new(oracle::program("schemathesis").unwrap())
         .args(["run", &format!("{}/openapi.json", node.url()), "--url", &node.url(), "--checks", CHECKS])
+        .args(["--header", &format!("Authorization: Bearer {}", root.token)])
         .args(["--phases", "examples,coverage,fuzzing,stateful", "--max-examples", &examples, "--request-timeout", "30"])
         .args(["--exclude-path-regex", "/(stream|metrics)$", "--continue-on-failure", "--no-color"])
         .env("SCHEMATHESIS_HOOKS", "schemathesis_hooks")

@@ -164,16 +164,28 @@ fn broken_toml() {
     assert!(problem(load(&Inputs { file: Some(PathBuf::from("/does/not/exist")), ..Inputs::default() })).contains("/does/not/exist"));
 }
 
-/// A listener that other machines can reach needs `insecure.listen`.
+/// Clients of a listener that other machines can reach need credentials, unless `insecure.listen` is set.
 #[test]
 fn exposed_listeners() {
+    let needs_credentials = |flags: &[_]| from_flags(flags).unwrap().config.access.auth.is_some();
     for open in ["0.0.0.0:8080", "[::]:8080", ":8080", "192.168.1.4:8080", "example.org:80", "CLIENT://0.0.0.0:1"] {
-        let text = problem(from_flags(&[("--listen", "listeners", open)]));
-        assert!(text.contains("--insecure-listen"), "{open}: {text}");
-        assert!(from_flags(&[("--listen", "listeners", open), ("--insecure-listen", "insecure.listen", "true")]).is_ok());
+        assert!(needs_credentials(&[("--listen", "listeners", open)]), "{open}");
+        assert!(!needs_credentials(&[("--listen", "listeners", open), ("--insecure-listen", "insecure.listen", "true")]));
     }
     for closed in ["127.0.0.1:0", "localhost:8080", "[::1]:8080", "127.9.9.9:1"] {
-        assert!(from_flags(&[("--listen", "listeners", closed)]).is_ok(), "{closed}");
+        assert!(!needs_credentials(&[("--listen", "listeners", closed)]), "{closed}");
+        assert!(needs_credentials(&[("--listen", "listeners", closed), ("--set", "auth.required", "true")]));
+    }
+    for (key, value, says) in [
+        ("insecure.listen", "true", "contradict"),
+        ("listeners", "CLIENT://127.0.0.1:1,PEER://127.0.0.1:2", "other nodes need a secret"),
+        ("super.users", "User:a;admin", "'admin' is not"),
+        ("super.users", "User:*", "is not"),
+        ("auth.cookie.origins", "https://a.example", "cors.origins"),
+        ("auth.cookie.name", "a=b", "letters"),
+    ] {
+        let text = problem(from_flags(&[("--set", "auth.required", "true"), ("--set", key, value)]));
+        assert!(text.contains(says), "{key}: {text}");
     }
 }
 

@@ -5,8 +5,10 @@ use std::path::{Path, PathBuf};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_tests::failover::load::Load;
+use tidegate_tests::guarded::Caller;
+use tidegate_tests::http::Request;
 use tidegate_tests::nodes::Nodes;
-use tidegate_tests::process::copy_directory;
+use tidegate_tests::process::{Process, copy_directory};
 
 use super::{call, command, must, values, write};
 
@@ -21,11 +23,11 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     copy_directory(&fixture("data-directory-1"), &nodes.data(1));
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 3"), "{plan}");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 4"), "{plan}");
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
-    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 3; there is nothing to finalize"));
+    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 4; there is nothing to finalize"));
     nodes.healthy().unwrap();
     must(&nodes, 2, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "prices", "partition": 0, "replicas": [2]}]}));
     nodes.shows(2, "/v1/topics/prices", |topic| topic["partitions"][0]["leader"] == 2).unwrap();
@@ -70,6 +72,20 @@ fn a_directory_with_a_journal_is_opened() {
     copy_directory(&fixture("data-directory-2"), &nodes.data(1));
     nodes.start_all().unwrap();
     assert_eq!(values(&nodes, 1, "orders"), ["first", "second", "third"]);
+}
+
+/// A directory of cluster version 4 has its users, passwords, keys, ACLs and quotas.
+#[test]
+fn a_directory_with_accounts_is_opened() {
+    let data = tempfile::tempdir().unwrap();
+    copy_directory(&fixture("data-directory-accounts"), data.path());
+    let node = Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
+    let admin = Caller::admin(node.address(), data.path()).unwrap();
+    assert_eq!(admin.must("GET", "/v1/security/quotas", &Value::Null).unwrap()["items"][0]["rate"], json!({"in_flight": 5}));
+    assert_eq!(admin.must("GET", "/v1/security/tokens", &Value::Null).unwrap()["items"].as_array().unwrap().len(), 2);
+    // The user and password are `alice:a password`.
+    let status = |topic| Request::get(topic).header("authorization", "Basic YWxpY2U6YSBwYXNzd29yZA==").send(node.address()).unwrap().status;
+    assert_eq!(["/v1/topics/orders", "/v1/topics/other"].map(status), [200, 403]);
 }
 
 /// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way.

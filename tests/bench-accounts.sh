@@ -1,0 +1,130 @@
+#!/bin/bash
+# `make bench-accounts`: what credentials cost a produce of one record, and what 100,000 ACLs cost. Needs wrk and python3.
+# An open node and one with accounts take the load in turn. ROUNDS=6, SECONDS_EACH=3 and ACLS=100000 change it. The data is in TMPDIR.
+set -euo pipefail
+command -v wrk >/dev/null || { echo "this bench needs wrk" >&2; exit 1; }
+exec python3 - "$1" <<'END'
+import base64, http.client, json, os, re, statistics, subprocess, sys, tempfile, time
+
+binary, port = sys.argv[1], int(os.environ.get("PORT", 18280))
+rounds, seconds, acls = (int(os.environ.get(name, value)) for name, value in [("ROUNDS", 6), ("SECONDS_EACH", 3), ("ACLS", 100_000)])
+
+
+class Node:
+    def __init__(self, data, port, *arguments):
+        self.command = [binary, "serve", "--data-dir", data, "--listen", f"127.0.0.1:{port}", *arguments]
+        self.port, self.process, self.authorization = port, None, None
+
+    def start(self):
+        """Starts the node anew, and returns the seconds until it is ready."""
+        self.stop()
+        begun = time.monotonic()
+        self.process = subprocess.Popen(self.command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        while time.monotonic() - begun < 60:
+            self.connection = http.client.HTTPConnection("127.0.0.1", self.port)
+            try:
+                self.call("GET", "/readyz")
+                return time.monotonic() - begun
+            except OSError:
+                time.sleep(0.005)
+        sys.exit("the node has not started")
+
+    def stop(self):
+        if self.process:
+            self.process.terminate()
+            self.process.wait()
+
+    def call(self, method, path, body=None, authorization=None):
+        authorization = authorization or self.authorization
+        self.connection.request(method, path, body and json.dumps(body), {"Authorization": authorization} if authorization else {})
+        response = self.connection.getresponse()
+        text = response.read()
+        if response.status >= 300:
+            raise OSError(text)
+        return text
+
+    def mebibytes(self):
+        return int(re.search(r"VmRSS:\s*(\d+)", open(f"/proc/{self.process.pid}/status").read())[1]) // 1024
+
+    def cpu_seconds(self):
+        return sum(map(int, open(f"/proc/{self.process.pid}/stat").read().split()[13:15])) / os.sysconf("SC_CLK_TCK")
+
+
+def produce(node, script, authorization):
+    """Returns the requests in a second, and the node's microseconds for one."""
+    header, before = ["-H", f"Authorization: {authorization}"] if authorization else [], node.cpu_seconds()
+    command = ["wrk", "-t1", "-c64", f"-d{seconds}", "-s", script, *header, f"http://127.0.0.1:{node.port}/v1/topics/app.0/raw"]
+    report = subprocess.run(command, capture_output=True, text=True, check=True).stdout
+    assert "Non-2xx" not in report, report
+    count = int(re.search(r"(\d+) requests in", report)[1])
+    return float(re.search(r"Requests/sec:\s*([\d.]+)", report)[1]), (node.cpu_seconds() - before) * 1e6 / count
+
+
+def compare(title, plain, guarded, script, credentials):
+    results = {name: [] for name in ["open", *credentials]}
+    for number in range(rounds):
+        for name in list(results)[:: -1 if number % 2 else 1]:
+            results[name].append(produce(plain if name == "open" else guarded, script, credentials.get(name)))
+    print(f"\n{title}\n| credential | requests/s | to the open node: median (range) | µs of the node |\n|---|---|---|---|")
+    for name, runs in results.items():
+        ratios = sorted(run[0] / base[0] for run, base in zip(runs, results["open"]))
+        rate, cpu = map(statistics.median, zip(*runs))
+        print(f"| {name} | {rate:,.0f} | {statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f}) | {cpu:.1f} |")
+
+
+def add_acls(node):
+    """Half of them belong to the measured user, and half to as many other users. Half of each are prefixes."""
+    for first in range(0, acls, 1000):
+        rule = lambda n: {
+            "principal": "User:app" if n % 2 else f"User:u{n}", "operation": "read", "resource_type": "topic",
+            "pattern_type": "prefixed" if n % 4 < 2 else "literal", "name": f"app.{n}",
+        }
+        node.call("PATCH", "/v1/security/acls", {"add": [rule(n) for n in range(first, first + 1000)]})
+
+
+def median_seconds(times, call):
+    def once(number):
+        begun = time.perf_counter()
+        call(number)
+        return time.perf_counter() - begun
+
+    return statistics.median(map(once, range(times)))
+
+
+def costs(node, key):
+    """A list checks each topic, and no check repeats the one before. A super user's list reads no ACL."""
+    listing = lambda who: median_seconds(100, lambda _: node.call("GET", "/v1/topics?limit=1000&prefix=app.", None, who))
+    rule = lambda n: {"principal": "User:x", "operation": "read", "resource_type": "group", "name": "g"}
+    change = median_seconds(50, lambda n: node.call("PATCH", "/v1/security/acls", {"remove" if n % 2 else "add": [rule(n)]}))
+    check = (listing(key) - listing(None)) * 1e6 / 100
+    return f"{statistics.median(node.start() for _ in range(3)):.2f} s | {node.mebibytes()} MiB | {check:.1f} µs | {change * 1e3:.1f} ms |"
+
+
+with tempfile.TemporaryDirectory() as folder:
+    plain, guarded = Node(f"{folder}/open", port), Node(f"{folder}/guarded", port + 1, "--set", "auth.required=true")
+    try:
+        plain.start(), guarded.start()
+        guarded.authorization = "Bearer " + open(f"{folder}/guarded/admin.token").read().strip()
+        for node in plain, guarded:
+            for number in range(100):
+                node.call("PUT", f"/v1/topics/app.{number * 997}", {"partitions": 1})
+        guarded.call("PUT", "/v1/security/users/app", {"password": "a password"})
+        guarded.call("PATCH", "/v1/security/acls", {"grant": [{"template": "producer", "principal": "User:app", "topic": {"prefix": "app."}}]})
+        new = lambda body: "Bearer " + json.loads(guarded.call("POST", "/v1/security/users/app/keys", body))["token"]
+        key, scope = new({"name": "bench"}), {"actions": ["write"], "topics": [{"prefix": "app."}]}
+        credentials = {
+            "API key": key,
+            "password": "Basic " + base64.b64encode(b"app:a password").decode(),
+            "key with scope and rate": new({"scope": scope, "rate": {"requests_per_second": 10**9, "bytes_in_per_second": 10**12}}),
+        }
+        few = costs(guarded, key)
+        add_acls(guarded)
+        print(f"| ACLs | start | memory after it | one check | one change |\n|---|---|---|---|---|\n| 1 | {few}")
+        print(f"| {acls:,} | {costs(guarded, key)}")
+        with open(f"{folder}/load.lua", "w") as script:
+            script.write('wrk.method, wrk.body = "POST", string.rep("x", 256)\n')
+        plain.start()
+        compare(f"One record of 256 bytes, 64 connections, {acls:,} ACLs", plain, guarded, script.name, credentials)
+    finally:
+        plain.stop(), guarded.stop()
+END

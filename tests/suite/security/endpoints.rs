@@ -1,0 +1,253 @@
+//! Every operation and every frame with every kind of credential. The operations and frames come from the node's own documents, so a new
+//! one is tested without a change here, or fails for want of a valid request.
+//!
+//! `TABLE=1` prints the statuses.
+
+use serde_json::{Value, json};
+use tidegate_tests::http::{Answer, Request};
+use tidegate_tests::issuer::{ALLOWED, Issuer, NOT_ALLOWED, seconds_from_now};
+use tidegate_tests::live::Socket;
+
+use super::{Caller, Guarded, NULL, create, node_with, until};
+
+const TOPIC: &str = "flights";
+const GROUP: &str = "billing";
+const EVERYTHING: [&str; 3] = ["allow all topic *", "allow all group *", "allow all cluster"];
+/// The only operations that need no credential.
+const PUBLIC: [&str; 3] = ["getLiveness", "getOpenApi", "getReadiness"];
+/// Operations that cannot succeed on a lone node. Their problem comes after the check of the right.
+const REFUSED_LATER: [&str; 4] = ["addNode", "removeNode", "replaceNode", "revokeToken"];
+const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
+
+struct Table {
+    node: Guarded,
+    /// No token, an expired JWT, an expired token, a wrong audience, a wrong algorithm, a revoked token.
+    strangers: [Caller; 6],
+    _issuer: Issuer,
+}
+
+impl Table {
+    fn new() -> Self {
+        let issuer = Issuer::start().unwrap();
+        let arguments = issuer.arguments();
+        let node = node_with(&[TOPIC], &[&arguments[0], &arguments[1], "--set", "super.users=User:admin;User:test/root"]);
+        let jwt = |field: &str, value: Value, algorithm| {
+            let mut claims = issuer.claims("root");
+            claims[field] = value;
+            node.admin.with(&issuer.sign(&claims, algorithm))
+        };
+        jwt("name", json!("valid"), ALLOWED).must("GET", "/v1/cluster", &NULL).unwrap();
+        let (expired, revoked) = (node.admin.mint(&json!({"expires_in_ms": 1})).unwrap(), node.admin.mint(&json!({})).unwrap());
+        node.admin.must("DELETE", &revoked.token_path().unwrap(), &NULL).unwrap();
+        let (old, foreign) = (jwt("exp", json!(seconds_from_now(-3_600)), ALLOWED), jwt("aud", json!("another"), ALLOWED));
+        let strangers = [node.admin.with(""), old, expired, foreign, jwt("name", json!("valid"), NOT_ALLOWED), revoked];
+        Self { node, strangers, _issuer: issuer }
+    }
+
+    /// Two new users. The first has every right but `access`, and the second no other.
+    fn users(&self, id: &str, access: &str) -> (Caller, Caller) {
+        let right = match access.split_once(' ') {
+            Some((operation, "topic")) => format!("{operation} topic {TOPIC}"),
+            Some((operation, "group")) => format!("{operation} group {GROUP}"),
+            _ => access.replace("administrator", "alter cluster"),
+        };
+        let (mut others, mut own) = (EVERYTHING.map(str::to_owned).to_vec(), Vec::new());
+        if right.contains(' ') {
+            others.push(format!("deny {right}"));
+            own.push(format!("allow {right}"));
+        }
+        match id {
+            // A producer id needs `write` on any topic.
+            _ if id.ends_with("Producer") => others = vec!["allow read topic *".to_owned()],
+            "alterTopic" => own.push(format!("allow alter_configs topic {TOPIC}")),
+            _ if access == "read group" => own.push(format!("allow read topic {TOPIC}")),
+            _ => {}
+        }
+        let user = |kind: &str, acls: Vec<String>| {
+            self.node.admin.user(&format!("{kind}-{id}"), &Vec::from_iter(acls.iter().map(String::as_str))).unwrap()
+        };
+        (user("without", others), user("with", own))
+    }
+
+    /// Makes the state in which the request of an operation succeeds. Returns the cursor of the group's member.
+    fn prepare(&self, id: &str, template: &str) -> Value {
+        let admin = &self.node.admin;
+        create(admin, TOPIC);
+        admin.must("PUT", "/v1/security/users/alice", &json!({})).unwrap();
+        if id == "createTopic" {
+            admin.must("DELETE", &format!("/v1/topics/{TOPIC}"), &NULL).unwrap();
+        }
+        if !template.contains("{group}") {
+            return NULL;
+        }
+        let member = format!("/v1/groups/{GROUP}/members/m");
+        admin.call("DELETE", &member, &NULL).unwrap();
+        let cursor = admin.must("PUT", &member, &json!({"topics": [TOPIC]})).unwrap()["cursor"].clone();
+        if !template.contains("{member}") {
+            admin.must("DELETE", &member, &NULL).unwrap();
+        }
+        cursor
+    }
+
+    /// A valid request for an operation, on a topic and a group with these names.
+    fn request(&self, (method, template, operation): (&str, &str, &Value), (topic, group): (&str, &str), cursor: &Value) -> Request {
+        let id = operation["operationId"].as_str().unwrap();
+        let moves = json!({"partitions": [{"topic": TOPIC, "partition": 0, "replicas": [1]}]});
+        let begun = template.contains("{reassignment_id}").then(|| self.node.admin.must("POST", "/v1/reassignments", &moves).unwrap());
+        let number = begun.map(|begun| begun["id"].to_string()).unwrap_or_default();
+        let values = [topic, group, "m", "0", "0", "1", "p", "alice", "0000000000000000", &number];
+        let names = ["topic", "group", "member", "partition", "offset", "node_id", "name", "user", "token_id", "reassignment_id"];
+        let path = names.iter().zip(values).fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
+        let query = match id {
+            "followTopic" => "?follow=false&at=earliest",
+            "produceBatches" => "?producers=drop",
+            _ => "",
+        };
+        let request = Request::new(&method.to_uppercase(), &format!("{path}{query}"));
+        let Some((content_type, _)) = operation["requestBody"]["content"].as_object().and_then(|content| content.iter().next()) else {
+            return request;
+        };
+        let offsets = json!([{"topic": topic, "partition": 0, "next_offset": 0}]);
+        let body = match id {
+            "produceBatches" => return request.header("content-type", content_type).body(BATCH),
+            "produceRaw" | "produceStream" | "produceValues" => json!({"value": 1}),
+            _ if id.to_lowercase().contains("produce") => json!({"records": [{"value": 1}]}),
+            "createTopic" => json!({"name": topic, "partitions": 1}),
+            "alterTopic" | "alterClusterConfig" => json!({"config": {}}),
+            "trimPartition" => json!({"before_offset": 0}),
+            "fetchPartitions" => json!({"partitions": offsets}),
+            "joinGroup" => json!({"topics": [topic]}),
+            "heartbeat" | "pollGroup" | "leaveGroupByPost" => json!({"cursor": cursor, "max_wait_ms": 0}),
+            "commitOffsets" => json!({"offsets": offsets}),
+            "commitMemberOffsets" => json!({"offsets": offsets, "cursor": cursor}),
+            "resetOffsets" => json!({"topics": [topic], "at": "earliest"}),
+            "electLeaders" => json!({"kind": "preferred"}),
+            "addNode" | "replaceNode" => json!({"peer_address": "127.0.0.1:9"}),
+            "createReassignment" => moves,
+            "checkAcl" => json!({"principal": "User:a", "operation": "describe", "resource_type": "cluster"}),
+            "setQuota" => json!({"principal": "User:a", "rate": {}}),
+            "createTicket" => json!({"path": "/"}),
+            _ => json!({}),
+        };
+        request.header("content-type", content_type).header("prefer", "handling=lenient").body(body.to_string())
+    }
+
+    /// Returns the statuses for the strangers, for the user without the right, and for the user with it.
+    fn row(&self, route: (&str, &str, &Value)) -> Vec<u16> {
+        let (id, access) = (route.2["operationId"].as_str().unwrap(), route.2["x-tidegate-access"].as_str().unwrap());
+        let ((without, with), cursor) = (self.users(id, access), self.prepare(id, route.1));
+        let [existing, missing] = [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
+        let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();
+        let (before, is_public, has_right) = (version(), PUBLIC.contains(&id), access.contains(' ') || access == "administrator");
+        let mut statuses = Vec::new();
+        for (caller, expected) in self.strangers.iter().map(|it| (it, 401)).chain(has_right.then_some((&without, 403))) {
+            let answer = caller.send(existing.clone()).unwrap();
+            statuses.push(answer.status);
+            if !is_public {
+                assert_eq!(answer.status, expected, "{id}: {}", answer.text());
+                assert!(answer.header("content-type") == Some("application/problem+json") && !answer.text().contains("secret of"), "{id}");
+            }
+        }
+        if has_right {
+            assert_eq!(version(), before, "{id} has changed the metadata");
+            let nobody = self.node.admin.user("nobody", &[]).unwrap();
+            let [existing, missing] = [&existing, &missing].map(|request| comparable(&nobody.send(request.clone()).unwrap()));
+            assert!(existing == missing && existing.starts_with("403"), "{id}: {existing} {missing}");
+        }
+        let answer = with.send(existing).unwrap();
+        let is_done = answer.status < 300 || (REFUSED_LATER.contains(&id) && matches!(answer.status, 404 | 409));
+        assert!(is_done, "{id}: {}", answer.text());
+        statuses.push(answer.status);
+        statuses
+    }
+}
+
+/// A response without what differs between two requests anyway.
+fn comparable(answer: &Answer) -> String {
+    let (mut body, names) = (answer.json(), Vec::from_iter(answer.headers.iter().map(|(name, _)| name)));
+    body["request_id"] = NULL;
+    format!("{} {names:?} {body}", answer.status).replace("-none", "")
+}
+
+fn print(name: &str, statuses: &[u16]) {
+    if std::env::var_os("TABLE").is_some() {
+        eprintln!("{name:<30} {statuses:?}");
+    }
+}
+
+/// Each operation answers 401 without a valid credential and 403 without its right, the same for names that exist and that do not. It
+/// succeeds with the right that its documentation names.
+#[test]
+fn every_operation_needs_its_right() {
+    let table = Table::new();
+    let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
+    // The topics of groups and of the audit are created before the metadata is watched for changes.
+    table.prepare("", "{group}");
+    super::audited(&table.node.admin, 0, &json!({}));
+    let mut count = 0;
+    for (template, item) in document["paths"].as_object().unwrap() {
+        for (method, operation) in item.as_object().unwrap() {
+            let id = operation["operationId"].as_str().unwrap();
+            if id != "openSocket" {
+                print(id, &table.row((method, template, operation)));
+                count += 1;
+            }
+        }
+    }
+    assert!(count >= 85, "{count}");
+    for (target, expected) in
+        [("/", 200), ("/docs/", 200), ("/asyncapi.json", 200), ("/v1/none", 401), ("/v1/topics/flights/raw", 401), ("/v1/ws", 401)]
+    {
+        assert_eq!(super::status(&table.strangers[0], target), expected, "{target}");
+    }
+}
+
+/// A valid frame of each kind, for subscription 0, and the right that it needs itself.
+fn frame(op: &str, token: &str) -> (Value, &'static str) {
+    let (mut frame, access) = match op {
+        "subscribe" => (json!({"id": 1, "sub": 1, "topic": TOPIC, "from": {"at": "earliest"}}), "read topic"),
+        "join" => (json!({"id": 1, "sub": 1, "group": GROUP, "member_id": "s", "topics": [TOPIC]}), "read group"),
+        "produce" => (json!({"id": 1, "topic": TOPIC, "records": [{"value": 1}]}), "write topic"),
+        "auth" => (json!({"token": token}), ""),
+        "ack" => (json!({"sub": 0, "cursor": "x"}), ""),
+        "seek" => (json!({"sub": 0, "to": {"at": "earliest"}}), ""),
+        "credit" | "pause" | "resume" | "unsubscribe" => (json!({"sub": 0}), ""),
+        "hello" | "ping" | "pong" => (json!({}), ""),
+        other => panic!("the frame {other} has no row"),
+    };
+    frame["op"] = op.into();
+    (frame, access)
+}
+
+/// No frame is carried out without a valid credential, before or after `hello`, and none without its right.
+#[test]
+fn every_frame_needs_its_right() {
+    let table = Table::new();
+    let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
+    let frames = document["paths"]["/v1/ws"]["get"]["x-tidegate-stream"]["requestBody"].as_array().unwrap().iter();
+    let schemas = frames.map(|frame| document.pointer(&frame["$ref"].as_str().unwrap()[1..]).unwrap());
+    for op in schemas.flat_map(|schema| schema["properties"]["op"]["enum"].as_array().unwrap()).map(|op| op.as_str().unwrap()) {
+        let ((frame, access), mut outcomes) = (frame(op, &table.node.admin.token), Vec::new());
+        let hellos = table.strangers.iter().map(|it| Some(json!({"op": "hello", "token": Some(&it.token).filter(|it| !it.is_empty())})));
+        for hello in hellos.chain([None]) {
+            let mut socket = Socket::open(table.node.admin.address, false).unwrap();
+            hello.iter().chain([&frame]).for_each(|frame| socket.send(frame).unwrap());
+            let (error, close) = (socket.frame().unwrap(), socket.frame().unwrap());
+            let expected = if hello.is_some() || op == "hello" { 4401 } else { 4400 };
+            assert!(error["op"] == "error" && close["code"] == expected, "{op}: {error} {close}");
+            outcomes.push(expected);
+        }
+        if !access.is_empty() {
+            let (without, with) = table.users(op, access);
+            for (caller, answers) in [(without, &["error"][..]), (with, &["ok", "produced"])] {
+                let mut socket = caller.socket().unwrap();
+                socket.send(&frame).unwrap();
+                outcomes.push(until(&mut socket, answers)["problem"]["status"].as_u64().map_or(200, |status| status.try_into().unwrap()));
+            }
+            assert_eq!(outcomes[7..], [403, 200], "{op}");
+        }
+        print(op, &outcomes);
+    }
+    let topic = table.node.admin.must("GET", &format!("/v1/topics/{TOPIC}"), &NULL).unwrap();
+    assert_eq!(topic["partitions"][0]["latest_offset"], 2, "only one frame has written");
+}
