@@ -35,5 +35,5 @@ EXPOSE 8080
 ENV TIDEGATE_SERVER=http://127.0.0.1:8080
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10m CMD ["tidegate", "ready", "--quiet", "--timeout", "4s"]
 ENTRYPOINT ["tidegate"]
-# There are no accounts yet, so whoever reaches the port may do everything: publish it on 127.0.0.1 only, or in a network that you trust.
-CMD ["serve", "--data-dir", "/var/lib/tidegate", "--listen", "0.0.0.0:8080", "--insecure-listen"]
+# Clients need credentials. The first start prints a key, and keeps it in /var/lib/tidegate/admin.token.
+CMD ["serve", "--data-dir", "/var/lib/tidegate", "--listen", "0.0.0.0:8080"]

@@ -2,7 +2,7 @@
 #   node        http://127.0.0.1:8080
 #   Grafana     http://127.0.0.1:3000  opens with the node's dashboard
 #   Prometheus  http://127.0.0.1:9090  has the alerts
-# There are no accounts yet, so every port is published on 127.0.0.1 only.
+# The nodes need no credentials, so every port is published on 127.0.0.1 only.
 # Three nodes instead, on the ports 8091 to 8093: `docker compose --profile cluster up -d node1 node2 node3`
 name: tidegate
 x-node: &node
@@ -24,6 +24,8 @@ services:
     environment:
       # Where clients on this machine reach it.
       TIDEGATE_ADVERTISED_LISTENERS: CLIENT://127.0.0.1:8080
+      # Without this, clients and Prometheus need tokens.
+      TIDEGATE_INSECURE_LISTEN: "true"
     ports: ["127.0.0.1:8080:8080"]
     volumes: ["tidegate-data:/var/lib/tidegate"]
     ulimits: {nofile: 65536}

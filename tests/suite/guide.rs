@@ -67,12 +67,12 @@ struct Stage<'f> {
 impl<'f> Stage<'f> {
     fn new(folder: &'f Path, data: &'f Path) -> anyhow::Result<Self> {
         let mut stage = Self { data, node: None, shell: Shell::start(folder)? };
-        stage.start()?;
+        stage.start(&[])?;
         Ok(stage)
     }
 
-    fn start(&mut self) -> anyhow::Result<()> {
-        let node = Process::start(self.data)?;
+    fn start(&mut self, arguments: &[&str]) -> anyhow::Result<()> {
+        let node = Process::start_with(self.data, arguments)?;
         self.shell.run(&format!("export TIDEGATE_SERVER={}", node.url()))?;
         self.node = Some(node);
         Ok(())
@@ -87,7 +87,8 @@ impl<'f> Stage<'f> {
                 anyhow::ensure!(status.success(), "the node stopped with {status}:\n{said}");
                 Ok(())
             }
-            (Mark::Start, None) => self.start(),
+            (Mark::Start, None) => self.start(&[]),
+            (Mark::StartWithAccounts, None) => self.start(&["--set", "auth.required=true"]),
             (mark, _) => anyhow::bail!("the page says {mark:?} and the node is not as this needs it"),
         }
     }

@@ -6,7 +6,7 @@
 //!   what it prints       `…` stands for anything within a line; a line `...` for any lines, also none
 //!   ```
 //!   <!-- not run: why -->             the next block is only read
-//!   <!-- the node is killed -->       what the reader does; also "stopped" and "started"
+//!   <!-- the node is killed -->       what the reader does; also "stopped", "started", "started with accounts"
 //! ```
 //!
 //! Only `console` blocks may contain commands, so that none is missed. Other comments are errors.
@@ -17,6 +17,7 @@ pub(super) enum Mark {
     Kill,
     Stop,
     Start,
+    StartWithAccounts,
 }
 
 /// A command with its expected output.
@@ -102,6 +103,7 @@ fn mark(comment: &str) -> Result<Option<Mark>, String> {
         "the node is killed" => Ok(Some(Mark::Kill)),
         "the node is stopped" => Ok(Some(Mark::Stop)),
         "the node is started" => Ok(Some(Mark::Start)),
+        "the node is started with accounts" => Ok(Some(Mark::StartWithAccounts)),
         other if GENERATED.iter().any(|known| other.starts_with(known)) => Ok(None),
         other => Err(format!("'{other}' is no mark")),
     }
