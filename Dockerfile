@@ -26,6 +26,8 @@ RUN --mount=type=cache,target=/src/target \
 
 FROM debian:bookworm-slim
 COPY --from=build /usr/local/bin/tidegate /usr/local/bin/
+# The authorities of identity providers.
+COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/
 # A volume that is mounted here for the first time takes owner and mode from the directory.
 RUN useradd --system --uid 10001 --no-create-home tidegate && install -d -o tidegate -g tidegate -m 0700 /var/lib/tidegate
 USER tidegate

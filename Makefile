@@ -1,7 +1,7 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help run cluster bench-accounts bench-replicas bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
+.PHONY: help run cluster bench-accounts bench-replicas bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients identity-providers autobahn fuzz openapi docs contract clients setup setup-python setup-test
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -141,6 +141,10 @@ bench-console: setup ## Measure the console: first paint, searches, 10,000 topic
 stream-clients: setup ## Follow a topic over restarts with six WebSocket and SSE libraries at their default settings (needs Go, Java, Maven, Node, Python)
 	@$(CARGO) build $(SAME) --bin tidegate
 	tests/clients/streams/run.sh $(BIN)/tidegate
+
+identity-providers: setup ## Use tokens of Keycloak and oidc-provider on a node, over a rotation of keys and an outage (needs Java, Maven, Node, Python)
+	@$(CARGO) build $(SAME) --bin tidegate
+	tests/clients/identity-providers/run.sh $(BIN)/tidegate
 
 autobahn: setup ## Run the Autobahn suite against an echo endpoint on the node's WebSocket code (needs Python 2.7)
 	@$(CARGO) build $(SAME) -p tidegate-api --features tidegate-api/echo --bin tidegate

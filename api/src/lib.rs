@@ -71,6 +71,7 @@ use connection::HttpServer;
 use listener::ListenerConfig;
 use middleware::MiddlewareLayer;
 
+pub use auth::jwt::{IssuerConfig, Issuers, JwtError, Verified};
 pub use error::ApiError;
 pub use listener::listen;
 pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};

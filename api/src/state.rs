@@ -13,6 +13,7 @@ use tidegate_cluster::{Gateway, GroupStats};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, Limits};
 
+use crate::auth::jwt::Issuers;
 use crate::error::ApiError;
 use crate::live::cache::LiveCache;
 
@@ -38,6 +39,8 @@ pub struct ApiConfig {
     pub limits: Limits,
     /// `None` if the node needs no credentials. Then every caller may do everything.
     pub auth: Option<AuthConfig>,
+    /// The identity providers whose JWTs are accepted, if there are any.
+    pub issuers: Option<Arc<Issuers>>,
     /// Other sites whose pages may call the node (`https://app.example.com`); `*` allows all. If empty, CORS is off.
     pub cors_origins: Vec<String>,
     /// The addresses (`host:port`) that clients are told to use.
@@ -66,6 +69,7 @@ impl Default for ApiConfig {
         Self {
             limits: Limits::default(),
             auth: None,
+            issuers: None,
             cors_origins: Vec::new(),
             own_hosts: Vec::new(),
             allowed_hosts: Vec::new(),

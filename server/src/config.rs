@@ -17,6 +17,7 @@
 mod address;
 mod auth;
 mod definition;
+mod issuers;
 mod peers;
 mod properties;
 mod setting;
@@ -27,6 +28,7 @@ mod values;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use tidegate_api::IssuerConfig;
 use tidegate_cluster::Roles;
 use tidegate_types::{ClusterId, Limits, NodeId};
 
@@ -34,6 +36,7 @@ pub use address::Address;
 use address::Listeners;
 pub use auth::AccessConfig;
 pub use definition::{DEFINITIONS, Definition, Kind};
+pub use issuers::ISSUER_DEFINITIONS;
 pub use peers::{PeerConfig, Secret};
 pub use setting::{ClusterSetting, Setting, Source};
 pub use source::{Inputs, load};
@@ -99,6 +102,8 @@ pub struct Config {
     pub allowed_hosts: Vec<String>,
     /// Origins of web pages that may call the node, besides its own.
     pub cors_origins: Vec<String>,
+    /// The identity providers whose tokens are accepted.
+    pub issuers: Vec<IssuerConfig>,
     /// The filter for log lines (`info`, `tidegate=debug,info`).
     pub log_level: String,
     /// The format of log lines.
@@ -133,6 +138,7 @@ impl Config {
         let (listener, advertised, data_dir) = (client_listener(&values), advertised(&values), data_dir(&values));
         let limits = values.limits();
         let mut problems = Vec::from_iter(check_limits(&limits).err());
+        let issuers = issuers::read(settings).map_err(|problem| problems.push(problem)).unwrap_or_default();
         let (peers, roles, cluster_id) = (PeerConfig::of(&values), peers::roles(&values), peers::cluster_id(&values));
         let (Ok(listener), Ok(advertised), Ok(data_dir), Ok(peers), Ok(roles), Ok(cluster_id), true) =
             (&listener, &advertised, &data_dir, &peers, &roles, &cluster_id, problems.is_empty())
@@ -167,6 +173,7 @@ impl Config {
             rack: values.optional("broker.rack").map(str::to_owned),
             allowed_hosts: values.list("allowed.hosts"),
             cors_origins: values.list("cors.origins"),
+            issuers,
             log_level: values.text("log.level").to_owned(),
             log_format: if values.text("log.format") == "json" { LogFormat::Json } else { LogFormat::Pretty },
             limits,

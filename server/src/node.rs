@@ -10,7 +10,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use tidegate_api::{ApiConfig, ApiState, listen};
+use tidegate_api::{ApiConfig, ApiState, Issuers, listen};
 use tidegate_cluster::broker::BrokerParts;
 use tidegate_cluster::security::TokenSecret;
 use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, MENDING_BACKOFF, Principal};
@@ -92,7 +92,7 @@ impl Node {
     /// Locks the data directory and binds the address. From then on, requests are answered with 503 `starting`.
     ///
     /// # Errors
-    /// [`StartError::Storage`], [`StartError::Listen`], [`StartError::Random`] or [`StartError::Metrics`].
+    /// [`StartError::Storage`], [`StartError::Listen`], [`StartError::Random`], [`StartError::Issuer`] or [`StartError::Metrics`].
     pub async fn listen(config: &Config) -> Result<Listening, StartError> {
         let limits = open_files::share(&config.limits, open_files::raise());
         let config = &Config { limits, ..config.clone() };
@@ -110,6 +110,7 @@ impl Node {
         let state = ApiState::new(ApiConfig {
             limits: config.limits.clone(),
             auth: config.access.auth.clone(),
+            issuers: issuers(config, &clock)?,
             cors_origins: config.cors_origins.clone(),
             own_hosts: own_hosts(config, address),
             allowed_hosts: config.allowed_hosts.clone(),
@@ -287,6 +288,14 @@ impl Parts {
             idempotency_memory: self.config.idempotency_memory,
         }
     }
+}
+
+/// Starts to fetch the keys of the identity providers. A node that needs no credentials fetches nothing.
+fn issuers(config: &Config, clock: &Arc<dyn Clock>) -> Result<Option<Arc<Issuers>>, StartError> {
+    if config.issuers.is_empty() || config.access.auth.is_none() {
+        return Ok(None);
+    }
+    Ok(Some(Arc::new(Issuers::new(config.issuers.clone(), Arc::clone(clock)).map_err(StartError::Issuer)?)))
 }
 
 fn kept(setting: &ClusterSetting) -> (String, String) {

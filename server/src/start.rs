@@ -34,6 +34,9 @@ pub enum StartError {
     /// The cluster does not accept the node, for this reason.
     #[error("the node cannot join its cluster: {0}")]
     Refused(String),
+    /// An identity provider cannot be used, for this reason.
+    #[error("{0}")]
+    Issuer(String),
     /// The process id could not be written.
     #[error("cannot write pid.file: {0}")]
     PidFile(io::Error),

@@ -12,6 +12,7 @@
 //! | [`failover`] | nodes of such a cluster that fail again and again while clients write |
 //! | [`histories`] | writers and readers on all its nodes during faults, and the anomalies in what they saw |
 //! | [`proxy`] | a bad network in front of a node |
+//! | [`issuer`] | an identity provider that signs any claims, rotates its keys and fails |
 //! | [`later`] | a later release of the server, for clients of today |
 //! | [`ledger`] | what clients were told, held against what is in the log |
 //! | [`chaos`] | clients behind a bad network in front of a node that dies again and again |
@@ -31,6 +32,7 @@ pub mod flights;
 pub mod guarded;
 pub mod histories;
 pub mod http;
+pub mod issuer;
 pub mod later;
 pub mod ledger;
 pub mod live;

@@ -39,6 +39,7 @@ mod guide;
 mod https;
 mod in_equals_out;
 mod internal_topics;
+mod jwt;
 mod kafka_producers;
 mod kafka_rest;
 mod live;

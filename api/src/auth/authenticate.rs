@@ -4,8 +4,10 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tidegate_cluster::security::{CredentialFault, Identity, Method, TokenSecret};
 use tidegate_cluster::{Gateway, Principal};
+use tidegate_types::ErrorCode;
 
 use super::credential::{Credential, user_and_password};
+use super::jwt::JwtError;
 use crate::connection::Client;
 use crate::error::ApiError;
 use crate::state::ApiState;
@@ -59,6 +61,16 @@ async fn of_bearer(state: &ApiState, text: &str) -> Result<Identity, ApiError> {
     }
 }
 
-async fn of_jwt(_state: &ApiState, _text: &str) -> Result<Identity, ApiError> {
-    Err(CredentialFault::Invalid.into())
+async fn of_jwt(state: &ApiState, text: &str) -> Result<Identity, ApiError> {
+    let issuers = state.config().issuers.as_ref().filter(|_| text.contains('.')).ok_or(CredentialFault::Invalid)?;
+    let verified = issuers.verify(text).await.map_err(|error| match error {
+        JwtError::Invalid(reason) => ApiError::from(CredentialFault::Invalid).rephrased(|_| reason.to_owned()),
+        JwtError::Expired => CredentialFault::Expired.into(),
+        JwtError::Unavailable => {
+            ApiError::new(ErrorCode::IssuerUnavailable, "the token's issuer does not answer, or too many tokens wait for their check")
+        }
+    })?;
+    let groups: Option<Vec<_>> = verified.groups.iter().map(|group| Principal::group(group)).collect();
+    let (principal, groups) = Principal::user(&verified.name).zip(groups).ok_or(CredentialFault::Invalid)?;
+    Ok(Identity::new(Method::Jwt, principal, groups, Some(verified.expires_at)))
 }

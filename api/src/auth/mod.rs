@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`credential`] | the credential in a request |
 //! | [`authenticate`] | verifying it |
+//! | [`jwt`] | tokens of identity providers |
 //! | [`rules`] | the right that each route needs |
 //! | [`metered`] | bodies that count in quotas |
 //! | [`audit`] | events for the audit topic |
@@ -11,5 +12,6 @@
 pub(crate) mod audit;
 pub(crate) mod authenticate;
 pub(crate) mod credential;
+pub(crate) mod jwt;
 pub(crate) mod metered;
 pub(crate) mod rules;

@@ -123,7 +123,7 @@ fn show(loaded: &Loaded, output: &Output) -> Result<(), Failure> {
     let settings = &loaded.config.settings;
     let entry = |s: &crate::config::Setting| {
         json!({
-            "key": s.definition.name,
+            "key": s.key,
             "value": s.shown(),
             "source": s.source.to_string(),
             "default": s.definition.default,

@@ -11,7 +11,7 @@ use tidegate_cli::config_keys::unknown_key;
 use tidegate_cli::output::{Look, Output, styled_table};
 use tidegate_types::{amount, cluster_config, topic_config};
 
-use crate::config::{DEFINITIONS, Definition, Kind};
+use crate::config::{DEFINITIONS, Definition, ISSUER_DEFINITIONS, Kind};
 
 #[derive(Debug, clap::Args)]
 #[command(
@@ -144,7 +144,7 @@ fn of_node(definition: &'static Definition) -> Entry {
 
 fn entries() -> impl Iterator<Item = Entry> {
     let cluster = cluster_config::DEFINITIONS.iter().map(of_cluster);
-    topic_config::DEFINITIONS.iter().map(of_topic).chain(cluster).chain(DEFINITIONS.iter().map(of_node))
+    topic_config::DEFINITIONS.iter().map(of_topic).chain(cluster).chain(DEFINITIONS.iter().chain(ISSUER_DEFINITIONS).map(of_node))
 }
 
 fn keys() -> impl Iterator<Item = &'static str> {

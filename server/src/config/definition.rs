@@ -102,18 +102,18 @@ pub struct Definition {
     pub secret: bool,
 }
 
-const fn define(name: &'static str, kind: Kind, default: &'static str, description: &'static str) -> Definition {
+pub(super) const fn define(name: &'static str, kind: Kind, default: &'static str, description: &'static str) -> Definition {
     Definition { name, kind, default, description, secret: false }
 }
 
-const fn int(min: i64, max: i64) -> Kind {
+pub(super) const fn int(min: i64, max: i64) -> Kind {
     Kind::Integer { min, max }
 }
 
 /// A gibibyte.
 const GIB: i64 = 1 << 30;
 /// A day in milliseconds.
-const DAY_MS: i64 = 86_400_000;
+pub(super) const DAY_MS: i64 = 86_400_000;
 
 // A request can have one full batch, and a batch all records of a request. So both limits have to be equal.
 const _: () = assert!(limits::BODY_BYTES_DEFAULT == limits::BATCH_BYTES_MAX && limits::BATCH_BYTES_MAX == 33_554_432);

@@ -33,7 +33,9 @@ impl fmt::Display for Source {
 /// A key of the node's configuration with its value.
 #[derive(Clone)]
 pub struct Setting {
-    /// The key.
+    /// The key's name. It differs from that of the definition if that contains `<name>`.
+    pub key: String,
+    /// The key's definition.
     pub definition: &'static Definition,
     /// The value as written.
     pub value: String,
@@ -51,7 +53,7 @@ impl Setting {
 impl fmt::Debug for Setting {
     /// Hides secrets, because a configuration may be written to the log.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}={} ({})", self.definition.name, self.shown(), self.source)
+        write!(f, "{}={} ({})", self.key, self.shown(), self.source)
     }
 }
 

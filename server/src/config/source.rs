@@ -7,7 +7,7 @@ use tidegate_types::cluster_config;
 
 use super::definition::{DEFINITIONS, Meaning, meaning};
 use super::setting::{ClusterSetting, Setting, Source};
-use super::{Config, ConfigError, Loaded, properties, tree};
+use super::{Config, ConfigError, Loaded, issuers, properties, tree};
 
 /// A larger file is refused: the path is probably wrong.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -70,7 +70,7 @@ const FLAG_VARIABLES: &[(&str, &str)] =
 /// The values that were read so far.
 #[derive(Debug, Default)]
 pub(super) struct Given {
-    values: BTreeMap<&'static str, (String, Source)>,
+    values: BTreeMap<String, (String, Source)>,
     /// By the name under which the cluster stores them.
     cluster: BTreeMap<&'static str, ClusterSetting>,
     without_meaning: BTreeSet<String>,
@@ -91,7 +91,7 @@ impl Given {
         };
         let mut seen = BTreeSet::new();
         for (key, value, source) in entries {
-            if let Some(own) = self.set(&key, &value, &source).filter(|own| !seen.insert(*own)) {
+            if let Some(own) = self.set(&key, &value, &source).filter(|own| !seen.insert(own.clone())) {
                 self.problems.push(format!("{source}: '{own}' is set twice"));
             }
         }
@@ -126,19 +126,24 @@ impl Given {
     }
 
     /// Sets one value. Returns the key's own name, or `None` if the value was not set.
-    fn set(&mut self, key: &str, value: &str, source: &Source) -> Option<&'static str> {
-        match meaning(key) {
+    fn set(&mut self, key: &str, value: &str, source: &Source) -> Option<String> {
+        let (meaning, own) = match meaning(key) {
+            Meaning::Key(definition) => (Meaning::Key(definition), definition.name),
+            unknown @ Meaning::Unknown(_) => (issuers::meaning(key).unwrap_or(unknown), key),
+            other => (other, key),
+        };
+        match meaning {
             Meaning::Key(definition) if definition.kind.accepts(value.trim()) => {
-                self.values.insert(definition.name, (value.trim().to_owned(), source.clone()));
-                Some(definition.name)
+                self.values.insert(own.to_owned(), (value.trim().to_owned(), source.clone()));
+                Some(own.to_owned())
             }
             Meaning::Key(definition) => {
                 let shown = if definition.secret { "(secret)" } else { value };
                 self.problems.push(format!("{source}: {key} must be {}, not '{shown}'", definition.kind));
-                Some(definition.name)
+                Some(own.to_owned())
             }
             Meaning::Cluster => match cluster_config::resolve(key, value.trim()) {
-                Ok(config) => Some(self.set_cluster(ClusterSetting { config, source: source.clone() })),
+                Ok(config) => Some(self.set_cluster(ClusterSetting { config, source: source.clone() }).to_owned()),
                 Err(error) => {
                     self.problems.push(format!("{source}: {error}"));
                     None
@@ -170,14 +175,14 @@ impl Given {
 
     /// Returns the configuration, or all problems.
     pub(super) fn finish(mut self) -> Result<Loaded, ConfigError> {
-        let settings: Vec<Setting> = DEFINITIONS
-            .iter()
-            .map(|definition| {
-                let (value, source) =
-                    self.values.remove(definition.name).unwrap_or_else(|| (definition.default.to_owned(), Source::Default));
-                Setting { definition, value, source }
-            })
-            .collect();
+        let of_node = DEFINITIONS.iter().map(|definition| (definition.name.to_owned(), definition, definition.default.to_owned()));
+        let of_issuers = issuers::keys(self.values.keys().map(String::as_str));
+        let setting = |(key, definition, default)| {
+            let (value, source) = self.values.remove(&key).unwrap_or((default, Source::Default));
+            Setting { key, definition, value, source }
+        };
+        let mut settings: Vec<Setting> = of_node.chain(of_issuers).map(setting).collect();
+        settings.sort_by(|a, b| a.key.cmp(&b.key));
         let config = match Config::from_settings(&settings) {
             Ok(config) => Config { cluster: self.cluster.into_values().collect(), ..config },
             Err(error) => {
@@ -188,10 +193,11 @@ impl Given {
         if !self.problems.is_empty() {
             return Err(ConfigError { problems: self.problems });
         }
-        Ok(Loaded {
-            config,
-            warnings: self.without_meaning.is_empty().then(Vec::new).unwrap_or_else(|| vec![ignored(&self.without_meaning)]),
-        })
+        let mut warnings = Vec::from_iter((!self.without_meaning.is_empty()).then(|| ignored(&self.without_meaning)));
+        if !config.issuers.is_empty() && config.access.auth.is_none() {
+            warnings.push("the keys auth.jwt.* have no effect, because the node needs no credentials: set auth.required=true".to_owned());
+        }
+        Ok(Loaded { config, warnings })
     }
 }
 

@@ -1,5 +1,7 @@
 //! Tests of the configuration: precedence and error messages.
 
+mod issuers;
+
 use std::io::Write;
 
 use super::*;
@@ -250,7 +252,7 @@ fn all_errors_at_once() {
 #[test]
 fn secrets_are_not_shown() {
     static SECRET: Definition = Definition { name: "x", kind: Kind::Text, default: "", description: "", secret: true };
-    let setting = Setting { definition: &SECRET, value: "hunter2".to_owned(), source: Source::Default };
+    let setting = Setting { key: "x".to_owned(), definition: &SECRET, value: "hunter2".to_owned(), source: Source::Default };
     assert_eq!(setting.shown(), "(secret)");
     assert_eq!(format!("{setting:?}"), "x=(secret) (default)");
 }

@@ -53,7 +53,7 @@ fn error_codes() -> String {
 fn node_keys() -> String {
     let row =
         |d: &config::Definition| vec![format!("`{}`", d.name), default_of(d.name, d.default), d.kind.to_string(), d.description.to_owned()];
-    table(&["key", "default", "takes", "meaning"], config::DEFINITIONS.iter().map(row))
+    table(&["key", "default", "takes", "meaning"], config::DEFINITIONS.iter().chain(config::ISSUER_DEFINITIONS).map(row))
 }
 
 fn cluster_configs() -> String {

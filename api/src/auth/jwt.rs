@@ -1,0 +1,149 @@
+//! JSON Web Tokens of identity providers (RFC 7519). A token is verified with the keys that its issuer publishes.
+//!
+//! ```text
+//!   cache ─ miss ─> token: shape ─> issuer by `iss` ─> algorithm ─> claims ─> signature ─> time
+//!                                                                                └─ unknown key: one fetch, then once more
+//! ```
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`config`] | what is configured for an issuer |
+//! | [`token`] | the parts of a token, and the errors |
+//! | [`claims`] | audience, time, principal and groups |
+//! | [`keys`] | a JWKS, and which of its keys may have signed a token |
+//! | [`cache`] | tokens whose signature was checked |
+//! | [`fetch`] | discovery and the JWKS over HTTP |
+//! | [`refresh`] | when the keys are fetched |
+
+mod cache;
+mod claims;
+mod config;
+mod fetch;
+mod keys;
+mod refresh;
+mod token;
+
+use std::num::NonZero;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tidegate_types::Clock;
+use tokio::sync::Semaphore;
+
+use cache::{Cache, Entry};
+use claims::Claims;
+pub use claims::Verified;
+pub use config::IssuerConfig;
+use fetch::Fetcher;
+use keys::{Digest, KeySet};
+use refresh::Refresher;
+pub use token::JwtError;
+use token::Signed;
+
+/// The most requests that wait for a signature check.
+const QUEUED_CHECKS_MAX: usize = 1024;
+
+/// The issuers whose tokens a node accepts.
+#[derive(Debug)]
+pub struct Issuers {
+    issuers: Vec<Issuer>,
+    clock: Arc<dyn Clock>,
+    cache: Mutex<Cache>,
+    queued_checks: Semaphore,
+    /// Signature checks get half of the cores, so a flood of bad tokens leaves the other half to known callers.
+    running_checks: Arc<Semaphore>,
+}
+
+#[derive(Debug)]
+struct Issuer {
+    config: IssuerConfig,
+    keys: Refresher,
+}
+
+impl Issuers {
+    /// Starts one task for each issuer, which fetches its keys until `self` is dropped. No provider has to be reachable.
+    ///
+    /// # Errors
+    /// A sentence that begins with the configuration key: see [`IssuerConfig::check`]. TLS cannot be set up.
+    ///
+    /// # Panics
+    /// If there are issuers, and the caller is outside of a Tokio runtime.
+    pub fn new(configs: Vec<IssuerConfig>, clock: Arc<dyn Clock>) -> Result<Self, String> {
+        IssuerConfig::check(&configs)?;
+        let start = |config: IssuerConfig| {
+            let keys = Refresher::start(&config, Fetcher::new(&config)?, Arc::clone(&clock));
+            Ok(Issuer { config, keys })
+        };
+        let issuers = configs.into_iter().map(start).collect::<Result<_, String>>()?;
+        let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
+        let (queued_checks, running_checks) = (Semaphore::new(QUEUED_CHECKS_MAX), Arc::new(Semaphore::new(cores.div_ceil(2))));
+        Ok(Self { issuers, clock, cache: Mutex::default(), queued_checks, running_checks })
+    }
+
+    /// Verifies a token in compact form. Only a token with an unknown key waits for its provider, for at most 10 s.
+    ///
+    /// # Errors
+    /// [`JwtError`].
+    pub async fn verify(&self, token: &str) -> Result<Verified, JwtError> {
+        let digest = keys::digest(token.as_bytes());
+        let cached = self.cache().get(&digest).filter(|entry| self.issuers[entry.issuer].keys.current().contains(&entry.key));
+        let entry = match cached {
+            Some(entry) => entry,
+            None => {
+                // The future is large, and most requests do not need it.
+                let entry = Arc::new(Box::pin(self.check(token)).await?);
+                self.cache().insert(digest, Arc::clone(&entry));
+                entry
+            }
+        };
+        entry.claims.at(self.clock.wall())
+    }
+
+    fn cache(&self) -> MutexGuard<'_, Cache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Checks everything but the time. The cheap checks come first.
+    async fn check(&self, token: &str) -> Result<Entry, JwtError> {
+        let (signed, payload) = token::parse(token)?;
+        let index = self.issuers.iter().position(|issuer| payload["iss"] == issuer.config.issuer.as_str());
+        let index = index.ok_or(JwtError::Invalid("the node does not know the token's issuer (iss)"))?;
+        let issuer = &self.issuers[index];
+        if !issuer.config.allows(signed.algorithm) {
+            return Err(token::ALGORITHM_NOT_ALLOWED);
+        }
+        let claims = Claims::of(&payload, &issuer.config)?;
+        drop(payload);
+        Ok(Entry { issuer: index, key: self.signer(issuer, &Arc::new(signed)).await?, claims })
+    }
+
+    /// The key that has signed a token. An unknown key leads to a fetch.
+    async fn signer(&self, issuer: &Issuer, signed: &Arc<Signed>) -> Result<Digest, JwtError> {
+        let known = issuer.keys.current();
+        if let Some(key) = self.signer_among(&known, signed).await? {
+            return Ok(key);
+        }
+        let fetched = issuer.keys.refetch(&known).await?;
+        let key = if Arc::ptr_eq(&known, &fetched) { None } else { self.signer_among(&fetched, signed).await? };
+        key.ok_or(JwtError::Invalid("the issuer does not publish the token's key"))
+    }
+
+    /// Calls [`KeySet::signer`] outside of the runtime's threads.
+    async fn signer_among(&self, keys: &Arc<KeySet>, signed: &Arc<Signed>) -> Result<Option<Digest>, JwtError> {
+        if keys.candidates(signed).next().is_none() {
+            return Ok(None);
+        }
+        let _queued = self.queued_checks.try_acquire().map_err(|_| JwtError::Unavailable)?;
+        let running = Arc::clone(&self.running_checks).acquire_owned().await.map_err(|_| JwtError::Unavailable)?;
+        let (keys, signed) = (Arc::clone(keys), Arc::clone(signed));
+        metrics::counter!("tidegate_jwt_signature_checks_total").increment(1);
+        let check = move || {
+            // The check goes on if the request is dropped, so it owns the permit.
+            let _running = running;
+            keys.signer(&signed)
+        };
+        tokio::task::spawn_blocking(check).await.unwrap_or(Err(JwtError::Unavailable))
+    }
+}
+
+#[cfg(test)]
+mod tests;

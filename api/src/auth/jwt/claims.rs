@@ -1,0 +1,105 @@
+//! The claims of a token: for whom it is, when it is valid, and whom it names.
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tidegate_types::Timestamp;
+
+use super::config::IssuerConfig;
+use super::token::JwtError;
+
+const NAME_BYTES_MAX: usize = 255;
+/// A token with more groups is refused. Leaving some out could evade an ACL that denies.
+const GROUPS_MAX: usize = 256;
+/// The start of the year 10000, in seconds. A later time is probably one in milliseconds.
+const SECONDS_MAX: f64 = 253_402_300_800.0;
+
+/// The caller that a valid token names.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Verified {
+    /// The issuer's prefix and the principal claim, without `User:`.
+    pub name: String,
+    /// The issuer's prefix and each group, without `Group:`; sorted, each once.
+    pub groups: Vec<String>,
+    /// The first moment at which the token is refused: `exp` plus the clock skew.
+    pub expires_at: Timestamp,
+}
+
+/// The claims that matter, with the issuer's configuration applied.
+#[derive(Debug)]
+pub(super) struct Claims {
+    pub(super) caller: Verified,
+    /// `nbf` minus the clock skew.
+    not_before: Option<Timestamp>,
+}
+
+impl Claims {
+    /// Checks all of a payload that does not depend on the time.
+    pub(super) fn of(payload: &Value, config: &IssuerConfig) -> Result<Self, JwtError> {
+        if !items(&payload["aud"]).iter().any(|audience| config.audience.iter().any(|own| audience == own)) {
+            return Err(JwtError::Invalid("the token's audience (aud) is not this cluster"));
+        }
+        let skew = i64::try_from(config.clock_skew.as_millis()).unwrap_or(i64::MAX);
+        let end = millis(&payload["exp"]).ok_or(JwtError::Invalid("the token has no valid end (exp)"))?;
+        let start = payload.get("nbf").map(|start| millis(start).ok_or(JwtError::Invalid("the token's start (nbf) is not a time")));
+        let not_before = start.transpose()?.map(|start| Timestamp::from_millis(start.saturating_sub(skew)));
+
+        let name = find(payload, &config.principal_claim).and_then(|claim| prefixed(claim, config));
+        let name = name.ok_or(JwtError::Invalid("the token's principal claim is missing or not a valid name"))?;
+        // Some providers let users enter any address.
+        if config.principal_claim == "email" && payload.get("email_verified").is_some_and(|is| *is != true && *is != "true") {
+            return Err(JwtError::Invalid("the token's email address is not verified"));
+        }
+        let groups = groups(payload, config)?;
+        Ok(Self { caller: Verified { name, groups, expires_at: Timestamp::from_millis(end.saturating_add(skew)) }, not_before })
+    }
+
+    /// The caller, if the token is valid at the time `now`.
+    pub(super) fn at(&self, now: Timestamp) -> Result<Verified, JwtError> {
+        if now >= self.caller.expires_at {
+            return Err(JwtError::Expired);
+        }
+        if self.not_before.is_some_and(|start| now < start) {
+            return Err(JwtError::Invalid("the token is not valid yet (nbf)"));
+        }
+        Ok(self.caller.clone())
+    }
+}
+
+fn groups(payload: &Value, config: &IssuerConfig) -> Result<Vec<String>, JwtError> {
+    let groups = config.groups_claim.as_ref().and_then(|path| find(payload, path)).map_or(&[][..], items);
+    if groups.len() > GROUPS_MAX {
+        return Err(JwtError::Invalid("the token has more than 256 groups"));
+    }
+    let groups: Option<Vec<_>> = groups.iter().map(|group| prefixed(group, config)).collect();
+    let mut groups = groups.ok_or(JwtError::Invalid("one of the token's groups is not a valid name"))?;
+    groups.sort_unstable();
+    groups.dedup();
+    Ok(groups)
+}
+
+/// The items of a claim that is a list or a single value.
+fn items(claim: &Value) -> &[Value] {
+    match claim {
+        Value::Null => &[],
+        Value::Array(items) => items,
+        one => std::slice::from_ref(one),
+    }
+}
+
+/// Converts seconds since 1970, which may have a fraction.
+fn millis(claim: &Value) -> Option<i64> {
+    let seconds = claim.as_f64().filter(|seconds| *seconds < SECONDS_MAX)?;
+    i64::try_from(Duration::try_from_secs_f64(seconds).ok()?.as_millis()).ok()
+}
+
+/// Follows a path with dots. A name may contain dots itself, as `https://example.org/roles` does.
+fn find<'v>(object: &'v Value, path: &str) -> Option<&'v Value> {
+    object.get(path).or_else(|| path.match_indices('.').find_map(|(at, _)| find(object.get(&path[..at])?, &path[at + 1..])))
+}
+
+/// The prefix and the claim, if the claim can be a name. `*` means everybody in ACLs.
+fn prefixed(claim: &Value, config: &IssuerConfig) -> Option<String> {
+    let is_name = |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && *name != "*" && !name.contains(char::is_control);
+    claim.as_str().filter(is_name).map(|name| format!("{}{name}", config.prefix))
+}

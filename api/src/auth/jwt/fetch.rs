@@ -1,0 +1,108 @@
+//! Fetches an issuer's keys over HTTP, from a given URL or by OpenID Connect Discovery.
+
+use std::error::Error;
+use std::sync::Arc;
+use std::time::Duration;
+
+use reqwest::Url;
+use reqwest::header::ACCEPT;
+use reqwest::redirect::{Attempt, Policy};
+use rustls::{ClientConfig, RootCertStore};
+use rustls_platform_verifier::BuilderVerifierExt;
+use serde_json::Value;
+
+use super::config::{IssuerConfig, is_loopback, safe_url};
+use super::keys::KeySet;
+
+/// The time for discovery and the JWKS together.
+const TIMEOUT: Duration = Duration::from_secs(5);
+const DOCUMENT_BYTES_MAX: usize = 1 << 20;
+const REDIRECTS_MAX: usize = 3;
+
+#[derive(Debug)]
+pub(super) struct Fetcher {
+    http: reqwest::Client,
+    url: Url,
+    /// The issuer that the discovery document at `url` must name; `None` if `url` is that of the JWKS.
+    discovered_issuer: Option<String>,
+}
+
+impl Fetcher {
+    pub(super) fn new(config: &IssuerConfig) -> Result<Self, String> {
+        let refuse = |error: &dyn Error| format!("auth.jwt.{}.ca.file: TLS cannot be set up: {}", config.name, with_causes(error));
+        let url = config.first_url()?;
+        let is_https = url.scheme() == "https";
+        let tls = tls(config.roots()?, is_https).map_err(|error| refuse(&error))?;
+        let follow = |attempt: Attempt<'_>| {
+            if attempt.url().scheme() == "https" && attempt.previous().len() <= REDIRECTS_MAX { attempt.follow() } else { attempt.stop() }
+        };
+        let mut http = reqwest::Client::builder()
+            .http1_only()
+            .https_only(is_https)
+            .redirect(Policy::custom(follow))
+            .tls_backend_preconfigured(tls)
+            // Fetches are rare, and a firewall may have forgotten an idle connection.
+            .pool_max_idle_per_host(0)
+            .user_agent(concat!("tidegate/", env!("CARGO_PKG_VERSION")));
+        if is_loopback(&url) {
+            http = http.no_proxy();
+        }
+        let discovered_issuer = config.jwks_uri.is_none().then(|| config.issuer.clone());
+        Ok(Self { http: http.build().map_err(|error| refuse(&error))?, url, discovered_issuer })
+    }
+
+    /// # Errors
+    /// A sentence for the log.
+    pub(super) async fn fetch(&self) -> Result<KeySet, String> {
+        let steps = async {
+            let first = self.get(&self.url).await?;
+            match &self.discovered_issuer {
+                Some(issuer) => KeySet::parse(&self.get(&jwks_uri(&first, issuer)?).await?),
+                None => KeySet::parse(&first),
+            }
+        };
+        tokio::time::timeout(TIMEOUT, steps).await.unwrap_or_else(|_| Err(format!("the provider did not answer within {TIMEOUT:?}")))
+    }
+
+    async fn get(&self, url: &Url) -> Result<Value, String> {
+        let refuse = |error: reqwest::Error| format!("{url}: {}", with_causes(&error.without_url()));
+        let request = self.http.get(url.clone()).header(ACCEPT, "application/json, application/jwk-set+json");
+        let mut response = request.send().await.map_err(refuse)?;
+        if !response.status().is_success() {
+            return Err(format!("{url}: the status is {}", response.status()));
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await.map_err(refuse)? {
+            if body.len() + chunk.len() > DOCUMENT_BYTES_MAX {
+                return Err(format!("{url}: the answer is longer than {DOCUMENT_BYTES_MAX} bytes"));
+            }
+            body.extend_from_slice(&chunk);
+        }
+        serde_json::from_slice(&body).map_err(|error| format!("{url}: the answer is not JSON: {error}"))
+    }
+}
+
+/// The URL of the keys in the discovery document of `issuer`.
+pub(super) fn jwks_uri(document: &Value, issuer: &str) -> Result<Url, String> {
+    if document["issuer"] != issuer {
+        return Err(format!("the discovery document names the issuer {:.200}, not \"{issuer}\"", document["issuer"].to_string()));
+    }
+    let uri = document["jwks_uri"].as_str().filter(|uri| uri.len() <= 2048).ok_or("the discovery document has no jwks_uri")?;
+    safe_url(uri).map_err(|problem| format!("jwks_uri of the discovery document: {problem}"))
+}
+
+/// The system's authorities are read only if they are needed, because a system may have none.
+fn tls(roots: Option<RootCertStore>, is_https: bool) -> Result<ClientConfig, rustls::Error> {
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions()?;
+    let builder = match roots {
+        None if is_https => builder.with_platform_verifier()?,
+        roots => builder.with_root_certificates(roots.unwrap_or_else(RootCertStore::empty)),
+    };
+    Ok(builder.with_no_client_auth())
+}
+
+fn with_causes(error: &dyn Error) -> String {
+    let causes = std::iter::successors(error.source(), |cause| (*cause).source());
+    causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}"))
+}

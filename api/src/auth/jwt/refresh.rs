@@ -1,0 +1,123 @@
+//! Keeps an issuer's keys current. One task fetches them: at the start, at an interval, and when a token has an unknown key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::Clock;
+use tokio::sync::{Semaphore, watch};
+use tokio::task::JoinHandle;
+
+use super::config::IssuerConfig;
+use super::fetch::Fetcher;
+use super::keys::KeySet;
+use super::token::JwtError;
+
+/// The time after a fetch for an unknown key in which no other unknown key causes one. A failed fetch is repeated after the same time.
+pub(super) const PAUSE: Duration = Duration::from_secs(5);
+/// The most requests that wait for one fetch.
+const WAITING_MAX: usize = 1024;
+
+#[derive(Debug, Default)]
+struct State {
+    /// The keys of the last successful fetch. The pointer changes only if the keys do.
+    keys: Arc<KeySet>,
+    /// The outcome of the last fetch; `None` before the first one ends.
+    outcome: Option<Result<(), String>>,
+    /// Whether requests wait for a fetch.
+    is_wanted: bool,
+    /// The end of the pause, on the monotonic clock.
+    paused_until: Duration,
+}
+
+impl State {
+    /// Asks for a fetch, unless the keys are newer than `seen` or the pause lasts. Returns whether the task has to be woken.
+    fn want(&mut self, seen: &Arc<KeySet>, now: Duration) -> bool {
+        let is_due = !self.is_wanted && now >= self.paused_until && Arc::ptr_eq(seen, &self.keys);
+        self.is_wanted |= is_due;
+        is_due
+    }
+
+    /// Records a fetch. `was_wanted` says whether requests were waiting when it began.
+    fn record(&mut self, fetched: Result<KeySet, String>, was_wanted: bool, now: Duration) {
+        // A regular fetch that began before the request may have missed the new key. Then the request waits for the next one.
+        if was_wanted || fetched.is_err() || self.outcome.is_none() {
+            self.is_wanted = false;
+        }
+        if was_wanted {
+            self.paused_until = now + PAUSE;
+        }
+        self.outcome = Some(fetched.map(|keys| {
+            if !keys.is_same(&self.keys) {
+                self.keys = Arc::new(keys);
+            }
+        }));
+    }
+}
+
+/// An issuer's keys, and the task that fetches them.
+#[derive(Debug)]
+pub(super) struct Refresher {
+    state: watch::Sender<State>,
+    waiting: Semaphore,
+    clock: Arc<dyn Clock>,
+    task: JoinHandle<()>,
+}
+
+impl Refresher {
+    pub(super) fn start(config: &IssuerConfig, fetcher: Fetcher, clock: Arc<dyn Clock>) -> Self {
+        let state = watch::Sender::new(State::default());
+        let task = tokio::spawn(run(config.name.clone(), config.refresh, fetcher, state.clone(), Arc::clone(&clock)));
+        Self { state, waiting: Semaphore::new(WAITING_MAX), clock, task }
+    }
+
+    /// The known keys, which are none before the first successful fetch.
+    pub(super) fn current(&self) -> Arc<KeySet> {
+        Arc::clone(&self.state.borrow().keys)
+    }
+
+    /// The keys after a fetch, for a token whose key is not in `seen`. During the pause, the last fetch counts.
+    ///
+    /// # Errors
+    /// [`JwtError::Unavailable`] if that fetch failed, or if too many requests wait.
+    pub(super) async fn refetch(&self, seen: &Arc<KeySet>) -> Result<Arc<KeySet>, JwtError> {
+        let _waiting = self.waiting.try_acquire().map_err(|_| JwtError::Unavailable)?;
+        self.state.send_if_modified(|state| state.want(seen, self.clock.monotonic()));
+        let mut changes = self.state.subscribe();
+        let state = changes.wait_for(|state| !state.is_wanted).await.map_err(|_| JwtError::Unavailable)?;
+        if state.outcome == Some(Ok(())) { Ok(Arc::clone(&state.keys)) } else { Err(JwtError::Unavailable) }
+    }
+}
+
+impl Drop for Refresher {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn run(issuer: String, interval: Duration, fetcher: Fetcher, state: watch::Sender<State>, clock: Arc<dyn Clock>) {
+    let mut changes = state.subscribe();
+    let mut was_wanted = false;
+    loop {
+        let fetched = fetcher.fetch().await;
+        let (outcome, delay) = if fetched.is_ok() { ("ok", interval) } else { ("failed", interval.min(PAUSE)) };
+        metrics::counter!("tidegate_jwks_fetches_total", "outcome" => outcome).increment(1);
+        let (keys, before) = {
+            let state = state.borrow();
+            (Arc::clone(&state.keys), state.outcome.clone())
+        };
+        log_change(&issuer, &keys, before.as_ref(), &fetched);
+        state.send_modify(|state| state.record(fetched, was_wanted, clock.monotonic()));
+        was_wanted = tokio::time::timeout(delay, changes.wait_for(|state| state.is_wanted)).await.is_ok();
+    }
+}
+
+/// Logs a fetch whose result differs from that of the one before.
+fn log_change(issuer: &str, known: &KeySet, before: Option<&Result<(), String>>, fetched: &Result<KeySet, String>) {
+    match (before, fetched) {
+        (Some(Ok(())), Ok(keys)) if keys.is_same(known) => {}
+        (Some(Err(earlier)), Err(reason)) if earlier == reason => {}
+        (_, Ok(keys)) if keys.count() == 0 => tracing::warn!(issuer, "the issuer publishes no usable key; its tokens are refused"),
+        (_, Ok(keys)) => tracing::info!(issuer, keys = keys.count(), "fetched the issuer's keys"),
+        (_, Err(reason)) => tracing::warn!(issuer, %reason, known_keys = known.count(), "cannot fetch the issuer's keys"),
+    }
+}

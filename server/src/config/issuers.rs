@@ -1,0 +1,89 @@
+//! The keys of identity providers: `auth.jwt.<name>.…`, one set for each name.
+
+use std::collections::BTreeSet;
+use std::path::Path;
+use std::time::Duration;
+
+use tidegate_api::IssuerConfig;
+use tidegate_storage::io::{RealIo, read_small};
+use tidegate_types::suggest::nearest;
+
+use super::definition::{DAY_MS, Definition, Kind, Meaning, define, int};
+use super::setting::Setting;
+use super::values::Values;
+
+const START: &str = "auth.jwt.";
+const NAME: &str = "<name>";
+const NAME_BYTES_MAX: usize = 32;
+
+/// The keys of one identity provider, by name. `<name>` stands for the name that the operator gives it.
+#[rustfmt::skip]
+pub const ISSUER_DEFINITIONS: &[Definition] = &[
+    define("auth.jwt.<name>.algorithms", Kind::List, "RS256,ES256", "The allowed signature algorithms, of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA."),
+    define("auth.jwt.<name>.audience", Kind::List, "", "The names of this cluster at the identity provider; a token's aud must contain one of them. Required."),
+    define("auth.jwt.<name>.ca.file", Kind::Text, "", "A PEM file with the authorities of the identity provider's certificate; by default those of the system."),
+    define("auth.jwt.<name>.clock.skew.ms", int(0, 3_600_000), "60000", "Time for which a token is accepted after its exp and before its nbf, in ms."),
+    define("auth.jwt.<name>.groups.claim", Kind::Text, "groups", "The claim with the caller's groups, a list or one text. Dots lead into objects, as in realm_access.roles; empty means no groups."),
+    define("auth.jwt.<name>.issuer", Kind::Text, "", "The exact iss of the identity provider's tokens. Required."),
+    define("auth.jwt.<name>.jwks.refresh.ms", int(100, DAY_MS), "300000", "Time between two fetches of the identity provider's keys, in ms."),
+    define("auth.jwt.<name>.jwks.uri", Kind::Text, "", "The URL of the identity provider's keys; by default the one in the issuer's OpenID discovery document."),
+    define("auth.jwt.<name>.principal.claim", Kind::Text, "sub", "The claim with the caller's name. Dots lead into objects."),
+    define("auth.jwt.<name>.principal.prefix", Kind::Text, "<name>/", "The text before the caller's name and groups in principals. If it is empty, the identity provider can name local users, admin included."),
+];
+
+/// Looks up a key that is not one of the node's. Returns `None` if it does not resemble the key of an issuer either.
+pub(super) fn meaning(key: &str) -> Option<Meaning> {
+    let name = key.split('.').nth(2)?;
+    let known: Vec<String> = ISSUER_DEFINITIONS.iter().map(|definition| definition.name.replace(NAME, name)).collect();
+    if let Some(at) = known.iter().position(|known| known == key) {
+        let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        let problem = || format!("{key}: the name of an issuer has 1 to {NAME_BYTES_MAX} characters of a-z, 0-9 and '-'");
+        return Some(if is_name { Meaning::Key(&ISSUER_DEFINITIONS[at]) } else { Meaning::Unknown(problem()) });
+    }
+    let with_name = key.replacen(START, &format!("{START}{NAME}."), 1);
+    let without_name = ISSUER_DEFINITIONS.iter().map(|definition| definition.name).find(|known| *known == with_name);
+    let near = without_name.or_else(|| nearest(key, known.iter().map(String::as_str)).filter(|_| key.starts_with("auth.")))?;
+    Some(Meaning::Unknown(format!("there is no key '{key}'; did you mean '{near}'?")))
+}
+
+/// The names of the issuers that occur in `keys`.
+fn names<'k>(keys: impl Iterator<Item = &'k str>) -> BTreeSet<&'k str> {
+    keys.filter_map(|key| Some(key.strip_prefix(START)?.split_once('.')?.0)).collect()
+}
+
+/// All keys of each issuer that occurs in `given`, with their definitions and defaults.
+pub(super) fn keys<'k>(given: impl Iterator<Item = &'k str>) -> Vec<(String, &'static Definition, String)> {
+    let of = |name| ISSUER_DEFINITIONS.iter().map(move |d| (d.name.replace(NAME, name), d, d.default.replace(NAME, name)));
+    names(given).into_iter().flat_map(of).collect()
+}
+
+/// Converts and checks the issuers' settings.
+pub(super) fn read(settings: &[Setting]) -> Result<Vec<IssuerConfig>, String> {
+    let names = names(settings.iter().map(|setting| setting.key.as_str()));
+    let issuers = names.into_iter().map(|name| issuer(name, settings)).collect::<Result<Vec<_>, _>>()?;
+    IssuerConfig::check(&issuers)?;
+    Ok(issuers)
+}
+
+fn issuer(name: &str, settings: &[Setting]) -> Result<IssuerConfig, String> {
+    let start = format!("{START}{name}.");
+    let own = settings.iter().filter(|setting| setting.key.starts_with(&start));
+    let values = Values { by_name: own.map(|setting| (setting.definition.name, setting.value.as_str())).collect() };
+    let read_file = |path: &str| {
+        let refuse = |reason: &dyn std::fmt::Display| format!("{start}ca.file: {path}: {reason}");
+        read_small(&RealIo, Path::new(path)).map_err(|error| refuse(&error))?.ok_or_else(|| refuse(&"there is no such file"))
+    };
+    Ok(IssuerConfig {
+        name: name.to_owned(),
+        issuer: values.text("auth.jwt.<name>.issuer").to_owned(),
+        audience: values.list("auth.jwt.<name>.audience"),
+        jwks_uri: values.optional("auth.jwt.<name>.jwks.uri").map(str::to_owned),
+        refresh: Duration::from_millis(values.number("auth.jwt.<name>.jwks.refresh.ms")),
+        authorities: values.optional("auth.jwt.<name>.ca.file").map(read_file).transpose()?,
+        algorithms: values.list("auth.jwt.<name>.algorithms"),
+        principal_claim: values.text("auth.jwt.<name>.principal.claim").to_owned(),
+        groups_claim: values.optional("auth.jwt.<name>.groups.claim").map(str::to_owned),
+        prefix: values.text("auth.jwt.<name>.principal.prefix").to_owned(),
+        clock_skew: Duration::from_millis(values.number("auth.jwt.<name>.clock.skew.ms")),
+    })
+}
