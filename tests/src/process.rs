@@ -280,9 +280,9 @@ fn join(readers: impl IntoIterator<Item = JoinHandle<()>>) {
     }
 }
 
-/// The first `http://host:port` in a line whose port is not 0.
+/// The first `http://host:port` in a line whose port is not 0. A warning may have the URL of another server.
 fn address_in(line: &str) -> Option<SocketAddr> {
-    let after = line.split("http://").nth(1)?;
+    let after = line.split("http://").nth(1).filter(|_| !line.contains("WARN"))?;
     let end = after.find(|c: char| !(c.is_ascii_digit() || ".:[]".contains(c))).unwrap_or(after.len());
     after[..end].parse().ok().filter(|address: &SocketAddr| address.port() != 0)
 }
@@ -296,6 +296,7 @@ mod tests {
     fn addresses_are_found() {
         assert_eq!(address_in("  listening on http://127.0.0.1:4711/docs, data"), "127.0.0.1:4711".parse().ok());
         assert_eq!(address_in("http://127.0.0.1:0"), None);
+        assert_eq!(address_in("WARN cannot fetch http://127.0.0.1:4711/keys"), None);
         assert_eq!(address_in("nothing here"), None);
     }
 }
