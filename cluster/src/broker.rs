@@ -302,10 +302,12 @@ impl Broker {
         self.inner.rates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Passes the current accounts to `check`. No metadata is published until it returns.
+    /// Passes the current accounts to `check`.
     pub(crate) fn with_accounts<T>(&self, check: impl FnOnce(Context<'_>) -> T) -> T {
         let Inner { metadata, config, meters, clock, .. } = &*self.inner;
-        check(Context { accounts: &metadata.borrow().image.accounts, super_users: &config.super_users, meters, clock: clock.as_ref() })
+        // The borrow ends here, so that no check delays new metadata.
+        let accounts = Arc::clone(&metadata.borrow().image.accounts);
+        check(Context { accounts: &accounts, super_users: &config.super_users, meters, clock: clock.as_ref() })
     }
 
     pub(crate) fn password_checks(&self) -> &PasswordChecks {

@@ -11,25 +11,49 @@ use tidegate_types::ErrorCode;
 
 use crate::error::ApiError;
 
-/// A larger body is left out of its event.
-const BODY_BYTES_MAX: usize = 2 << 20;
+/// The largest body of an audited request, and of one that needs a right on the cluster. Parsed JSON takes up to 100 times its size.
+const BODY_BYTES_MAX: usize = 64 << 10;
+const OPERATOR_BODY_BYTES_MAX: usize = 2 << 20;
 /// Anybody can choose the path of a refusal, so it is cut off.
 const PATH_CHARACTERS_MAX: usize = 600;
 
 /// In the extensions of an audited request: the place for its JSON body.
-#[derive(Debug, Clone, Default)]
-pub(crate) struct AuditedBody(Arc<OnceLock<Value>>);
+#[derive(Debug, Clone)]
+pub(crate) struct AuditedBody {
+    kept: Arc<OnceLock<Value>>,
+    bytes_max: usize,
+}
 
 impl AuditedBody {
+    pub(crate) fn new(is_for_operators: bool) -> Self {
+        Self { kept: Arc::default(), bytes_max: if is_for_operators { OPERATOR_BODY_BYTES_MAX } else { BODY_BYTES_MAX } }
+    }
+
+    /// # Errors
+    /// 413 `body-too-large` for a body that its event could not hold.
+    pub(crate) fn check_size(&self, bytes: usize) -> Result<(), ApiError> {
+        if bytes <= self.bytes_max {
+            return Ok(());
+        }
+        let detail = format!("the body of this request has at most {} bytes", self.bytes_max);
+        Err(ApiError::new(ErrorCode::BodyTooLarge, detail).with("limit", self.bytes_max))
+    }
+
     /// Keeps a body that was read successfully, without its password and without the fields at the `ignored` pointers.
     pub(crate) fn keep(&self, json: &[u8], ignored: &[String]) {
         let Ok(mut body) = serde_json::from_slice::<Value>(json) else { return };
-        for pointer in ignored.iter().map(String::as_str).chain(["/password"]) {
-            body.pointer_mut(pointer).into_iter().for_each(|field| *field = "(left out)".into());
+        for (parent, field) in ignored.iter().filter_map(|pointer| pointer.rsplit_once('/')) {
+            let field = field.replace("~1", "/").replace("~0", "~");
+            body.pointer_mut(parent).and_then(Value::as_object_mut).map(|object| object.remove(&field));
         }
-        let _ = self.0.set(if body.to_string().len() <= BODY_BYTES_MAX { body } else { "(too large)".into() });
+        body.get_mut("password").into_iter().for_each(|field| *field = "(left out)".into());
+        let _ = self.kept.set(body);
     }
 }
+
+/// In the extensions of a response: the request needs no event.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct NothingChanged;
 
 /// In the extensions of a response: the token that the request has made.
 #[derive(Debug, Clone, Copy)]
@@ -78,7 +102,7 @@ impl Audited<'_> {
                 ("credential", identity.as_ref().map(|it| it.method.as_str().into())),
                 ("token_id", identity.as_ref().and_then(|it| Some(it.token?.to_string().into()))),
                 ("detail", self.error.map(|error| error.detail().into())),
-                ("body", self.body.and_then(|body| body.0.get().cloned())),
+                ("body", self.body.and_then(|body| body.kept.get().cloned())),
                 ("created_token_id", self.created.map(|CreatedToken(id)| id.to_string().into())),
             ];
             Fields {

@@ -1,5 +1,4 @@
-//! Counts bodies in the caller's quotas. A body of a known size is counted at once. A stream has no request that could be refused, so it
-//! is slowed down.
+//! Counts bodies in the caller's quotas. A stream has no request that could be refused, so it is slowed down.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
@@ -8,9 +7,11 @@ use std::time::Duration;
 use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Body as HttpBody, Frame, SizeHint};
-use tidegate_cluster::Gateway;
 use tidegate_cluster::security::{Direction, InFlight};
+use tidegate_cluster::{Error, Gateway};
 use tokio::time::{Sleep, sleep};
+
+use crate::live::rights::RightsWatch;
 
 /// The pause of a stream that has exceeded a rate.
 #[derive(Debug, Default)]
@@ -30,12 +31,11 @@ impl Pause {
     }
 }
 
-/// Counts the body of a request. One that is larger than `bytes_max` can only be read as a stream.
+/// Counts the body of a request as it arrives. One that is larger than `bytes_max` can only be read as a stream.
 pub(crate) fn count_request(body: &mut Body, caller: &Gateway, in_flight: &InFlight, bytes_max: u64) {
-    match body.size_hint().exact().filter(|bytes| *bytes <= bytes_max) {
-        Some(bytes) if in_flight.is_limited() => _ = caller.charge(Direction::In, bytes),
-        Some(_) => {}
-        None => meter(body, caller.clone(), Direction::In, InFlight::default()),
+    let is_stream = body.size_hint().exact().is_none_or(|bytes| bytes > bytes_max);
+    if is_stream || (in_flight.is_limited() && !body.is_end_stream()) {
+        *body = Body::new(Metered { is_stream, ..Metered::new(std::mem::take(body), caller.clone(), Direction::In) });
     }
 }
 
@@ -44,20 +44,31 @@ pub(crate) fn count_response(body: &mut Body, caller: Gateway, in_flight: InFlig
     match body.size_hint().exact() {
         Some(bytes) if in_flight.is_limited() => _ = caller.charge(Direction::Out, bytes),
         Some(_) => {}
-        None => meter(body, caller, Direction::Out, in_flight),
+        None => *body = Body::new(Metered { _in_flight: in_flight, ..Metered::new(std::mem::take(body), caller, Direction::Out) }),
     }
-}
-
-fn meter(body: &mut Body, caller: Gateway, direction: Direction, in_flight: InFlight) {
-    *body = Body::new(Metered { body: std::mem::take(body), caller, direction, pause: Pause::default(), _in_flight: in_flight });
 }
 
 struct Metered {
     body: Body,
     caller: Gateway,
     direction: Direction,
+    is_stream: bool,
     pause: Pause,
+    rights: RightsWatch,
     _in_flight: InFlight,
+}
+
+impl Metered {
+    fn new(body: Body, caller: Gateway, direction: Direction) -> Self {
+        let (pause, rights) = (Pause::default(), RightsWatch::default());
+        Self { body, caller, direction, is_stream: true, pause, rights, _in_flight: InFlight::default() }
+    }
+
+    /// Waits until the caller's credential has ended.
+    fn poll_end(&mut self, context: &mut Context<'_>) -> Poll<Error> {
+        let is_due = self.rights.is_due(&self.caller, context);
+        is_due.then(|| self.caller.check_credential().err()).flatten().map_or(Poll::Pending, Poll::Ready)
+    }
 }
 
 impl HttpBody for Metered {
@@ -65,10 +76,21 @@ impl HttpBody for Metered {
     type Error = axum::Error;
 
     fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        ready!(self.pause.poll(context));
-        let frame = ready!(Pin::new(&mut self.body).poll_frame(context));
+        let polled = if self.pause.poll(context).is_ready() { Pin::new(&mut self.body).poll_frame(context) } else { Poll::Pending };
+        let frame = match polled {
+            Poll::Ready(frame) => frame,
+            Poll::Pending if self.direction == Direction::In => Some(Err(axum::Error::new(ready!(self.poll_end(context))))),
+            // A response watches the credential itself, and ends with its own error frame. Only its pause has to end.
+            Poll::Pending if self.pause.0.is_none() => return Poll::Pending,
+            Poll::Pending => {
+                ready!(self.poll_end(context));
+                self.pause = Pause::default();
+                ready!(Pin::new(&mut self.body).poll_frame(context))
+            }
+        };
         if let Some(bytes) = frame.as_ref().and_then(|frame| frame.as_ref().ok()?.data_ref()) {
-            self.pause = Pause::new(self.caller.charge(self.direction, bytes.len() as u64));
+            let pause = self.caller.charge(self.direction, bytes.len() as u64);
+            self.pause = if self.is_stream { Pause::new(pause) } else { Pause::default() };
         }
         Poll::Ready(frame)
     }

@@ -54,7 +54,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (topic(Operation::Read), None, "fetchRecords fetchValue fetchBatches fetchPartitions followTopic searchTopic exportCsv exportNdjson"),
     (group(Operation::Describe), None, "getGroup getGroupLag getGroupOffsets getGroupStats"),
     (group(Operation::Read), None, "joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets"),
-    (group(Operation::Read), CHANGE, "resetOffsets"),
+    (group(Operation::Read), None, "resetOffsets"),
     (group(Operation::Delete), CHANGE, "deleteGroup"),
     (cluster(Operation::Describe), None, "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment"),
     (cluster(Operation::Describe), None, "listUsers getUser listAcls checkAcl listQuotas"),
@@ -99,6 +99,11 @@ pub(crate) struct Rule {
 impl Rule {
     const fn plain(need: Need) -> Self {
         Self { need, audit: None, segment: None }
+    }
+
+    /// Whether it needs a right on the cluster.
+    pub(crate) const fn is_for_operators(self) -> bool {
+        matches!(self.need, Need::Administrator | Need::Right(_, ResourceType::Cluster))
     }
 
     /// # Errors

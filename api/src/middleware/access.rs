@@ -12,7 +12,7 @@ use tidegate_cluster::security::{AuditKind, CredentialFault, InFlight};
 use tidegate_types::{ErrorCode, SideEffects};
 
 use super::host_check::HostAndOriginCheck;
-use crate::auth::audit::{Audited, AuditedBody, is_refusal};
+use crate::auth::audit::{Audited, AuditedBody, NothingChanged, is_refusal};
 use crate::auth::authenticate::{authenticate, redeem};
 use crate::auth::credential::{Credential, has_token_parameter, take_ticket};
 use crate::auth::metered;
@@ -61,7 +61,7 @@ impl AccessControl {
     /// Finds the rule of a request, and takes its ticket out of it.
     pub(super) fn begin(&self, request: &mut Request, template: Option<&str>, client: &Arc<Client>) -> Visit {
         let rule = self.rules.of(request.method(), template, request.uri().path());
-        let body = rule.audit.map(|_| AuditedBody::default());
+        let body = rule.audit.map(|_| AuditedBody::new(rule.is_for_operators()));
         if let Some(body) = &body {
             request.extensions_mut().insert(body.clone());
         }
@@ -126,13 +126,14 @@ impl AccessControl {
             }),
             Err(error) => Err(error),
         };
-        // A socket can present its token in `hello`, whatever its browser has added to the handshake.
+        // A socket can present its token in `hello`, whatever its browser has added to the handshake. Readiness needs a caller only for
+        // its details.
         let found = Credential::of(head.headers, &self.config.cookie_name, None);
         let is_explicit = !matches!(found, Err(CredentialFault::Missing) | Ok(Credential::Cookie(_)));
-        let may_wait = head.uri.path() == "/readyz" || head.headers.contains_key(UPGRADE);
+        let may_go_on = head.uri.path() == "/readyz" || (head.headers.contains_key(UPGRADE) && !is_explicit);
         match verified {
             Err(error) if has_token_parameter(head.uri) => Err(explained(error)),
-            Err(_) if visit.rule.need == Need::Optional && may_wait && !is_explicit => Ok(None),
+            Err(_) if visit.rule.need == Need::Optional && may_go_on => Ok(None),
             verified => verified.map(Some),
         }
     }
@@ -146,6 +147,7 @@ impl AccessControl {
         let (kind, path) = match error {
             Some(error) if is_refusal(error) => (Some(AuditKind::Refusal), uri.path()),
             Some(error) if error.side_effects() == SideEffects::None => (None, ""),
+            None if response.extensions().get::<NothingChanged>().is_some() => (None, ""),
             // The query says whether it was a dry run. That of a refusal could hold a token.
             _ => (visit.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
         };

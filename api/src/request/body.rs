@@ -209,8 +209,14 @@ impl Arriving {
             let frame = match arrived {
                 Err(_) => return Err(ApiError::new(ErrorCode::RequestTimeout, "the body came too slowly").closing()),
                 Ok(None) => return Ok(None),
-                Ok(Some(Err(_))) => {
-                    return Err(ApiError::malformed_body("the body ended before its stated length, or its framing is wrong").closing());
+                Ok(Some(Err(error))) => {
+                    let cut = |_| ApiError::malformed_body("the body ended before its stated length, or its framing is wrong");
+                    // The body also fails when its caller's credential ends.
+                    return Err(error
+                        .into_inner()
+                        .downcast::<tidegate_cluster::Error>()
+                        .map_or_else(cut, |error| (*error).into())
+                        .closing());
                 }
                 Ok(Some(Ok(frame))) => frame,
             };

@@ -75,8 +75,10 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
         let (parts, body) = request.into_parts();
         require_json(&parts.headers)?;
         let (bytes, permit) = read_body(state, &parts.headers, body).await?;
+        let audited = parts.extensions.get::<AuditedBody>();
+        audited.map_or(Ok(()), |audited| audited.check_size(bytes.len()))?;
         let (value, ignored) = parse_json_as(&bytes, Handling::of(&parts.headers))?;
-        if let Some(audited) = parts.extensions.get::<AuditedBody>() {
+        if let Some(audited) = audited {
             audited.keep(&bytes, &ignored.0);
         }
         Ok(Self { value, ignored, permit })

@@ -2,6 +2,7 @@
 
 use std::ops::Bound;
 
+use axum::Extension;
 use axum::http::header::LOCATION;
 use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
@@ -12,6 +13,7 @@ use utoipa_axum::routes;
 use super::topic_json::{
     AlterQuery, AlterTopic, CreateTopic, EnsureTopic, ListTopicsQuery, TopicDetail, TopicPage, TopicSummary, page_token, read_page_token,
 };
+use crate::auth::audit::NothingChanged;
 use crate::error::ApiError;
 use crate::request::{Json, NoParameters, Query, TopicPath, require_range};
 use crate::response::json::JsonBody;
@@ -79,7 +81,9 @@ async fn ensure_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, 
     let gateway = state.gateway()?;
     let answer = match gateway.ensure_topic(body.value.named(path.topic)).await? {
         EnsureOutcome::Created(topic) => created(gateway, topic.name.as_str(), "").await?,
-        EnsureOutcome::Unchanged(topic) => JsonBody(described(gateway, topic.name.as_str()).await?).into_response(),
+        EnsureOutcome::Unchanged(topic) => {
+            (Extension(NothingChanged), JsonBody(described(gateway, topic.name.as_str()).await?)).into_response()
+        }
     };
     Ok((body.ignored, answer).into_response())
 }

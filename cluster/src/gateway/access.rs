@@ -9,7 +9,10 @@ use tidegate_types::GroupId;
 use tokio::time::{sleep, timeout};
 
 use super::Gateway;
+use super::cpu::Work;
+use super::topics::violation;
 use crate::error::Error;
+use crate::groups::compile;
 use crate::metadata::command::{Command, CommandRejection};
 use crate::principal::Principal;
 use crate::security::caller::{Caller, Context, Standing};
@@ -106,22 +109,19 @@ impl Gateway {
     /// # Errors
     /// [`CredentialFault::Invalid`]; [`AccessError::QuotaExceeded`] after too many failures from `host`; [`Error::Overloaded`].
     pub async fn verify_password(&self, name: &str, text: &str, host: IpAddr) -> Result<Identity, Error> {
-        let (checks, now) = (self.broker.password_checks(), || self.broker.fetch_context().clock.monotonic());
-        let counter = checks.counter(name, host.to_canonical());
-        let retry_after = checks.wait(counter, now());
-        if !retry_after.is_zero() {
-            return Err(AccessError::QuotaExceeded { quota: QuotaKind::FailedLogins, retry_after }.into());
-        }
         let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
         let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::UNKNOWN);
-        let fingerprint = password.fingerprint(text);
+        let checks = self.broker.password_checks();
+        let (counter, fingerprint) = (checks.counter(name, host.to_canonical()), password.fingerprint(text));
+        let admitted = checks.attempt(counter, &fingerprint, self.broker.fetch_context().clock.monotonic());
+        admitted.map_err(|retry_after| AccessError::QuotaExceeded { quota: QuotaKind::FailedLogins, retry_after })?;
         if !checks.is_correct(&fingerprint) {
-            let text = text.to_owned();
-            // The failure is counted by the thread, because the client may disconnect before the answer.
-            let broker = self.broker.clone();
-            let check = move || match password.matches(&text) {
-                true => broker.password_checks().remember(fingerprint),
-                false => broker.password_checks().count_failure(counter, broker.fetch_context().clock.monotonic()),
+            let (broker, text) = (self.broker.clone(), text.to_owned());
+            let check = move || {
+                // An earlier check in the queue may have had the same password.
+                if !broker.password_checks().is_correct(&fingerprint) && password.matches(&text) {
+                    broker.password_checks().remember(counter, fingerprint);
+                }
             };
             checks.run(check).await.ok_or(Error::Overloaded { what: "checks of passwords" })?;
         }
@@ -201,11 +201,16 @@ impl Gateway {
         Err(self.lacks(Operation::Read, ResourceType::Topic, "a topic of the member", None))
     }
 
-    /// Checks the right to read every topic that a pattern can match, now or later. The coordinator matches patterns without a caller.
-    pub(super) fn authorize_pattern(&self, pattern: &str) -> Result<(), Error> {
+    /// Checks a pattern, and the right to read every topic that it can match, now or later. The coordinator matches patterns without a
+    /// caller.
+    pub(super) async fn authorize_pattern(&self, pattern: String) -> Result<(), Error> {
+        // Compiling a pattern can take long.
+        let read =
+            move || compile(&pattern).map(|_| regex_syntax::parse(&pattern).ok().map(|it| Extractor::new().limit_total(32).extract(&it)));
+        let prefixes = self.compute(Work::Unpacking, read).await?;
+        let prefixes = prefixes.map_err(|error| violation("/topic_regex", "invalid-pattern", error.to_string()))?;
         let covers = |standing: &mut Standing, context: Context<'_>| {
-            let prefixes = regex_syntax::parse(pattern).map(|parsed| Extractor::new().limit_total(32).extract(&parsed));
-            let Some(literals) = prefixes.as_ref().ok().and_then(|prefixes| prefixes.literals()) else {
+            let Some(literals) = prefixes.as_ref().and_then(|prefixes| prefixes.literals()) else {
                 return standing.reads_all(context.accounts, "");
             };
             literals.iter().all(|literal| match String::from_utf8_lossy(literal.as_bytes()) {

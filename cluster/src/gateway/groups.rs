@@ -11,10 +11,9 @@ use super::Gateway;
 use super::group_call::DisconnectGuard;
 use super::group_coordinator::unexpected;
 use super::group_member::{GroupMember, MemberPosition};
-use super::topics::violation;
 use crate::error::{Error, RangeReason};
 use crate::forward::{LogStates, PartitionRef, Patience};
-use crate::groups::{CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress, compile};
+use crate::groups::{CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
 
@@ -76,12 +75,11 @@ impl Gateway {
         cursor: Option<&GroupCursor>,
         takes_over: bool,
     ) -> Result<GroupMember, Error> {
-        if let Some(Err(error)) = subscription.topic_regex.as_deref().map(compile) {
-            return Err(violation("/topic_regex", "invalid-pattern", error.to_string()));
-        }
         self.authorize_member(group, [])?;
         self.authorize_reading(subscription.topics.iter().map(TopicName::as_str))?;
-        subscription.topic_regex.iter().try_for_each(|pattern| self.authorize_pattern(pattern))?;
+        if let Some(pattern) = subscription.topic_regex.clone() {
+            self.authorize_pattern(pattern).await?;
+        }
         let coordinator = self.coordinator(group).await?;
         let (id, group, member, presented) = (group, group.clone(), member.clone(), cursor.map(|cursor| cursor.presented));
         let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };

@@ -82,9 +82,16 @@ pub(crate) struct PasswordChecks {
     waiting: Arc<Semaphore>,
     running: Arc<Semaphore>,
     hasher: RandomState,
-    /// For each counter, the monotonic time at which all its failures are forgotten.
-    failures: Mutex<Vec<Duration>>,
+    failures: Mutex<Vec<Failures>>,
     correct: Mutex<HashSet<[u8; 32]>>,
+}
+
+#[derive(Debug, Clone, Copy, Default)]
+struct Failures {
+    /// The monotonic time at which all failures are forgotten.
+    end: Duration,
+    /// The fingerprint of the last one.
+    last: Option<[u8; 32]>,
 }
 
 fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
@@ -108,22 +115,37 @@ impl PasswordChecks {
         usize::try_from(self.hasher.hash_one((user, network)) % u64::from(FAILURE_COUNTERS)).unwrap_or_default()
     }
 
-    /// The time until the next password may be tried.
-    pub(crate) fn wait(&self, counter: usize, now: Duration) -> Duration {
-        locked(&self.failures).get(counter).map_or(Duration::ZERO, |end| end.saturating_sub(now + FAILURE_INTERVAL * (FAILURES_MAX - 1)))
-    }
-
-    pub(crate) fn count_failure(&self, counter: usize, now: Duration) {
+    /// Admits a guess. It counts as a failure until [`PasswordChecks::remember`] says otherwise, so a client that disconnects before its
+    /// check gains nothing. A repetition of the last guess is free, because many connections of one client send the same password.
+    ///
+    /// # Errors
+    /// The time until the next guess is admitted.
+    pub(crate) fn attempt(&self, counter: usize, fingerprint: &[u8; 32], now: Duration) -> Result<(), Duration> {
         let mut failures = locked(&self.failures);
-        failures.resize(FAILURE_COUNTERS.into(), Duration::ZERO);
-        failures[counter] = failures[counter].max(now) + FAILURE_INTERVAL;
+        failures.resize(FAILURE_COUNTERS.into(), Failures::default());
+        let Failures { end, last } = &mut failures[counter];
+        if last.as_ref() == Some(fingerprint) {
+            return Ok(());
+        }
+        let wait = end.saturating_sub(now + FAILURE_INTERVAL * (FAILURES_MAX - 1));
+        if !wait.is_zero() {
+            return Err(wait);
+        }
+        if !self.is_correct(fingerprint) {
+            (*end, *last) = (now.max(*end) + FAILURE_INTERVAL, Some(*fingerprint));
+        }
+        Ok(())
     }
 
     pub(crate) fn is_correct(&self, fingerprint: &[u8; 32]) -> bool {
         locked(&self.correct).contains(fingerprint)
     }
 
-    pub(crate) fn remember(&self, fingerprint: [u8; 32]) {
+    /// Notes that a guess was correct.
+    pub(crate) fn remember(&self, counter: usize, fingerprint: [u8; 32]) {
+        if let Some(failures) = locked(&self.failures).get_mut(counter).filter(|it| it.last == Some(fingerprint)) {
+            *failures = Failures { end: failures.end.saturating_sub(FAILURE_INTERVAL), last: None };
+        }
         let mut correct = locked(&self.correct);
         if correct.len() >= REMEMBERED_MAX {
             correct.clear();

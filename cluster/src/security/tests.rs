@@ -213,17 +213,19 @@ fn passwords_are_stored_as_in_scram() {
     assert!(password.matches("pencil") && !password.matches("pencils"));
 }
 
-/// Ten wrong passwords pass at once, and then one in six seconds.
+/// Ten guesses pass at once, and then one in six seconds, whether or not they are ever checked. Meanwhile the right password is refused too.
 #[test]
 fn failures_are_forgotten_slowly() {
     let (checks, now) = (PasswordChecks::default(), Duration::from_secs(100));
     let counter = checks.counter("a", "2001:db8::1".parse().unwrap());
     assert_eq!(counter, checks.counter("a", "2001:db8::2".parse().unwrap()));
-    for _ in 0..10 {
-        assert_eq!(checks.wait(counter, now), Duration::ZERO);
-        checks.count_failure(counter, now);
+    let attempt = |guess: u8, later| checks.attempt(counter, &[guess; 32], now + Duration::from_secs(later)).map_err(|wait| wait.as_secs());
+    assert_eq!(attempt(100, 0), Ok(()));
+    checks.remember(counter, [100; 32]);
+    for guess in 0..10 {
+        assert_eq!([attempt(100, 0), attempt(guess, 0), attempt(guess, 0)], [Ok(()); 3]);
     }
-    assert_eq!([0, 6].map(|later| checks.wait(counter, now + Duration::from_secs(later)).as_secs()), [6, 0]);
+    assert_eq!([attempt(10, 0), attempt(100, 0), attempt(10, 6), attempt(11, 6)], [Err(6), Err(6), Ok(()), Err(6)]);
 }
 
 /// Over time a rate admits its number of requests and one burst. A refusal by one meter uses up nothing in another.

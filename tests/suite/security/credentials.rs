@@ -96,7 +96,7 @@ fn passwords_are_checked_and_guesses_are_limited() {
 
     assert_eq!(whoami("alice:pass:word 1").json()["detail"], whoami("nobody:x").json()["detail"]);
     for user in ["alice", "nobody"] {
-        let refusal = (0..1_000).map(|_| whoami(&format!("{user}:wrong"))).find(|answer| answer.status != 401).unwrap();
+        let refusal = (0..1_000).map(|n| whoami(&format!("{user}:wrong {n}"))).find(|answer| answer.status != 401).unwrap();
         assert_eq!((refusal.status, &refusal.json()["quota"]), (429, &json!("failed_logins")));
     }
     assert_eq!(status(&key, WHOAMI), 200, "keys are not affected");
@@ -155,13 +155,15 @@ fn a_connection_is_no_credential() {
 fn changes_and_refusals_are_audited() {
     let node = node_with(&["t"], &[]);
     let alice = node.admin.user("alice", &["allow all topic *"]).unwrap();
-    alice.must("POST", "/v1/topics", &json!({"name": "new"})).unwrap();
+    alice.must("PUT", "/v1/topics/t", &json!({})).unwrap();
+    let lenient = |body: String| alice.send(Request::json("/v1/topics", body).header("prefer", "handling=lenient")).unwrap().status;
+    assert_eq!([70_000, 10].map(|bytes| lenient(json!({"name": "new", "a/b": "x".repeat(bytes)}).to_string())), [413, 201]);
     assert_eq!((status(&alice, "/v1/cluster"), status(&alice.with(""), "/v1/topics/t?access_token=in-the-url")), (403, 401));
     let minted = alice.must("POST", "/v1/security/tokens", &json!({})).unwrap();
     let change =
         json!({"event": "change", "operation": "createTopic", "principal": "User:alice", "host": "127.0.0.1", "body": {"name": "new"}});
     let changes = audited(&node.admin, 0, &change);
-    assert!(changes.iter().all(|event| event["operation"] != "produceRecords"));
+    assert_eq!(changes.iter().filter(|event| event["principal"] == "User:alice" || event["operation"] == "produceRecords").count(), 1);
     audited(&node.admin, 1, &json!({"operation": "getCluster", "principal": "User:alice", "outcome": "forbidden"}));
     audited(&node.admin, 1, &json!({"path": "/v1/topics/t", "outcome": "unauthenticated"}));
     let tokens = audited(&node.admin, 2, &json!({"operation": "createToken", "created_token_id": minted["id"]}));

@@ -94,7 +94,7 @@ impl Table {
         let id = operation["operationId"].as_str().unwrap();
         let moves = json!({"partitions": [{"topic": TOPIC, "partition": 0, "replicas": [1]}]});
         let begun = template.contains("{reassignment_id}").then(|| self.node.admin.must("POST", "/v1/reassignments", &moves).unwrap());
-        let number = begun.map(|begun| begun["id"].to_string()).unwrap_or_default();
+        let number = begun.map(|begun| begun["reassignment_id"].to_string()).unwrap_or_default();
         let values = [topic, group, "m", "0", "0", "1", "p", "alice", "0000000000000000", &number];
         let names = ["topic", "group", "member", "partition", "offset", "node_id", "name", "user", "token_id", "reassignment_id"];
         let path = names.iter().zip(values).fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
@@ -143,8 +143,8 @@ impl Table {
         for (caller, expected) in self.strangers.iter().map(|it| (it, 401)).chain(has_right.then_some((&without, 403))) {
             let answer = caller.send(existing.clone()).unwrap();
             statuses.push(answer.status);
+            assert_eq!(answer.status, if is_public { 200 } else { expected }, "{id}: {}", answer.text());
             if !is_public {
-                assert_eq!(answer.status, expected, "{id}: {}", answer.text());
                 assert!(answer.header("content-type") == Some("application/problem+json") && !answer.text().contains("secret of"), "{id}");
             }
         }

@@ -1,7 +1,9 @@
 //! Quotas of users and rates of tokens. The rates are so low that no machine is too slow to exceed them.
 
+use std::io::Write as _;
+
 use serde_json::{Value, json};
-use tidegate_tests::http::Request;
+use tidegate_tests::http::{self, Request};
 use tidegate_tests::live::{Socket, Stream};
 
 use super::{Caller, NULL, follow, node_with, read, until, write};
@@ -81,4 +83,24 @@ fn subscriptions_are_slowed_down() {
     until(&mut slow, &["pong"]);
     node.admin.must("DELETE", &path, &NULL).unwrap();
     assert_eq!(until(&mut slow, &["error"])["problem"]["reason"], "revoked");
+}
+
+/// A stream that waits for its rate, and an upload that waits for its client, end with their token. Only bytes that arrive are counted.
+#[test]
+fn waiting_streams_end_with_their_token() {
+    let node = node_with(&["t"], &[]);
+    let slow = node.admin.mint(&json!({"rate": {"bytes_out_per_second": 1_000, "bytes_in_per_second": 1_000}})).unwrap();
+    let (path, header) = (slow.token_path().unwrap(), format!("authorization: Bearer {}\r\n", slow.token));
+    let mut upload = http::connect(slow.address).unwrap();
+    let head =
+        "POST /v1/topics/t/records/stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\ncontent-length: 9000000";
+    write!(upload, "{head}\r\n{header}\r\n{{\"value\":1}}\n").unwrap();
+    node.admin.must("GET", "/v1/topics/t/partitions/0/records?offset=1&max_wait_ms=50000", &NULL).unwrap();
+    let mut stream = Stream::open(slow.address, "/v1/topics/t/stream?format=ndjson", &header).unwrap();
+    write(&node.admin, "t", &"x".repeat(900_000));
+    while stream.frame().unwrap()["op"] != "records" {}
+    node.admin.must("DELETE", &path, &NULL).unwrap();
+    assert_eq!(stream.frame().unwrap()["problem"]["reason"], "revoked");
+    let problem = http::read_answer(&mut upload, false).unwrap().json();
+    assert_eq!((&problem["reason"], &problem["side_effects"]), (&json!("revoked"), &json!("possible")), "{problem}");
 }
