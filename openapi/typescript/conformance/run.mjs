@@ -1,7 +1,8 @@
 // Runs script.ts against its own node. Usage: node run.mjs PATH_OF_TIDEGATE node|chromium [PART_OF_A_CASE_NAME]
 // Ends with 75 if this machine has no Chromium.
 //
-// The script reaches the node through a proxy below /prefix, and asks for faults below /control.
+// The script reaches the node through a proxy below /prefix, and asks for faults below /control. A second node, below /guarded, needs
+// credentials.
 
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
@@ -13,7 +14,7 @@ import { delimiter, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { pathToFileURL } from 'node:url';
 
-const [HOST, PREFIX, TIME_MS] = ['127.0.0.1', '/prefix', 300_000];
+const [HOST, PREFIX, GUARDED, TIME_MS] = ['127.0.0.1', '/prefix', '/guarded', 300_000];
 const [binary, runtime, only = ''] = process.argv.slice(2);
 if (!['node', 'chromium'].includes(runtime)) {
   console.error('usage: node run.mjs PATH_OF_TIDEGATE node|chromium [PART_OF_A_CASE_NAME]');
@@ -30,7 +31,9 @@ const folder = mkdtempSync(join(tmpdir(), 'tidegate-live-'));
 const children = new Set();
 /** The functions that cut the connections to the node. */
 const cuts = new Set();
-let [node, port, output] = [undefined, 0, ''];
+/** The process and the port of the node below each prefix. */
+const [nodes, ports] = [{}, {}];
+let output = '';
 
 process.on('exit', () => {
   for (const child of children) process.kill(-child.pid, 'SIGKILL');
@@ -55,9 +58,9 @@ function start(program, args) {
   });
 }
 
-async function startNode() {
-  node = start(binary, ['serve', '--data-dir', join(folder, 'data'), '--listen', `${HOST}:0`]);
-  port = await new Promise((resolve) => {
+async function startNode(prefix, ...args) {
+  const node = (nodes[prefix] = start(binary, ['serve', '--data-dir', join(folder, prefix), '--listen', `${HOST}:0`, ...args]));
+  const port = await new Promise((resolve) => {
     let said = '';
     const read = (bytes) => {
       said = said.slice(-100) + bytes;
@@ -67,17 +70,18 @@ async function startNode() {
     for (const stream of [node.stdout, node.stderr]) stream.on('data', read);
   });
   while (!(await fetch(`http://${HOST}:${port}/readyz`)).ok) await new Promise((resolve) => setTimeout(resolve, 10));
+  ports[prefix] = port;
 }
 
 const controls = {
   cut: () => cuts.forEach((cut) => cut()),
   async restart(signal) {
-    node.kill(signal);
-    const [code] = await once(node, 'exit');
+    nodes[PREFIX].kill(signal);
+    const [code] = await once(nodes[PREFIX], 'exit');
     // Another process may get the port.
-    port = undefined;
+    delete ports[PREFIX];
     if (signal === 'SIGTERM' && code !== 0) fail(`the node has stopped with ${code}`);
-    await startNode();
+    await startNode(PREFIX);
   },
   say: (line) => console.log(`${runtime}: ${line}`),
   end: (failure) => (failure ? fail(failure) : process.exit(0)),
@@ -91,26 +95,34 @@ function tie(near, far) {
   return cut;
 }
 
+/** The port of the node that a URL of the proxy leads to, and the path there. */
+function target(url) {
+  const prefix = [PREFIX, GUARDED].find((it) => url.startsWith(it));
+  return { port: ports[prefix], path: url.slice(prefix?.length) };
+}
+
 function forward(request, response) {
-  if (!port) return response.destroy();
   const { method, headers, url } = request;
-  const far = httpRequest({ host: HOST, port, method, headers, path: url.slice(PREFIX.length), agent: false });
+  const { port, path } = target(url);
+  if (!port) return response.destroy();
+  const far = httpRequest({ host: HOST, port, method, headers, path, agent: false });
   const cut = tie(response, far);
   request.pipe(far).on('response', (answer) => answer.on('error', cut).pipe(response.writeHead(answer.statusCode, answer.headers)));
 }
 
 function upgrade({ url, headers }, near) {
-  if (!port || !url.startsWith(PREFIX)) return near.destroy();
+  const { port, path } = target(url);
+  if (!port) return near.destroy();
   const far = connect({ host: HOST, port, noDelay: true });
   tie(near, far);
-  far.write([`GET ${url.slice(PREFIX.length)} HTTP/1.1`, ...Object.entries(headers).map((it) => it.join(': ')), '\r\n'].join('\r\n'));
+  far.write([`GET ${path} HTTP/1.1`, ...Object.entries(headers).map((it) => it.join(': ')), '\r\n'].join('\r\n'));
   near.pipe(far).pipe(near);
 }
 
 async function serve(request, response) {
   const { url } = request;
   const send = (type, body) => response.writeHead(200, { 'content-type': `${type}; charset=utf-8` }).end(body);
-  if (url.startsWith(PREFIX)) return forward(request, response);
+  if (url.startsWith(PREFIX) || url.startsWith(GUARDED)) return forward(request, response);
   if (url.startsWith('/control/')) return response.end(await controls[url.split('/')[2]](await text(request)));
   if (/^\/(live|conformance)\/\w+\.js$/.test(url)) return send('text/javascript', readFileSync(join(folder, url)));
   if (url === '/main' || url === '/probe') return send('text/html', `<body><script type="module">${call('', url.slice(1))}</script>`);
@@ -125,7 +137,8 @@ async function listen() {
 
 /** The source of a module that calls a function of the script. */
 function call(root, name) {
-  const setup = { origin, foreignOrigin, url: origin + PREFIX, only };
+  const guarded = { url: origin + GUARDED, key: readFileSync(join(folder, GUARDED, 'admin.token'), 'utf8').trim() };
+  const setup = { origin, foreignOrigin, url: origin + PREFIX, guarded, only };
   return `import { ${name} } from ${JSON.stringify(`${root}/conformance/script.js`)}; await ${name}(${JSON.stringify(setup)});`;
 }
 
@@ -133,7 +146,7 @@ const tsc = join(process.env.TIDEGATE_NODEJS ?? join(import.meta.dirname, '../..
 const compiled = spawnSync(process.execPath, [tsc, '--project', import.meta.dirname, '--outDir', folder], { stdio: 'inherit' });
 if (compiled.status !== 0) fail('the script is not compiled; `.ci/setup node` installs the compiler');
 writeFileSync(join(folder, 'package.json'), '{"type": "module"}');
-const [origin, foreignOrigin] = await Promise.all([listen(), listen(), startNode()]);
+const [origin, foreignOrigin] = await Promise.all([listen(), listen(), startNode(PREFIX), startNode(GUARDED, '--set', 'auth.required=true')]);
 if (runtime === 'node') {
   const flags = globalThis.WebSocket ? [] : ['--experimental-websocket'];
   start(process.execPath, [...flags, '--input-type=module', '--eval', call(pathToFileURL(folder), 'main')]);

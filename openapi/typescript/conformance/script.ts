@@ -1,9 +1,8 @@
 // The conformance script of the live client. run.mjs runs it unchanged in Node and in a browser.
 
 import { LiveClient, ProblemError, SocketError } from '../live/index.js';
-import { control, equal, fails, Fixture, next, numbered, range, type Setup, take, values } from './tools.js';
-
-type Cases = Record<string, (fixture: Fixture) => Promise<void>>;
+import { tokens } from './tokens.js';
+import { type Cases, control, equal, fails, Fixture, next, numbered, range, type Setup, take, values } from './tools.js';
 
 const CASE_MS = 30_000;
 const from = { at: 'earliest' } as const;
@@ -359,11 +358,11 @@ export async function main(setup: Setup): Promise<void> {
     addEventListener('error', (event) => control(setup, 'end', `uncaught: ${event.message}`));
     addEventListener('unhandledrejection', (event) => control(setup, 'end', `unhandled: ${event.reason}`));
   }
-  const all = Object.entries({ ...reading, ...groups, ...sockets, ...producing, ...(isPage ? pages : {}) });
+  const all = Object.entries({ ...reading, ...groups, ...sockets, ...producing, ...tokens, ...(isPage ? pages : {}) });
   const cases = all.filter(([name]) => name.includes(setup.only));
   let passed = 0;
   for (const [index, [name, run]] of cases.entries()) {
-    const fixture = new Fixture(setup, `case-${index}`);
+    const fixture = new Fixture(name in tokens ? { ...setup, ...setup.guarded } : setup, `case-${index}`);
     const began = Date.now();
     try {
       await fixture.http('PUT', `topics/${fixture.topic}`, { partitions: 2 });

@@ -2,7 +2,8 @@
 
 import { type Item, LiveClient, LiveError, type LiveRecord, type NewRecord, type Options, type Socket } from '../live/index.js';
 
-export type Setup = { origin: string; foreignOrigin: string; url: string; only: string };
+/** `key` is the administrator's key, if the node at `url` needs credentials. */
+export type Setup = { origin: string; foreignOrigin: string; url: string; key?: string; guarded: { url: string; key: string }; only: string };
 type Frame = Record<string, any>;
 
 export const range = (from: number, to: number) => Array.from({ length: to - from }, (_, index) => from + index);
@@ -38,6 +39,8 @@ export async function take(feed: AsyncIterable<Item>, count: number): Promise<Li
 export async function control(setup: Setup, name: 'cut' | 'restart' | 'say' | 'end', body = ''): Promise<void> {
   await (await fetch(`${setup.origin}/control/${name}`, { method: 'POST', body })).text();
 }
+
+export type Cases = Record<string, (fixture: Fixture) => Promise<void>>;
 
 /** A client with real sockets, and what has passed through them. */
 export class Tap {
@@ -130,7 +133,7 @@ export class Fixture {
   };
 
   http = async (method: string, path: string, body?: unknown): Promise<Frame> => {
-    const headers = { 'content-type': 'application/json' };
+    const headers = { 'content-type': 'application/json', ...(this.setup.key && { authorization: `Bearer ${this.setup.key}` }) };
     const response = await fetch(`${this.setup.url}/v1/${path}`, { method, headers, body: JSON.stringify(body) });
     const text = await response.text();
     if (!response.ok) throw new Error(`${method} ${path}: ${text}`);

@@ -15,6 +15,7 @@ type Request = { text: string; results: ProduceResult[]; resolve(answer: NodeFra
 
 /** The backoff begins anew only after a socket has lasted so long. A node may accept each socket and close it at once. */
 const STABLE_MS = 5_000;
+const UNAUTHENTICATED = 4401;
 const OVERLOADED = { code: 1013, waitMs: 1_000 };
 /** The close code for a socket that has ended without a close frame. */
 const BROKEN = 1006;
@@ -31,6 +32,9 @@ export class Connection {
   private ready?: { limits: Limits; at: number; afterMs?: number };
   private watchdog?: ReturnType<typeof setInterval>;
   private backoff?: ReturnType<typeof setTimeout>;
+  private renewal?: ReturnType<typeof setTimeout>;
+  /** The token that the node has for this socket. It is fresh if it was fetched for this socket's `hello`. */
+  private greeting?: { token?: string; isFresh: boolean };
   private failures = 0;
   private lastId = 0;
   private lastSub = 0;
@@ -65,9 +69,10 @@ export class Connection {
   /** Ends the socket, its requests and its routes. If the error is not retryable, no other socket follows. */
   drop(error: LiveError): void {
     const { socket, ready } = this;
-    this.socket = this.ready = undefined;
+    this.socket = this.ready = this.greeting = undefined;
     clearInterval(this.watchdog);
     clearTimeout(this.backoff);
+    clearTimeout(this.renewal);
     if (socket) {
       socket.onopen = socket.onmessage = socket.onclose = socket.onerror = () => {};
       socket.close(1000);
@@ -106,14 +111,13 @@ export class Connection {
   }
 
   private open(): void {
-    const { WebSocket, base, name, maxMessageBytes, silenceMs } = this.settings;
+    const { WebSocket, base, silenceMs } = this.settings;
     let socket: Socket;
     try {
       socket = this.socket = new WebSocket(`${base.replace(/^http/, 'ws')}/v1/ws`, 'tidegate.v1.json');
     } catch (cause) {
       return this.drop(new LiveError('closed', `no socket can be created: ${cause}`, false, { cause }));
     }
-    const hello: ClientFrame = { op: 'hello', client: name, max_message_bytes: maxMessageBytes };
     // Counting ticks keeps the socket of a page whose timers were suspended.
     let silentTicks = 0;
     let problem: ProblemError | undefined;
@@ -121,10 +125,10 @@ export class Connection {
       if (++silentTicks === 2) this.send({ op: 'ping' });
       if (silentTicks > 4) this.drop(new SocketError(BROKEN, 'the node is silent'));
     }, silenceMs / 4);
-    socket.onopen = () => socket.send(JSON.stringify(hello));
+    socket.onopen = () => void this.greet(socket);
     // In Node 20, no `close` follows if the connection fails.
     socket.onerror = () => this.drop(new SocketError(BROKEN, 'the connection has failed'));
-    socket.onclose = ({ code, reason }: CloseEvent) => this.drop(new SocketError(code, reason, problem));
+    socket.onclose = ({ code, reason }: CloseEvent) => this.drop(this.closed(new SocketError(code, reason, problem), problem));
     socket.onmessage = ({ data }: MessageEvent) => {
       silentTicks = 0;
       try {
@@ -138,10 +142,59 @@ export class Connection {
     };
   }
 
+  private async greet(socket: Socket): Promise<void> {
+    const { tokens, name, maxMessageBytes } = this.settings;
+    const isFresh = tokens.present === undefined;
+    try {
+      const token = tokens.present ?? (await tokens.renew());
+      if (socket !== this.socket) return;
+      this.greeting = { token, isFresh };
+      socket.send(JSON.stringify({ op: 'hello', client: name, max_message_bytes: maxMessageBytes, token } satisfies ClientFrame));
+    } catch (error) {
+      if (socket === this.socket) this.drop(new SocketError(BROKEN, '', error as Error));
+    }
+  }
+
+  /** The error for a close by the node. After 4401 the client ends, unless another token can help. */
+  private closed(error: SocketError, problem?: ProblemError): LiveError {
+    const { greeting, ready, settings } = this;
+    if (error.closeCode !== UNAUTHENTICATED || !greeting) return error;
+    settings.tokens.forget(greeting.token);
+    if (settings.tokens.canRenew && (ready || !greeting.isFresh)) return error;
+    return problem ?? new LiveError('unauthenticated', 'the node has refused the credential', false, { cause: error });
+  }
+
+  /** Gives the socket a new token before `endsAt`. A failed attempt is repeated when half of the remaining time is over. */
+  private renewBefore(endsAt: number, waitMs: number): void {
+    const { greeting, settings } = this;
+    if (!greeting || !settings.tokens.canRenew) return;
+    const attempt = async () => {
+      const token = await settings.tokens.renew();
+      if (greeting !== this.greeting) return;
+      if (!token || token === greeting.token) throw new LiveError('token-failed', 'the function `token` returns the ending token', true);
+      await this.request({ op: 'auth', token }).catch((error) => {
+        if (error instanceof ProblemError) settings.tokens.forget(token);
+        throw error;
+      });
+      greeting.token = token;
+    };
+    const repeat = (error: LiveError) => {
+      if (greeting !== this.greeting) return;
+      report(settings, error);
+      this.renewBefore(endsAt, Math.max((endsAt - performance.now()) / 2, settings.backoff.minMs));
+    };
+    clearTimeout(this.renewal);
+    this.renewal = setTimeout(() => attempt().catch(repeat), waitMs);
+  }
+
   private receive(frame: NodeFrame, text: string): void {
     if (frame.op === 'ready') this.ready = { limits: frame.limits, at: performance.now() };
     if (frame.op === 'ping') this.send({ op: 'pong' });
     if (frame.op === 'reconnect' && this.ready) this.ready.afterMs = frame.after_ms;
+    if (frame.op === 'token_expiring') {
+      const endsAt = performance.now() + frame.in_ms;
+      this.renewBefore(endsAt, this.settings.tokens.halfLifeMs(endsAt));
+    }
     if ('sub' in frame && frame.sub !== undefined) this.routes.get(frame.sub)?.receive(frame, text);
     if ('id' in frame && frame.id !== undefined) this.answer(frame.id, frame);
     this.flush();

@@ -2,7 +2,7 @@
 
 import type { Problem } from './frames.js';
 
-/** The client's own codes are `closed`, `timeout`, `queue-full`, `frame-too-large`, `fetch-failed` and `socket-closed`. */
+/** The client's own codes are `closed`, `timeout`, `queue-full`, `frame-too-large`, `fetch-failed`, `token-failed` and `socket-closed`. */
 export class LiveError extends Error {
   override name = 'LiveError';
 
@@ -20,7 +20,7 @@ export class ProblemError extends LiveError {
   }
 }
 
-/** After 4409 and 4410 only the subscription has ended, by its `error` frame. Another request can open a new socket. */
+/** After 4403, 4409 and 4410 only the subscription has ended, by its `error` frame. Another request can open a new socket. */
 const FINAL_CLOSE_CODES = [1002, 1007, 1009, 4400];
 
 /** The socket has ended. If the node has sent a problem for the socket, that is the `cause`. */

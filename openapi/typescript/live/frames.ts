@@ -47,7 +47,8 @@ export type ProduceFields = { partition?: number; idempotency_key?: string; time
 
 /** The connection adds the `id`, and the `records` of `produce`. */
 export type ClientFrame =
-  | { op: 'hello'; client?: string; max_message_bytes?: number }
+  | { op: 'hello'; client?: string; max_message_bytes?: number; token?: string }
+  | { op: 'auth'; token: string }
   | ({ op: 'subscribe'; sub: number; topic: string } & SubscribeFields)
   | ({ op: 'join'; sub: number; group: string; member_id: string } & JoinFields)
   | ({ op: 'credit'; sub: number } & Credit)
@@ -93,4 +94,5 @@ export type NodeFrame =
   | { op: 'credit_needed'; sub: number; bytes: number }
   | { op: 'error'; id?: number; sub?: number; problem: Problem }
   | { op: 'ping' }
+  | { op: 'token_expiring'; in_ms: number }
   | { op: 'reconnect'; after_ms: number };

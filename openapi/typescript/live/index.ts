@@ -12,6 +12,7 @@ import { Subscription } from './subscription.js';
 export { LiveError, ProblemError, SocketError } from './errors.js';
 export type * from './frames.js';
 export type { Socket } from './options.js';
+export type { TokenSource } from './token.js';
 export type { JoinOptions, Member, Options, ProduceOptions, Subscription };
 
 export class LiveClient {

@@ -1,6 +1,7 @@
 // The options of a client, and their defaults.
 
 import type { LiveError } from './errors.js';
+import { Tokens, type TokenSource } from './token.js';
 
 /** The part of `WebSocket` that the client uses. Each implementation has its own types of events. */
 export interface Socket {
@@ -13,8 +14,10 @@ export interface Socket {
 }
 
 export interface Options {
+  /** A bearer token, or a function that returns a new one at each call. All tokens must belong to one principal. */
+  token?: TokenSource;
   WebSocket?: new (url: string, protocol: string) => Socket;
-  fetch?: (url: string, init: { signal: AbortSignal }) => Promise<Response>;
+  fetch?: (url: string, init: { signal: AbortSignal; headers: Record<string, string> }) => Promise<Response>;
   /** The name of the program, for the node's log. */
   name?: string;
   /** The largest message from the node: 32,768 (the default) to 4 MiB. Larger records are omitted. */
@@ -47,6 +50,7 @@ export function settle(url: string, options: Options) {
     ...options,
     base: origin.replace(/^ws/, 'http') + pathname.replace(/\/+$/, ''),
     WebSocket,
+    tokens: new Tokens(options.token),
     fetch: options.fetch ?? globalThis.fetch,
     fetchOmitted: options.fetchOmitted ?? true,
     stringify: options.stringify ?? JSON.stringify,

@@ -3,7 +3,7 @@
 import { LiveError, ProblemError } from './errors.js';
 import type { LiveRecord, Records } from './frames.js';
 import type { Settings } from './options.js';
-import { retry } from './retry.js';
+import { abortable, retry } from './retry.js';
 
 /** Replaces the values of `records`, which were read from `text`. Throws what the program's parser throws. */
 export function parseValues({ parse }: Settings, records: LiveRecord[], text: string): void {
@@ -25,14 +25,16 @@ export async function fetchOmitted(settings: Settings, frame: Records, encoding:
 }
 
 async function fetchRecords(settings: Settings, url: string, signal: AbortSignal): Promise<LiveRecord[]> {
-  const { fetch, timeoutMs } = settings;
+  const { fetch, timeoutMs, tokens } = settings;
+  const known = tokens.present;
+  const token = known ?? (await abortable(tokens.renew(), signal));
   const attempt = new AbortController();
   const abort = () => attempt.abort();
   const timer = setTimeout(abort, timeoutMs);
   signal.addEventListener('abort', abort);
   let response: Response, text: string;
   try {
-    response = await fetch(url, { signal: attempt.signal });
+    response = await fetch(url, { signal: attempt.signal, headers: token ? { authorization: `Bearer ${token}` } : {} });
     text = await response.text();
   } catch (cause) {
     throw new LiveError('fetch-failed', url, true, { cause });
@@ -42,6 +44,10 @@ async function fetchRecords(settings: Settings, url: string, signal: AbortSignal
   }
   const { ok, status, headers } = response;
   if (status === 416) return [];
+  if (status === 401 && known && tokens.canRenew) {
+    tokens.forget(known);
+    throw new LiveError('fetch-failed', `the token has ended at ${url}`, true);
+  }
   if (headers.get('content-type')?.startsWith('application/problem+json')) throw new ProblemError(JSON.parse(text));
   if (!ok) throw new LiveError('fetch-failed', `status ${status} from ${url}`, status >= 500 || status === 429);
   const { records } = JSON.parse(text);
