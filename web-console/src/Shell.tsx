@@ -1,24 +1,36 @@
-// The frame of all pages: navigation, the state of the node, and the reader's preferences.
+// The frame of all pages: navigation, the session, the state of the node, and the reader's preferences.
 
 import { ActionIcon, Alert, Button, Group, Kbd, NativeSelect, Popover, Stack, useMantineColorScheme } from '@mantine/core';
 import { useDisclosure, useHotkeys } from '@mantine/hooks';
+import { notifications } from '@mantine/notifications';
 import { useQuery } from '@tanstack/react-query';
 import { Link, Outlet } from '@tanstack/react-router';
 import { Search, Settings, TriangleAlert } from 'lucide-react';
-import { useEffect } from 'react';
-import { clusterQuery } from './api';
+import { useEffect, useLayoutEffect, useState } from 'react';
+import { AccountMenu } from './access/AccountMenu';
+import { SignIn } from './access/SignIn';
+import { callerQuery, clusterQuery, isProblem, queries } from './api';
 import { time } from './lib/format';
 import { LOCAL_ZONE, type Preferences, setPreferences, usePreferences } from './lib/preferences';
 import { t } from './lib/text';
 import logo from './logo.svg';
 import { Palette } from './Palette';
+import { Loaded } from './ui/Failure';
 
 export function Shell() {
   const { language, zone } = usePreferences();
-  const { data, error, dataUpdatedAt } = useQuery(clusterQuery);
-  const faults = data?.health.fault_count ?? 0;
-  const [isFinding, palette] = useDisclosure();
-  useHotkeys([['mod+K', palette.toggle]], []);
+  const session = useQuery(callerQuery);
+  const { data, error, dataUpdatedAt } = session;
+  const caller = data?.caller;
+  const identity = caller && `${caller.principal} ${caller.token_id}`;
+  // The next caller must not see what this one has loaded. The pages of the next one are mounted only after that is removed.
+  const [cached, setCached] = useState(identity);
+  useLayoutEffect(() => {
+    queries.removeQueries({ predicate: ({ queryKey }) => queryKey[0] !== callerQuery.queryKey[0] });
+    notifications.clean();
+    setCached(identity);
+  }, [identity]);
+  const isIn = caller !== undefined && identity === cached;
   useEffect(() => void (document.documentElement.lang = language), [language]);
   return (
     <>
@@ -30,46 +42,61 @@ export function Shell() {
           <img src={logo} alt="" width={26} height={26} />
           <span className="wide">Tidegate</span>
         </Link>
-        <nav>
-          <Link to="/topics">{t('Topics')}</Link>
-          <Link to="/groups">{t('Groups')}</Link>
-          <Link to="/cluster">
-            {t('Cluster')}
-            {faults > 0 && <TriangleAlert className="bad" aria-label={t('{n} {n|fault|faults}', { n: faults })} role="img" />}
-          </Link>
-        </nav>
-        <Group gap="xs" ml="auto" wrap="nowrap">
-          <Button
-            variant="default"
-            visibleFrom="sm"
-            fw={400}
-            leftSection={<Search />}
-            rightSection={<Kbd size="xs">Ctrl K</Kbd>}
-            onClick={palette.open}
-          >
-            {t('Find a topic, group or action')}
-          </Button>
-          <ActionIcon
-            variant="default"
-            size="input-sm"
-            hiddenFrom="sm"
-            aria-label={t('Find a topic, group or action')}
-            onClick={palette.open}
-          >
-            <Search />
-          </ActionIcon>
+        {isIn && <Navigation />}
+        <Group gap="xs" ml="auto" wrap="nowrap" className="tools">
+          {isIn && <Finder />}
           <PreferencesMenu />
+          {isIn && caller.method !== 'none' && <AccountMenu caller={caller} />}
         </Group>
       </header>
       <main tabIndex={-1}>
-        {error && data && (
+        {error && caller && !isProblem(error) && (
           <Alert color="yellow" icon={<TriangleAlert />} title={t('The node does not answer')} mb="md">
             {t('What you see is from {time}. The console keeps trying.', { time: time(dataUpdatedAt).slice(0, 19) })}
           </Alert>
         )}
         {/* Texts and times are made by plain functions, so the page is built anew when a preference changes. */}
-        <Outlet key={language + zone} />
+        {isIn && <Outlet key={language + zone} />}
+        {data && !caller && <SignIn hasEnded={Boolean(data.hasEnded)} />}
+        {!data && <Loaded query={session}>{() => null}</Loaded>}
       </main>
+    </>
+  );
+}
+
+function Navigation() {
+  const faults = useQuery(clusterQuery).data?.health.fault_count ?? 0;
+  return (
+    <nav>
+      <Link to="/topics">{t('Topics')}</Link>
+      <Link to="/groups">{t('Groups')}</Link>
+      <Link to="/cluster">
+        {t('Cluster')}
+        {faults > 0 && <TriangleAlert className="bad" aria-label={t('{n} {n|fault|faults}', { n: faults })} role="img" />}
+      </Link>
+    </nav>
+  );
+}
+
+function Finder() {
+  const [isFinding, palette] = useDisclosure();
+  useHotkeys([['mod+K', palette.toggle]], []);
+  const label = t('Find a topic, group or action');
+  return (
+    <>
+      <Button
+        variant="default"
+        visibleFrom="md"
+        fw={400}
+        leftSection={<Search />}
+        rightSection={<Kbd size="xs">Ctrl K</Kbd>}
+        onClick={palette.open}
+      >
+        {label}
+      </Button>
+      <ActionIcon variant="default" size="input-sm" hiddenFrom="md" aria-label={label} onClick={palette.open}>
+        <Search />
+      </ActionIcon>
       {isFinding && <Palette onClose={palette.close} />}
     </>
   );

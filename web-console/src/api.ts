@@ -1,7 +1,7 @@
 // The client of the node that has served the page. `generated` is made from openapi.json by build.sh.
 
-import { QueryClient, queryOptions, useMutation } from '@tanstack/react-query';
-import { getCluster, getTopic, type Problem } from './generated';
+import { QueryClient, queryOptions, useMutation, useQuery } from '@tanstack/react-query';
+import { getCaller, type GetCallerResponse, getCluster, getTopic, type Problem } from './generated';
 import { client } from './generated/client.gen';
 
 export * from './generated';
@@ -25,16 +25,55 @@ export function isProblem(error: unknown): error is Problem {
 /** A failure without a problem comes from the network or a proxy. */
 export const isRetryable = (error: unknown) => (isProblem(error) ? error.retryable : error instanceof TypeError);
 
+export const isForbidden = (error: unknown) => isProblem(error) && error.code === 'forbidden';
+
+/** The interval of a repeated query. A refused one is not repeated, because the node notes each refusal in its audit topic. */
+export const pollMs = ({ state }: { state: { error: unknown } }) => !isForbidden(state.error) && 5_000;
+
 // By default, requests would wait while the browser has no internet, although the node is reachable.
 export const queries = new QueryClient({
   defaultOptions: {
-    queries: { networkMode: 'always', refetchInterval: 5_000, retry: false, gcTime: 30_000 },
+    queries: { networkMode: 'always', refetchInterval: pollMs, retry: false, gcTime: 30_000 },
     mutations: { networkMode: 'always' },
   },
 });
 
 /** The options of a query that is not repeated. */
 export const ONCE = { refetchInterval: false, refetchOnWindowFocus: false, refetchOnReconnect: false, gcTime: 0 } as const;
+
+export type Caller = GetCallerResponse;
+/** Without a caller, the node wants a credential. */
+type Session = { caller?: Caller; hasEnded?: boolean };
+
+export const callerQuery = queryOptions({
+  queryKey: ['caller'],
+  queryFn: async ({ client, queryKey, signal }): Promise<Session> => {
+    try {
+      return { caller: await call(getCaller({ signal })) };
+    } catch (error) {
+      if (!isProblem(error) || error.status !== 401) throw error;
+      const before = client.getQueryData<Session>(queryKey);
+      return { hasEnded: Boolean(before?.caller || before?.hasEnded) || error.reason === 'expired' || error.reason === 'revoked' };
+    }
+  },
+  refetchInterval: ({ state }) => (state.data && !state.data.caller ? false : 5_000),
+});
+
+export const useCaller = () => useQuery({ ...callerQuery, enabled: false }).data?.caller;
+
+/** Whether the node's lists are certainly not filtered for the caller. */
+export function useSeesAll() {
+  const caller = useCaller();
+  return caller?.super_user && !caller.scope;
+}
+
+/** Asks the node whether the session still holds. If not, the sign-in page appears. */
+export const checkSession = () => void queries.refetchQueries(callerQuery, { cancelRefetch: false });
+
+client.interceptors.response.use((response) => {
+  if (response.status === 401 && queries.getQueryData(callerQuery.queryKey)?.caller) checkSession();
+  return response;
+});
 
 export const clusterQuery = queryOptions({ queryKey: ['cluster'], queryFn: () => call(getCluster()) });
 export const topicQuery = (topic: string) =>

@@ -9,6 +9,7 @@ import { Notifications } from '@mantine/notifications';
 import { QueryClientProvider } from '@tanstack/react-query';
 import { createRootRoute, createRoute, createRouter, Link, redirect, RouterProvider } from '@tanstack/react-router';
 import { createRoot } from 'react-dom/client';
+import { AccessPage } from './access/AccessPage';
 import { queries } from './api';
 import { ClusterPage } from './cluster/ClusterPage';
 import { ClusterConfigs, TopicConfigs } from './configs/pages';
@@ -47,6 +48,7 @@ const router = createRouter({
     createRoute({ getParentRoute, path: 'groups/$group', component: GroupPage }),
     createRoute({ getParentRoute, path: 'cluster', component: ClusterPage }),
     createRoute({ getParentRoute, path: 'cluster/configs', component: ClusterConfigs }),
+    createRoute({ getParentRoute, path: 'access', component: AccessPage }),
   ]),
   // The node's `<base>` is relative to the first URL. The browser has resolved it by now, and it must not move with later ones.
   basepath: new URL((document.querySelector('base')!.href = document.baseURI)).pathname,

@@ -2,7 +2,7 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { createServer, request } from 'node:http';
 import { type AddressInfo, connect } from 'node:net';
 import { tmpdir } from 'node:os';
@@ -18,6 +18,10 @@ export class Site {
   url = '';
   /** The next request whose path matches is carried out, and its answer is replaced by a 502. */
   loseAnswer?: RegExp;
+  /** The administrator's key, if the node needs credentials. */
+  key?: string;
+  /** The status, the method and the target of each request that has passed the proxy, without sockets. */
+  readonly answers: string[] = [];
   private port = 0;
   private node?: ChildProcess;
   private readonly proxy = createServer((from, to) => {
@@ -32,6 +36,7 @@ export class Site {
       headers: from.headers,
     });
     upstream.on('response', (answer) => {
+      this.answers.push(`${answer.statusCode} ${from.method} ${upstream.path}`);
       if (isLost) return void (answer.resume(), to.writeHead(502).end());
       answer.on('error', () => to.destroy()).pipe(to.writeHead(answer.statusCode!, answer.headers));
     });
@@ -45,8 +50,10 @@ export class Site {
     for (const side of [socket, upstream]) side.on('error', () => {}).on('close', () => (socket.destroy(), upstream.destroy()));
   });
 
-  static async open(): Promise<Site> {
-    const site = new Site();
+  private constructor(private readonly config: Record<string, string>) {}
+
+  static async open(config = {}): Promise<Site> {
+    const site = new Site(config);
     await once(site.proxy.listen(0, HOST), 'listening');
     site.url = `http://${HOST}:${(site.proxy.address() as AddressInfo).port}${PREFIX}`;
     process.on('exit', () => site.node?.kill('SIGKILL'));
@@ -61,7 +68,8 @@ export class Site {
 
   /** Starts the node, and waits until it is ready. */
   async start() {
-    const node = (this.node = spawn(BINARY, ['serve', '--data-dir', this.data, '--listen', `${HOST}:0`]));
+    const settings = Object.entries(this.config).flatMap(([key, value]) => ['--set', `${key}=${value}`]);
+    const node = (this.node = spawn(BINARY, ['serve', '--data-dir', this.data, '--listen', `${HOST}:0`, ...settings]));
     let said = '';
     this.port = await new Promise((resolve, reject) => {
       const read = (bytes: Buffer) => {
@@ -71,6 +79,7 @@ export class Site {
       for (const stream of [node.stdout, node.stderr]) stream.on('data', read);
       node.on('error', reject).on('exit', () => reject(new Error(said)));
     });
+    if (this.config['auth.required']) this.key = readFileSync(join(this.data, 'admin.token'), 'utf8').trim();
   }
 
   async stop(signal: NodeJS.Signals = 'SIGKILL') {
@@ -87,7 +96,7 @@ export class Site {
   async call(method: string, path: string, body?: unknown, headers = {}): Promise<any> {
     const response = await fetch(this.direct + path, {
       method,
-      headers: { 'Content-Type': 'application/json', ...headers },
+      headers: { 'Content-Type': 'application/json', ...(this.key && { Authorization: `Bearer ${this.key}` }), ...headers },
       body: typeof body === 'string' ? body : JSON.stringify(body),
     });
     const text = await response.text();

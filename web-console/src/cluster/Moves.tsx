@@ -3,7 +3,7 @@
 import { Badge, Button, Group, Progress, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Link } from '@tanstack/react-router';
-import { call, cancelReassignment, listReassignments, type MovingPartition, type ReassignmentDetail, useChange } from '../api';
+import { call, cancelReassignment, listReassignments, type MovingPartition, pollMs, type ReassignmentDetail, useChange } from '../api';
 import { bytes, perSecond } from '../lib/format';
 import { t } from '../lib/text';
 import { DataTable } from '../ui/DataTable';
@@ -20,7 +20,7 @@ export function useMoves(enabled: boolean) {
     enabled,
     queryKey: ['moves'],
     queryFn: async () => (await call(listReassignments())).items.reverse(),
-    refetchInterval: ({ state }) => (state.data?.some(isRunning) ? 1_000 : 5_000),
+    refetchInterval: (query) => pollMs(query) && (query.state.data?.some(isRunning) ? 1_000 : 5_000),
   });
   return [...data.filter(isRunning), ...data.filter((move) => !isRunning(move)).slice(0, LISTED_ENDED)];
 }

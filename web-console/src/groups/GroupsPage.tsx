@@ -3,7 +3,7 @@
 import { Group, Text } from '@mantine/core';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import { Link } from '@tanstack/react-router';
-import { call, type GroupStatsItem, listGroupStats } from '../api';
+import { call, type GroupStatsItem, listGroupStats, useSeesAll } from '../api';
 import { count, duration } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
@@ -35,6 +35,7 @@ export function GroupTable({ topic }: { topic?: string }) {
     queryFn: () => call(listGroupStats({ query })),
     placeholderData: keepPreviousData,
   });
+  const seesAll = useSeesAll();
   const verdict = (row: GroupStatsItem) => {
     const { tone, summary, reason } = trend(row);
     return (
@@ -46,7 +47,9 @@ export function GroupTable({ topic }: { topic?: string }) {
   return (
     <Loaded query={groups}>
       {({ items, total }) =>
-        total === 0 ? (
+        total === 0 && !seesAll && !query.contains ? (
+          <Empty title={t('There are no groups that you may see.')} />
+        ) : total === 0 ? (
           <Empty title={query.contains ? t('No group has this name.') : t('There are no groups yet.')}>
             {!query.contains && (
               <Text size="sm" c="dimmed">

@@ -1,8 +1,10 @@
 // The texts of the console in Simplified Chinese, by their English text.
 
+import { access } from './access.zh';
 import { replication } from './replication.zh';
 
 export const zh = {
+  ...access,
   ...replication,
   'Follow this topic live': '实时跟踪此主题',
   'Produce a record': '写入记录',

@@ -1,7 +1,7 @@
 // Follows a topic over the live client, and keeps its newest records.
 
-import { LiveClient, type SubscribeFields, type Subscription } from '../../../openapi/typescript/live';
-import { SERVER } from '../api';
+import { LiveClient, LiveError, type SubscribeFields, type Subscription } from '../../../openapi/typescript/live';
+import { checkSession, SERVER } from '../api';
 import { parseWithRecords } from '../lib/json';
 import type { Row } from './record';
 
@@ -49,7 +49,8 @@ export class Tail {
     partitions: number,
     private readonly show: (state: TailState) => void,
   ) {
-    const onRetry = () => this.change({ connection: 'reconnecting' });
+    // A browser does not tell that a socket was refused with 401.
+    const onRetry = () => this.state.connection !== 'ended' && (checkSession(), this.change({ connection: 'reconnecting' }));
     // Each message has the position in all partitions.
     const maxMessageBytes = 32_768 + 64 * partitions;
     this.client = new LiveClient(SERVER, {
@@ -104,6 +105,7 @@ export class Tail {
   }
 
   private fail(error: unknown) {
+    if (error instanceof LiveError && error.code === 'unauthenticated') checkSession();
     this.change({ connection: 'ended', error: (error as { problem?: unknown }).problem ?? error }, true);
   }
 

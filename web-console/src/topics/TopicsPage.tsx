@@ -4,7 +4,7 @@ import { Badge, Button, Checkbox, Group, Text } from '@mantine/core';
 import { keepPreviousData, useQuery } from '@tanstack/react-query';
 import { Plus, Trash } from 'lucide-react';
 import { useState } from 'react';
-import { call, listTopicStats } from '../api';
+import { call, listTopicStats, useSeesAll } from '../api';
 import { bytes, count, perSecond } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
@@ -40,6 +40,7 @@ export function TopicsPage() {
       </Button>
     </>
   );
+  const seesAll = useSeesAll();
   const rate = (value: number) => perSecond(count(value));
   return (
     <Page title={t('Topics')} actions={actions}>
@@ -56,7 +57,9 @@ export function TopicsPage() {
       </Group>
       <Loaded query={topics}>
         {({ items, total }) =>
-          total === 0 ? (
+          total === 0 && !seesAll && !query.contains ? (
+            <Empty title={t('There are no topics that you may see.')} />
+          ) : total === 0 ? (
             <Empty title={query.contains ? t('No topic has this name.') : t('There are no topics yet.')}>
               {!query.contains && (
                 <Text size="sm" c="dimmed">

@@ -2,14 +2,30 @@
 
 import { Alert, Skeleton, Stack, Text } from '@mantine/core';
 import type { UseQueryResult } from '@tanstack/react-query';
-import { CircleAlert } from 'lucide-react';
+import { CircleAlert, Lock } from 'lucide-react';
 import type { ReactNode } from 'react';
-import { isProblem, isRetryable } from '../api';
-import { t } from '../lib/text';
+import { isForbidden, isProblem, isRetryable } from '../api';
+import { type Message, t } from '../lib/text';
+
+const NEEDED: Record<string, Message> = {
+  topic: 'You need the right "{operation}" on the topic {name}.',
+  group: 'You need the right "{operation}" on the group {name}.',
+  cluster: 'You need the right "{operation}" on the cluster.',
+};
+
+export function MissingRight({ operation, type, name = '' }: { operation: string; type: string; name?: string }) {
+  return (
+    <Alert color="yellow" icon={<Lock />} title={t('A right is missing')}>
+      {t(NEEDED[type]!, { operation, name })}
+    </Alert>
+  );
+}
 
 export function Failure({ error }: { error: unknown }) {
   if (!error) return null;
   const problem = isProblem(error) ? error : undefined;
+  if (isForbidden(problem) && problem?.operation && problem.resource_type && problem.resource_type in NEEDED)
+    return <MissingRight operation={problem.operation} type={problem.resource_type} name={problem.resource} />;
   const details = problem ? (problem.errors?.map((it) => it.detail) ?? [problem.detail]) : [String((error as Error).message)];
   return (
     <Alert color="red" icon={<CircleAlert />} title={problem?.title ?? (isRetryable(error) ? t('The node does not answer') : t('Error'))}>
