@@ -77,7 +77,7 @@ async function attack({ url, topic }: { url: string; topic: string }): Promise<R
       }),
     events: () =>
       new Promise((resolve) => {
-        const source = new EventSource(`${url}/v1/topics/${topic}/stream?from=earliest`, { withCredentials: true });
+        const source = new EventSource(`${url}/v1/topics/${topic}/stream?at=earliest`, { withCredentials: true });
         source.onmessage = ({ data }) => data.includes('"op":"records"') && (source.close(), resolve(data));
         source.onerror = () => (source.close(), resolve(''));
       }),
@@ -148,7 +148,7 @@ async function tail({ url, topic, token, way }: Tailing): Promise<string> {
     const path = `/v1/topics/${topic}/stream`;
     const headers = { Authorization: `Bearer ${token}`, 'Content-Type': 'application/json' };
     const made = await (await fetch(`${url}/v1/security/tickets`, { method: 'POST', headers, body: JSON.stringify({ path }) })).json();
-    const source = new EventSource(`${url}${path}?from=earliest&ticket=${made.ticket}`);
+    const source = new EventSource(`${url}${path}?at=earliest&ticket=${made.ticket}`);
     return new Promise<string>((resolve) => {
       source.onmessage = ({ data }) => isLast(data) && resolve(data);
       source.onerror = () => resolve('refused');
