@@ -5,10 +5,10 @@ import type { ClientFrame, NewRecord, NodeFrame } from './live/frames';
 
 type ApiRequest =
   | Api.HelloFrame | Api.SubscribeFrame | Api.JoinFrame | Api.CreditFrame | Api.AckFrame | Api.ControlFrame | Api.SeekFrame
-  | Api.ProduceFrame | Api.ClientPingFrame;
+  | Api.ProduceFrame | Api.ClientPingFrame | Api.AuthFrame;
 type ApiAnswer =
   | Api.ReadyFrame | Api.OkFrame | Api.RecordsFrame | Api.CaughtUpFrame | Api.GapFrame | Api.CreditNeededFrame | Api.AssignFrame
-  | Api.AckedFrame | Api.ProducedFrame | Api.ErrorFrame | Api.PingFrame | Api.ReconnectFrame;
+  | Api.AckedFrame | Api.ProducedFrame | Api.ErrorFrame | Api.PingFrame | Api.ReconnectFrame | Api.TokenExpiringFrame;
 
 /** The paths of all named fields, such as `records.records.offset`. Assignability alone would accept a misspelled optional field. */
 type Paths<T, Prefix extends string> = T extends (infer Element)[]

@@ -146,7 +146,8 @@ const tsc = join(process.env.TIDEGATE_NODEJS ?? join(import.meta.dirname, '../..
 const compiled = spawnSync(process.execPath, [tsc, '--project', import.meta.dirname, '--outDir', folder], { stdio: 'inherit' });
 if (compiled.status !== 0) fail('the script is not compiled; `.ci/setup node` installs the compiler');
 writeFileSync(join(folder, 'package.json'), '{"type": "module"}');
-const [origin, foreignOrigin] = await Promise.all([listen(), listen(), startNode(PREFIX), startNode(GUARDED, '--set', 'auth.required=true')]);
+await Promise.all([startNode(PREFIX), startNode(GUARDED, '--set', 'auth.required=true')]);
+const [origin, foreignOrigin] = await Promise.all([listen(), listen()]);
 if (runtime === 'node') {
   const flags = globalThis.WebSocket ? [] : ['--experimental-websocket'];
   start(process.execPath, [...flags, '--input-type=module', '--eval', call(pathToFileURL(folder), 'main')]);

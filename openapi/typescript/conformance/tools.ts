@@ -3,7 +3,8 @@
 import { type Item, LiveClient, LiveError, type LiveRecord, type NewRecord, type Options, type Socket } from '../live/index.js';
 
 /** `key` is the administrator's key, if the node at `url` needs credentials. */
-export type Setup = { origin: string; foreignOrigin: string; url: string; key?: string; guarded: { url: string; key: string }; only: string };
+type Target = { url: string; key?: string };
+export type Setup = Target & { origin: string; foreignOrigin: string; guarded: Target; only: string };
 type Frame = Record<string, any>;
 
 export const range = (from: number, to: number) => Array.from({ length: to - from }, (_, index) => from + index);

@@ -11,7 +11,8 @@ export interface Route {
   lose(error: LiveError): void;
 }
 
-type Request = { text: string; results: ProduceResult[]; resolve(answer: NodeFrame): void; reject(error: LiveError): void };
+type Settle = { resolve(answer: NodeFrame): void; reject(error: LiveError): void };
+type Request = Settle & { op: string; text: string; results: ProduceResult[] };
 
 /** The backoff begins anew only after a socket has lasted so long. A node may accept each socket and close it at once. */
 const STABLE_MS = 5_000;
@@ -61,7 +62,8 @@ export class Connection {
     const id = ++this.lastId;
     const head = JSON.stringify({ ...frame, id });
     const text = records === undefined ? head : `${head.slice(0, -1)},"records":${records}}`;
-    const answer = new Promise<NodeFrame>((resolve, reject) => this.waiting.set(id, { text, results: [], resolve, reject }));
+    const request = { op: frame.op, text, results: [] };
+    const answer = new Promise<NodeFrame>((resolve, reject) => this.waiting.set(id, { ...request, resolve, reject }));
     this.flush();
     return signal ? abortable(answer, signal).finally(() => this.waiting.delete(id)) : answer;
   }
@@ -128,7 +130,10 @@ export class Connection {
     socket.onopen = () => void this.greet(socket);
     // In Node 20, no `close` follows if the connection fails.
     socket.onerror = () => this.drop(new SocketError(BROKEN, 'the connection has failed'));
-    socket.onclose = ({ code, reason }: CloseEvent) => this.drop(this.closed(new SocketError(code, reason, problem), problem));
+    socket.onclose = ({ code, reason }: CloseEvent) => {
+      if (code === UNAUTHENTICATED) this.refused(new LiveError('unauthenticated', 'the node has refused the credential'));
+      else this.drop(new SocketError(code, reason, problem));
+    };
     socket.onmessage = ({ data }: MessageEvent) => {
       silentTicks = 0;
       try {
@@ -155,13 +160,12 @@ export class Connection {
     }
   }
 
-  /** The error for a close by the node. After 4401 the client ends, unless another token can help. */
-  private closed(error: SocketError, problem?: ProblemError): LiveError {
+  /** The node does not accept the credential. The client ends, unless another token can help. */
+  private refused(error: LiveError): void {
     const { greeting, ready, settings } = this;
-    if (error.closeCode !== UNAUTHENTICATED || !greeting) return error;
-    settings.tokens.forget(greeting.token);
-    if (settings.tokens.canRenew && (ready || !greeting.isFresh)) return error;
-    return problem ?? new LiveError('unauthenticated', 'the node has refused the credential', false, { cause: error });
+    settings.tokens.forget(greeting?.token);
+    const hasHope = settings.tokens.canRenew && (ready || !greeting?.isFresh);
+    this.drop(hasHope ? new SocketError(UNAUTHENTICATED, '', error) : error);
   }
 
   /** Gives the socket a new token before `endsAt`. A failed attempt is repeated when half of the remaining time is over. */
@@ -191,9 +195,10 @@ export class Connection {
     if (frame.op === 'ready') this.ready = { limits: frame.limits, at: performance.now() };
     if (frame.op === 'ping') this.send({ op: 'pong' });
     if (frame.op === 'reconnect' && this.ready) this.ready.afterMs = frame.after_ms;
-    if (frame.op === 'token_expiring') {
-      const endsAt = performance.now() + frame.in_ms;
-      this.renewBefore(endsAt, this.settings.tokens.halfLifeMs(endsAt));
+    if (frame.op === 'token_expiring') this.renewBefore(performance.now() + frame.in_ms, 0);
+    // A request or a subscription can meet the end of the token before the socket does. It must go on with the next token.
+    if (frame.op === 'error' && frame.problem.code === 'unauthenticated' && this.sent.get(frame.id ?? 0)?.op !== 'auth') {
+      return this.refused(new ProblemError(frame.problem));
     }
     if ('sub' in frame && frame.sub !== undefined) this.routes.get(frame.sub)?.receive(frame, text);
     if ('id' in frame && frame.id !== undefined) this.answer(frame.id, frame);

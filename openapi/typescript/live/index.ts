@@ -36,7 +36,10 @@ export class LiveClient {
     return this.start(new Member(this.connection, group, options, (feed) => this.feeds.delete(feed)));
   }
 
-  /** Writes records once, after those of earlier calls for the topic. After `timeout`, `closed` or `socket-closed` they may be written. */
+  /**
+   * Writes records once, after those of earlier calls for the topic. After `timeout`, `closed`, `socket-closed` or `unauthenticated` they
+   * may be written.
+   */
   produce(topic: string, records: NewRecord[], options: ProduceOptions = {}): Promise<Produced> {
     return this.producer.produce(topic, records, options);
   }

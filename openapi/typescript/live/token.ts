@@ -7,8 +7,6 @@ export type TokenSource = string | (() => string | Promise<string>);
 export class Tokens {
   /** The last token, until the node refuses it. */
   present?: string;
-  /** When `present` was fetched, by `performance.now()`. */
-  private fetchedAt = 0;
 
   constructor(private readonly source?: TokenSource) {
     if (typeof source === 'string') this.present = source;
@@ -25,7 +23,6 @@ export class Tokens {
     try {
       const token = await source();
       if (typeof token !== 'string' || !/^[!-~]+$/.test(token)) throw new TypeError('its result is not a token');
-      this.fetchedAt = performance.now();
       return (this.present = token);
     } catch (cause) {
       throw new LiveError('token-failed', `the function \`token\` has failed: ${cause}`, true, { cause });
@@ -35,10 +32,5 @@ export class Tokens {
   /** The node has refused this token. */
   forget(token?: string): void {
     if (this.canRenew && token === this.present) this.present = undefined;
-  }
-
-  /** The wait until half of the present token's life is over, in ms. The node announces the end of a short token at once. */
-  halfLifeMs(endsAt: number): number {
-    return Math.max(0, (this.fetchedAt + endsAt) / 2 - performance.now());
   }
 }
