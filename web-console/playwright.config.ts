@@ -15,7 +15,10 @@ export default defineConfig({
     timezoneId: 'America/New_York',
     permissions: ['clipboard-read', 'clipboard-write'],
     contextOptions: { reducedMotion: 'reduce' },
-    launchOptions: { executablePath: process.env.CHROMIUM },
+    launchOptions: {
+      executablePath: process.env.CHROMIUM,
+      args: ['--host-resolver-rules=MAP *.example.test 127.0.0.1', '--no-proxy-server'],
+    },
     screenshot: 'only-on-failure',
   },
 });

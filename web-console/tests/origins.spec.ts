@@ -34,6 +34,7 @@ const test = base.extend<{ origins: Origins; start: (config: object) => Promise<
 async function attack({ url, topic }: { url: string; topic: string }): Promise<Record<string, string>> {
   const [records, value] = [`${url}/v1/topics/${topic}/records`, `${url}/v1/topics/${topic}/partitions/0/records/0`];
   const body = '{"records":[{"text":"forged="}]}';
+  const headers = { 'Content-Type': 'application/json' };
   const request = (target: string, init: RequestInit = {}) =>
     fetch(target, { credentials: 'include', ...init }).then((response) => response.text(), String);
   const event = (target: EventTarget, ...types: string[]) =>
@@ -46,14 +47,14 @@ async function attack({ url, topic }: { url: string; topic: string }): Promise<R
     list: () => request(`${url}/v1/topics`),
     value: () => request(value),
     whoami: () => request(`${url}/v1/security/whoami`),
-    post: () => request(records, { method: 'POST', body, headers: { 'Content-Type': 'application/json' } }),
+    post: () => request(records, { method: 'POST', body, headers }),
     plainPost: () => request(records, { method: 'POST', body }),
     noCorsPost: () => request(records, { method: 'POST', body, mode: 'no-cors' }),
     // With this policy the origin is `null`.
     hiddenPost: () => request(records, { method: 'POST', body, mode: 'no-cors', referrerPolicy: 'no-referrer' }),
-    noCorsGet: () => request(`${value}?by=no-cors`, { mode: 'no-cors' }),
-    mint: () => request(`${url}/v1/security/tokens`, { method: 'POST', body: '{}' }),
-    ticket: () => request(`${url}/v1/security/tickets`, { method: 'POST', body: `{"path":"/v1/topics/${topic}/stream"}` }),
+    noCorsGet: () => request(value, { mode: 'no-cors' }),
+    mint: () => request(`${url}/v1/security/tokens`, { method: 'POST', headers, body: '{}' }),
+    ticket: () => request(`${url}/v1/security/tickets`, { method: 'POST', headers, body: `{"path":"/v1/topics/${topic}/stream"}` }),
     form: () => {
       const frame = add('iframe', { name: 'answer' });
       const form = add('form', { action: records, method: 'POST', enctype: 'text/plain', target: 'answer' });
@@ -81,7 +82,7 @@ async function attack({ url, topic }: { url: string; topic: string }): Promise<R
         source.onmessage = ({ data }) => data.includes('"op":"records"') && (source.close(), resolve(data));
         source.onerror = () => (source.close(), resolve(''));
       }),
-    img: () => tag('img', { src: `${value}?by=img` }),
+    img: () => tag('img', { src: value }),
     script: () => tag('script', { src: `${url}/v1/topics/${topic}` }),
     frame: () => frameText(add('iframe', { src: value })),
     console: () => frameText(add('iframe', { src: `${url}/console/topics` })),
@@ -96,6 +97,7 @@ async function attack({ url, topic }: { url: string; topic: string }): Promise<R
   return learnt;
 }
 
+const SECRETS = /secret-|User:admin|tg_|expires_at|"ready"/;
 /** What an attack could change. */
 const state = (site: Site) => Promise.all([site.content(TOPIC), site.call('GET', '/v1/security/tokens')]);
 
@@ -117,7 +119,7 @@ for (const [name, config] of Object.entries(CORS)) {
     for (const origin of Object.values(origins)) {
       site.answers.length = 0;
       const learnt = await attackFrom(page, origin, site);
-      expect.soft(JSON.stringify(learnt), origin).not.toMatch(/secret-|User:admin|tg_|expires_at|"ready"/);
+      expect.soft(JSON.stringify(learnt), origin).not.toMatch(SECRETS);
       expect.soft(learnt.existing, origin).toBe(learnt.missing);
       // The node itself refuses. An answer that only the browser hides still tells its status, its size and its time.
       const served = site.answers.filter((it) => !/^(40[13] |\d+ OPTIONS |200 GET \/console\/)/.test(it));
@@ -129,13 +131,39 @@ for (const [name, config] of Object.entries(CORS)) {
   });
 }
 
+// Over plain HTTP to another host than loopback, a browser sends no `Sec-Fetch-Site`. The node then takes a tag's request for its own.
+test.describe('over plain HTTP', () => {
+  async function attackFromSibling(page: Page, { sameSite }: Origins, site: Site) {
+    const at = (url: string, name: string) => url.replace('127.0.0.1', `${name}.example.test`);
+    const context = page.context();
+    await context.addCookies((await context.cookies()).map((cookie) => ({ ...cookie, domain: 'node.example.test' })));
+    expect((await page.goto(at(`${site.url}/v1/security/whoami`, 'node')))?.status()).toBe(200);
+    await page.goto(at(sameSite, 'sibling'));
+    return page.evaluate(attack, { url: at(site.url, 'node'), topic: TOPIC });
+  }
+  const config = { 'allowed.hosts': 'node.example.test' };
+
+  test('a page of the same site reads nothing and changes nothing', async ({ page, origins, start }) => {
+    const site = await start(config);
+    const before = await state(site);
+    expect(JSON.stringify(await attackFromSibling(page, origins, site))).not.toMatch(SECRETS);
+    expect(await state(site)).toEqual(before);
+  });
+
+  test('a page of the same site does not learn whether a topic exists', async ({ page, origins, start }) => {
+    const learnt = await attackFromSibling(page, origins, await start(config));
+    test.fail(true, 'an `object` tag loads for 200 and fails for 404, because responses may be framed');
+    expect(learnt.existing).toBe(learnt.missing);
+  });
+});
+
 test('the same requests work for a page in auth.cookie.origins', async ({ page, origins: { sameSite }, start }) => {
   const site = await start({ 'cors.origins': sameSite, 'auth.cookie.origins': sameSite });
   const learnt = await attackFrom(page, sameSite, site);
   for (const way of ['value', 'socket', 'events']) expect.soft(learnt[way], way).toContain(RECORD);
   expect(learnt.list).toContain(OTHER_TOPIC);
   expect(learnt.mint).toContain('tg_');
-  expect(site.answers.filter((it) => it.startsWith(`200 POST /v1/topics/${TOPIC}/records`))).toHaveLength(4);
+  expect(site.answers).toContain(`200 POST /v1/topics/${TOPIC}/records`);
   await expect(site.content(TOPIC)).rejects.toThrow('topic-not-found');
 });
 

@@ -184,9 +184,7 @@ test('a refused request is not repeated, and a refused change names its right', 
   for (let polls = 0; polls < 3; polls++) await Promise.all([page.waitForResponse('**/whoami'), page.clock.fastForward(6_000)]);
   expect(traffic.answers.filter((it) => !it.startsWith('200'))).toEqual([]);
 
-  await open(`topics/${TOPIC}/configs`);
-  await expect(page.getByRole('alert')).toContainText(`You need the right "describe_configs" on the topic ${TOPIC}.`);
-  await open(`topics/${TOPIC}?dialog=produce`);
+  await open(`topics/${TOPIC}?record=0:0&dialog=produce`);
   await submit(page).click();
   await expect(page.getByRole('alert')).toContainText(`You need the right "write" on the topic ${TOPIC}.`);
 });

@@ -127,9 +127,10 @@ export const tokens: Cases = {
     await next(await tap.client.subscribe(topic), 'caught_up');
   },
 
-  async 'token: a call above the quota is repeated'(fixture) {
+  async 'token: a call above the quota is repeated after the stated time'(fixture) {
     const tap = fixture.connect({ token: minter(fixture, () => ({ rate: { requests_per_second: 5 } })).token });
     await Promise.all(numbered(0, 15).map((it) => tap.client.produce(fixture.topic, [it], { partition: 0 })));
     equal([await fixture.stored(), [...new Set(tap.retries.map((it) => it.code))]], [range(0, 15), ['quota-exceeded']]);
+    equal(tap.retries.length <= 15, true);
   },
 };

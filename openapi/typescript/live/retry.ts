@@ -1,6 +1,6 @@
 // Waiting and retrying.
 
-import { isRetryable, type LiveError, SocketError } from './errors.js';
+import { isRetryable, type LiveError, ProblemError, SocketError } from './errors.js';
 import type { Settings } from './options.js';
 
 /** The wait after some failures, in ms. Half of it is random, so that the clients of a node do not all return at once. */
@@ -39,7 +39,8 @@ export async function retry<T>(settings: Settings, signal: AbortSignal, attempt:
       // The connection has its own backoff.
       if (error instanceof SocketError) continue;
       report(settings, error);
-      await sleep(backoffMs(settings, failures++), signal);
+      const quotaMs = error instanceof ProblemError && error.code === 'quota-exceeded' ? Number(error.problem.retry_after_ms) || 0 : 0;
+      await sleep(Math.min(quotaMs, settings.timeoutMs) + backoffMs(settings, failures++), signal);
     }
   }
 }

@@ -33,6 +33,11 @@ export function AccessPage() {
   );
 }
 
+const principalColumn = (): Column<{ principal: string }> => ({
+  title: t('Principal'),
+  cell: (row) => <span className="breaks">{row.principal}</span>,
+});
+
 type ListProps<Row> = {
   title: string;
   name: string;
@@ -72,7 +77,7 @@ function Tokens() {
         load={() => call(listTokens({ query }))}
         columns={[
           { title: t('Id'), isMinor: true, cell: (row) => <span className="mono">{row.id}</span> },
-          { title: t('Principal'), cell: (row) => row.principal },
+          principalColumn(),
           {
             title: t('Name'),
             cell: (row) => (
@@ -120,7 +125,7 @@ function Users() {
       name="users"
       load={() => call(listUsers({ query }))}
       columns={[
-        { title: t('Principal'), cell: (row) => row.principal },
+        principalColumn(),
         { title: t('Member of'), cell: (row) => row.groups.join(', ') || '–' },
         { title: t('Password'), cell: (row) => (row.has_password ? t('Set') : '–') },
       ]}
@@ -135,7 +140,7 @@ function Acls() {
       name="acls"
       load={() => call(listAcls({ query }))}
       columns={[
-        { title: t('Principal'), cell: (row) => row.principal },
+        principalColumn(),
         {
           title: t('Operation'),
           cell: (row) => <span className={row.permission === 'deny' ? 'bad' : undefined}>{`${row.permission} ${row.operation}`}</span>,

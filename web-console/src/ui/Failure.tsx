@@ -13,19 +13,19 @@ const NEEDED: Record<string, Message> = {
   cluster: 'You need the right "{operation}" on the cluster.',
 };
 
-export function MissingRight({ operation, type, name = '' }: { operation: string; type: string; name?: string }) {
-  return (
-    <Alert color="yellow" icon={<Lock />} title={t('A right is missing')}>
-      {t(NEEDED[type]!, { operation, name })}
-    </Alert>
-  );
-}
-
 export function Failure({ error }: { error: unknown }) {
   if (!error) return null;
   const problem = isProblem(error) ? error : undefined;
-  if (isForbidden(problem) && problem?.operation && problem.resource_type && problem.resource_type in NEEDED)
-    return <MissingRight operation={problem.operation} type={problem.resource_type} name={problem.resource} />;
+  // The node names a resource only if the request did.
+  const isNamed = problem?.resource !== undefined || problem?.resource_type === 'cluster';
+  const needed = isForbidden(problem) && isNamed && NEEDED[problem.resource_type ?? ''];
+  if (needed) {
+    return (
+      <Alert color="yellow" icon={<Lock />} title={t('A right is missing')}>
+        {t(needed, { operation: problem.operation ?? '', name: problem.resource ?? '' })}
+      </Alert>
+    );
+  }
   const details = problem ? (problem.errors?.map((it) => it.detail) ?? [problem.detail]) : [String((error as Error).message)];
   return (
     <Alert color="red" icon={<CircleAlert />} title={problem?.title ?? (isRetryable(error) ? t('The node does not answer') : t('Error'))}>
