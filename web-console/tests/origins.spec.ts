@@ -152,7 +152,6 @@ test.describe('over plain HTTP', () => {
 
   test('a page of the same site does not learn whether a topic exists', async ({ page, origins, start }) => {
     const learnt = await attackFromSibling(page, origins, await start(config));
-    test.fail(true, 'an `object` tag loads for 200 and fails for 404, because responses may be framed');
     expect(learnt.existing).toBe(learnt.missing);
   });
 });

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::extract::Request;
-use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CACHE_CONTROL, ORIGIN, UPGRADE, USER_AGENT, WWW_AUTHENTICATE};
+use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CACHE_CONTROL, ORIGIN, UPGRADE, USER_AGENT, WWW_AUTHENTICATE, X_FRAME_OPTIONS};
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use tidegate_cluster::Gateway;
@@ -184,8 +184,12 @@ impl Visit {
         let Some(caller) = self.caller else { return };
         // Shared caches keep responses to a cookie or a certificate, and a browser's cache would answer after the right has ended.
         let is_uncached = || response.headers().get(CACHE_CONTROL).is_some_and(|value| value.as_bytes().starts_with(b"no-store"));
-        if matches!(*method, Method::GET | Method::HEAD) && !is_uncached() {
-            response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
+        if matches!(*method, Method::GET | Method::HEAD) {
+            if !is_uncached() {
+                response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
+            }
+            // Without TLS, browsers send no `Sec-Fetch-Site`. An `object` on a page of the same site would then tell 200 from 404.
+            response.headers_mut().insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
         }
         if method != Method::HEAD && response.status() != StatusCode::TOO_MANY_REQUESTS {
             metered::count_response(response.body_mut(), caller, self.in_flight);

@@ -60,10 +60,9 @@ pub(super) fn apply(document: &mut OpenApi) {
         .content(PROBLEM_JSON, ContentBuilder::new().schema(Some(Ref::from_schema_name("Problem"))).build())
         .build();
     document.components.get_or_insert_with(Components::default).responses.insert("Problem".to_owned(), RefOr::T(problem));
-    for (name, scheme) in [("bearer", HttpAuthScheme::Bearer), ("basic", HttpAuthScheme::Basic)] {
-        document.components.get_or_insert_default().add_security_scheme(name, SecurityScheme::Http(Http::new(scheme)));
-        document.security.get_or_insert_default().push(SecurityRequirement::new(name, [""; 0]));
-    }
+    // `Basic` is left out: a generated client that has one credential would send it by both schemes, and the last one wins.
+    document.components.get_or_insert_default().add_security_scheme("bearer", SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)));
+    document.security = Some(vec![SecurityRequirement::new("bearer", [""; 0])]);
     for operation in document.paths.paths.values_mut().flat_map(operations) {
         operation.responses.responses.insert("default".to_owned(), RefOr::Ref(Ref::from_response_name("Problem")));
         declare_headers(operation);

@@ -210,13 +210,11 @@ impl Arriving {
                 Err(_) => return Err(ApiError::new(ErrorCode::RequestTimeout, "the body came too slowly").closing()),
                 Ok(None) => return Ok(None),
                 Ok(Some(Err(error))) => {
-                    let cut = |_| ApiError::malformed_body("the body ended before its stated length, or its framing is wrong");
                     // The body also fails when its caller's credential ends.
-                    return Err(error
-                        .into_inner()
-                        .downcast::<tidegate_cluster::Error>()
-                        .map_or_else(cut, |error| (*error).into())
-                        .closing());
+                    let mut causes = std::iter::successors(std::error::Error::source(&error), |error| error.source());
+                    let ended = causes.find_map(|cause| cause.downcast_ref::<tidegate_cluster::Error>()).cloned().map(ApiError::from);
+                    let cut = || ApiError::malformed_body("the body ended before its stated length, or its framing is wrong");
+                    return Err(ended.unwrap_or_else(cut).closing());
                 }
                 Ok(Some(Ok(frame))) => frame,
             };

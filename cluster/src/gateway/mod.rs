@@ -75,8 +75,8 @@ const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 /// All operations of a node, on behalf of one caller. Cheap to clone.
 ///
-/// Operations on topics, groups, the cluster and accounts check the caller's rights, and can fail with [`Error::Access`]. Lists leave out what
-/// the caller may not describe. Functions that return no `Result` check nothing.
+/// Operations on topics, groups, the cluster and accounts check the caller's rights, and can fail with [`Error::Access`]. Lists leave out
+/// what the caller may not describe. Functions that return no `Result` check nothing.
 #[derive(Debug, Clone)]
 pub struct Gateway {
     broker: Broker,

@@ -145,11 +145,13 @@ proptest! {
         for change in &changes {
             let Ok((next, keys)) = accounts.apply(change) else { continue };
             accounts = next;
-            stored.extend(keys.into_iter().map(|key| (key.clone(), accounts.record(&key).map(|record| serde_json::to_vec(&record).unwrap()))));
+            let encode = |key: &[u8]| accounts.record(key).map(|record| serde_json::to_vec(&record).unwrap());
+            stored.extend(keys.iter().map(|key| (key.clone(), encode(key))));
             let mut restored = Accounts::default();
             stored.values().flatten().for_each(|bytes| restored.restore(serde_json::from_slice(bytes).unwrap()));
             prop_assert_eq!(&restored, &accounts);
-            prop_assert_eq!(BTreeSet::from_iter(accounts.keys()), stored.iter().filter(|it| it.1.is_some()).map(|it| it.0.clone()).collect());
+            let present = stored.iter().filter(|(_, record)| record.is_some()).map(|(key, _)| key.clone());
+            prop_assert_eq!(BTreeSet::from_iter(accounts.keys()), present.collect());
             prop_assert!(accounts.tokens(None, None).filter_map(|token| token.parent).all(|parent| accounts.token(parent).is_some()));
         }
     }
@@ -172,12 +174,19 @@ fn tokens_are_bounded() {
 /// The stored form of changes and records does not change.
 #[test]
 fn accounts_keep_their_bytes() {
-    let acl = r#"{"principal":"User:a","resource_type":"topic","pattern_type":"prefixed","name":"t","operation":"alter_configs","permission":"deny","host":"::1"}"#;
+    let acl = concat!(
+        r#"{"principal":"User:a","resource_type":"topic","pattern_type":"prefixed","name":"t","#,
+        r#""operation":"alter_configs","permission":"deny","host":"::1"}"#
+    );
     let (hash, salt) = (format!("{:?}", [1; 32]).replace(' ', ""), format!("{:?}", [2; 16]).replace(' ', ""));
     let password = format!(r#"{{"salt":{salt},"iterations":4096,"stored_key":{hash},"server_key":{hash}}}"#);
-    let token = format!(
-        r#"{{"hash":{hash},"kind":{{"ticket":{{"path":"/","redeem_by":3}}}},"principal":"User:a","groups":["Group:g"],"name":"n","parent":7,"password":{salt},"created_at":1,"expires_at":2,"scope":{{"actions":["read"],"topics":[{{"name":"t"}}],"groups":[{{"prefix":"g"}}],"cluster":true}},"rate":{{"requests_per_second":1,"bytes_in_per_second":2,"bytes_out_per_second":3,"in_flight":4}},"can_mint":false}}"#
-    );
+    let token = [
+        &format!(r#"{{"hash":{hash},"kind":{{"ticket":{{"path":"/","redeem_by":3}}}},"principal":"User:a","groups":["Group:g"],"#),
+        &format!(r#""name":"n","parent":7,"password":{salt},"created_at":1,"expires_at":2,"#),
+        r#""scope":{"actions":["read"],"topics":[{"name":"t"}],"groups":[{"prefix":"g"}],"cluster":true},"#,
+        r#""rate":{"requests_per_second":1,"bytes_in_per_second":2,"bytes_out_per_second":3,"in_flight":4},"can_mint":false}"#,
+    ]
+    .concat();
     for json in [
         format!(r#"{{"put_user":{{"principal":"User:a","groups":["Group:g"],"password":{password},"now":5}}}}"#),
         r#"{"delete_user":"User:a"}"#.to_owned(),
@@ -213,7 +222,7 @@ fn passwords_are_stored_as_in_scram() {
     assert!(password.matches("pencil") && !password.matches("pencils"));
 }
 
-/// Ten guesses pass at once, and then one in six seconds, whether or not they are ever checked. Meanwhile the right password is refused too.
+/// Ten guesses pass at once, and then one in six seconds, even if they are never checked. Meanwhile the right password is refused too.
 #[test]
 fn failures_are_forgotten_slowly() {
     let (checks, now) = (PasswordChecks::default(), Duration::from_secs(100));

@@ -242,7 +242,7 @@ fn all_errors_at_once() {
         ("--set", "node.id", "x"),
         ("--set", "nope", "1"),
         ("--set", "log.dirs", "a,b"),
-        ("--listen", "listeners", "0.0.0.0:1"),
+        ("--listen", "listeners", "nowhere"),
     ])
     .unwrap_err();
     assert_eq!(error.problems.len(), 4, "{error}");

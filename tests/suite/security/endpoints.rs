@@ -165,7 +165,7 @@ impl Table {
 /// A response without what differs between two requests anyway.
 fn comparable(answer: &Answer) -> String {
     let (mut body, names) = (answer.json(), Vec::from_iter(answer.headers.iter().map(|(name, _)| name)));
-    body["request_id"] = NULL;
+    (body["request_id"], body["instance"]) = (NULL, NULL);
     format!("{} {names:?} {body}", answer.status).replace("-none", "")
 }
 
