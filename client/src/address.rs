@@ -6,7 +6,7 @@ use reqwest::Url;
 use crate::error::Error;
 
 /// Characters that are escaped in a path segment: all but the unreserved ones of RFC 3986.
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+pub(crate) const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
 
 /// Parses a server's address: `http://` or `https://` with host, port and an optional path prefix, or `host:port`.
 pub(crate) fn parse_server(address: &str) -> Result<Url, Error> {

@@ -5,8 +5,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use reqwest::Method;
 use reqwest::header::{CONTENT_TYPE, HeaderMap, HeaderValue};
-use serde::Serialize;
 use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 use tidegate_types::BatchHeader;
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 
@@ -14,6 +14,9 @@ use crate::error::Error;
 
 /// The limit for responses without records. The description of a topic with 10,000 partitions has 3 MiB.
 pub(crate) const ANSWER_BYTES: usize = 16 << 20;
+
+/// Items in one page of a listing: the server's maximum.
+pub(crate) const PAGE_ITEMS: u32 = 1000;
 
 /// The largest accepted response. It depends on what the request asks for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -36,8 +39,7 @@ impl ResponseLimit {
     }
 }
 
-/// A request without its server.
-#[derive(Debug)]
+/// A request without its server. It has no debug output, because its headers and body can have a password.
 pub(crate) struct Call {
     pub(crate) method: Method,
     /// `v1`; `None` for paths outside the versioned API.
@@ -108,6 +110,13 @@ impl Call {
         let path = self.version.into_iter().chain(self.path.iter().map(String::as_str)).collect::<Vec<_>>().join("/");
         format!("{} /{path}", self.method)
     }
+}
+
+/// A page of a listing.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Page<T> {
+    pub(crate) items: Vec<T>,
+    pub(crate) next_page_token: Option<String>,
 }
 
 /// A complete response with a 2xx status.

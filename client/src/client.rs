@@ -1,21 +1,27 @@
-//! The client: its servers, the headers of its requests and its time limit. Calls are in the modules of their subjects.
+//! The client: its servers, the credentials and headers of its requests, and its time limit. Calls are in the modules of their subjects.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use reqwest::Url;
 use reqwest::header::HeaderMap;
+use serde::de::DeserializeOwned;
 
 use crate::address::{is_encrypted, parse_server};
-use crate::call::{Answer, Call};
+use crate::call::{Answer, Call, Page};
 use crate::error::Error;
 use crate::headers::RequestHeaders;
+use crate::password;
 use crate::routing::Router;
+use crate::secret::Secret;
 use crate::tls;
+use crate::token_source::TokenSource;
 use crate::transport::Transport;
 
 /// The default time limit of a call. A long poll takes at most 55 s.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(130);
+/// The default lifetime of the tokens that a password is exchanged for.
+const TOKEN_LIFETIME_DEFAULT: Duration = Duration::from_secs(600);
 
 /// A client of one or more servers of a cluster. Clones share their connections.
 #[derive(Debug, Clone)]
@@ -28,9 +34,18 @@ pub struct Client {
 pub struct ClientBuilder {
     servers: Vec<String>,
     headers: RequestHeaders,
-    authorities: Option<Vec<u8>>,
+    certificates: tls::Certificates,
+    tokens: Option<Tokens>,
+    token_lifetime: Duration,
     timeout: Duration,
     rack: Option<String>,
+}
+
+/// Where tokens come from.
+#[derive(Debug, Clone)]
+enum Tokens {
+    Source(TokenSource),
+    Password { user: String, password: Secret },
 }
 
 /// How to reach the first server of a client, for programs that open connections of their own.
@@ -38,7 +53,7 @@ pub struct ClientBuilder {
 pub struct Endpoint {
     /// The server's address. Its path is the prefix of all paths.
     pub url: Url,
-    /// The headers of all requests.
+    /// The headers of all requests, without the token of a source.
     pub headers: HeaderMap,
     /// The configuration of TLS, with HTTP/1.1 as its only protocol; `None` for `http://`.
     pub tls: Option<Arc<rustls::ClientConfig>>,
@@ -52,7 +67,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the headers of all requests, such as a token for a proxy.
+    /// Sets the headers of all requests, such as an API key.
     ///
     /// They are sent to the named servers, and to the other nodes of their cluster. The client follows no redirects.
     #[must_use]
@@ -65,7 +80,40 @@ impl ClientBuilder {
     /// certificate is accepted, too.
     #[must_use]
     pub fn authorities(mut self, pem: impl Into<Vec<u8>>) -> Self {
-        self.authorities = Some(pem.into());
+        self.certificates.authorities = Some(pem.into());
+        self
+    }
+
+    /// Sets the certificate that the client shows to `https://` servers: its chain and its private key, in PEM format.
+    ///
+    /// If a server refuses it, calls fail with the problem [`tls::CLIENT_CERTIFICATE_REFUSED`].
+    #[must_use]
+    pub fn certificate(mut self, chain: impl Into<Vec<u8>>, key: impl AsRef<[u8]>) -> Self {
+        self.certificates.own = Some((chain.into(), String::from_utf8_lossy(key.as_ref()).into_owned().into()));
+        self
+    }
+
+    /// Sets the source of the tokens of all requests and sockets. It replaces a password and a header `Authorization`.
+    ///
+    /// The client asks for a new token before the old one ends. After a 401 it asks, too, and repeats the call once.
+    #[must_use]
+    pub fn token_source(mut self, source: TokenSource) -> Self {
+        self.tokens = Some(Tokens::Source(source));
+        self
+    }
+
+    /// Sets a user's name and password. The client exchanges them for tokens, which it uses like those of a
+    /// [source](ClientBuilder::token_source).
+    #[must_use]
+    pub fn password(mut self, user: &str, password: impl Into<Secret>) -> Self {
+        self.tokens = Some(Tokens::Password { user: user.to_owned(), password: password.into() });
+        self
+    }
+
+    /// Sets the lifetime of the tokens for a [password](ClientBuilder::password) (10 minutes).
+    #[must_use]
+    pub const fn token_lifetime(mut self, lifetime: Duration) -> Self {
+        self.token_lifetime = lifetime;
         self
     }
 
@@ -86,10 +134,16 @@ impl ClientBuilder {
     /// Returns the client. No request is sent yet.
     ///
     /// # Errors
-    /// [`Error::Address`] if an address is not an `http://` or `https://` URL, [`Error::Input`] if the authorities are invalid.
+    /// [`Error::Address`] if an address is not an `http://` or `https://` URL, [`Error::Input`] if a certificate, the key or the user's
+    /// name is invalid.
     pub fn build(self) -> Result<Client, Error> {
-        let transport = Transport::new(&self.servers, &self.headers, self.authorities.as_deref(), self.timeout)?;
-        Ok(Client { router: Arc::new(Router::new(transport, self.rack)) })
+        let transport = Transport::new(&self.servers, &self.headers, &self.certificates, self.timeout)?;
+        let tokens = match self.tokens {
+            None => None,
+            Some(Tokens::Source(source)) => Some(source),
+            Some(Tokens::Password { user, password }) => Some(password::source(transport.clone(), &user, &password, self.token_lifetime)?),
+        };
+        Ok(Client { router: Arc::new(Router::new(transport.with_tokens(tokens), self.rack)) })
     }
 
     /// Returns what a connection to the first server needs.
@@ -98,7 +152,7 @@ impl ClientBuilder {
     /// As [`ClientBuilder::build`].
     pub fn endpoint(&self) -> Result<Endpoint, Error> {
         let url = parse_server(self.servers.first().map_or("", String::as_str))?;
-        let tls = if is_encrypted(&url) { Some(Arc::new(tls::config(true, self.authorities.as_deref())?)) } else { None };
+        let tls = if is_encrypted(&url) { Some(Arc::new(tls::config(true, &self.certificates)?)) } else { None };
         Ok(Endpoint { url, headers: self.headers.map().clone(), tls })
     }
 }
@@ -112,12 +166,14 @@ impl Client {
         Self::builder(server).build()
     }
 
-    /// Returns a builder, which can add servers and headers, and set the time limit.
+    /// Returns a builder, which can add servers, credentials and headers, and set the time limit.
     pub fn builder(server: &str) -> ClientBuilder {
         ClientBuilder {
             servers: vec![server.to_owned()],
             headers: RequestHeaders::default(),
-            authorities: None,
+            certificates: tls::Certificates::default(),
+            tokens: None,
+            token_lifetime: TOKEN_LIFETIME_DEFAULT,
             timeout: TIMEOUT_DEFAULT,
             rack: None,
         }
@@ -126,6 +182,19 @@ impl Client {
     /// Sends `call` to any server and reads the whole response.
     pub(crate) async fn send(&self, call: &Call) -> Result<Answer, Error> {
         self.router.transport().send(call).await
+    }
+
+    /// Returns the items of all pages of a listing. `call` returns the request for the first page.
+    pub(crate) async fn pages<T: DeserializeOwned>(&self, call: impl Fn() -> Call) -> Result<Vec<T>, Error> {
+        let (mut items, mut token) = (Vec::new(), None);
+        loop {
+            let page: Page<T> = self.send(&call().query_if("page_token", token.as_ref())).await?.json()?;
+            items.extend(page.items);
+            match page.next_page_token {
+                Some(next) if token.as_ref() != Some(&next) => token = Some(next),
+                _ => return Ok(items),
+            }
+        }
     }
 
     pub(crate) fn router(&self) -> &Router {

@@ -1,8 +1,15 @@
 //! Errors of calls. Each says whether the call can be repeated and whether it may have had side effects.
 
+use std::time::Duration;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use tidegate_types::{ErrorCode, SideEffects};
+
+/// The field of a problem with status 429 into which the client copies `Retry-After`, in seconds.
+pub(crate) const RETRY_AFTER_FIELD: &str = "retry_after";
+/// A longer `Retry-After` is cut to this time.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60);
 
 /// A server's error response (`application/problem+json`).
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -38,6 +45,20 @@ impl Problem {
         ErrorCode::ALL.iter().copied().find(|code| code.as_str() == self.code)
     }
 
+    /// A permanent problem without side effects, which the client has found itself.
+    pub(crate) fn local(code: &str, title: &str, detail: String) -> Self {
+        Self {
+            status: None,
+            code: code.to_owned(),
+            title: title.to_owned(),
+            detail,
+            request_id: None,
+            retryable: false,
+            side_effects: SideEffects::None.as_str().to_owned(),
+            extras: Map::new(),
+        }
+    }
+
     /// The code for a response without a problem object.
     pub(crate) const FOREIGN: &str = "foreign-answer";
 
@@ -63,7 +84,7 @@ impl Problem {
 }
 
 /// The error of a call.
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Clone, thiserror::Error)]
 pub enum Error {
     /// The server's address is invalid.
     #[error("'{address}' is not a server's address: {reason}")]
@@ -94,7 +115,7 @@ pub enum Error {
     },
     /// There was no complete response in time.
     #[error("no answer within {} ms", .0.as_millis())]
-    Timeout(std::time::Duration),
+    Timeout(Duration),
     /// The connection broke before the response was complete.
     #[error("the connection broke before the answer was whole: {0}")]
     Broken(String),
@@ -138,16 +159,8 @@ impl Error {
             Self::Broken(_) => ("connection-broken", "Connection broken"),
             Self::Answer { .. } => ("unexpected-answer", "Unexpected answer"),
         };
-        Problem {
-            status: None,
-            code: code.to_owned(),
-            title: title.to_owned(),
-            detail: self.to_string(),
-            request_id: None,
-            retryable: self.is_retryable(),
-            side_effects: self.side_effects().as_str().to_owned(),
-            extras: Map::new(),
-        }
+        let side_effects = self.side_effects().as_str().to_owned();
+        Problem { retryable: self.is_retryable(), side_effects, ..Problem::local(code, title, self.to_string()) }
     }
 
     /// Whether the same call may succeed later.
@@ -164,6 +177,18 @@ impl Error {
         let is_gateways =
             |problem: &Problem| problem.code == Problem::FOREIGN && matches!(problem.status, Some(408 | 429 | 502 | 503 | 504));
         self.is_retryable() || self.problem().is_some_and(is_gateways)
+    }
+
+    /// The least time before the call is repeated: the `Retry-After` of a response with status 429, at most 60 s. Zero for other errors.
+    pub fn retry_after(&self) -> Duration {
+        let seconds = self.problem().and_then(|problem| problem.extras.get(RETRY_AFTER_FIELD)?.as_u64());
+        Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX)
+    }
+
+    /// Whether the credential was refused and nothing was done. A proxy that answers with 401 has not passed the request on.
+    pub(crate) fn is_unauthenticated(&self) -> bool {
+        let is_harmless = |problem: &Problem| problem.code == Problem::FOREIGN || self.side_effects() == SideEffects::None;
+        self.problem().is_some_and(|problem| problem.status == Some(401) && is_harmless(problem))
     }
 
     /// Whether the call may have had side effects. `None` is certain: the server says so, or nothing was sent.
@@ -197,7 +222,7 @@ mod tests {
     #[test]
     fn unknown_outcomes() {
         let foreign = Problem::foreign(502, None);
-        for error in [Error::Timeout(std::time::Duration::ZERO), Error::Broken(String::new()), Error::Problem(Box::new(foreign))] {
+        for error in [Error::Timeout(Duration::ZERO), Error::Broken(String::new()), Error::Problem(Box::new(foreign))] {
             assert_eq!(error.side_effects(), SideEffects::Possible, "{error}");
         }
         let refused = Error::Connect { addresses: String::new(), reason: String::new() };

@@ -1,5 +1,7 @@
 //! Headers that a client sends with each request, such as a token for a proxy.
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use reqwest::header::{AUTHORIZATION, HeaderMap, HeaderName, HeaderValue};
 
 use crate::error::Error;
@@ -49,15 +51,30 @@ impl RequestHeaders {
     /// # Errors
     /// [`Error::Input`] if the token is empty or has characters other than visible ASCII. It does not contain the token.
     pub fn set_token(&mut self, token: &str) -> Result<(), Error> {
-        if token.is_empty() || !token.bytes().all(|byte| byte.is_ascii_graphic()) {
-            return Err(Error::Input("a token has one or more visible ASCII characters, without spaces".to_owned()));
-        }
-        self.set(AUTHORIZATION.as_str(), &format!("Bearer {token}"))
+        self.0.insert(AUTHORIZATION, bearer(token)?);
+        Ok(())
     }
 
     pub(crate) const fn map(&self) -> &HeaderMap {
         &self.0
     }
+}
+
+/// The value of `Authorization` for a token.
+pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
+    let is_valid = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
+    let value = HeaderValue::from_str(&format!("Bearer {token}")).ok().filter(|_| is_valid);
+    let mut value = value.ok_or_else(|| Error::Input("a token has one or more visible ASCII characters, without spaces".to_owned()))?;
+    value.set_sensitive(true);
+    Ok(value)
+}
+
+/// The value of `Authorization` for a password.
+pub(crate) fn basic(user: &str, password: &str) -> Result<String, Error> {
+    if user.contains(':') {
+        return Err(Error::Input("a user's name has no ':'".to_owned()));
+    }
+    Ok(format!("Basic {}", STANDARD.encode(format!("{user}:{password}"))))
 }
 
 #[cfg(test)]

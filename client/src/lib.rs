@@ -1,8 +1,8 @@
 //! The Rust client of Tidegate's HTTP API.
 //!
 //! Values keep their exact bytes. An error says whether the call may have had side effects. A
-//! [`Client`] never repeats a call: it tries the next server only if no connection could be made. A [`Producer`] repeats requests, and
-//! writes each record once.
+//! [`Client`] tries the next server only if no connection could be made, and repeats a call only with a new token after a 401. A
+//! [`Producer`] repeats requests, and writes each record once.
 //!
 //! ```no_run
 //! use tidegate_client::{Client, Fetch, NewRecord, NewTopic, ProduceOptions};
@@ -41,7 +41,9 @@
 //! |---|---|
 //! | [`client`] | the client and its builder |
 //! | `transport`, `call`, `address` | connections; one request and its response; URLs |
-//! | [`headers`], [`tls`] | headers of all requests; the certificates that are accepted |
+//! | [`headers`], [`tls`] | headers of all requests; certificates |
+//! | [`token_source`], `password`, [`oauth`] | tokens that are replaced before they end, and where they come from |
+//! | [`security`], [`secret`] | calls about tokens, users, ACLs and quotas; texts that logs do not show |
 //! | `routing` | the leaders of partitions |
 //! | [`error`] | errors and problem objects |
 //! | [`record`] | records and their values |
@@ -55,7 +57,7 @@
 //! | [`partitioner`] | the partition of records that do not name one |
 //! | [`consumer`] | reading partitions in order, with prefetch |
 //! | [`group_consumer`], [`group`] | a member of a consumer group; groups from outside |
-//! | [`follower`] | following a topic over a WebSocket |
+//! | [`follower`], `socket` | following a topic; a WebSocket and its token |
 //! | [`serializer`] | typed keys and values |
 
 mod address;
@@ -76,13 +78,19 @@ pub mod headers;
 pub mod identity;
 mod members;
 mod moves;
+pub mod oauth;
 pub mod partitioner;
+mod password;
 pub mod produce;
 pub mod producer;
 pub mod record;
 mod routing;
+pub mod secret;
+pub mod security;
 pub mod serializer;
+mod socket;
 pub mod tls;
+pub mod token_source;
 pub mod topics;
 mod transport;
 
@@ -101,8 +109,11 @@ pub use headers::RequestHeaders;
 pub use identity::{BoundProducer, ProducerIdentity};
 pub use members::{NodeVersions, UpgradePlan};
 pub use moves::{Election, MovePlan, MovingPartition, PlannedMove, Reassignment};
+pub use oauth::OAuthClient;
 pub use partitioner::Partitioner;
 pub use produce::{Acks, AppendedBatches, Lines, ProduceOptions, Produced, ProducedLines, RecordPosition};
 pub use producer::{Delivery, Producer, ProducerBuilder, ProducerConfig, ProducerError, ProducerMetrics};
 pub use record::{Header, NewRecord, Record, Value};
+pub use secret::Secret;
+pub use token_source::{Token, TokenSource};
 pub use topics::{NewTopic, TopicChange};

@@ -40,6 +40,14 @@ struct At<'a> {
 }
 
 impl Client {
+    /// Returns all nodes. Every valid credential may call it.
+    ///
+    /// # Errors
+    /// Errors of any call.
+    pub async fn list_nodes(&self) -> Result<Vec<NodeDescription>, Error> {
+        self.pages(|| Call::new(Method::GET, ["nodes"])).await
+    }
+
     /// Describes a node.
     ///
     /// # Errors

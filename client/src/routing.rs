@@ -1,4 +1,4 @@
-//! Finds the leader of each partition: from the descriptions of the topic and the cluster, which are kept until they prove wrong.
+//! Finds the leader of each partition: from the descriptions of the topic and the nodes, which are kept until they prove wrong.
 //!
 //! ```text
 //!   leader known  ──> the leader's address ──(no connection, not-leader)──> refresh ──> the new leader, or any server
@@ -21,8 +21,8 @@ use tokio::time::Instant as Deadline;
 
 use crate::address::{is_direct, parse_server};
 use crate::backoff::deadline;
-use crate::call::{Answer, Call};
-use crate::description::{ClusterDescription, NodeDescription, TopicDescription};
+use crate::call::{Answer, Call, Page};
+use crate::description::{NodeDescription, TopicDescription};
 use crate::error::Error;
 use crate::transport::Transport;
 
@@ -58,15 +58,15 @@ impl TopicRoute {
         self.leaders.get(partition as usize)?.as_ref()
     }
 
-    fn new(name: &Arc<str>, topic: &TopicDescription, cluster: &ClusterDescription, servers: &[Url], rack: Option<&str>) -> Self {
+    fn new(name: &Arc<str>, topic: &TopicDescription, cluster: &[NodeDescription], servers: &[Url], rack: Option<&str>) -> Self {
         let mut nodes = HashMap::new();
-        if cluster.nodes.len() > 1 {
+        if cluster.len() > 1 {
             // Calls to a node without a usable address go to any server.
             let address = |node: &NodeDescription| parse_server(&node.client_address).ok().filter(|url| is_direct(servers, url));
-            nodes.extend(cluster.nodes.iter().filter_map(|node| Some((node.node_id, address(node)?))));
+            nodes.extend(cluster.iter().filter_map(|node| Some((node.node_id, address(node)?))));
         }
         let leaders = topic.partitions.iter().map(|partition| nodes.get(&partition.leader?).cloned()).collect();
-        let is_near = |id: &&u64| rack.is_some() && cluster.nodes.iter().any(|node| node.node_id == **id && node.rack.as_deref() == rack);
+        let is_near = |id: &&u64| rack.is_some() && cluster.iter().any(|node| node.node_id == **id && node.rack.as_deref() == rack);
         let far = topic.partitions.iter().filter(|partition| partition.leader.iter().all(|leader| !is_near(&leader)));
         let followers = far.filter_map(|of| Some((of.partition, nodes.get(of.in_sync_replicas.iter().find(is_near)?)?.clone()))).collect();
         let limit = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
@@ -156,8 +156,8 @@ impl Router {
         Ok(route)
     }
 
-    /// Asks one server after the other for the descriptions of the topic and the cluster, until one answers.
-    async fn describe_anywhere(&self, topic: &str, end: Deadline) -> Result<(TopicDescription, ClusterDescription), Error> {
+    /// Asks one server after the other for the descriptions of the topic and the nodes, until one answers.
+    async fn describe_anywhere(&self, topic: &str, end: Deadline) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
         let mut others = self.transport.servers().len() - 1;
         loop {
             let timeout = if others > 0 { DESCRIBE_TIMEOUT.min(share(end, others)) } else { Duration::MAX };
@@ -168,14 +168,15 @@ impl Router {
         }
     }
 
-    async fn describe(&self, topic: &str, timeout: Duration) -> Result<(TopicDescription, ClusterDescription), Error> {
+    async fn describe(&self, topic: &str, timeout: Duration) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
         let limited = |call: Call| {
             let limit = self.transport.timeout_of(&call).min(timeout / 2);
             call.within(limit)
         };
         let described = self.transport.send(&limited(Call::new(Method::GET, ["topics", topic]))).await?.json()?;
-        let cluster = self.transport.send(&limited(Call::new(Method::GET, ["cluster"]))).await?.json()?;
-        Ok((described, cluster))
+        // Every valid credential may list the nodes. The cluster's description needs an ACL.
+        let nodes: Page<_> = self.transport.send(&limited(Call::new(Method::GET, ["nodes"]))).await?.json()?;
+        Ok((described, nodes.items))
     }
 
     /// Sends `call` to the partition's leader, or to any server if the leader is not known.
@@ -316,11 +317,8 @@ mod tests {
         serde_json::from_value(topic).unwrap()
     }
 
-    fn cluster(nodes: &[(u64, &str)]) -> ClusterDescription {
-        let nodes: Vec<_> = nodes.iter().map(|(id, address)| json!({"node_id": id, "client_address": address})).collect();
-        let cluster = json!({"cluster_id": "c", "metadata_version": 1, "nodes": nodes, "voters": [1], "offline_partitions": 0,
-            "under_replicated_partitions": 0});
-        serde_json::from_value(cluster).unwrap()
+    fn cluster(nodes: &[(u64, &str)]) -> Vec<NodeDescription> {
+        nodes.iter().map(|(id, address)| serde_json::from_value(json!({"node_id": id, "client_address": address})).unwrap()).collect()
     }
 
     /// Calls go to the leader's address if that is known and the cluster has several nodes.

@@ -1,4 +1,4 @@
-//! TLS: which certificates of servers a client accepts.
+//! TLS: which certificates of servers a client accepts, and the certificate that it shows.
 
 use std::sync::Arc;
 
@@ -6,27 +6,54 @@ use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+use rustls::{AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 use rustls_platform_verifier::BuilderVerifierExt;
 
-use crate::error::Error;
+use crate::error::{Error, Problem};
+use crate::secret::Secret;
 
-/// Returns the configuration of connections with HTTP/1.1. `authorities` has certificates in PEM; without it, the system's authorities are
-/// trusted. They are read only if a server `needs_tls`.
-pub(crate) fn config(needs_tls: bool, authorities: Option<&[u8]>) -> Result<ClientConfig, Error> {
+/// The code of the problem for a server that does not accept the client's certificate, or needs one.
+pub const CLIENT_CERTIFICATE_REFUSED: &str = "client-certificate-refused";
+
+/// The certificates of a client, in PEM format.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Certificates {
+    /// The authorities that are trusted instead of the system's.
+    pub(crate) authorities: Option<Vec<u8>>,
+    /// The client's own chain, and its private key.
+    pub(crate) own: Option<(Vec<u8>, Secret)>,
+}
+
+/// Returns the configuration of connections with HTTP/1.1. The system's authorities are read only if a server `needs_tls`.
+pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<ClientConfig, Error> {
     let refuse = |error: rustls::Error| Error::Input(format!("TLS cannot be set up: {error}"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions().map_err(refuse)?;
-    let builder = match authorities {
+    let builder = match &certificates.authorities {
         Some(pem) => builder.dangerous().with_custom_certificate_verifier(Arc::new(GivenAuthorities::new(pem, provider)?)),
         None if needs_tls => builder.with_platform_verifier().map_err(refuse)?,
         None => builder.with_root_certificates(RootCertStore::empty()),
     };
-    let mut config = builder.with_no_client_auth();
+    let mut config = match &certificates.own {
+        None => builder.with_no_client_auth(),
+        Some((chain, key)) => {
+            let (chain, key) = parse_own(chain, key)?;
+            let mismatch = |error| Error::Input(format!("the client's certificate and key cannot be used together: {error}"));
+            builder.with_client_auth_cert(chain, key).map_err(mismatch)?
+        }
+    };
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
+}
+
+/// The errors do not have the parser's message, which can contain a line of the key.
+fn parse_own(chain: &[u8], key: &Secret) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
+    let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>().ok().filter(|chain| !chain.is_empty());
+    let chain = chain.ok_or_else(|| Error::Input("the client's certificate is not in PEM format".to_owned()))?;
+    let key = PrivateKeyDer::from_pem_slice(key.expose().as_bytes());
+    Ok((chain, key.map_err(|_| Error::Input("the client's key is not an unencrypted private key in PEM format".to_owned()))?))
 }
 
 /// Accepts certificates that a given authority has signed, and the given certificates themselves.
@@ -106,6 +133,9 @@ impl ServerCertVerifier for GivenAuthorities {
 
 /// Returns the error for a connection to `address` that failed, if TLS is the cause.
 pub fn explain(address: &str, error: &(dyn std::error::Error + 'static)) -> Option<Error> {
+    if let Some(refused) = refusal(error) {
+        return Some(refused);
+    }
     let error = find(error)?;
     let address = address.trim_end_matches('/').to_owned();
     Some(match error {
@@ -125,6 +155,25 @@ pub fn explain(address: &str, error: &(dyn std::error::Error + 'static)) -> Opti
         },
         error => Error::Connect { addresses: address, reason: error.to_string() },
     })
+}
+
+/// Returns the error for a server that has refused the client's certificate. With TLS 1.3 the client learns of it after it has sent a
+/// request, which the server has not read.
+pub(crate) fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<Error> {
+    use AlertDescription as Alert;
+    let rustls::Error::AlertReceived(alert) = find(error)? else { return None };
+    let detail = match alert {
+        Alert::CertificateRequired => "the server needs a client certificate".to_owned(),
+        Alert::UnknownCA
+        | Alert::BadCertificate
+        | Alert::CertificateExpired
+        | Alert::CertificateRevoked
+        | Alert::CertificateUnknown
+        | Alert::UnsupportedCertificate
+        | Alert::DecryptError => format!("the server does not accept the client's certificate: {alert:?}"),
+        _ => return None,
+    };
+    Some(Error::Problem(Box::new(Problem::local(CLIENT_CERTIFICATE_REFUSED, "Client certificate refused", detail))))
 }
 
 /// The TLS error among the causes of `error`. An I/O error does not return its content as its source.
@@ -209,7 +258,7 @@ z3nuVPxebHOr11QCIHGuwxcwCZLjRmFtlS1Iey5ytBGxDno+m6fhlOXHmcDf
             (b"-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n", "not valid"),
             (b"-----BEGIN CERTIFICATE-----\nAAAA\n", "not valid"),
         ] {
-            let error = config(true, Some(pem)).unwrap_err();
+            let error = config(true, &Certificates { authorities: Some(pem.to_vec()), own: None }).unwrap_err();
             assert!(error.to_string().contains(help), "{error}");
         }
     }

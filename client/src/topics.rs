@@ -5,13 +5,10 @@ use std::collections::BTreeMap;
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
 
-use crate::call::Call;
+use crate::call::{Call, PAGE_ITEMS};
 use crate::client::Client;
 use crate::description::{ClusterDescription, ConfigEntry, TopicDescription, TopicSummary};
 use crate::error::Error;
-
-/// Topics in one page of a listing: the server's maximum.
-const PAGE: u32 = 1000;
 
 /// The settings of a new topic. Missing ones are the cluster's defaults.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
@@ -36,12 +33,6 @@ pub struct TopicChange {
     /// Configs to set; `None` resets a config to its default.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub config: BTreeMap<String, Option<String>>,
-}
-
-#[derive(Debug, Deserialize)]
-struct Page {
-    items: Vec<TopicSummary>,
-    next_page_token: Option<String>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -81,18 +72,8 @@ impl Client {
     /// # Errors
     /// As any call.
     pub async fn list_topics(&self, prefix: &str) -> Result<Vec<TopicSummary>, Error> {
-        let mut topics = Vec::new();
-        let mut token = None;
-        loop {
-            let call = Call::new(Method::GET, ["topics"]).query("limit", &PAGE);
-            let call = call.query_if("prefix", Some(prefix).filter(|p| !p.is_empty())).query_if("page_token", token.as_ref());
-            let page: Page = self.send(&call).await?.json()?;
-            topics.extend(page.items);
-            match page.next_page_token {
-                Some(next) if token.as_ref() != Some(&next) => token = Some(next),
-                _ => return Ok(topics),
-            }
-        }
+        let prefix = Some(prefix).filter(|prefix| !prefix.is_empty());
+        self.pages(|| Call::new(Method::GET, ["topics"]).query("limit", &PAGE_ITEMS).query_if("prefix", prefix)).await
     }
 
     /// Returns a topic with its partitions and configs.

@@ -2,20 +2,23 @@
 //!
 //! A request is sent once. If no connection can be made, nothing was sent, and the next server is tried. If a server accepts the connection
 //! and fails then, the call fails, and the next call starts with another server.
+//!
+//! One response leads to a second request: after a 401, the call is repeated once if the token source has another token.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use reqwest::header::{CONTENT_TYPE, LOCATION};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use reqwest::{Response, Url};
 
 use crate::address::{self, is_encrypted, is_loopback, parse_server};
 use crate::call::{ANSWER_BYTES, Answer, Call, ResponseLimit};
-use crate::error::{Error, Problem};
+use crate::error::{Error, Problem, RETRY_AFTER_FIELD};
 use crate::headers::RequestHeaders;
-use crate::tls;
+use crate::tls::{self, Certificates};
+use crate::token_source::{Issued, TokenSource};
 
 const METADATA_VERSION: &str = "metadata-version";
 /// How long a metadata version is sent on. The address may later belong to a new cluster, which would not reach it.
@@ -25,49 +28,89 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most memory that is reserved for a response because of its `Content-Length`.
 const RESERVED_BYTES_MAX: usize = 1 << 20;
 
-#[derive(Debug)]
+/// Clones share connections, the current server and the metadata version.
+#[derive(Debug, Clone)]
 pub(crate) struct Transport {
     http: reqwest::Client,
     servers: Vec<Url>,
     /// The index of the server that gets the next call: the last one that answered, or the one behind it if that failed.
-    current: AtomicUsize,
+    current: Arc<AtomicUsize>,
     timeout: Duration,
     /// The highest `Metadata-Version` of a response, and when that has arrived. A node waits for this version before it answers.
-    metadata_version: Mutex<Option<(u64, Instant)>>,
+    metadata_version: Arc<Mutex<Option<(u64, Instant)>>>,
+    tokens: Option<TokenSource>,
+}
+
+/// Returns the settings of an HTTP client for `servers`.
+pub(crate) fn http_builder(servers: &[Url], certificates: &Certificates) -> Result<reqwest::ClientBuilder, Error> {
+    let http = reqwest::Client::builder()
+        .http1_only()
+        .tcp_nodelay(true)
+        .retry(reqwest::retry::never())
+        // A redirect could send headers and records to another server.
+        .redirect(reqwest::redirect::Policy::none())
+        .tls_backend_preconfigured(tls::config(servers.iter().any(is_encrypted), certificates)?)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .user_agent(concat!("tidegate-rust/", env!("CARGO_PKG_VERSION")));
+    Ok(if servers.iter().all(is_loopback) { http.no_proxy() } else { http })
 }
 
 impl Transport {
     /// # Errors
-    /// [`Error::Address`] for an invalid address, [`Error::Input`] for invalid `authorities`.
+    /// [`Error::Address`] for an invalid address, [`Error::Input`] for invalid `certificates`.
     pub(crate) fn new(
         addresses: &[String],
         headers: &RequestHeaders,
-        authorities: Option<&[u8]>,
+        certificates: &Certificates,
         timeout: Duration,
     ) -> Result<Self, Error> {
         let servers = addresses.iter().map(|address| parse_server(address)).collect::<Result<Vec<_>, _>>()?;
-        let tls = tls::config(servers.iter().any(is_encrypted), authorities)?;
-        let mut http = reqwest::Client::builder()
-            .http1_only()
-            .tcp_nodelay(true)
-            .retry(reqwest::retry::never())
-            // A redirect could send headers and records to another server.
-            .redirect(reqwest::redirect::Policy::none())
-            .tls_backend_preconfigured(tls)
-            .default_headers(headers.map().clone())
-            .connect_timeout(CONNECT_TIMEOUT)
-            .timeout(timeout)
-            .user_agent(concat!("tidegate-rust/", env!("CARGO_PKG_VERSION")));
-        if servers.iter().all(is_loopback) {
-            http = http.no_proxy();
-        }
+        let http = http_builder(&servers, certificates)?.default_headers(headers.map().clone()).timeout(timeout);
         let http = http.build().map_err(|error| Error::Input(format!("the HTTP client cannot be created: {}", causes(&error))))?;
-        Ok(Self { http, servers, current: AtomicUsize::new(0), timeout, metadata_version: Mutex::default() })
+        Ok(Self { http, servers, current: Arc::default(), timeout, metadata_version: Arc::default(), tokens: None })
+    }
+
+    /// Sets the source of the tokens of all requests.
+    pub(crate) fn with_tokens(self, tokens: Option<TokenSource>) -> Self {
+        Self { tokens, ..self }
+    }
+
+    pub(crate) const fn tokens(&self) -> Option<&TokenSource> {
+        self.tokens.as_ref()
+    }
+
+    /// Runs `attempt` with the source's token. If that is refused, it runs once more with the next one.
+    async fn with_token<T, F>(&self, call: &Call, attempt: impl Fn(Option<Arc<Issued>>) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let limit = self.timeout_of(call);
+        let mut refused: Option<(Arc<Issued>, Error)> = None;
+        loop {
+            let token = match &self.tokens {
+                Some(source) => Some(source.current_within(limit).await?),
+                None => None,
+            };
+            if let Some((_, error)) = refused.take_if(|(old, _)| token.as_ref().is_some_and(|token| token.secret == old.secret)) {
+                return Err(error);
+            }
+            match (attempt(token.clone()).await, self.tokens.as_ref().zip(token)) {
+                (Err(error), Some((source, token))) if refused.is_none() && error.is_unauthenticated() => {
+                    source.discard(&token);
+                    refused = Some((token, error));
+                }
+                (result, _) => return result,
+            }
+        }
     }
 
     /// Sends `call` and reads the whole response.
     pub(crate) async fn send(&self, call: &Call) -> Result<Answer, Error> {
-        let (index, response) = self.open(call).await?;
+        self.with_token(call, |token| self.send_once(call, token)).await
+    }
+
+    async fn send_once(&self, call: &Call, token: Option<Arc<Issued>>) -> Result<Answer, Error> {
+        let (index, response) = self.open(call, token.as_deref()).await?;
         let answer = match response {
             Ok(response) => self.read(call, response).await,
             Err(error) => Err(error),
@@ -78,9 +121,13 @@ impl Transport {
         answer
     }
 
-    /// Sends a `call` that asks for another protocol, and returns the connection.
-    pub(crate) async fn upgrade(&self, call: &Call) -> Result<reqwest::Upgraded, Error> {
-        let (index, response) = self.open(call).await?;
+    /// Sends a `call` that asks for another protocol, and returns the connection and its token.
+    pub(crate) async fn upgrade(&self, call: &Call) -> Result<(reqwest::Upgraded, Option<Arc<Issued>>), Error> {
+        self.with_token(call, |token| async move { Ok((self.upgrade_once(call, token.as_deref()).await?, token)) }).await
+    }
+
+    async fn upgrade_once(&self, call: &Call, token: Option<&Issued>) -> Result<reqwest::Upgraded, Error> {
+        let (index, response) = self.open(call, token).await?;
         let error = match response {
             Ok(response) if response.status() == 101 => return response.upgrade().await.map_err(|error| self.broken(call, &error)),
             Ok(response) => self.read(call, response).await.map_or_else(|error| error, |answer| answer.unexpected("it is no upgrade")),
@@ -95,15 +142,17 @@ impl Transport {
     /// Sends `call` to `server` only; `None` means any server.
     pub(crate) async fn send_to(&self, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
         let Some(server) = server else { return self.send(call).await };
-        self.send_built(server, self.request(server, call)?.header("route", "direct"), call).await
+        self.with_token(call, |token| self.send_once_to(server, call, true, token)).await
     }
 
     /// Sends `call` to `server` only, which need not lead the partition.
     pub(crate) async fn send_to_follower(&self, server: &Url, call: &Call) -> Result<Answer, Error> {
-        self.send_built(server, self.request(server, call)?, call).await
+        self.with_token(call, |token| self.send_once_to(server, call, false, token)).await
     }
 
-    async fn send_built(&self, server: &Url, request: reqwest::RequestBuilder, call: &Call) -> Result<Answer, Error> {
+    async fn send_once_to(&self, server: &Url, call: &Call, is_direct: bool, token: Option<Arc<Issued>>) -> Result<Answer, Error> {
+        let request = self.request(server, call, token.as_deref())?;
+        let request = if is_direct { request.header("route", "direct") } else { request };
         let answer = match request.send().await {
             Ok(response) => self.read(call, response).await,
             Err(error) if error.is_connect() => Err(tls::explain(server.as_str(), &error)
@@ -161,6 +210,11 @@ impl Transport {
         let location = headers.get(LOCATION).and_then(|value| value.to_str().ok());
         let mut problem = problem.unwrap_or_else(|| Problem::foreign(status, location));
         problem.status.get_or_insert(status);
+        // A 503 always asks for a second. A client that waited that long would find a new leader late.
+        if let Some(seconds) = headers.get(RETRY_AFTER).filter(|_| status == 429).and_then(|value| value.to_str().ok()?.parse::<u64>().ok())
+        {
+            problem.extras.insert(RETRY_AFTER_FIELD.to_owned(), seconds.into());
+        }
         Err(Error::Problem(Box::new(problem)))
     }
 
@@ -186,12 +240,12 @@ impl Transport {
 
     /// Sends `call` to the first server that accepts a connection, starting with the current one. Returns the index of the server and the
     /// start of its response.
-    async fn open(&self, call: &Call) -> Result<(usize, Result<Response, Error>), Error> {
+    async fn open(&self, call: &Call, token: Option<&Issued>) -> Result<(usize, Result<Response, Error>), Error> {
         let servers = &self.servers;
         let first = self.current.load(Ordering::Relaxed);
         let (mut reason, mut certificate) = (String::new(), None);
         for index in (first..first + servers.len()).map(|n| n % servers.len()) {
-            match self.request(&servers[index], call)?.send().await {
+            match self.request(&servers[index], call, token)?.send().await {
                 Ok(response) => {
                     self.current.store(index, Ordering::Relaxed);
                     return Ok((index, Ok(response)));
@@ -211,7 +265,7 @@ impl Transport {
         Err(Error::Connect { addresses, reason })
     }
 
-    fn request(&self, server: &Url, call: &Call) -> Result<reqwest::RequestBuilder, Error> {
+    fn request(&self, server: &Url, call: &Call, token: Option<&Issued>) -> Result<reqwest::RequestBuilder, Error> {
         address::check(&call.path)?;
         let url = address::locate(server, call.version, &call.path);
         let mut request = self.http.request(call.method.clone(), url);
@@ -227,6 +281,9 @@ impl Transport {
         for (name, value) in &call.headers {
             request = request.header(*name, value);
         }
+        if let Some(token) = token {
+            request = request.header(AUTHORIZATION, token.header.clone());
+        }
         if let Some(timeout) = call.timeout {
             request = request.timeout(timeout);
         }
@@ -240,7 +297,11 @@ impl Transport {
     }
 
     fn broken(&self, call: &Call, error: &reqwest::Error) -> Error {
-        if error.is_timeout() { Error::Timeout(self.timeout_of(call)) } else { Error::Broken(causes(error)) }
+        if error.is_timeout() {
+            Error::Timeout(self.timeout_of(call))
+        } else {
+            tls::refusal(error).unwrap_or_else(|| Error::Broken(causes(error)))
+        }
     }
 }
 
@@ -254,7 +315,7 @@ fn is_server_failure(error: &Error) -> bool {
 }
 
 /// The error with all its causes.
-fn causes(error: &dyn std::error::Error) -> String {
+pub(crate) fn causes(error: &dyn std::error::Error) -> String {
     let mut text = error.to_string();
     let mut source = error.source();
     while let Some(cause) = source {
@@ -285,7 +346,7 @@ mod tests {
     async fn no_server_answers() {
         let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let addresses = [format!("http://{closed}"), format!("http://{closed}/2")];
-        let transport = Transport::new(&addresses, &RequestHeaders::default(), None, Duration::from_secs(5)).unwrap();
+        let transport = Transport::new(&addresses, &RequestHeaders::default(), &Certificates::default(), Duration::from_secs(5)).unwrap();
         let error = transport.send(&Call::new(Method::GET, ["topics"])).await.unwrap_err();
         assert!(matches!(&error, Error::Connect { addresses, .. } if addresses.contains("/2")), "{error}");
         assert_eq!(error.side_effects(), tidegate_types::SideEffects::None);

@@ -79,7 +79,7 @@ async fn damaged_responses() {
                 Says::Batches(bytes.clone(), next)
             }
             line if line.contains("/offsets") => offsets(5),
-            line if line.contains("/cluster") => Says::Json(200, cluster(&[])),
+            line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
             _ => Says::Json(200, topic_of(1, 1)),
         })
         .await;
@@ -138,7 +138,7 @@ async fn errors_come_last() {
             line if line.contains("/partitions/1/batches?") => Says::Silence,
             line if line.contains("/partitions/1/offsets") && !*failed => problem(503, "leader-unavailable", true, "none"),
             line if line.contains("/offsets") => offsets(0),
-            line if line.contains("/cluster") => Says::Json(200, cluster(&[])),
+            line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
             _ => Says::Json(200, topic_of(2, 1)),
         }
     };
@@ -175,7 +175,7 @@ async fn shares_of_the_prefetch() {
             Says::Silence
         }
         line if line.contains("/offsets") => offsets(5),
-        line if line.contains("/cluster") => Says::Json(200, cluster(&[])),
+        line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
         _ => Says::Json(200, topic_of(2, 1)),
     })
     .await;

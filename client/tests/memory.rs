@@ -23,7 +23,7 @@ fn resident_bytes() -> usize {
 /// A producer that has the topic's route, and whose node does not answer.
 async fn orphan(buffer_bytes: usize, linger: Duration) -> Producer {
     let fake = Fake::start(|line: &str, _: &[u8]| match line {
-        line if line.contains("/cluster") => Says::Json(200, cluster(&[])),
+        line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
         line if line.starts_with("get ") => Says::Json(200, topic_of(PARTITIONS, 1)),
         _ => Says::End,
     })

@@ -38,7 +38,7 @@ async fn node(id: u64, world: &Arc<Mutex<World>>) -> Fake {
             world.descriptions += 1;
             return Says::Json(200, topic_of(1, world.leader));
         }
-        if line.starts_with("get /v1/cluster ") {
+        if line.starts_with("get /v1/nodes ") {
             return Says::Json(200, cluster(&world.nodes));
         }
         if asks_for_identity(line) {
@@ -122,7 +122,7 @@ async fn retries_repeat_the_same_bytes() {
             return identity(1);
         }
         if !is_write(line) {
-            return Says::Json(200, if line.contains("cluster") { cluster(&[]) } else { topic_of(1, 1) });
+            return Says::Json(200, if line.contains("nodes") { cluster(&[]) } else { topic_of(1, 1) });
         }
         let mut seen = seen.lock().unwrap();
         seen.push(body.to_vec());
@@ -166,7 +166,7 @@ async fn dropping_a_consumer_ends_its_requests() {
                             ending.notify_one();
                             return;
                         }
-                        line if line.contains("/cluster") => cluster(&[]),
+                        line if line.contains("/nodes") => cluster(&[]),
                         _ => topic_of(1, 1),
                     }
                     .to_string();
@@ -193,7 +193,7 @@ async fn writer(answer: impl Fn(usize) -> Says + Send + Sync + 'static) -> (Fake
             return identity(1);
         }
         if !is_write(line) {
-            return Says::Json(200, if line.contains("cluster") { cluster(&[]) } else { topic_of(1, 1) });
+            return Says::Json(200, if line.contains("nodes") { cluster(&[]) } else { topic_of(1, 1) });
         }
         let mut count = count.lock().unwrap();
         *count += 1;
@@ -352,7 +352,7 @@ async fn deleted_topic_blocks_no_other() {
     let fake = Fake::start(move |line: &str, _: &[u8]| {
         let mut looks = seen.lock().unwrap();
         match line {
-            line if line.contains("/cluster") => Says::Json(200, cluster(&[])),
+            line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
             line if asks_for_identity(line) => identity(1),
             line if line.starts_with("post /v1/topics/lost/") => problem(404, "topic-not-found", false, "none"),
             line if line.starts_with("post ") => written(),

@@ -1,41 +1,36 @@
-//! What a node or a proxy before it may want to see: headers of each request. And which certificates a command accepts.
+//! What a node or a proxy before it may want to see: headers of each request. And which certificates a command accepts
+//! and shows.
 //!
-//! Both come from flags, variables or a context. Values of headers are secrets: only their names are shown.
+//! They come from flags, variables or a context. Values of headers are secrets: only their names are shown.
 
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
 use std::path::{Path, PathBuf};
 
-use serde::{Deserialize, Serialize};
-use tidegate_client::{ClientBuilder, RequestHeaders};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use tidegate_client::{ClientBuilder, RequestHeaders, Secret, Token, TokenSource};
 
 use crate::failure::Failure;
 
-/// A longer line or file holds no header, and no certificates of authorities.
+/// A longer line or file holds no header, and no certificates.
 const FILE_BYTES_MAX: u64 = 4 << 20;
 const AUTHORIZATION: &str = "authorization";
 
-/// A text that no output shows.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(transparent)]
-pub(crate) struct Secret(String);
-
-impl std::fmt::Debug for Secret {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("Secret")
-    }
-}
-
-/// Headers of all requests, and a file with certificate authorities.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// Headers of all requests, and files with certificates in PEM format.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Access {
-    /// The authorities that are trusted instead of the system's, in PEM format.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
+    /// The authorities that are trusted instead of the system's.
     pub(crate) ca: Option<PathBuf>,
+    /// The client's certificate.
+    pub(crate) cert: Option<PathBuf>,
+    /// Its private key, unless that is in the same file.
+    pub(crate) cert_key: Option<PathBuf>,
     /// The headers' values by name in lower case.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) headers: BTreeMap<String, Secret>,
+    /// The file that the token in the headers comes from.
+    pub(crate) token_file: Option<PathBuf>,
 }
 
 impl Access {
@@ -51,22 +46,60 @@ impl Access {
             }
         }
         if let Some(text) = token {
-            let lines = lines(text, "--token")?;
-            let [token] = lines.as_slice() else { return Err("--token: there must be one line with a token".to_owned()) };
-            RequestHeaders::default().set_token(token).map_err(|error| format!("--token: {error}"))?;
-            if access.headers.insert(AUTHORIZATION.to_owned(), Secret(format!("Bearer {token}"))).is_some() {
+            if access.has_authorization() {
                 return Err("--token and the header Authorization cannot be used together".to_owned());
             }
+            access = access.with_token(&read_token(text)?);
+            // A pipe can be read only once.
+            access.token_file = text.strip_prefix('@').filter(|path| *path != "-").map(PathBuf::from).filter(|path| path.is_file());
         }
         // A context keeps the path, and commands run in other directories.
         access.ca = ca.map(std::path::absolute).transpose().map_err(|error| format!("--ca: {error}"))?;
         Ok(access)
     }
 
+    /// Adds the values of `--cert` and `--cert-key`.
+    pub(crate) fn with_certificate(self, cert: Option<&Path>, key: Option<&Path>) -> Result<Self, String> {
+        if cert.is_none() && key.is_some() {
+            return Err("--cert-key needs --cert".to_owned());
+        }
+        let absolute = |path: Option<&Path>| path.map(std::path::absolute).transpose().map_err(|error| format!("--cert: {error}"));
+        Ok(Self { cert: absolute(cert)?, cert_key: absolute(key)?, ..self })
+    }
+
+    /// Replaces the header `Authorization` with a token.
+    pub(crate) fn with_token(self, token: &Secret) -> Self {
+        self.with_authorization(Some(format!("Bearer {}", token.expose())))
+    }
+
+    /// Replaces the header `Authorization` with a user's name and password.
+    pub(crate) fn with_password(self, user: &str, password: &Secret) -> Result<Self, Failure> {
+        if user.contains(':') {
+            return Err(Failure::Usage("--user takes a name without ':', such as anna".to_owned()));
+        }
+        Ok(self.with_authorization(Some(format!("Basic {}", STANDARD.encode(format!("{user}:{}", password.expose()))))))
+    }
+
+    /// Replaces the header `Authorization`, or removes it.
+    pub(crate) fn with_authorization(mut self, value: Option<String>) -> Self {
+        self.headers.remove(AUTHORIZATION);
+        self.headers.extend(value.map(|value| (AUTHORIZATION.to_owned(), value.into())));
+        Self { token_file: None, ..self }
+    }
+
+    pub(crate) fn has_authorization(&self) -> bool {
+        self.headers.contains_key(AUTHORIZATION)
+    }
+
+    /// The token in the header `Authorization`.
+    pub(crate) fn token(&self) -> Option<Secret> {
+        self.headers.get(AUTHORIZATION)?.expose().strip_prefix("Bearer ").map(Secret::from)
+    }
+
     fn add_header(&mut self, line: &str) -> Result<(), String> {
         let (name, value) = line.split_once(':').ok_or("--http-header: a header is written as 'Name: value'")?;
         RequestHeaders::default().set(name, value).map_err(|error| format!("--http-header: {error}"))?;
-        self.headers.insert(name.to_ascii_lowercase(), Secret(value.trim().to_owned()));
+        self.headers.insert(name.to_ascii_lowercase(), value.trim().into());
         Ok(())
     }
 
@@ -75,6 +108,12 @@ impl Access {
     pub(crate) fn and(mut self, other: &Self) -> Self {
         self.headers.extend(other.headers.iter().map(|(name, value)| (name.clone(), value.clone())));
         self.ca = other.ca.clone().or(self.ca);
+        if other.cert.is_some() {
+            (self.cert, self.cert_key) = (other.cert.clone(), other.cert_key.clone());
+        }
+        if other.has_authorization() {
+            self.token_file.clone_from(&other.token_file);
+        }
         self
     }
 
@@ -83,20 +122,46 @@ impl Access {
         self.headers.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
     }
 
-    /// Gives headers and authorities to a client.
+    /// Gives headers and certificates to a client. It reads a token's file again if the token is refused, or ends on a socket.
     ///
     /// # Errors
-    /// If the file of authorities cannot be read.
+    /// If a file with certificates cannot be read.
     pub(crate) fn apply(&self, builder: ClientBuilder) -> Result<ClientBuilder, Failure> {
         let mut headers = RequestHeaders::default();
-        self.headers.iter().try_for_each(|(name, Secret(value))| headers.set(name, value))?;
-        let builder = builder.headers(headers);
-        let Some(path) = &self.ca else { return Ok(builder) };
-        let mut pem = Vec::new();
-        let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut pem));
-        read.map_err(|error| Failure::Local(format!("cannot read '{}' with certificate authorities: {error}", path.display())))?;
-        Ok(builder.authorities(pem))
+        self.headers.iter().try_for_each(|(name, value)| headers.set(name, value.expose()))?;
+        let mut builder = builder.headers(headers);
+        if let Some(path) = &self.ca {
+            builder = builder.authorities(read_pem(path, "certificate authorities")?);
+        }
+        if let Some(path) = &self.cert {
+            let chain = read_pem(path, "the client's certificate")?;
+            let key = self.cert_key.as_ref().map(|path| read_pem(path, "the certificate's key")).transpose()?;
+            builder = builder.certificate(chain.clone(), key.unwrap_or(chain));
+        }
+        if let Some((path, first)) = self.token_file.as_ref().zip(self.token()) {
+            let argument = format!("@{}", path.display());
+            builder = builder.token_source(TokenSource::new(move || {
+                // If the file has no token now, the node's refusal of the first one is the error.
+                std::future::ready(Ok(Token { secret: read_token(&argument).unwrap_or_else(|_| first.clone()), expires_in: None }))
+            }));
+        }
+        Ok(builder)
     }
+}
+
+fn read_pem(path: &Path, content: &str) -> Result<Vec<u8>, Failure> {
+    let mut pem = Vec::new();
+    let read = File::open(path).and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut pem));
+    read.map_err(|error| Failure::Local(format!("cannot read '{}' with {content}: {error}", path.display())))?;
+    Ok(pem)
+}
+
+/// Returns the token that a value of `--token` has or names.
+fn read_token(text: &str) -> Result<Secret, String> {
+    let lines = lines(text, "--token")?;
+    let [token] = lines.as_slice() else { return Err("--token: there must be one line with a token".to_owned()) };
+    RequestHeaders::default().set_token(token).map_err(|error| format!("--token: {error}"))?;
+    Ok(token.as_str().into())
 }
 
 /// Returns the text itself, or the lines of the file that it names as `@FILE`. Of standard input (`@-`) only the first line is read:
@@ -128,7 +193,7 @@ mod tests {
         let context = access(&["X-Api-Key: 1", "X-Team: a:b"], Some("t1")).unwrap();
         let both = context.and(&access(&["x-api-key:2"], Some("t2")).unwrap());
         assert_eq!(both.header_names(), "authorization, x-api-key, x-team");
-        let values: Vec<&str> = both.headers.values().map(|secret| secret.0.as_str()).collect();
+        let values: Vec<&str> = both.headers.values().map(Secret::expose).collect();
         assert_eq!(values, ["Bearer t2", "2", "a:b"]);
         assert!(!format!("{both:?}").contains("t2"));
     }
@@ -143,7 +208,9 @@ mod tests {
             format!("@{}", path.display())
         };
         assert_eq!(access(&[&file("A: 1\r\n\nB: 2")], None).unwrap().header_names(), "a, b");
-        assert_eq!(access(&[], Some(&file("abc\n"))), access(&[], Some("abc")));
+        let from_file = access(&[], Some(&file("abc\n"))).unwrap();
+        assert_eq!((from_file.token(), from_file.token_file.is_some()), (Some("abc".into()), true));
+        assert_eq!(from_file.and(&access(&[], Some("other")).unwrap()).token_file, None, "the file's token must not replace a later one");
         assert!(access(&[], Some(&file("a\nb\n"))).is_err() && access(&[], Some(&file(""))).is_err());
     }
 

@@ -8,9 +8,11 @@ use clap::builder::Resettable;
 use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::ArgValueCompleter;
+use tidegate_client::Secret;
 
 use crate::access::Access;
 use crate::output::{Format, Output};
+use crate::security::{acl, login, quota, token, user};
 use crate::session::{GivenAccess, Named, Session, Target};
 use crate::time::parse_positive_duration;
 use crate::{backup, bench, cluster, completion, consume, context, contexts, find, group, manual, node, produce, tail, topic};
@@ -35,7 +37,7 @@ Exit codes:
   130  Ctrl-C";
 
 /// The order of all commands on the help page, those of the binary included.
-const ORDER: [&str; 21] = [
+const ORDER: [&str; 28] = [
     "serve",
     "dev",
     "topic",
@@ -48,6 +50,13 @@ const ORDER: [&str; 21] = [
     "node",
     "config",
     "context",
+    "login",
+    "logout",
+    "whoami",
+    "token",
+    "user",
+    "acl",
+    "quota",
     "doctor",
     "ready",
     "backup",
@@ -83,13 +92,19 @@ struct Common {
     context: Option<String>,
     /// Token to send with each request; @FILE reads it from a file, @- from standard input
     #[arg(long, env = "TIDEGATE_TOKEN", hide_env_values = true, global = true, value_name = "TOKEN")]
-    token: Option<String>,
+    token: Option<Secret>,
     /// HTTP header to send with each request, as 'Name: value', @FILE or @-; can be repeated
     #[arg(long = "http-header", global = true, value_name = "HEADER")]
-    http_headers: Vec<String>,
+    http_headers: Vec<Secret>,
     /// Trust the certificate authorities in this file (PEM), not the system's
     #[arg(long, env = "TIDEGATE_CA", hide_env_values = true, global = true, value_name = "FILE")]
     ca: Option<PathBuf>,
+    /// Client certificate to show to the server (PEM)
+    #[arg(long, env = "TIDEGATE_CERT", hide_env_values = true, global = true, value_name = "FILE")]
+    cert: Option<PathBuf>,
+    /// Private key of --cert, if it is in another file (PEM)
+    #[arg(long, env = "TIDEGATE_CERT_KEY", hide_env_values = true, global = true, value_name = "FILE")]
+    cert_key: Option<PathBuf>,
     /// Output format: table, wide, json, yaml, ndjson or name
     #[arg(short, long, env = "TIDEGATE_OUTPUT", hide_env_values = true, global = true, value_enum, default_value_t = Format::Table,
         hide_default_value = true, hide_possible_values = true, value_name = "FORMAT")]
@@ -144,6 +159,34 @@ pub(crate) enum Command<L: Subcommand> {
         after_help = "Examples:\n  tidegate context add staging http://10.0.0.7:8080\n  tidegate context use staging\n  tidegate topic list --context staging"
     )]
     Context(context::ContextCommand),
+    /// Store a token for the server, so that other commands need no credential
+    Login(login::Arguments),
+    /// Remove the stored token, and revoke it if `login` has created it
+    #[command(
+        after_help = "Examples:\n  tidegate logout\n  tidegate logout --context staging\n\nTokens that were created with a revoked token end, too."
+    )]
+    Logout,
+    /// Show your principal and credential
+    #[command(after_help = "Examples:\n  tidegate whoami\n  tidegate whoami --token @billing.token -o json")]
+    Whoami,
+    /// Create, list and revoke tokens
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate token create --action read --topic orders\n  tidegate token list")]
+    Token(token::TokenCommand),
+    /// Manage users, and their passwords, groups and API keys
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate user create billing\n  tidegate user key billing")]
+    User(user::UserCommand),
+    /// Manage ACLs: who may do what
+    #[command(subcommand)]
+    #[command(
+        after_help = "Examples:\n  tidegate acl grant producer User:shop --topic orders\n  tidegate acl check User:shop write topic:orders"
+    )]
+    Acl(acl::AclCommand),
+    /// Limit the requests and bytes of principals
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate quota set User:shop --requests-per-second 100\n  tidegate quota list")]
+    Quota(quota::QuotaCommand),
     /// Check whether a node accepts requests; exit code 0 if it does, otherwise 1
     #[command(after_help = "Examples:\n  tidegate ready\n  tidegate ready --server http://10.0.0.7:8080 --timeout 2s")]
     Ready,
@@ -220,16 +263,20 @@ fn target(common: &Common, matches: &ArgMatches) -> Result<Target, &'static str>
     }
 }
 
-/// Reads the headers and authorities that flags and variables name. Variables count only for the server that the environment names, if it
+/// Reads the headers and certificates that flags and variables name. Variables count only for the server that the environment names, if it
 /// names one.
 fn given_access(common: &Common, matches: &ArgMatches, target: &Target) -> Result<GivenAccess, String> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
-    let (token, ca) = (common.token.as_deref(), common.ca.as_deref());
-    let (has_token, has_ca, is_foreign) = (by_flag("token"), by_flag("ca"), target.is_foreign_to_environment());
-    Ok(GivenAccess {
-        flags: Access::new(&common.http_headers, token.filter(|_| has_token), ca.filter(|_| has_ca))?,
-        variables: Access::new(&[], token.filter(|_| !has_token && !is_foreign), ca.filter(|_| !has_ca && !is_foreign))?,
-    })
+    let access = |headers: &[String], counts: &dyn Fn(&str) -> bool| {
+        let token = common.token.as_ref().filter(|_| counts("token")).map(Secret::expose);
+        let files = [("ca", &common.ca), ("cert", &common.cert), ("cert_key", &common.cert_key)];
+        let [ca, cert, key] = files.map(|(id, path)| path.as_deref().filter(|_| counts(id)));
+        Access::new(headers, token, ca)?.with_certificate(cert, key)
+    };
+    let headers: Vec<String> = common.http_headers.iter().map(|header| header.expose().to_owned()).collect();
+    // The environment's key belongs to the environment's certificate.
+    let by_variable = |id: &str| !by_flag(id) && !(id == "cert_key" && by_flag("cert")) && !target.is_foreign_to_environment();
+    Ok(GivenAccess { flags: access(&headers, &by_flag)?, variables: access(&[], &by_variable)? })
 }
 
 /// Whether colours are allowed. Each stream is also checked for a terminal.

@@ -1,7 +1,6 @@
 //! `context …`: gives names to servers, so that commands need no addresses.
 
 use clap_complete::ArgValueCompleter;
-use serde::Serialize;
 use serde_json::{Value, json};
 use tidegate_client::Client;
 
@@ -24,7 +23,7 @@ pub(crate) enum ContextCommand {
         #[arg(add = ArgValueCompleter::new(contexts::complete))]
         name: String,
     },
-    /// Add a context or replace it. It also keeps the values of --token, --http-header and --ca. The first one becomes the current context
+    /// Add a context or replace it. It also keeps the values of --token, --http-header, --ca and --cert. The first one becomes the current context
     #[command(
         after_help = "Examples:\n  tidegate context add staging http://10.0.0.7:8080\n  tidegate context add cloud https://events.example.org --token @token.txt"
     )]
@@ -74,7 +73,7 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
             let mut contexts = Contexts::read()?;
             contexts.select(name)?;
             contexts.write()?;
-            report(output, &contexts.entry(name), &format!("the current context is {name}"))
+            output.change(&contexts.entry(name), &format!("the current context is {name}"))
         }
         ContextCommand::Add { name, url, headers, use_it } => {
             let server = match url {
@@ -91,7 +90,7 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
             contexts.write()?;
             let is_current = contexts.current().is_some_and(|(current, _)| current == name);
             let message = format!("context {name} saved{}", if is_current { "; it is the current context" } else { "" });
-            report(output, &contexts.entry(name), &message)
+            output.change(&contexts.entry(name), &message)
         }
         ContextCommand::Rm { names } => {
             let mut contexts = Contexts::read()?;
@@ -100,18 +99,9 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
             contexts.write()?;
             let has_current = contexts.current().is_some() || contexts.iter().next().is_none();
             let hint = if has_current { "" } else { "; there is no current context now: choose one with `tidegate context use`" };
-            report(output, &removed, &format!("removed: {}{hint}", names.join(", ")))
+            output.change(&removed, &format!("removed: {}{hint}", names.join(", ")))
         }
     }
-}
-
-/// Reports a change: `value` to programs, `message` to people.
-fn report(output: &Output, value: &impl Serialize, message: &str) -> Result<(), Failure> {
-    if output.format().is_for_programs() {
-        return output.result(value, |_| String::new());
-    }
-    output.note(message);
-    Ok(())
 }
 
 fn list(output: &Output) -> Result<(), Failure> {

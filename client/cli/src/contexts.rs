@@ -7,7 +7,8 @@
 //! [contexts.staging]
 //! server = "https://events.example.org"
 //! ca = "/etc/ssl/example.pem"
-//! headers = { authorization = "Bearer abc" }
+//! headers = { x-team = "blue" }
+//! login = { token = "tg_…", minted_id = "3f9a1c0e5b7d2a64" }
 //! ```
 
 use std::collections::BTreeMap;
@@ -20,8 +21,9 @@ use std::path::{Path, PathBuf};
 use clap_complete::CompletionCandidate;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+use tidegate_client::Secret;
 
-use crate::access::{Access, Secret};
+use crate::access::Access;
 use crate::completion::candidates;
 use crate::failure::Failure;
 use tidegate_types::suggest::nearest;
@@ -45,8 +47,24 @@ struct Context {
     server: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     ca: Option<PathBuf>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cert: Option<PathBuf>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    cert_key: Option<PathBuf>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     headers: BTreeMap<String, Secret>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    login: Option<Login>,
+}
+
+/// What `login` stores. Its token replaces the header `Authorization`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Login {
+    pub(crate) token: Secret,
+    /// The token's id, if `login` has created the token. Then `logout` revokes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) minted_id: Option<String>,
 }
 
 /// A context's server, and what requests to it carry.
@@ -57,8 +75,19 @@ pub(crate) struct Destination {
 }
 
 impl Context {
+    fn new(server: String, access: Access, login: Option<Login>) -> Self {
+        Self { server, ca: access.ca, cert: access.cert, cert_key: access.cert_key, headers: access.headers, login }
+    }
+
+    /// The access without the login.
+    fn access(&self) -> Access {
+        let Self { ca, cert, cert_key, headers, .. } = self.clone();
+        Access { ca, cert, cert_key, headers, token_file: None }
+    }
+
     fn destination(&self) -> Destination {
-        Destination { server: self.server.clone(), access: Access { ca: self.ca.clone(), headers: self.headers.clone() } }
+        let access = self.login.as_ref().map_or_else(|| self.access(), |login| self.access().with_token(&login.token));
+        Destination { server: self.server.clone(), access }
     }
 }
 
@@ -131,12 +160,18 @@ impl Contexts {
         write_file(&path, &text).map_err(|error| failed(&path, error))
     }
 
-    /// One context as JSON: `name`, `server` and `current`, and if it has them, `ca` and the names of its `headers`.
+    /// One context as JSON: `name`, `server` and `current`, and if it has them, `ca`, `cert`, `logged_in` and the names of its `headers`.
     pub(crate) fn entry(&self, name: &str) -> Value {
         let context = self.contexts.get(name);
         let mut entry = json!({"name": name, "server": context.map(|c| &c.server), "current": self.current.as_deref() == Some(name)});
         if let Some(ca) = context.and_then(|context| context.ca.as_ref()) {
             entry["ca"] = ca.to_string_lossy().into();
+        }
+        if let Some(cert) = context.and_then(|context| context.cert.as_ref()) {
+            entry["cert"] = cert.to_string_lossy().into();
+        }
+        if context.is_some_and(|context| context.login.is_some()) {
+            entry["logged_in"] = true.into();
         }
         if let Some(context) = context.filter(|context| !context.headers.is_empty()) {
             entry["headers"] = context.headers.keys().map(String::as_str).collect();
@@ -169,10 +204,47 @@ impl Contexts {
 
     /// Adds a context or replaces it: a new server must not get the headers of the old one. The first context becomes the current one.
     pub(crate) fn insert(&mut self, name: &str, Destination { server, access }: Destination) {
-        self.contexts.insert(name.to_owned(), Context { server, ca: access.ca, headers: access.headers });
+        self.contexts.insert(name.to_owned(), Context::new(server, access, None));
         if self.contexts.len() == 1 {
             self.current = Some(name.to_owned());
         }
+    }
+
+    /// The name of a context with the URL `server`: the current one, else one with a login, else any.
+    pub(crate) fn name_of(&self, server: &str) -> Option<&str> {
+        let matching = self.contexts.iter().filter(|(_, context)| context.server.trim_end_matches('/') == server.trim_end_matches('/'));
+        let best = matching.min_by_key(|(name, context)| (self.current.as_ref() != Some(name), context.login.is_none()));
+        best.map(|(name, _)| name.as_str())
+    }
+
+    /// The access of the context with the URL `server`, if it has a login.
+    pub(crate) fn login_for(&self, server: &str) -> Option<Access> {
+        let context = self.contexts.get(self.name_of(server)?)?;
+        context.login.is_some().then(|| context.destination().access)
+    }
+
+    /// Adds a context that is named after the host of `server`. Returns its name.
+    pub(crate) fn add_for(&mut self, server: &str) -> String {
+        let after_scheme = server.split_once("://").map_or(server, |(_, after)| after);
+        let host: String = after_scheme.chars().take_while(|c| c.is_ascii_alphanumeric() || ".-_".contains(*c)).take(56).collect();
+        let host = if host.is_empty() { "server" } else { &host };
+        let mut names = std::iter::once(host.to_owned()).chain((2_u32..).map(|number| format!("{host}-{number}")));
+        let name = names.find(|name| !self.contexts.contains_key(name)).unwrap_or_default();
+        self.insert(&name, Destination { server: server.to_owned(), access: Access::default() });
+        name
+    }
+
+    /// Stores a login in a context, with the certificates and the other headers of `flags`.
+    pub(crate) fn log_in(&mut self, name: &str, login: Login, flags: &Access) -> Result<(), Failure> {
+        let context = self.contexts.get(name).ok_or_else(|| self.unknown(name, ""))?;
+        let access = context.access().and(&flags.clone().with_authorization(None));
+        self.contexts.insert(name.to_owned(), Context::new(context.server.clone(), access, Some(login)));
+        Ok(())
+    }
+
+    /// Removes the login of a context, and returns it.
+    pub(crate) fn log_out(&mut self, name: &str) -> Option<Login> {
+        self.contexts.get_mut(name)?.login.take()
     }
 
     /// Removes a context. If it was the current one, there is none afterwards.

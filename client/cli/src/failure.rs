@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tidegate_client::Error;
+use tidegate_client::tls::CLIENT_CERTIFICATE_REFUSED;
 
 use crate::screen::visible;
 use crate::setting::differences;
@@ -82,6 +83,7 @@ impl Failure {
                 Error::Broken(_) if is_foreign(error) => 1,
                 Error::Connect { .. } | Error::Timeout(_) | Error::Broken(_) => 5,
                 Error::Problem(problem) if problem.code == UNKNOWN_CONFIG => 3,
+                Error::Problem(problem) if problem.code == CLIENT_CERTIFICATE_REFUSED => 4,
                 Error::Problem(problem) => match problem.status {
                     Some(404) if ![FOREIGN, UNKNOWN_CALL].contains(&problem.code.as_str()) => 3,
                     Some(401 | 403) => 4,

@@ -17,6 +17,7 @@
 //! Results go to standard output, messages to standard error.
 
 mod access;
+mod advice;
 mod arguments;
 mod backup;
 mod bench;
@@ -38,6 +39,7 @@ mod produce;
 mod ready;
 pub mod record;
 pub mod screen;
+mod security;
 mod session;
 mod setting;
 pub mod signals;
@@ -71,7 +73,7 @@ pub fn run<L: Subcommand>(arguments: impl IntoIterator<Item = OsString>, local: 
     match parse::<L>(&arguments) {
         Ok((_, Command::Help(help))) => print_help::<L>(&arguments, help.commands),
         Ok((session, command)) => finish(execute(&command, &session, local), &session.output),
-        Err(error) => report_usage(&arguments, &with_tip(&arguments, error)),
+        Err(error) => report_usage(&arguments, &without_tokens(with_tip(&arguments, error))),
     }
 }
 
@@ -99,6 +101,13 @@ fn execute<L: Subcommand>(command: &Command<L>, session: &Session, local: fn(&L,
         Command::Partition(command) => partition::run(command, session),
         Command::Node(command) => node::run(command, session),
         Command::Context(command) => context::run(command, session),
+        Command::Login(arguments) => security::login::login(arguments, session),
+        Command::Logout => security::login::logout(session),
+        Command::Whoami => security::login::whoami(session),
+        Command::Token(command) => security::token::run(command, session),
+        Command::User(command) => security::user::run(command, session),
+        Command::Acl(command) => security::acl::run(command, session),
+        Command::Quota(command) => security::quota::run(command, session),
         Command::Ready => ready::run(session),
         Command::Completion(arguments) => completion::script(arguments, &session.output),
         Command::Man(arguments) => manual::run(arguments, program::<L>(), &session.output),
@@ -130,6 +139,19 @@ fn with_tip(arguments: &[OsString], mut error: clap::Error) -> clap::Error {
     let tip = if is_header { Some("--http-header sets a header of all HTTP requests") } else { consume::tip(&words, error.kind()) };
     if let Some(tip) = tip {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.to_owned().into()]));
+    }
+    error
+}
+
+/// Hides a token of a node, or a JWT, that stands in the wrong place. Logs keep error messages.
+fn without_tokens(mut error: clap::Error) -> clap::Error {
+    const TOKEN_BYTES_MIN: usize = 32;
+    let is_token = |text: &str| text.len() >= TOKEN_BYTES_MIN && (text.starts_with("tg_") || text.starts_with("eyJ"));
+    for kind in [ContextKind::InvalidArg, ContextKind::InvalidValue, ContextKind::InvalidSubcommand] {
+        if matches!(error.get(kind), Some(ContextValue::String(text)) if is_token(text)) {
+            error.insert(kind, ContextValue::String("(a token)".to_owned()));
+            error.remove(ContextKind::Suggested);
+        }
     }
     error
 }

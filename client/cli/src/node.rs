@@ -39,7 +39,7 @@ pub(crate) fn run(command: &NodeCommand, session: &Session) -> Result<(), Failur
     session.block_on(async {
         match *command {
             NodeCommand::List => {
-                let nodes = session.watched(session.read_client()?.describe_cluster()).await?.nodes;
+                let nodes = session.watched(session.read_client()?.list_nodes()).await?;
                 output.list(&nodes, |node| node.node_id.to_string(), |look| nodes_table(look, &nodes))
             }
             NodeCommand::Undrain { node } => show(&session.watched(session.client()?.drain_node(node.into(), false)).await?, output),

@@ -125,6 +125,15 @@ impl Output {
         }
     }
 
+    /// Reports a change: `value` to programs, `message` to people.
+    pub(crate) fn change(&self, value: &impl Serialize, message: &str) -> Result<(), Failure> {
+        if self.format.is_for_programs() {
+            return self.value(value);
+        }
+        self.note(message);
+        Ok(())
+    }
+
     /// Writes one object of a stream: a line of JSON, a YAML document, or text.
     pub(crate) fn item(&self, value: &impl Serialize, text: impl FnOnce() -> String) -> Result<(), Failure> {
         match self.format {

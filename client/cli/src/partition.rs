@@ -172,7 +172,7 @@ async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, outpu
 
 async fn show_plan(client: &Client, topics: &[String], nodes: &[u64], raise: Option<u8>, output: &Output) -> Result<(), Failure> {
     let is_chosen = |node: &NodeDescription| if nodes.is_empty() { node.state == "online" } else { nodes.contains(&node.node_id) };
-    let brokers = client.describe_cluster().await?.nodes.into_iter().filter(|node| node.roles.iter().any(|role| role == "broker"));
+    let brokers = client.list_nodes().await?.into_iter().filter(|node| node.roles.iter().any(|role| role == "broker"));
     let racks: plan::Racks = brokers.filter(is_chosen).map(|node| (node.node_id, node.rack)).collect();
     if let Some(unknown) = nodes.iter().find(|node| !racks.contains_key(node)) {
         return Err(Failure::Local(format!("there is no broker {unknown}")));

@@ -5,9 +5,11 @@ use std::future::Future;
 use std::path::Path;
 use std::time::Duration;
 
-use tidegate_client::{Client, ClientBuilder, Error};
+use tidegate_client::tls::CLIENT_CERTIFICATE_REFUSED;
+use tidegate_client::{Client, ClientBuilder, Error, Problem};
 
 use crate::access::Access;
+use crate::advice;
 use crate::contexts::{Contexts, Destination};
 use crate::failure::{Failure, UNKNOWN_CALL, is_foreign};
 use crate::output::{Format, Output};
@@ -21,7 +23,7 @@ const DEFAULT: &str = "default";
 const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// A command that takes longer than this reports what it waits for.
 const SILENCE_MAX: Duration = Duration::from_secs(3);
-/// The time limit for looking up a similar name.
+/// The time limit for looking up a similar name, or the caller, for advice.
 const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A value, and the flag or variable that set it.
@@ -119,10 +121,14 @@ impl Session {
     }
 
     /// The server to call, and what requests to it carry. Flags win over variables, and variables over a context that no flag names.
-    fn destination(&self) -> Result<(Server, Access), Failure> {
+    ///
+    /// A server that is named by its URL gets the login of a context with the same URL.
+    pub(crate) fn destination(&self) -> Result<(Server, Access), Failure> {
         let GivenAccess { flags, variables } = &self.given;
+        // A command with a URL works without the file of contexts, so an invalid file is no error here.
+        let login = |url: &str| Contexts::read().ok().and_then(|contexts| contexts.login_for(url)).unwrap_or_default().and(variables);
         let (url, origin, access) = match &self.target {
-            Target::Server(named) => (named.value.clone(), named.source.to_owned(), variables.clone()),
+            Target::Server(named) => (named.value.clone(), named.source.to_owned(), login(&named.value)),
             Target::Context(named) => {
                 let Destination { server, access } = Contexts::read()?.destination(&named.value, &format!(" ({})", named.source))?;
                 let access = if named.is_flag() { variables.clone().and(&access) } else { access.and(variables) };
@@ -132,10 +138,25 @@ impl Session {
                 Some((name, Destination { server, access })) => {
                     (server, format!("context {name}, which is the current"), access.and(variables))
                 }
-                None => (SERVER_DEFAULT.to_owned(), DEFAULT.to_owned(), variables.clone()),
+                None => (SERVER_DEFAULT.to_owned(), DEFAULT.to_owned(), login(SERVER_DEFAULT)),
             },
         };
         Ok((Server { url, origin }, access.and(flags)))
+    }
+
+    /// The name of the context that has the server to call.
+    pub(crate) fn context_name(&self, contexts: &Contexts) -> Option<String> {
+        let name = match &self.target {
+            Target::Server(named) => contexts.name_of(&named.value),
+            Target::Context(named) => Some(named.value.as_str()),
+            Target::Default => contexts.current().map(|(name, _)| name).or_else(|| contexts.name_of(SERVER_DEFAULT)),
+        };
+        name.map(str::to_owned)
+    }
+
+    /// Whether `TIDEGATE_TOKEN` applies to the server.
+    pub(crate) fn has_token_variable(&self) -> bool {
+        self.given.variables.has_authorization()
     }
 
     /// The server's URL, if a flag or a variable has it.
@@ -163,14 +184,17 @@ impl Session {
         } else {
             variable("TIDEGATE_CONTEXT").map_or(Target::Default, |name| Target::Context(Named::by("TIDEGATE_CONTEXT", name)))
         };
-        let access = |token: Option<String>, ca: Option<String>| {
+        let access = |[token, ca, cert, key]: [Option<String>; 4]| {
             // Standard input belongs to the shell.
             let token = token.filter(|token| token != "@-");
-            Access::new(&[], token.as_deref(), ca.as_deref().map(Path::new)).unwrap_or_default()
+            let [ca, cert, key] = [&ca, &cert, &key].map(|path| path.as_deref().map(Path::new));
+            Access::new(&[], token.as_deref(), ca).and_then(|access| access.with_certificate(cert, key)).unwrap_or_default()
         };
         let own = |name: &str| variable(name).filter(|_| !target.is_foreign_to_environment());
-        let given =
-            GivenAccess { flags: access(value("--token"), value("--ca")), variables: access(own("TIDEGATE_TOKEN"), own("TIDEGATE_CA")) };
+        let given = GivenAccess {
+            flags: access(["--token", "--ca", "--cert", "--cert-key"].map(value)),
+            variables: access(["TIDEGATE_TOKEN", "TIDEGATE_CA", "TIDEGATE_CERT", "TIDEGATE_CERT_KEY"].map(own)),
+        };
         Self::new(Output::new(Format::Name, true, false), target, given, Some(timeout))
     }
 
@@ -194,6 +218,11 @@ impl Session {
             None => builder,
         };
         Ok(builder.build()?)
+    }
+
+    /// Returns a client with another access than the session's. Without `--timeout` its calls end after 10 s.
+    pub(crate) fn client_with(&self, url: &str, access: &Access) -> Result<Client, Failure> {
+        Ok(access.apply(Client::builder(url))?.timeout(self.timeout.unwrap_or(READ_TIMEOUT)).build()?)
     }
 
     /// Returns a builder with the server, headers and authorities.
@@ -246,6 +275,10 @@ impl Session {
     /// Adds advice to an error: what to do, or which server was called and where its address comes from.
     async fn with_advice(&self, failure: Failure) -> Failure {
         let failure = match failure {
+            Failure::Advised(Error::Problem(problem), advice) if problem.code == "forbidden" => {
+                let advice = format!("{advice}\n  {}", self.advice_on_rights(&problem).await);
+                return Failure::Advised(Error::Problem(problem), advice);
+            }
             Failure::Advised(error @ Error::Problem(_), advice) => match self.with_nearest_topic(Failure::Client(error)).await {
                 Failure::Client(error) => return Failure::Advised(error, advice),
                 other => return other,
@@ -264,6 +297,11 @@ impl Session {
             Error::Problem(problem) if is_foreign(error) && matches!(problem.status, Some(401 | 403)) => {
                 format!("a proxy before the node refuses access to {}: --token and --http-header send what it wants", server.url)
             }
+            Error::Problem(problem) if problem.code == "unauthenticated" => advice::unauthenticated(problem, self.credential_source()),
+            Error::Problem(problem) if problem.code == "forbidden" => self.advice_on_rights(problem).await,
+            Error::Problem(problem) if problem.code == CLIENT_CERTIFICATE_REFUSED => {
+                "--cert and --cert-key name a certificate of an authority that the server trusts".to_owned()
+            }
             Error::Timeout(_) => format!("the server is {} ({}); --timeout sets the time limit", server.url, server.origin),
             Error::Problem(problem) if problem.code == UNKNOWN_CALL => match path_of(&server.url) {
                 "" => "the node does not support this request: is it older than this command?".to_owned(),
@@ -278,6 +316,18 @@ impl Session {
             Failure::Client(error) => Failure::Advised(error, advice),
             other => other,
         }
+    }
+
+    /// The flag or variable that has the credential.
+    fn credential_source(&self) -> Option<&'static str> {
+        let is_hidden_by_context = matches!(&self.target, Target::Context(named) if named.is_flag());
+        let variable = (self.has_token_variable() && !is_hidden_by_context).then_some("TIDEGATE_TOKEN");
+        self.given.flags.has_authorization().then_some("--token or --http-header").or(variable)
+    }
+
+    async fn advice_on_rights(&self, problem: &Problem) -> String {
+        let caller = async { self.client_within(Some(SUGGESTION_TIMEOUT)).ok()?.whoami().await.ok() };
+        advice::forbidden(problem, caller.await.as_ref())
     }
 
     /// Adds the nearest existing name to the error `topic-not-found`, if the server lists its topics in time.

@@ -113,7 +113,7 @@ async fn follow(mut follower: Follower, session: &Session, show: &mut Show<'_>) 
                 if !was_retrying {
                     session.output.note(&format!("{error}; trying again"));
                 }
-                tokio::time::sleep(RETRY_AFTER).await;
+                tokio::time::sleep(RETRY_AFTER.max(error.retry_after())).await;
             }
             Err(error) => return Err(error.into()),
         }

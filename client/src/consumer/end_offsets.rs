@@ -74,14 +74,14 @@ pub(super) async fn poll_end_offsets(context: Arc<FetcherContext>, end_offsets: 
     let mut failures = 0;
     loop {
         let start = Instant::now();
-        let mut has_failed = false;
+        let (mut has_failed, mut retry_after) = (false, Duration::ZERO);
         for topic in end_offsets.topics() {
             match context.client.describe_topic(&topic).await {
                 Ok(described) => end_offsets.set(&topic, Some(&described)),
                 // The last known ends stay until the next poll.
                 Err(error) if error.may_pass() => {
                     context.record_retry(&error);
-                    has_failed = true;
+                    (has_failed, retry_after) = (true, retry_after.max(error.retry_after()));
                 }
                 // The fetchers get the error from their own requests.
                 Err(_) => end_offsets.set(&topic, None),
@@ -93,7 +93,7 @@ pub(super) async fn poll_end_offsets(context: Arc<FetcherContext>, end_offsets: 
             0 => PAUSE.max(start.elapsed().saturating_mul(PAUSE_FACTOR)),
             _ => backoff(config.retry_backoff, config.retry_backoff_max, failures - 1, fastrand::f64()),
         };
-        tokio::time::sleep(wait).await;
+        tokio::time::sleep(wait.max(retry_after)).await;
     }
 }
 

@@ -199,7 +199,7 @@ impl Fetcher {
             let wait = backoff(config.retry_backoff, config.retry_backoff_max, self.failures, fastrand::f64());
             self.failures = self.failures.saturating_add(1);
             self.context.record_retry(&error);
-            tokio::time::sleep(wait).await;
+            tokio::time::sleep(wait.max(error.retry_after())).await;
             return;
         }
         let is_out_of_range = error.problem().and_then(|problem| problem.known_code()) == Some(ErrorCode::OffsetOutOfRange);

@@ -177,9 +177,10 @@ impl Consumer {
             let router = self.context.client.router();
             let known = router.known(topic);
             let refreshed = tokio::time::timeout_at(deadline, router.refresh(topic, known.as_ref())).await;
+            let pause = |error: &Error| self.context.config.retry_backoff.max(error.retry_after());
             match refreshed.unwrap_or(Err(Error::Timeout(self.context.config.request_timeout))) {
-                Err(error) if error.may_pass() && crate::backoff::deadline(self.context.config.retry_backoff) < deadline => {
-                    tokio::time::sleep(self.context.config.retry_backoff).await;
+                Err(error) if error.may_pass() && crate::backoff::deadline(pause(&error)) < deadline => {
+                    tokio::time::sleep(pause(&error)).await;
                 }
                 other => return other,
             }

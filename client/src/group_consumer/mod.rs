@@ -327,7 +327,7 @@ impl GroupConsumer {
         loop {
             match self.config.client.send(call).await {
                 Err(error) if error.may_pass() && self.config.retry_timeout.is_none_or(|limit| start.elapsed() < limit) => {
-                    tokio::time::sleep(backoff(RETRY_AFTER, RETRY_AFTER_MAX, failures, fastrand::f64())).await;
+                    tokio::time::sleep(backoff(RETRY_AFTER, RETRY_AFTER_MAX, failures, fastrand::f64()).max(error.retry_after())).await;
                     failures += 1;
                 }
                 result => return result,

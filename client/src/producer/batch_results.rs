@@ -82,6 +82,7 @@ impl Accumulator {
 
     fn retry(&mut self, now: Duration, key: PartitionKey, mut batch: Batch, error: Arc<Error>, side_effects: SideEffects, jitter: f64) {
         self.queues[key.0].back_off(now, &self.config, jitter);
+        self.queues[key.0].hold_until(now.saturating_add(error.retry_after()));
         if side_effects == SideEffects::Possible {
             batch.deliveries.set_side_effects(SideEffects::Possible);
             if !self.config.resend_in_doubt {
@@ -257,7 +258,7 @@ impl Accumulator {
             Err(error) if error.may_pass() => {
                 let wait = backoff(self.config.retry_backoff, self.config.retry_backoff_max, self.producer_id.failures, jitter);
                 self.producer_id.failures = self.producer_id.failures.saturating_add(1);
-                self.producer_id.retry_at = Some(now.saturating_add(wait));
+                self.producer_id.retry_at = Some(now.saturating_add(wait.max(error.retry_after())));
                 self.producer_id.last_error = Some(Arc::new(error));
             }
             Err(error) => {

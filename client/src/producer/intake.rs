@@ -160,7 +160,7 @@ impl Shared {
             Err(error) if error.may_pass() && tokio::time::Instant::now() < deadline => {
                 let pause = backoff(self.config.retry_backoff, self.config.retry_backoff_max, *failures, fastrand::f64());
                 *failures += 1;
-                tokio::time::sleep_until(crate::backoff::deadline(pause).min(deadline)).await;
+                tokio::time::sleep_until(crate::backoff::deadline(pause.max(error.retry_after())).min(deadline)).await;
                 Ok(())
             }
             Err(error) => Err(ProducerError::Unroutable { topic: topic.into(), reason: Arc::new(error) }),

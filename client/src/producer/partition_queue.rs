@@ -184,6 +184,11 @@ impl PartitionQueue {
         }
     }
 
+    /// Delays the next request until `at`, or longer.
+    pub(super) fn hold_until(&mut self, at: Duration) {
+        self.retry_at = self.retry_at.max(Some(at));
+    }
+
     pub(super) fn reset_failures(&mut self) {
         self.failures = 0;
         self.last_error = None;

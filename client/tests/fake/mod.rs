@@ -132,7 +132,7 @@ pub(crate) fn topic_of(partitions: u32, leader: u64) -> Value {
 
 pub(crate) fn cluster(nodes: &[(u64, String)]) -> Value {
     let nodes: Vec<_> = nodes.iter().map(|(id, address)| json!({"node_id": id, "client_address": address})).collect();
-    json!({"cluster_id": "c", "metadata_version": 1, "nodes": nodes, "voters": [1], "offline_partitions": 0, "under_replicated_partitions": 0})
+    json!({"items": nodes})
 }
 
 pub(crate) fn offsets(latest: u64) -> Says {

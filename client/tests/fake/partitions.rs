@@ -54,7 +54,7 @@ impl Partitions {
         }
         match Self::place(line) {
             Some(place) => self.parts[place].write(&Bytes::copy_from_slice(body), &self.refused),
-            None if line.contains("/cluster") => Says::Json(200, cluster(&[])),
+            None if line.contains("/nodes") => Says::Json(200, cluster(&[])),
             None => Says::Json(200, topic_of(u32::try_from(self.parts.len()).unwrap(), 1)),
         }
     }

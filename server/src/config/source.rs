@@ -50,6 +50,8 @@ fn read_file(path: &Path) -> Result<String, ConfigError> {
 /// A test of the commands finds variables that are missing here.
 const OTHER_VARIABLES: &[&str] = &[
     "TIDEGATE_CA",
+    "TIDEGATE_CERT",
+    "TIDEGATE_CERT_KEY",
     "TIDEGATE_COMPLETE",
     "TIDEGATE_CONFIG",
     "TIDEGATE_CONTEXT",

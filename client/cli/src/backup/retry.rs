@@ -65,7 +65,7 @@ impl Attempts<'_> {
         if self.pause < PAUSE_MAX && self.pause * 2 >= PAUSE_MAX {
             self.limit.output.note(&format!("trying again: {error}"));
         }
-        tokio::time::sleep(self.pause).await;
+        tokio::time::sleep(self.pause.max(error.retry_after())).await;
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         Ok(())
     }

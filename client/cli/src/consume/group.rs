@@ -118,7 +118,7 @@ async fn copy(
                     session.output.note(&format!("{error}; trying again"));
                 }
                 failing_since = Some(since);
-                tokio::time::sleep(RETRY_AFTER).await;
+                tokio::time::sleep(RETRY_AFTER.max(error.retry_after())).await;
                 continue;
             }
             Err(error) => return Err(error.into()),

@@ -66,7 +66,7 @@ pub(super) async fn run(client: &Client, arguments: &PlanArguments, output: &Out
             let wanted = create.wanted();
             check_configs(None, &wanted.config.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect())?;
             let live = find(client, create.topic()).await?;
-            let nodes = if live.is_none() { Some(client.describe_cluster().await?.nodes.len()) } else { None };
+            let nodes = if live.is_none() { Some(client.list_nodes().await?.len()) } else { None };
             check_settings(&wanted, live.as_ref(), nodes)?;
             vec![plan::create(create.topic(), &wanted, live.as_ref())]
         }

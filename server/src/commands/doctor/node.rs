@@ -107,6 +107,9 @@ fn version(answer: Result<String, Error>) -> Check {
 async fn cluster(client: &Client) -> Check {
     let cluster = match client.describe_cluster().await {
         Ok(cluster) => cluster,
+        Err(error) if error.problem().is_some_and(|problem| matches!(problem.status, Some(401 | 403))) => {
+            return Check::skipped("cluster", format!("{error}; `tidegate login` stores a credential"));
+        }
         Err(error) => return Check::not_ok(Verdict::Fail, "cluster", error.to_string(), "see the node's log"),
     };
     match problems_of(&cluster) {

@@ -1,0 +1,16 @@
+//! Commands about who may do what.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`login`] | `login`, `logout`, `whoami` |
+//! | [`token`], [`user`], [`acl`], [`quota`] | the commands of these names |
+//! | [`prompt`] | reading a password or a token |
+//! | [`words`] | principals, operations and resources as text |
+
+pub(crate) mod acl;
+pub(crate) mod login;
+mod prompt;
+pub(crate) mod quota;
+pub(crate) mod token;
+pub(crate) mod user;
+mod words;

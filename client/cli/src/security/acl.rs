@@ -1,0 +1,229 @@
+//! `acl …`: lists, changes and checks the rules for who may do what.
+
+use tidegate_client::security::{
+    Acl, AclChange, AclFilter, AclQuestion, AclTemplate, Grant, NamePattern, Operation, PatternType, Permission,
+};
+
+use super::words::{Resource, api_name, operation, principal, resource_text, safe};
+use crate::failure::Failure;
+use crate::output::{CellColor, Field, Look, paint, styled_table};
+use crate::session::Session;
+
+/// The subcommands of `acl`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum AclCommand {
+    /// List ACLs
+    #[command(after_help = "Examples:\n  tidegate acl list\n  tidegate acl list --principal User:anna --resource topic:orders")]
+    List(ListArguments),
+    /// Allow or deny operations. A denial wins over everything that allows
+    #[command(
+        after_help = "Examples:\n  tidegate acl add User:anna read,write topic:orders\n  tidegate acl add Group:ops describe cluster\n  \
+                            tidegate acl add 'User:*' all 'topic:payroll.*' --deny"
+    )]
+    Add(RuleArguments),
+    /// Remove ACLs, which are written as for `acl add`
+    #[command(after_help = "Examples:\n  tidegate acl remove User:anna write topic:orders")]
+    Remove(RuleArguments),
+    /// Add the ACLs that a role needs
+    #[command(after_help = "Examples:\n  tidegate acl grant producer User:shop --topic orders\n  \
+                            tidegate acl grant consumer User:billing --topic orders --group-prefix billing.\n  \
+                            tidegate acl grant operator Group:ops")]
+    Grant(GrantArguments),
+    /// Remove the ACLs of a role, also those that another role of the principal needs
+    #[command(after_help = "Examples:\n  tidegate acl revoke producer User:shop --topic orders")]
+    Revoke(GrantArguments),
+    /// Say whether a principal may do something, and why; exit code 6 if it may not
+    #[command(after_help = "Examples:\n  tidegate acl check User:anna read topic:orders\n  \
+                            tidegate acl check User:sso/ben alter cluster --member-of sso/ops")]
+    Check(CheckArguments),
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ListArguments {
+    /// Only ACLs that name this principal
+    #[arg(long, value_parser = principal)]
+    principal: Option<String>,
+    /// Only ACLs that name this resource: topic:NAME, group:NAME or cluster
+    #[arg(long, value_parser = Resource::parse)]
+    resource: Option<Resource>,
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RuleArguments {
+    /// User:NAME, Group:NAME, or User:* for all
+    #[arg(value_parser = principal)]
+    principal: String,
+    /// With commas: read, write, create, delete, alter, describe, describe_configs, alter_configs or all
+    #[arg(value_parser = operations)]
+    operations: Operations,
+    /// topic:NAME, group:NAME or cluster. A * at the end of the name stands for any rest
+    #[arg(value_parser = Resource::parse)]
+    resource: Resource,
+    /// The ACL denies the operations
+    #[arg(long)]
+    deny: bool,
+    /// The ACL applies only to clients with this IP address
+    #[arg(long, value_name = "ADDRESS", default_value = "*", hide_default_value = true)]
+    host: String,
+}
+
+/// The value of one argument. Clap would take a field of type `Vec` for several arguments.
+type Operations = Vec<Operation>;
+
+fn operations(text: &str) -> Result<Operations, String> {
+    text.split(',').map(operation).collect()
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct GrantArguments {
+    /// producer or browser-tail (need a topic), consumer (needs a topic and a group), or operator
+    #[arg(value_parser = template)]
+    template: AclTemplate,
+    /// User:NAME, Group:NAME, or User:* for all
+    #[arg(value_parser = principal)]
+    principal: String,
+    /// The topic
+    #[arg(long, value_name = "NAME")]
+    topic: Option<String>,
+    /// All topics whose names begin with this text
+    #[arg(long, value_name = "PREFIX", conflicts_with = "topic")]
+    topic_prefix: Option<String>,
+    /// The consumer group
+    #[arg(long, value_name = "NAME")]
+    group: Option<String>,
+    /// All consumer groups whose names begin with this text
+    #[arg(long, value_name = "PREFIX", conflicts_with = "group")]
+    group_prefix: Option<String>,
+    /// The ACLs apply only to clients with this IP address
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<String>,
+}
+
+fn template(text: &str) -> Result<AclTemplate, String> {
+    api_name(text).ok_or_else(|| "a template is producer, consumer, browser-tail or operator".to_owned())
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct CheckArguments {
+    /// User:NAME or Group:NAME
+    #[arg(value_parser = principal)]
+    principal: String,
+    /// read, write, create, delete, alter, describe, describe_configs or alter_configs
+    #[arg(value_parser = operation)]
+    operation: Operation,
+    /// topic:NAME, group:NAME or cluster
+    #[arg(value_parser = Resource::parse)]
+    resource: Resource,
+    /// A group of users that the principal belongs to, as an identity provider says; can be repeated
+    #[arg(long, value_name = "GROUP")]
+    member_of: Vec<String>,
+    /// The client's IP address
+    #[arg(long, value_name = "ADDRESS")]
+    host: Option<String>,
+}
+
+impl RuleArguments {
+    fn acls(&self) -> Vec<Acl> {
+        let acl = |operation: &Operation| Acl {
+            principal: self.principal.clone(),
+            permission: if self.deny { Permission::Deny } else { Permission::Allow },
+            operation: *operation,
+            resource_type: self.resource.kind,
+            pattern_type: self.resource.pattern,
+            name: self.resource.name.clone(),
+            host: self.host.clone(),
+        };
+        self.operations.iter().map(acl).collect()
+    }
+}
+
+impl GrantArguments {
+    fn grants(&self) -> Result<Vec<Grant>, Failure> {
+        let pattern = |name: &Option<String>, prefix: &Option<String>| {
+            name.clone().map(NamePattern::Name).or(prefix.clone().map(NamePattern::Prefix))
+        };
+        let (topic, group) = (pattern(&self.topic, &self.topic_prefix), pattern(&self.group, &self.group_prefix));
+        let (needed, rule) = match self.template {
+            AclTemplate::Producer | AclTemplate::BrowserTail => ((true, false), "needs --topic or --topic-prefix, and takes no group"),
+            AclTemplate::Consumer => ((true, true), "needs --topic or --topic-prefix, and --group or --group-prefix"),
+            AclTemplate::Operator => ((false, false), "takes no topic and no group"),
+        };
+        if (topic.is_some(), group.is_some()) != needed {
+            return Err(Failure::Usage(format!("this template {rule}")));
+        }
+        Ok(vec![Grant { template: self.template, principal: self.principal.clone(), topic, group, host: self.host.clone() }])
+    }
+}
+
+pub(crate) fn run(command: &AclCommand, session: &Session) -> Result<(), Failure> {
+    let nothing = AclChange::default();
+    session.block_on(session.watched(async {
+        match command {
+            AclCommand::List(arguments) => list(arguments, session).await,
+            AclCommand::Add(rule) => alter(&AclChange { add: rule.acls(), ..nothing }, session).await,
+            AclCommand::Remove(rule) => alter(&AclChange { remove: rule.acls(), ..nothing }, session).await,
+            AclCommand::Grant(role) => alter(&AclChange { grant: role.grants()?, ..nothing }, session).await,
+            AclCommand::Revoke(role) => alter(&AclChange { revoke: role.grants()?, ..nothing }, session).await,
+            AclCommand::Check(arguments) => check(arguments, session).await,
+        }
+    }))
+}
+
+async fn list(arguments: &ListArguments, session: &Session) -> Result<(), Failure> {
+    let resource = arguments.resource.as_ref();
+    let filter = AclFilter {
+        principal: arguments.principal.clone(),
+        resource_type: resource.map(|resource| resource.kind),
+        name: resource.and_then(Resource::named),
+    };
+    let mut acls = session.read_client()?.list_acls(&filter).await?;
+    acls.retain(|acl| resource.is_none_or(|resource| resource.pattern == acl.pattern_type));
+    let name =
+        |acl: &Acl| format!("{} {} {} {} {}", safe(&acl.principal), acl.permission, acl.operation, resource_text(acl), safe(&acl.host));
+    session.output.list(&acls, name, |look| table(look, &acls))
+}
+
+async fn alter(change: &AclChange, session: &Session) -> Result<(), Failure> {
+    let changed = session.client()?.alter_acls(change).await?;
+    let is_removal = !change.remove.is_empty() || !change.revoke.is_empty();
+    // A mistyped removal must not look as if it had taken a right away.
+    if is_removal && changed.removed.is_empty() {
+        return Err(Failure::NotFound("there is no such ACL; `tidegate acl list` lists them".to_owned()));
+    }
+    session.output.result(&changed, |look| match (is_removal, changed.added.is_empty()) {
+        (true, _) => format!("removed:\n{}", table(look, &changed.removed)),
+        (false, false) => format!("added:\n{}", table(look, &changed.added)),
+        (false, true) => "nothing was added: the ACLs exist already".to_owned(),
+    })
+}
+
+async fn check(arguments: &CheckArguments, session: &Session) -> Result<(), Failure> {
+    if arguments.resource.pattern == PatternType::Prefixed {
+        return Err(Failure::Usage("a check is about one resource: its name cannot end with *".to_owned()));
+    }
+    let question = AclQuestion {
+        principal: arguments.principal.clone(),
+        groups: arguments.member_of.iter().map(|group| format!("Group:{}", group.strip_prefix("Group:").unwrap_or(group))).collect(),
+        host: arguments.host.clone(),
+        operation: arguments.operation,
+        resource_type: arguments.resource.kind,
+        name: arguments.resource.named(),
+    };
+    let decision = session.read_client()?.check_acl(&question).await?;
+    session.output.result(&decision, |look| {
+        let verdict =
+            if decision.allowed { paint(look.colour, CellColor::Good, "allowed") } else { paint(look.colour, CellColor::Bad, "denied") };
+        let acls = if decision.acls.is_empty() { String::new() } else { table(look, &decision.acls) };
+        format!("{verdict}: {}\n\n{acls}", safe(&decision.detail))
+    })?;
+    if decision.allowed { Ok(()) } else { Err(Failure::CheckFailed) }
+}
+
+pub(super) fn table(look: Look, acls: &[Acl]) -> String {
+    let row = |acl: &Acl| {
+        let colour = if acl.permission == Permission::Deny { CellColor::Bad } else { CellColor::Plain };
+        let permission = Field::new(colour, acl.permission.to_string());
+        vec![safe(&acl.principal).into(), permission, acl.operation.to_string().into(), resource_text(acl).into(), safe(&acl.host).into()]
+    };
+    styled_table(look, &["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"], acls.iter().map(row))
+}

@@ -1,0 +1,131 @@
+//! `login`, `logout` and `whoami`. A login is a token in a context. No password is stored.
+
+use serde_json::json;
+use tidegate_client::security::{Caller, CreatedToken, NewToken};
+
+use super::prompt;
+use super::words::{end_text, lifetime, listed, safe, scope_text};
+use crate::contexts::{Contexts, Login};
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::time::shown;
+
+/// The default lifetime of a login with a password: 12 hours.
+const LIFETIME_DEFAULT_MS: u64 = 12 * 3_600_000;
+
+const LOGIN_HELP: &str = "\
+Examples:
+  tidegate login --user anna
+  tidegate login --user anna --expires 7d < password.txt
+  tidegate login --server https://events.example.org < admin.token
+
+Without --user, the token or API key comes from --token, the terminal or standard input.
+The token is kept in the server's context, which is added if there is none. The password is not kept.";
+
+/// The arguments of `login`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = LOGIN_HELP)]
+pub(crate) struct Arguments {
+    /// The user's name. The password is read from the terminal or from standard input
+    #[arg(long, value_name = "NAME")]
+    user: Option<String>,
+    /// How long the login of --user lasts, at most 30d [default: 12h]
+    #[arg(long, value_name = "DURATION", requires = "user", value_parser = lifetime)]
+    expires: Option<u64>,
+}
+
+pub(crate) fn login(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
+    let output = &session.output;
+    session.block_on(async {
+        let (server, access) = session.destination()?;
+        let secret = match (&arguments.user, session.flags().token()) {
+            (Some(_), Some(_)) => return Err(Failure::Usage("--user and --token cannot be used together".to_owned())),
+            (None, Some(token)) => token,
+            (None, None) => prompt::secret("token").await?.expose().trim().into(),
+            (Some(_), None) => prompt::secret("password").await?,
+        };
+        let access = match &arguments.user {
+            Some(user) => access.with_password(user, &secret)?,
+            None => access.with_token(&secret),
+        };
+        let client = session.client_with(&server.url, &access)?;
+        let caller = session.watched(client.whoami()).await.map_err(|error| match error.problem().and_then(|problem| problem.status) {
+            Some(401) => Failure::Advised(error, "nothing was stored".to_owned()),
+            _ => error.into(),
+        })?;
+        if caller.method == "none" {
+            return output.change(&json!({"principal": caller.principal}), &format!("{} needs no login; nothing was stored", server.url));
+        }
+        let (login, expires_at) = if arguments.user.is_some() {
+            let expires_in_ms = Some(arguments.expires.unwrap_or(LIFETIME_DEFAULT_MS));
+            let settings = NewToken { name: Some("login".to_owned()), expires_in_ms, ..NewToken::default() };
+            let CreatedToken { info, token } = session.watched(client.create_token(&settings)).await?;
+            (Login { token, minted_id: Some(info.id) }, info.expires_at)
+        } else {
+            (Login { token: secret, minted_id: None }, caller.expires_at)
+        };
+        let mut contexts = Contexts::read()?;
+        let name = session.context_name(&contexts).unwrap_or_else(|| contexts.add_for(&server.url));
+        contexts.log_in(&name, login, session.flags())?;
+        contexts.write()?;
+        let mut result = json!({"principal": caller.principal, "context": name});
+        if let Some(end) = expires_at {
+            result["expires_at"] = end.into();
+        }
+        output
+            .change(&result, &format!("logged in as {} in context {name}; the login {}", safe(&caller.principal), end_text(expires_at)))?;
+        if session.has_token_variable() {
+            output.note("TIDEGATE_TOKEN is set, and commands use it instead of the login");
+        }
+        Ok(())
+    })
+}
+
+pub(crate) fn logout(session: &Session) -> Result<(), Failure> {
+    session.block_on(async {
+        let (server, access) = session.destination()?;
+        let mut contexts = Contexts::read()?;
+        let name = session.context_name(&contexts).unwrap_or_default();
+        let Some(Login { token, minted_id }) = contexts.log_out(&name) else {
+            return session.output.change(&json!({"revoked": false}), &format!("there is no login for {}", server.url));
+        };
+        // The token leaves the file even if no node answers.
+        contexts.write()?;
+        let Some(id) = minted_id else {
+            let message = format!("logged out of context {name}; the token stays valid, because `login` has not created it");
+            return session.output.change(&json!({"context": name, "revoked": false}), &message);
+        };
+        match session.watched(session.client_with(&server.url, &access.with_token(&token))?.revoke_token(&id)).await {
+            // A token that is refused has ended already.
+            Err(error) if error.problem().is_none_or(|problem| problem.code != "unauthenticated") => {
+                Err(Failure::Advised(error, format!("the login is removed, but its token is not revoked: `tidegate token revoke {id}`")))
+            }
+            _ => session
+                .output
+                .change(&json!({"context": name, "revoked": true}), &format!("logged out of context {name}; the token is revoked")),
+        }
+    })
+}
+
+pub(crate) fn whoami(session: &Session) -> Result<(), Failure> {
+    session.block_on(async {
+        let caller = session.watched(session.read_client()?.whoami()).await?;
+        session.output.named(&safe(&caller.principal), &caller, |_| caller_text(&caller))
+    })
+}
+
+fn caller_text(caller: &Caller) -> String {
+    let credential = match (caller.method.as_str(), &caller.token_id) {
+        ("none", _) => "none; the node needs none".to_owned(),
+        (method, Some(id)) => safe(&format!("{method} {id}")),
+        (method, None) => safe(method),
+    };
+    let lines = [
+        ("principal", Some(format!("{}{}", safe(&caller.principal), if caller.super_user { " (super user)" } else { "" }))),
+        ("groups", (!caller.groups.is_empty()).then(|| listed(&caller.groups))),
+        ("credential", Some(credential)),
+        ("scope", caller.scope.as_ref().map(scope_text)),
+        ("ends", caller.expires_at.map(shown)),
+    ];
+    lines.into_iter().filter_map(|(name, value)| Some(format!("{name:<12} {}\n", value?))).collect()
+}

@@ -1,0 +1,95 @@
+//! `quota …`: limits for the requests of principals.
+
+use tidegate_client::security::{Quota, Rate};
+
+use super::words::{principal, safe};
+use crate::failure::Failure;
+use crate::output::{Field, Look, styled_table};
+use crate::session::Session;
+
+/// The subcommands of `quota`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum QuotaCommand {
+    /// List the quotas
+    #[command(after_help = "Examples:\n  tidegate quota list")]
+    List,
+    /// Replace a principal's limits. They apply on each node
+    #[command(after_help = "Examples:\n  tidegate quota set User:anna --requests-per-second 100 --in-flight 10\n  \
+                            tidegate quota set 'User:*' --bytes-in-per-second 1000000")]
+    Set {
+        /// The principal; User:* for all users without a quota of their own
+        #[arg(value_parser = principal)]
+        principal: String,
+        #[command(flatten)]
+        rate: RateArguments,
+    },
+    /// Remove a principal's quota
+    #[command(after_help = "Examples:\n  tidegate quota remove User:anna")]
+    Remove {
+        /// The principal
+        #[arg(value_parser = principal)]
+        principal: String,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct RateArguments {
+    /// The most requests per second
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    requests_per_second: Option<u64>,
+    /// The most bytes of requests per second
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    bytes_in_per_second: Option<u64>,
+    /// The most bytes of responses per second
+    #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..))]
+    bytes_out_per_second: Option<u64>,
+    /// The most concurrent requests, sockets and streams
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
+    in_flight: Option<u64>,
+}
+
+impl RateArguments {
+    /// `None` if no flag is given.
+    pub(super) fn rate(&self) -> Option<Rate> {
+        let Self { requests_per_second, bytes_in_per_second, bytes_out_per_second, in_flight } = *self;
+        Some(Rate { requests_per_second, bytes_in_per_second, bytes_out_per_second, in_flight }).filter(|rate| *rate != Rate::default())
+    }
+}
+
+pub(crate) fn run(command: &QuotaCommand, session: &Session) -> Result<(), Failure> {
+    let output = &session.output;
+    session.block_on(session.watched(async {
+        match command {
+            QuotaCommand::List => {
+                let quotas = session.read_client()?.list_quotas().await?;
+                output.list(&quotas, |quota| safe(&quota.principal), |look| table(look, &quotas))
+            }
+            QuotaCommand::Set { principal, rate } => {
+                let none = || Failure::Usage("a quota needs a limit, such as --requests-per-second 100".to_owned());
+                let quota =
+                    session.client()?.set_quota(&Quota { principal: principal.clone(), rate: rate.rate().ok_or_else(none)? }).await?;
+                output.named(principal, &quota, |look| table(look, std::slice::from_ref(&quota)))
+            }
+            QuotaCommand::Remove { principal } => {
+                let client = session.client()?;
+                let quota = client.list_quotas().await?.into_iter().find(|quota| quota.principal == *principal);
+                let quota = quota.ok_or_else(|| Failure::NotFound(format!("{principal} has no quota")))?;
+                client.set_quota(&Quota { principal: principal.clone(), rate: Rate::default() }).await?;
+                output.change(&quota, &format!("the quota of {principal} is removed"))
+            }
+        }
+    }))
+}
+
+/// The columns of [`rate_fields`].
+pub(super) const RATE_COLUMNS: [&str; 4] = ["REQUESTS/S", "BYTES IN/S", "BYTES OUT/S", "IN FLIGHT"];
+
+pub(super) fn rate_fields(rate: &Rate) -> [Field; 4] {
+    [rate.requests_per_second, rate.bytes_in_per_second, rate.bytes_out_per_second, rate.in_flight]
+        .map(|limit| limit.map_or_else(|| Field::number("-"), Field::count))
+}
+
+fn table(look: Look, quotas: &[Quota]) -> String {
+    let row = |quota: &Quota| [safe(&quota.principal).into()].into_iter().chain(rate_fields(&quota.rate)).collect();
+    styled_table(look, &[&["PRINCIPAL"], &RATE_COLUMNS[..]].concat(), quotas.iter().map(row))
+}

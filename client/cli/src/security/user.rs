@@ -1,0 +1,160 @@
+//! `user …`: users that the cluster stores, with their passwords, groups and API keys.
+
+use serde::Serialize;
+use tidegate_client::Client;
+use tidegate_client::security::{Acl, AclFilter, TokenInfo, User, UserChange};
+
+use super::token::{TokenArguments, show_created};
+use super::words::{listed, safe};
+use super::{acl, prompt, token};
+use crate::failure::Failure;
+use crate::output::{Field, Look, styled_table};
+use crate::session::Session;
+use crate::time::shown;
+
+/// The subcommands of `user`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum UserCommand {
+    /// Create a user. It may do nothing until an ACL allows it
+    #[command(after_help = "Examples:\n  tidegate user create billing\n  tidegate user create anna --with-password --group ops")]
+    Create {
+        /// The user's name: 1 to 64 letters, digits, '.', '_', '@' and '-'
+        user: String,
+        /// Set a password, which is read from the terminal or from standard input
+        #[arg(long)]
+        with_password: bool,
+        /// A group of users that it belongs to; can be repeated
+        #[arg(long = "group", value_name = "NAME")]
+        groups: Vec<String>,
+    },
+    /// List the users
+    #[command(after_help = "Examples:\n  tidegate user list")]
+    List,
+    /// Show a user with its ACLs, tokens and API keys
+    #[command(after_help = "Examples:\n  tidegate user describe anna")]
+    Describe {
+        /// The user's name
+        user: String,
+    },
+    /// Set a user's password, which is read from the terminal or from standard input
+    #[command(after_help = "Examples:\n  tidegate user passwd anna\n  tidegate user passwd anna < password.txt")]
+    Passwd {
+        /// The user's name
+        user: String,
+    },
+    /// Replace the groups that a user belongs to. ACLs name them as Group:NAME
+    #[command(after_help = "Examples:\n  tidegate user groups anna ops billing\n  tidegate user groups anna --none")]
+    Groups {
+        /// The user's name
+        user: String,
+        /// The groups' names
+        #[arg(value_name = "GROUP", required_unless_present = "none")]
+        groups: Vec<String>,
+        /// Remove the user from all groups
+        #[arg(long, conflicts_with = "groups")]
+        none: bool,
+    },
+    /// Create an API key of a user, and print it. It is shown only once, and has no end by default
+    #[command(after_help = "Examples:\n  tidegate user key billing > billing.token\n  \
+                            tidegate user key billing --name reports --action read --topic orders --expires 90d")]
+    Key {
+        /// The user's name
+        user: String,
+        #[command(flatten)]
+        settings: Box<TokenArguments>,
+    },
+    /// Delete a user with its tokens, API keys, ACLs and quota
+    #[command(after_help = "Examples:\n  tidegate user delete anna --yes")]
+    Delete {
+        /// The user's name
+        user: String,
+        /// Make the change
+        #[arg(long)]
+        yes: bool,
+    },
+}
+
+pub(crate) fn run(command: &UserCommand, session: &Session) -> Result<(), Failure> {
+    let output = &session.output;
+    session.block_on(async {
+        let client = session.client()?;
+        match command {
+            UserCommand::Create { user, with_password, groups } => {
+                match session.watched(client.describe_user(user)).await {
+                    Ok(_) => return Err(Failure::Local(format!("user {user} exists already"))),
+                    Err(error) if error.problem().is_some_and(|problem| problem.code == "user-not-found") => {}
+                    Err(error) => return Err(error.into()),
+                }
+                let password = if *with_password { Some(prompt::new_password().await?) } else { None };
+                let (created, _) = session.watched(client.put_user(user, &UserChange { password, groups: Some(groups.clone()) })).await?;
+                output.change(&created, &format!("user {user} is created"))
+            }
+            UserCommand::List => {
+                let users = session.watched(session.read_client()?.list_users()).await?;
+                output.list(&users, |user| safe(&user.name), |look| table(look, &users))
+            }
+            UserCommand::Describe { user } => {
+                let details = session.watched(Details::of(&session.read_client()?, user)).await?;
+                output.named(user, &details, |look| details.text(look))
+            }
+            UserCommand::Passwd { user } => {
+                // A change of an unknown user would create it.
+                session.watched(client.describe_user(user)).await?;
+                let change = UserChange { password: Some(prompt::new_password().await?), groups: None };
+                output.change(&session.watched(client.put_user(user, &change)).await?.0, &format!("the password of {user} is set"))
+            }
+            UserCommand::Groups { user, groups, .. } => {
+                session.watched(client.describe_user(user)).await?;
+                let (changed, _) =
+                    session.watched(client.put_user(user, &UserChange { password: None, groups: Some(groups.clone()) })).await?;
+                output.change(&changed, &format!("groups of {user}: {}", listed(&changed.groups)))
+            }
+            UserCommand::Key { user, settings } => {
+                show_created(&session.watched(client.create_key(user, &settings.settings()?)).await?, output)
+            }
+            UserCommand::Delete { user, yes } => {
+                let found = session.watched(client.describe_user(user)).await?;
+                if !yes {
+                    let plan = format!("user {user} would be deleted with its tokens, API keys, ACLs and quota; confirm with --yes");
+                    return Err(Failure::Unconfirmed(plan));
+                }
+                session.watched(client.delete_user(user)).await?;
+                output.change(&found, &format!("user {user} is deleted"))
+            }
+        }
+    })
+}
+
+/// The result of `user describe`.
+#[derive(Serialize)]
+struct Details {
+    #[serde(flatten)]
+    user: User,
+    acls: Vec<Acl>,
+    tokens: Vec<TokenInfo>,
+}
+
+impl Details {
+    async fn of(client: &Client, name: &str) -> Result<Self, Failure> {
+        let user = client.describe_user(name).await?;
+        let acls = client.list_acls(&AclFilter { principal: Some(user.principal.clone()), ..AclFilter::default() }).await?;
+        let mut tokens = client.list_tokens(Some(&user.principal)).await?;
+        tokens.sort_by_key(|token| token.created_at);
+        Ok(Self { user, acls, tokens })
+    }
+
+    fn text(&self, look: Look) -> String {
+        let mut tables = vec![table(look, std::slice::from_ref(&self.user))];
+        tables.extend((!self.acls.is_empty()).then(|| acl::table(look, &self.acls)));
+        tables.extend((!self.tokens.is_empty()).then(|| token::table(look, &self.tokens)));
+        tables.iter().map(|table| table.trim_end()).collect::<Vec<_>>().join("\n\n")
+    }
+}
+
+fn table(look: Look, users: &[User]) -> String {
+    let row = |user: &User| {
+        let password = if user.has_password { "yes" } else { "no" }.to_owned();
+        [safe(&user.name), listed(&user.groups), password, shown(user.created_at)].map(Field::from).into()
+    };
+    styled_table(look, &["USER", "GROUPS", "PASSWORD", "CREATED"], users.iter().map(row))
+}

@@ -1,0 +1,135 @@
+//! Principals, operations, resources and lifetimes as text: in arguments and in tables.
+
+use std::time::Duration;
+
+use serde::de::DeserializeOwned;
+use tidegate_client::security::{Acl, NamePattern, Operation, PatternType, ResourceType, Scope};
+
+use crate::screen::visible;
+use crate::time::{parse_positive_duration, shown};
+
+/// Parses `User:NAME` or `Group:NAME`. A name alone is a user's.
+pub(super) fn principal(text: &str) -> Result<String, String> {
+    match text.split_once(':') {
+        None if !text.is_empty() => Ok(format!("User:{text}")),
+        Some(("User" | "Group", name)) if !name.is_empty() => Ok(text.to_owned()),
+        _ => Err("a principal is User:NAME or Group:NAME; User:* means all users".to_owned()),
+    }
+}
+
+/// Parses a name of the API. Hyphens can stand for underscores.
+pub(super) fn api_name<T: DeserializeOwned>(text: &str) -> Option<T> {
+    serde_json::from_value(text.replace('-', "_").into()).ok()
+}
+
+pub(super) fn operation(text: &str) -> Result<Operation, String> {
+    api_name(text)
+        .ok_or_else(|| "an operation is read, write, create, delete, alter, describe, describe_configs, alter_configs or all".to_owned())
+}
+
+/// The resources of an ACL.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Resource {
+    pub(super) kind: ResourceType,
+    pub(super) pattern: PatternType,
+    /// Empty for the cluster.
+    pub(super) name: String,
+}
+
+impl Resource {
+    /// Parses `cluster`, `topic:NAME` or `group:NAME`. A `*` at the end of the name stands for any rest.
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
+        let (kind, name) = match text.split_once(':') {
+            None if text == "cluster" => (ResourceType::Cluster, ""),
+            Some(("topic", name)) if !name.is_empty() => (ResourceType::Topic, name),
+            Some(("group", name)) if !name.is_empty() => (ResourceType::Group, name),
+            _ => return Err("a resource is topic:NAME, group:NAME or cluster".to_owned()),
+        };
+        let prefix = name.strip_suffix('*').filter(|prefix| !prefix.is_empty());
+        let pattern = if prefix.is_some() { PatternType::Prefixed } else { PatternType::Literal };
+        Ok(Self { kind, pattern, name: prefix.unwrap_or(name).to_owned() })
+    }
+
+    /// The name for a request; `None` for the cluster.
+    pub(super) fn named(&self) -> Option<String> {
+        Some(self.name.clone()).filter(|name| !name.is_empty())
+    }
+}
+
+/// An ACL's resources, as [`Resource::parse`] reads them.
+pub(super) fn resource_text(acl: &Acl) -> String {
+    match (acl.resource_type, acl.pattern_type) {
+        (ResourceType::Cluster, _) => "cluster".to_owned(),
+        (kind, PatternType::Literal) => format!("{kind}:{}", safe(&acl.name)),
+        (kind, PatternType::Prefixed) => format!("{kind}:{}*", safe(&acl.name)),
+    }
+}
+
+/// A scope as `read, write on topic:orders, group:app.*`.
+pub(super) fn scope_text(scope: &Scope) -> String {
+    let text = |kind: &str, pattern: &NamePattern| match pattern {
+        NamePattern::Name(name) => format!("{kind}:{}", safe(name)),
+        NamePattern::Prefix(prefix) => format!("{kind}:{}*", safe(prefix)),
+    };
+    let named = scope.topics.iter().map(|topic| text("topic", topic)).chain(scope.groups.iter().map(|group| text("group", group)));
+    let resources = named.chain(scope.cluster.then(|| "cluster".to_owned()));
+    format!("{} on {}", listed(scope.actions.iter().map(Operation::to_string)), listed(resources))
+}
+
+/// The texts with commas, or `-` if there is none.
+pub(super) fn listed<T: AsRef<str>>(texts: impl IntoIterator<Item = T>) -> String {
+    let texts: Vec<String> = texts.into_iter().map(|text| safe(text.as_ref())).collect();
+    if texts.is_empty() { "-".to_owned() } else { texts.join(", ") }
+}
+
+/// Names of tokens and principals come from other users, and may contain control characters.
+pub(super) fn safe(text: &str) -> String {
+    visible(text.as_bytes())
+}
+
+/// `ends at TIME` or `does not end`.
+pub(super) fn end_text(expires_at: Option<i64>) -> String {
+    expires_at.map_or_else(|| "does not end".to_owned(), |end| format!("ends at {}", shown(end)))
+}
+
+/// Parses a lifetime, which can be in days. Returns milliseconds.
+pub(super) fn lifetime(text: &str) -> Result<u64, String> {
+    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()).map(|days| Duration::from_secs(u64::from(days) * 86_400));
+    let millis = days.or_else(|| parse_positive_duration(text).ok()).and_then(|lifetime| u64::try_from(lifetime.as_millis()).ok());
+    millis.filter(|millis| *millis > 0).ok_or_else(|| "it must be a duration such as 10m, 12h or 30d".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Only a name before a final `*` is a prefix.
+    #[test]
+    fn resources() {
+        for (text, kind, pattern, name) in [
+            ("cluster", ResourceType::Cluster, PatternType::Literal, ""),
+            ("topic:orders", ResourceType::Topic, PatternType::Literal, "orders"),
+            ("topic:*", ResourceType::Topic, PatternType::Literal, "*"),
+            ("group:a:b.*", ResourceType::Group, PatternType::Prefixed, "a:b."),
+        ] {
+            assert_eq!(Resource::parse(text), Ok(Resource { kind, pattern, name: name.to_owned() }));
+        }
+        for wrong in ["", "orders", "topic", "topic:", "cluster:x", "Topic:x"] {
+            assert!(Resource::parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    /// A wrong kind of principal does not become part of a user's name.
+    #[test]
+    fn principals() {
+        assert_eq!((principal("anna").unwrap(), principal("Group:a:b").unwrap()), ("User:anna".to_owned(), "Group:a:b".to_owned()));
+        assert!(["", "User:", "user:anna", "Role:x"].iter().all(|wrong| principal(wrong).is_err()));
+    }
+
+    /// A lifetime is at least a millisecond.
+    #[test]
+    fn lifetimes() {
+        assert_eq!(["30d", "90s", "1h30m"].map(|text| lifetime(text).unwrap()), [2_592_000_000, 90_000, 5_400_000]);
+        assert!(["0d", "0s", "1ns", "-1d", "d", "7"].iter().all(|wrong| lifetime(wrong).is_err()));
+    }
+}

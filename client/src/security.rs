@@ -1,0 +1,17 @@
+//! Calls about callers and their rights. Times are milliseconds since 1970. A principal is `User:NAME`, `Group:NAME` or `User:*`.
+//!
+//! Every call can fail with a problem `unauthenticated` or `forbidden`. Reading users, ACLs and quotas needs `describe` on the cluster.
+//! Changing them needs `alter` on the cluster and a credential without a scope.
+
+mod acls;
+mod quotas;
+mod tokens;
+mod users;
+
+pub use acls::{
+    Acl, AclChange, AclChanged, AclDecision, AclFilter, AclQuestion, AclTemplate, Grant, NamePattern, Operation, PatternType, Permission,
+    ResourceType,
+};
+pub use quotas::{Quota, Rate};
+pub use tokens::{BrowserSession, Caller, CreatedToken, NewToken, Scope, Ticket, TokenInfo};
+pub use users::{User, UserChange};
