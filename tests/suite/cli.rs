@@ -3,9 +3,10 @@
 mod completion;
 mod coverage;
 mod others;
+mod security;
 mod transcript;
 
-use std::io::{BufRead, BufReader};
+use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -48,7 +49,15 @@ impl Person {
     }
 
     fn run(&self, arguments: &[&str]) -> Ran {
-        let output = self.command(&binary().unwrap()).args(arguments).output().unwrap();
+        self.run_with(arguments, "")
+    }
+
+    /// Runs a command with a short text on standard input.
+    fn run_with(&self, arguments: &[&str], input: &str) -> Ran {
+        let (reader, mut writer) = std::io::pipe().unwrap();
+        writer.write_all(input.as_bytes()).unwrap();
+        drop(writer);
+        let output = self.command(&binary().unwrap()).args(arguments).stdin(reader).output().unwrap();
         let ran = Ran {
             code: output.status.code(),
             stdout: String::from_utf8(output.stdout).unwrap(),

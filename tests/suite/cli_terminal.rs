@@ -10,7 +10,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use crate::cli_records::Site;
 
 /// Runs a shell command on a new terminal with 80 columns. It is ended after a minute.
-fn on_terminal(script: &str) -> (Child, std::sync::mpsc::Sender<()>) {
+pub(crate) fn on_terminal(script: &str) -> (Child, std::sync::mpsc::Sender<()>) {
     let mut terminal = Command::new("script");
     terminal.args(["-qec", &format!("stty rows 24 columns 80; {script}"), "/dev/null"]).env("TERM", "xterm");
     let child = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();

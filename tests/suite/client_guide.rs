@@ -1,9 +1,13 @@
 //! The guide's page about the Rust client: this file contains all its code blocks word for word, so they are compiled and run.
 
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::time::Duration;
 
-use tidegate_client::{Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, ProduceOptions, ProducerConfig, RequestHeaders, Until};
+use tidegate_client::{
+    Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, OAuthClient, ProduceOptions, ProducerConfig, RequestHeaders, Token,
+    TokenSource, Until,
+};
 use tidegate_storage::io::Faulty;
 use tidegate_tests::cluster::TestNode;
 use tidegate_tests::oracle::root;
@@ -32,6 +36,25 @@ pub(crate) async fn behind_a_proxy(address: &str, token: &str, pem: Vec<u8>) -> 
     let client = Client::builder(address).headers(headers).authorities(pem).build()?;
     client.readiness().await?;
     Ok(client)
+}
+
+/// [`crate::client_tokens`] runs it.
+pub(crate) fn with_credentials(address: &str, secret: &str, token_url: &str, path: PathBuf) -> Result<[Client; 3], Error> {
+    let by_password = Client::builder(address).password("billing", secret).build()?;
+
+    let provider = OAuthClient::new(token_url, "billing", secret).parameter("scope", "events");
+    let by_provider = Client::builder(address).token_source(provider.source()?).build()?;
+
+    // Any async function can be a source. This one reads a file that another program keeps up to date.
+    let source = TokenSource::new(move || {
+        let reading = tokio::fs::read_to_string(path.clone());
+        async move {
+            let text = reading.await.map_err(|error| Error::Input(error.to_string()))?;
+            Ok(Token { secret: text.trim().into(), expires_in: None })
+        }
+    });
+    let by_file = Client::builder(address).token_source(source).build()?;
+    Ok([by_password, by_provider, by_file])
 }
 
 async fn what_a_failure_means(client: &Client) {

@@ -14,6 +14,7 @@ mod client_faults;
 mod client_groups;
 mod client_guide;
 mod client_reads;
+mod client_tokens;
 mod client_writes;
 mod cluster;
 mod cluster_config;

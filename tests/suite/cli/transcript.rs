@@ -2,12 +2,14 @@
 //! standard error behind `!`, and the exit code in brackets unless it is 0. Ids, addresses and paths are masked (`DATA` is the node's data
 //! directory), and in `measures.txt` numbers as well. `UPDATE=1` updates the transcripts. [`super::coverage`] checks that they contain all
 //! commands.
+//!
+//! A command can end with `< FILE`, `<<< TEXT` or `> FILE`, as in a shell. `LAST_ID` is the id of the token that was printed last.
 
 use std::fmt::Write as _;
 
 use tidegate_tests::oracle::root;
 
-use super::{Person, node};
+use super::{Person, Ran, node};
 
 /// Splits a line into words as a shell does. Only single quotes are supported.
 fn words(line: &str) -> Vec<String> {
@@ -51,6 +53,27 @@ fn masked(text: &str) -> String {
     masked
 }
 
+/// Masks tokens, their ids and their times. `last_id` gets the last id.
+fn without_credentials(text: &str, last_id: &mut String) -> String {
+    let is_part = |c: char| c.is_ascii_alphanumeric() || "_-:.".contains(c);
+    let mut masked = String::new();
+    for piece in text.split_inclusive(|c| !is_part(c)) {
+        let (word, end) = piece.split_at(piece.find(|c| !is_part(c)).unwrap_or(piece.len()));
+        masked.push_str(match word.len() {
+            16 if word.bytes().all(|b| b.is_ascii_hexdigit()) => {
+                word.clone_into(last_id);
+                "0123456789abcdef"
+            }
+            13 if word.bytes().all(|b| b.is_ascii_digit()) => "1795244400000",
+            24 if word.starts_with("20") && word.ends_with('Z') => "2026-11-21T07:00:00.000Z",
+            4.. if word.starts_with("tg_") => "tg_SECRET",
+            _ => word,
+        });
+        masked.push_str(end);
+    }
+    masked
+}
+
 /// The environment of a transcript.
 pub(super) struct Scene<'p> {
     pub(super) person: &'p Person,
@@ -61,16 +84,30 @@ pub(super) struct Scene<'p> {
 }
 
 impl Scene<'_> {
+    /// Runs a command with its redirection.
+    fn run(&self, words: &[&str]) -> Ran {
+        match words {
+            [words @ .., "<<<", text] => self.person.run_with(words, &format!("{text}\n")),
+            [words @ .., "<", file] => self.person.run_with(words, &std::fs::read_to_string(file).unwrap()),
+            [words @ .., ">", file] => {
+                let mut ran = self.person.run(words);
+                std::fs::write(file, std::mem::take(&mut ran.stdout)).unwrap();
+                ran
+            }
+            words => self.person.run(words),
+        }
+    }
+
     /// Runs the commands of a transcript and returns it with their present output.
-    pub(super) fn replay(&self, script: &str) -> String {
-        let mut text = String::new();
+    fn replay(&self, script: &str, has_credentials: bool) -> String {
+        let (mut text, mut last_id) = (String::new(), String::new());
         for line in script.lines().filter(|line| line.starts_with("$ ") || line.starts_with('#')) {
             text.push_str(line);
             text.push('\n');
             let Some(arguments) = line.strip_prefix("$ tidegate") else { continue };
             let real = |word: String| self.names.iter().fold(word, |word, (name, real)| word.replace(name, real));
-            let arguments: Vec<String> = words(arguments).into_iter().map(real).collect();
-            let ran = self.person.run(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
+            let arguments: Vec<String> = words(&arguments.replace("LAST_ID", &last_id)).into_iter().map(real).collect();
+            let ran = self.run(&arguments.iter().map(String::as_str).collect::<Vec<_>>());
             let mut said = ran.stdout;
             for line in ran.stderr.lines() {
                 writeln!(said, "{}", format!("! {line}").trim_end()).unwrap();
@@ -79,6 +116,7 @@ impl Scene<'_> {
                 writeln!(said, "[{}]", ran.code.map_or_else(|| "signal".to_owned(), |code| code.to_string())).unwrap();
             }
             let said = self.names.iter().fold(said, |said, (name, real)| said.replace(real, name));
+            let said = if has_credentials { without_credentials(&said, &mut last_id) } else { said };
             text.push_str(&if self.measures { without_numbers(&said) } else { masked(&said) });
             text.push('\n');
         }
@@ -89,7 +127,7 @@ impl Scene<'_> {
     pub(super) fn check(&self, name: &str) {
         let path = root().join("tests/suite/cli").join(name);
         let recorded = std::fs::read_to_string(&path).unwrap();
-        let now = self.replay(&recorded);
+        let now = self.replay(&recorded, name == "security.txt");
         if std::env::var_os("UPDATE").is_some() {
             return std::fs::write(&path, &now).unwrap();
         }

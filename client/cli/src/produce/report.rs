@@ -124,7 +124,7 @@ impl Report<'_> {
                 self.local(&format!("line {line}: {failed}"))
             }
             (_, Some(error)) => {
-                Failure::Advised(copy(error), format!("line {line} has the first record that was not written; {}", self.account()))
+                Failure::Advised(error.clone(), format!("line {line} has the first record that was not written; {}", self.account()))
             }
             (_, None) => Failure::TooLate(format!("line {line}: {failed}\n  {}", self.account())),
         }
@@ -143,20 +143,6 @@ fn refusal(problem: &Problem, line: u64) -> Problem {
     own.detail = format!("line {line}: {}", reason.unwrap_or_else(|| own.detail.clone()));
     own.extras.insert("line".to_owned(), Value::from(line));
     own
-}
-
-/// Copies an error, which the records of a batch share.
-fn copy(error: &Error) -> Error {
-    match error {
-        Error::Address { address, reason } => Error::Address { address: address.clone(), reason: reason.clone() },
-        Error::Input(reason) => Error::Input(reason.clone()),
-        Error::Connect { addresses, reason } => Error::Connect { addresses: addresses.clone(), reason: reason.clone() },
-        Error::Certificate { address, reason } => Error::Certificate { address: address.clone(), reason: reason.clone() },
-        Error::Timeout(after) => Error::Timeout(*after),
-        Error::Broken(reason) => Error::Broken(reason.clone()),
-        Error::Problem(problem) => Error::Problem(problem.clone()),
-        Error::Answer { call, reason } => Error::Answer { call: call.clone(), reason: reason.clone() },
-    }
 }
 
 #[cfg(test)]
