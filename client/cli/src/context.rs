@@ -23,7 +23,7 @@ pub(crate) enum ContextCommand {
         #[arg(add = ArgValueCompleter::new(contexts::complete))]
         name: String,
     },
-    /// Add a context or replace it. It also keeps the values of --token, --http-header, --ca and --cert. The first one becomes the current context
+    /// Add a context or replace it. It also keeps --token, --http-header, --ca and --cert. The first one becomes the current context
     #[command(
         after_help = "Examples:\n  tidegate context add staging http://10.0.0.7:8080\n  tidegate context add cloud https://events.example.org --token @token.txt"
     )]

@@ -56,7 +56,8 @@ pub struct NewToken {
     /// A name for people.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The lifetime. A token has 10 minutes by default, at most 30 days, and ends with the caller's credential. A key has no end by default.
+    /// The lifetime. A token has 10 minutes by default, at most 30 days, and ends with the caller's credential. By default a key
+    /// has no end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
     /// The scope. A token has the caller's by default.
