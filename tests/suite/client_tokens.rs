@@ -12,6 +12,7 @@ use tidegate_client::{
     Client, Error, Followed, Follower, NewRecord, NewTopic, OAuthClient, ProduceOptions, RequestHeaders, Secret, Token, TokenSource, Until,
 };
 use tidegate_tests::http::Request;
+use tidegate_tests::nodes::Nodes;
 use tidegate_tests::process::Process;
 
 use crate::client_guide::with_credentials;
@@ -233,6 +234,39 @@ async fn least_rights() {
     assert!(write(&reader).await.unwrap_err().to_string().contains("forbidden"));
     assert!(read(&writer).await.unwrap_err().to_string().contains("forbidden"));
     assert_eq!(code(&reader.describe_cluster().await.unwrap_err()), ("forbidden", false));
+}
+
+/// A user with only the templates reaches the leaders on all nodes of a cluster, with a token that one node has just created.
+#[tokio::test]
+async fn least_rights_in_a_cluster() {
+    let mut nodes = Nodes::new(3).unwrap();
+    nodes.set_all("auth.required", "true");
+    (1..=3).for_each(|node| nodes.start(node).unwrap());
+    let key_of = |node| std::fs::read_to_string(nodes.data(node).join("admin.token")).ok().filter(|key| key.ends_with('\n'));
+    let key = nodes.until("the first key", || (1..=3).find_map(key_of)).unwrap();
+    (1..=3).for_each(|node| _ = nodes.until("readiness", || nodes.at.look(node, "/readyz")).unwrap());
+    let url = nodes.at.client(1).to_string();
+    let admin = client_with(&url, &key.trim().into());
+    admin.create_topic("t", &NewTopic { partitions: Some(3), replication_factor: Some(3), ..NewTopic::default() }).await.unwrap();
+    admin.put_user("anna", &UserChange { password: Some("correct horse".into()), groups: None }).await.unwrap();
+    let grant = [AclTemplate::Producer, AclTemplate::Consumer].map(|template| grant(template, "anna")).into();
+    admin.alter_acls(&AclChange { grant, ..AclChange::default() }).await.unwrap();
+    let client = Client::builder(&url).password("anna", "correct horse").build().unwrap();
+    let producer = client.producer().build().unwrap();
+    for partition in 0..3 {
+        producer.send_to("t", partition, NewRecord::text("x")).await.unwrap().await.unwrap();
+    }
+    let (mut consumer, mut read) = (client.consumer().topic("t").until(Until::Latest).build().await.unwrap(), 0);
+    while let Some(batch) = consumer.next().await.unwrap() {
+        read += batch.len();
+    }
+    assert_eq!((read, admin.list_tokens(Some("User:anna")).await.unwrap().len()), (3, 1));
+    for node in 1..=3 {
+        let request = Request::get("/metrics").header("authorization", format!("Bearer {}", key.trim()));
+        let metrics = request.send(nodes.at.client(node)).unwrap().text();
+        let is_write = |line: &str| line.starts_with(r#"tidegate_requests_total{api="appendBatches",code="200"}"#) && !line.ends_with(" 0");
+        assert!(metrics.lines().any(is_write), "node {node} has got a write from the client");
+    }
 }
 
 /// A password is exchanged for tokens. A wrong one is a permanent error. No debug output has it.

@@ -20,7 +20,8 @@ pub(crate) fn forbidden(problem: &Problem, caller: Option<&Caller>) -> String {
     let field = |name: &str| problem.extras.get(name).and_then(Value::as_str);
     let resource = match field("resource_type") {
         Some("cluster") => Some("cluster".to_owned()),
-        kind => kind.zip(field("resource")).map(|(kind, name)| format!("{kind}:{name}")),
+        // A request for a producer id names no topic.
+        kind => kind.map(|kind| format!("{kind}:{}", field("resource").unwrap_or("NAME"))),
     };
     let (Some(caller), Some(operation), Some(resource)) = (caller, field("operation"), resource) else {
         return "`tidegate whoami` shows your principal and the scope of your token".to_owned();

@@ -13,6 +13,7 @@ use crate::advice;
 use crate::contexts::{Contexts, Destination};
 use crate::failure::{Failure, UNKNOWN_CALL, is_foreign};
 use crate::output::{Format, Output};
+use tidegate_types::ErrorCode;
 use tidegate_types::suggest::nearest;
 
 /// The address of a node with the default configuration.
@@ -275,8 +276,8 @@ impl Session {
     /// Adds advice to an error: what to do, or which server was called and where its address comes from.
     async fn with_advice(&self, failure: Failure) -> Failure {
         let failure = match failure {
-            Failure::Advised(Error::Problem(problem), advice) if problem.code == "forbidden" => {
-                let advice = format!("{advice}\n  {}", self.advice_on_rights(&problem).await);
+            Failure::Advised(Error::Problem(problem), advice) if is_refusal(&problem) => {
+                let advice = format!("{advice}\n  {}", self.advice_on_refusal(&problem).await);
                 return Failure::Advised(Error::Problem(problem), advice);
             }
             Failure::Advised(error @ Error::Problem(_), advice) => match self.with_nearest_topic(Failure::Client(error)).await {
@@ -297,8 +298,7 @@ impl Session {
             Error::Problem(problem) if is_foreign(error) && matches!(problem.status, Some(401 | 403)) => {
                 format!("a proxy before the node refuses access to {}: --token and --http-header send what it wants", server.url)
             }
-            Error::Problem(problem) if problem.code == "unauthenticated" => advice::unauthenticated(problem, self.credential_source()),
-            Error::Problem(problem) if problem.code == "forbidden" => self.advice_on_rights(problem).await,
+            Error::Problem(problem) if is_refusal(problem) => self.advice_on_refusal(problem).await,
             Error::Problem(problem) if problem.code == CLIENT_CERTIFICATE_REFUSED => {
                 "--cert and --cert-key name a certificate of an authority that the server trusts".to_owned()
             }
@@ -325,7 +325,10 @@ impl Session {
         self.given.flags.has_authorization().then_some("--token or --http-header").or(variable)
     }
 
-    async fn advice_on_rights(&self, problem: &Problem) -> String {
+    async fn advice_on_refusal(&self, problem: &Problem) -> String {
+        if problem.status == Some(401) {
+            return advice::unauthenticated(problem, self.credential_source());
+        }
         let caller = async { self.client_within(Some(SUGGESTION_TIMEOUT)).ok()?.whoami().await.ok() };
         advice::forbidden(problem, caller.await.as_ref())
     }
@@ -350,6 +353,11 @@ impl Session {
         }
         Failure::Client(Error::Problem(problem))
     }
+}
+
+/// Whether a node has refused the credential, or the caller lacks a right.
+fn is_refusal(problem: &Problem) -> bool {
+    matches!(problem.known_code(), Some(ErrorCode::Unauthenticated | ErrorCode::Forbidden))
 }
 
 /// The path of a URL, without a slash at its end.

@@ -3,7 +3,7 @@
 //! directory), and in `measures.txt` numbers as well. `UPDATE=1` updates the transcripts. [`super::coverage`] checks that they contain all
 //! commands.
 //!
-//! A command can end with `< FILE`, `<<< TEXT` or `> FILE`, as in a shell. `LAST_ID` is the id of the token that was printed last.
+//! A command can end with `< FILE`, `<<< TEXT` or `> FILE`, as in a shell. `LAST_ID` is the first token id of the last output that has one.
 
 use std::fmt::Write as _;
 
@@ -53,15 +53,15 @@ fn masked(text: &str) -> String {
     masked
 }
 
-/// Masks tokens, their ids and their times. `last_id` gets the last id.
-fn without_credentials(text: &str, last_id: &mut String) -> String {
+/// Masks tokens, their ids and their times. Returns the first id, too.
+fn without_credentials(text: &str) -> (String, Option<&str>) {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "_-:.".contains(c);
-    let mut masked = String::new();
+    let (mut masked, mut first_id) = (String::new(), None);
     for piece in text.split_inclusive(|c| !is_part(c)) {
         let (word, end) = piece.split_at(piece.find(|c| !is_part(c)).unwrap_or(piece.len()));
         masked.push_str(match word.len() {
             16 if word.bytes().all(|b| b.is_ascii_hexdigit()) => {
-                word.clone_into(last_id);
+                first_id.get_or_insert(word);
                 "0123456789abcdef"
             }
             13 if word.bytes().all(|b| b.is_ascii_digit()) => "1795244400000",
@@ -71,7 +71,7 @@ fn without_credentials(text: &str, last_id: &mut String) -> String {
         });
         masked.push_str(end);
     }
-    masked
+    (masked, first_id)
 }
 
 /// The environment of a transcript.
@@ -116,7 +116,8 @@ impl Scene<'_> {
                 writeln!(said, "[{}]", ran.code.map_or_else(|| "signal".to_owned(), |code| code.to_string())).unwrap();
             }
             let said = self.names.iter().fold(said, |said, (name, real)| said.replace(real, name));
-            let said = if has_credentials { without_credentials(&said, &mut last_id) } else { said };
+            let (said, id) = if has_credentials { without_credentials(&said) } else { (said.clone(), None) };
+            last_id = id.map_or(last_id, str::to_owned);
             text.push_str(&if self.measures { without_numbers(&said) } else { masked(&said) });
             text.push('\n');
         }

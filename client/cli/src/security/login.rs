@@ -1,7 +1,9 @@
 //! `login`, `logout` and `whoami`. A login is a token in a context. No password is stored.
 
 use serde_json::json;
+use tidegate_client::Error;
 use tidegate_client::security::{Caller, CreatedToken, NewToken};
+use tidegate_types::ErrorCode;
 
 use super::prompt;
 use super::words::{end_text, lifetime, listed, safe, scope_text};
@@ -35,50 +37,54 @@ pub(crate) struct Arguments {
 }
 
 pub(crate) fn login(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
-    let output = &session.output;
-    session.block_on(async {
-        let (server, access) = session.destination()?;
-        let secret = match (&arguments.user, session.flags().token()) {
-            (Some(_), Some(_)) => return Err(Failure::Usage("--user and --token cannot be used together".to_owned())),
-            (None, Some(token)) => token,
-            (None, None) => prompt::secret("token").await?.expose().trim().into(),
-            (Some(_), None) => prompt::secret("password").await?,
-        };
-        let access = match &arguments.user {
-            Some(user) => access.with_password(user, &secret)?,
-            None => access.with_token(&secret),
-        };
-        let client = session.client_with(&server.url, &access)?;
-        let caller = session.watched(client.whoami()).await.map_err(|error| match error.problem().and_then(|problem| problem.status) {
-            Some(401) => Failure::Advised(error, "nothing was stored".to_owned()),
-            _ => error.into(),
-        })?;
-        if caller.method == "none" {
-            return output.change(&json!({"principal": caller.principal}), &format!("{} needs no login; nothing was stored", server.url));
+    session.block_on(store_login(arguments, session)).map_err(|failure| match failure {
+        // The usual advice is to log in.
+        Failure::Advised(Error::Problem(problem), _) if problem.known_code() == Some(ErrorCode::Unauthenticated) => {
+            Failure::Advised(Error::Problem(problem), "nothing was stored".to_owned())
         }
-        let (login, expires_at) = if arguments.user.is_some() {
-            let expires_in_ms = Some(arguments.expires.unwrap_or(LIFETIME_DEFAULT_MS));
-            let settings = NewToken { name: Some("login".to_owned()), expires_in_ms, ..NewToken::default() };
-            let CreatedToken { info, token } = session.watched(client.create_token(&settings)).await?;
-            (Login { token, minted_id: Some(info.id) }, info.expires_at)
-        } else {
-            (Login { token: secret, minted_id: None }, caller.expires_at)
-        };
-        let mut contexts = Contexts::read()?;
-        let name = session.context_name(&contexts).unwrap_or_else(|| contexts.add_for(&server.url));
-        contexts.log_in(&name, login, session.flags())?;
-        contexts.write()?;
-        let mut result = json!({"principal": caller.principal, "context": name});
-        if let Some(end) = expires_at {
-            result["expires_at"] = end.into();
-        }
-        output
-            .change(&result, &format!("logged in as {} in context {name}; the login {}", safe(&caller.principal), end_text(expires_at)))?;
-        if session.has_token_variable() {
-            output.note("TIDEGATE_TOKEN is set, and commands use it instead of the login");
-        }
-        Ok(())
+        other => other,
     })
+}
+
+async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
+    let output = &session.output;
+    let (server, access) = session.destination()?;
+    let secret = match (&arguments.user, session.flags().token()) {
+        (Some(_), Some(_)) => return Err(Failure::Usage("--user and --token cannot be used together".to_owned())),
+        (None, Some(token)) => token,
+        (None, None) => prompt::secret("token").await?.expose().trim().into(),
+        (Some(_), None) => prompt::secret("password").await?,
+    };
+    let access = match &arguments.user {
+        Some(user) => access.with_password(user, &secret)?,
+        None => access.with_token(&secret),
+    };
+    let client = session.client_with(&server.url, &access)?;
+    let caller = session.watched(client.whoami()).await?;
+    if caller.method == "none" {
+        return output.change(&json!({"principal": caller.principal}), &format!("{} needs no login; nothing was stored", server.url));
+    }
+    let (login, expires_at) = if arguments.user.is_some() {
+        let expires_in_ms = Some(arguments.expires.unwrap_or(LIFETIME_DEFAULT_MS));
+        let settings = NewToken { name: Some("login".to_owned()), expires_in_ms, ..NewToken::default() };
+        let CreatedToken { info, token } = session.watched(client.create_token(&settings)).await?;
+        (Login { token, minted_id: Some(info.id) }, info.expires_at)
+    } else {
+        (Login { token: secret, minted_id: None }, caller.expires_at)
+    };
+    let mut contexts = Contexts::read()?;
+    let name = session.context_name(&contexts).unwrap_or_else(|| contexts.add_for(&server.url));
+    contexts.log_in(&name, login, session.flags())?;
+    contexts.write()?;
+    let mut result = json!({"principal": caller.principal, "context": name});
+    if let Some(end) = expires_at {
+        result["expires_at"] = end.into();
+    }
+    output.change(&result, &format!("logged in as {} in context {name}; the login {}", safe(&caller.principal), end_text(expires_at)))?;
+    if session.has_token_variable() {
+        output.note("TIDEGATE_TOKEN is set, and commands use it instead of the login");
+    }
+    Ok(())
 }
 
 pub(crate) fn logout(session: &Session) -> Result<(), Failure> {
@@ -97,7 +103,7 @@ pub(crate) fn logout(session: &Session) -> Result<(), Failure> {
         };
         match session.watched(session.client_with(&server.url, &access.with_token(&token))?.revoke_token(&id)).await {
             // A token that is refused has ended already.
-            Err(error) if error.problem().is_none_or(|problem| problem.code != "unauthenticated") => {
+            Err(error) if error.problem().is_none_or(|problem| problem.known_code() != Some(ErrorCode::Unauthenticated)) => {
                 Err(Failure::Advised(error, format!("the login is removed, but its token is not revoked: `tidegate token revoke {id}`")))
             }
             _ => session
