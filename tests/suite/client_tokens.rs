@@ -264,7 +264,8 @@ async fn least_rights_in_a_cluster() {
     for node in 1..=3 {
         let request = Request::get("/metrics").header("authorization", format!("Bearer {}", key.trim()));
         let metrics = request.send(nodes.at.client(node)).unwrap().text();
-        let is_write = |line: &str| line.starts_with(r#"tidegate_requests_total{api="produceBatches",code="200"}"#) && !line.ends_with(" 0");
+        let is_write =
+            |line: &str| line.starts_with(r#"tidegate_requests_total{api="produceBatches",code="200"}"#) && !line.ends_with(" 0");
         assert!(metrics.lines().any(is_write), "node {node} has got a write from the client");
     }
 }
