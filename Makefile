@@ -1,7 +1,7 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help run cluster bench-accounts bench-replicas bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients identity-providers autobahn fuzz openapi docs contract clients setup setup-python setup-test
+.PHONY: help run cluster bench-accounts bench-replicas bench-tls bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -101,6 +101,10 @@ bench-replicas: setup ## Measure one replica against three, and forwarded reques
 bench-accounts: setup ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=6)
 	@$(CARGO) build $(SAME) --bin tidegate
 	@exec tests/bench-accounts.sh $(BIN)/tidegate
+
+bench-tls: setup ## Measure a large read of stored batches: plain with sendfile against TLS with copying (MIB=512 READS=8 ROUNDS=3)
+	@$(CARGO) build $(SAME) --bin tidegate
+	@exec tests/bench-tls.sh $(BIN)/tidegate
 
 bench-journal: setup ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
 	@$(CARGO) build $(SAME) --bin tidegate

@@ -17,6 +17,7 @@
 //! |---|---|
 //! | [`listener`] | accepting connections of any protocol, and shutting down |
 //! | [`connection`] | one HTTP connection: time limits, `sendfile`, upgrades |
+//! | [`tls`] | TLS of both listeners: settings, handshakes, the subjects of certificates |
 //! | [`peer`] | calls between nodes: their listener and their transport |
 //! | [`middleware`] | what applies to every request and response |
 //! | [`auth`] | credentials, the right that each route needs, audit events |
@@ -55,6 +56,7 @@ mod search;
 mod shortcut;
 mod socket;
 pub mod state;
+pub mod tls;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -105,7 +107,7 @@ fn http_server(state: &ApiState) -> HttpServer {
         })
         .with_state(state.clone())
         .layer(layer.clone());
-    HttpServer::new(router, state.limits()).with_shortcut(shortcut::to_produces(state.clone(), layer))
+    HttpServer::new(router, state.limits()).with_tls(state.config().tls.clone()).with_shortcut(shortcut::to_produces(state.clone(), layer))
 }
 
 /// Serves `listener` until `shutdown` completes. Returns when every request in progress has its response, or after
@@ -114,7 +116,8 @@ pub async fn serve(listener: TcpListener, state: ApiState, shutdown: impl Future
     let server = Arc::new(http_server(&state));
     let config = ListenerConfig {
         connections_max: state.limits().connections,
-        refusal: connection::TOO_MANY,
+        // A handshake would cost what the limit is meant to save.
+        refusal: if state.config().tls.is_some() { b"" } else { connection::TOO_MANY },
         open: metrics::gauge!("tidegate_connections"),
         refused: metrics::counter!("tidegate_connections_refused_total"),
         linger: state.config().drain_linger,

@@ -16,6 +16,7 @@ use tidegate_types::{Clock, ErrorCode, Limits};
 use crate::auth::jwt::Issuers;
 use crate::error::ApiError;
 use crate::live::cache::LiveCache;
+use crate::tls::Tls;
 
 /// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway.
 pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats) -> String + Send + Sync>;
@@ -52,6 +53,8 @@ pub struct ApiConfig {
     /// Whether clients reach the node on loopback although it listens elsewhere, as in a container whose port is published on 127.0.0.1.
     /// Then names without a dot are accepted as well, because only private networks have them.
     pub published_on_loopback: bool,
+    /// The TLS of the listener; if `None`, it speaks plain HTTP.
+    pub tls: Option<Tls>,
     /// Renders `GET /metrics`; if `None`, the page is empty.
     pub metrics: Option<RenderMetrics>,
     /// The files of the web console by their paths, compressed with gzip. If empty, there is no console.
@@ -75,6 +78,7 @@ impl Default for ApiConfig {
             allowed_hosts: Vec::new(),
             loopback: true,
             published_on_loopback: false,
+            tls: None,
             metrics: None,
             console: &[],
             drain_timeout: Duration::from_secs(30),

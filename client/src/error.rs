@@ -71,6 +71,10 @@ impl Problem {
             title: "Not a response of a Tidegate node".to_owned(),
             detail: match location {
                 Some(location) => format!("the server answers with a redirect to {location}: if a node is there, use that address"),
+                None if status == 400 => {
+                    "the answer has status 400 and no problem object: does the server need https://, or is there a proxy in between?"
+                        .to_owned()
+                }
                 None => format!(
                     "the answer has status {status} and no problem object: is the server a Tidegate node, and is there a proxy in between?"
                 ),

@@ -22,6 +22,7 @@ mod peers;
 mod properties;
 mod setting;
 mod source;
+mod tls;
 mod tree;
 mod values;
 
@@ -40,6 +41,7 @@ pub use issuers::ISSUER_DEFINITIONS;
 pub use peers::{PeerConfig, Secret};
 pub use setting::{ClusterSetting, Setting, Source};
 pub use source::{Inputs, load};
+pub use tls::{TlsConfig, TlsFiles};
 use values::Values;
 
 /// How log lines are written.
@@ -64,6 +66,8 @@ pub struct Config {
     pub access: AccessConfig,
     /// How the node talks to other nodes; `None` if it is alone.
     pub peers: Option<PeerConfig>,
+    /// The TLS of both listeners.
+    pub tls: TlsConfig,
     /// What the node does.
     pub roles: Roles,
     /// The cluster that the node must belong to, if one is configured.
@@ -139,6 +143,7 @@ impl Config {
         let limits = values.limits();
         let mut problems = Vec::from_iter(check_limits(&limits).err());
         let issuers = issuers::read(settings).map_err(|problem| problems.push(problem)).unwrap_or_default();
+        let tls = TlsConfig::of(&values).map_err(|problem| problems.push(problem)).unwrap_or_default();
         let (peers, roles, cluster_id) = (PeerConfig::of(&values), peers::roles(&values), peers::cluster_id(&values));
         let (Ok(listener), Ok(advertised), Ok(data_dir), Ok(peers), Ok(roles), Ok(cluster_id), true) =
             (&listener, &advertised, &data_dir, &peers, &roles, &cluster_id, problems.is_empty())
@@ -154,6 +159,7 @@ impl Config {
             access: AccessConfig::of(&values, listener, peers.as_ref()).map_err(|problem| ConfigError { problems: vec![problem] })?,
             advertised: advertised.clone(),
             peers: peers.clone(),
+            tls,
             roles: *roles,
             cluster_id: *cluster_id,
             election_timeout: Duration::from_millis(values.number("controller.quorum.election.timeout.ms")),

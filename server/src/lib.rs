@@ -11,6 +11,7 @@
 //! | [`config`] | a node's configuration: file, environment, flags |
 //! | [`node`], `start` | starting and stopping a node |
 //! | `membership` | starting and stopping a node's metadata quorum and its peer listener |
+//! | `certificates` | loading the TLS files, and again when they change |
 //! | `open_files` | the limit of open files, shared between partitions and connections |
 //! | [`telemetry`] | log lines and metrics |
 //! | [`notify`] | messages to systemd |
@@ -18,6 +19,7 @@
 //! | [`panic_hook`] | a panic ends the process |
 
 pub mod banner;
+mod certificates;
 pub mod commands;
 pub mod config;
 pub mod first_key;

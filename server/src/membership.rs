@@ -18,6 +18,7 @@ use tidegate_types::{ClusterId, NodeId};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
+use crate::certificates;
 use crate::config::{Config, PeerConfig};
 use crate::start::{StartError, advertised_address, off_runtime, random, random_uuid};
 
@@ -70,7 +71,8 @@ impl Membership {
         let listener = listen(&peers.listener.host, peers.listener.port).await.map_err(refuse)?;
         let address = advertised_address(peers.advertised.as_ref(), &peers.listener, listener.local_addr().map_err(refuse)?);
         let secret = PeerSecret::new(peers.secret.as_ref().map_or("", |secret| &secret.0));
-        let transport = WatchedTransport::new(Arc::new(HttpTransport::new(secret.clone(), peers.routes.clone())));
+        let tls = certificates::watch(config.tls.peer.as_ref()).await?;
+        let transport = WatchedTransport::new(Arc::new(HttpTransport::new(secret.clone(), peers.routes.clone()).with_tls(tls.clone())));
         let alone = Some(new_cluster).filter(|_| !peers.knows_others(config.node_id));
         let quorum = start_quorum(config, store, Some(address.clone()), alone, Arc::clone(&transport) as _).await?;
         let belongs_to = store.identity().cluster_id;
@@ -85,7 +87,7 @@ impl Membership {
         };
         let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport));
         let (service, (stop, stopped)) = (PeerService::new(Arc::clone(&controller)), oneshot::channel());
-        let listener = tokio::spawn(peer::serve(listener, secret, Arc::clone(&service), async { _ = stopped.await }));
+        let listener = tokio::spawn(peer::serve(listener, secret, tls, Arc::clone(&service), async { _ = stopped.await }));
         tracing::info!(%address, "listening for other nodes");
         let is_new_founder = belongs_to.is_none() && peers.founders.contains_key(&config.node_id);
         let awaited = peers.founders.keys().copied().filter(|_| is_new_founder).collect();

@@ -26,7 +26,7 @@ use crate::config::{Address, ClusterSetting, Config};
 use crate::membership::Membership;
 pub use crate::start::StartError;
 use crate::start::{advertised_address, off_runtime, random_uuid};
-use crate::{first_key, open_files, telemetry};
+use crate::{certificates, first_key, open_files, telemetry};
 
 /// The files of the web console, as `build.rs` lists them.
 const CONSOLE: &[(&str, &[u8])] = include!(concat!(env!("OUT_DIR"), "/console.rs"));
@@ -71,6 +71,7 @@ impl Serving {
 #[derive(Debug)]
 pub struct Node {
     address: SocketAddr,
+    scheme: &'static str,
     broker: Broker,
     membership: Membership,
     serving: Serving,
@@ -92,7 +93,8 @@ impl Node {
     /// Locks the data directory and binds the address. From then on, requests are answered with 503 `starting`.
     ///
     /// # Errors
-    /// [`StartError::Storage`], [`StartError::Listen`], [`StartError::Random`], [`StartError::Issuer`] or [`StartError::Metrics`].
+    /// [`StartError::Storage`], [`StartError::Listen`], [`StartError::Random`], [`StartError::Issuer`], [`StartError::Tls`] or
+    /// [`StartError::Metrics`].
     pub async fn listen(config: &Config) -> Result<Listening, StartError> {
         let limits = open_files::share(&config.limits, open_files::raise());
         let config = &Config { limits, ..config.clone() };
@@ -116,6 +118,7 @@ impl Node {
             allowed_hosts: config.allowed_hosts.clone(),
             loopback: address.ip().is_loopback(),
             published_on_loopback: config.advertised.as_ref().is_some_and(Address::is_loopback),
+            tls: certificates::watch(config.tls.client.as_ref()).await?,
             metrics: Some(telemetry::render(recorder.clone())),
             console: CONSOLE,
             clock: Arc::clone(&clock),
@@ -145,7 +148,7 @@ impl Node {
 
     /// The URL for clients on this machine.
     pub fn base_url(&self) -> String {
-        base_url(self.address)
+        base_url(self.scheme, self.address)
     }
 
     /// The administrator's API key, if this start has made it.
@@ -193,7 +196,16 @@ impl Listening {
                 let sampling = tokio::spawn(Gateway::new(&broker, Principal::NODE).sample_rates());
                 let (stop, stopped) = oneshot::channel();
                 let auditing = (tokio::spawn(Gateway::new(&broker, Principal::NODE).write_audit(async { _ = stopped.await })), stop);
-                Ok(Node { address: parts.address, broker, membership, serving, sampling, auditing, first_key })
+                Ok(Node {
+                    address: parts.address,
+                    scheme: parts.config.tls.scheme(),
+                    broker,
+                    membership,
+                    serving,
+                    sampling,
+                    auditing,
+                    first_key,
+                })
             }
             Err(error) => {
                 serving.finish().await;
@@ -272,7 +284,7 @@ impl Parts {
             cluster_config,
             peer_address,
             roles: self.config.roles,
-            client_address: client_address(&self.config, self.address),
+            client_address: registered_address(&self.config, self.address),
             rack: self.config.rack.clone(),
             super_users: self.config.access.super_users.clone(),
             journal_bytes: self.config.journal_bytes,
@@ -331,12 +343,18 @@ fn client_address(config: &Config, bound: SocketAddr) -> String {
     advertised_address(config.advertised.as_ref(), &config.listener, bound)
 }
 
-fn base_url(bound: SocketAddr) -> String {
+/// The address in the metadata. Without the scheme, clients with TLS would take the node for one behind a proxy, and not call it directly.
+fn registered_address(config: &Config, bound: SocketAddr) -> String {
+    let address = client_address(config, bound);
+    if config.tls.client.is_some() { format!("https://{address}") } else { address }
+}
+
+fn base_url(scheme: &str, bound: SocketAddr) -> String {
     let ip = bound.ip();
     let reachable = match ip {
         std::net::IpAddr::V4(_) if ip.is_unspecified() => SocketAddr::from(([127, 0, 0, 1], bound.port())),
         std::net::IpAddr::V6(_) if ip.is_unspecified() => SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, bound.port())),
         _ => bound,
     };
-    format!("http://{reachable}")
+    format!("{scheme}://{reachable}")
 }

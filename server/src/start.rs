@@ -37,6 +37,9 @@ pub enum StartError {
     /// An identity provider cannot be used, for this reason.
     #[error("{0}")]
     Issuer(String),
+    /// The TLS files cannot be used. The text names the key and the path.
+    #[error("{0}")]
+    Tls(String),
     /// The process id could not be written.
     #[error("cannot write pid.file: {0}")]
     PidFile(io::Error),

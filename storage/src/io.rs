@@ -121,6 +121,20 @@ pub fn read_small(io: &dyn Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(buf))
 }
 
+/// Reads a file that an operator has named, such as a certificate. Unlike [`read_small`], it needs no permission to write.
+///
+/// # Errors
+/// The system's, or [`io::ErrorKind::InvalidData`] if the file has more than 1 MiB.
+pub fn read_config_file(path: &Path) -> io::Result<Vec<u8>> {
+    const BYTES_MAX: u64 = 1 << 20;
+    let mut bytes = Vec::new();
+    io::Read::read_to_end(&mut io::Read::take(fs::File::open(path)?, BYTES_MAX + 1), &mut bytes)?;
+    if bytes.len() as u64 > BYTES_MAX {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "the file has more than 1 MiB"));
+    }
+    Ok(bytes)
+}
+
 /// Fills `buf` from `position` on.
 ///
 /// # Errors

@@ -131,7 +131,10 @@ impl Process {
             }
         };
         let process = Self { child, address, output, readers };
-        process.wait_ready()?;
+        // A node with TLS answers no plain request. It prints its address when it is ready.
+        if !process.output().contains(&format!("https://{address}")) {
+            process.wait_ready()?;
+        }
         Ok(process)
     }
 
@@ -280,9 +283,9 @@ fn join(readers: impl IntoIterator<Item = JoinHandle<()>>) {
     }
 }
 
-/// The first `http://host:port` in a line whose port is not 0. A warning may have the URL of another server.
+/// The first `http://host:port` or `https://host:port` in a line whose port is not 0. A warning may have the URL of another server.
 fn address_in(line: &str) -> Option<SocketAddr> {
-    let after = line.split("http://").nth(1).filter(|_| !line.contains("WARN"))?;
+    let after = line.split("http://").nth(1).or_else(|| line.split("https://").nth(1)).filter(|_| !line.contains("WARN"))?;
     let end = after.find(|c: char| !(c.is_ascii_digit() || ".:[]".contains(c))).unwrap_or(after.len());
     after[..end].parse().ok().filter(|address: &SocketAddr| address.port() != 0)
 }

@@ -65,6 +65,7 @@ mod slow_readers;
 mod stats;
 mod streams;
 mod tidy;
+mod tls;
 mod trim;
 mod values;
 mod zero_copy;

@@ -67,6 +67,7 @@ const API: Label = open("api");
 const TOPIC: Label = open("topic");
 const GROUP: Label = open("group");
 const DIRECTORY: Label = open("directory");
+const LISTENER: Label = Label { name: "listener", values: &["client", "peer"] };
 
 /// A label whose values depend on the node's contents.
 const fn open(name: &'static str) -> Label {
@@ -143,11 +144,15 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     gauge("tidegate_cluster_at_min_isr_partitions", &[], Unit::Count, "Partitions of the cluster that have lost in-sync replicas, and refuse `acks=all` if they lose one more."),
     gauge("tidegate_replica_lag_max_records", &[], Unit::Count, "The most records that a follower of a partition led by this node lacks."),
     gauge("tidegate_replica_lag_max_seconds", &[], Unit::Seconds, "The longest time for which a follower of a partition led by this node has not reached an earlier end of the log."),
-    counter("tidegate_replication_sent_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent to followers, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (below 32 KiB)."),
+    counter("tidegate_replication_sent_bytes_total", &[Label { name: "path", values: &["sendfile", "copy"] }], Unit::Bytes, "Bytes of stored batches sent to followers, by path: `sendfile` from the file to the socket in the kernel, `copy` through the node's memory (below 32 KiB, and with TLS)."),
     counter("tidegate_follower_read_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has read for clients from replicas that it does not lead."),
     counter("tidegate_replication_bytes_total", &[], Unit::Bytes, "Bytes of stored batches that this node has copied from leaders."),
     counter("tidegate_forwarded_calls_total", &[], Unit::Count, "Calls to the leaders of partitions on other nodes, made for the clients of this node."),
-    counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused: no node, a wrong secret, or no common message version."),
+    counter("tidegate_peer_refusals_total", &[], Unit::Count, "Connections to the peer listener that were refused: no node, a failed TLS handshake, a wrong secret, or no common message version."),
+    // TLS.
+    gauge("tidegate_tls_certificate_expiry_seconds", &[LISTENER], Unit::UnixSeconds, "End of the certificate that the listener uses, in seconds since 1970-01-01 UTC; 0 without TLS."),
+    counter("tidegate_tls_reload_failures_total", &[LISTENER], Unit::Count, "Changes of the listener's TLS files that could not be used; the previous files stay in use."),
+    counter("tidegate_tls_handshake_failures_total", &[], Unit::Count, "Connections to the client listener whose TLS handshake failed, also those that sent plain HTTP."),
     // Writing and reading.
     histogram("tidegate_log_append_seconds", &[], Unit::Seconds, "Duration of a write to a log, without its sync."),
     histogram("tidegate_log_fsync_seconds", &[], Unit::Seconds, "Duration of a sync of a log or of the journal; check it first if produce requests are slow."),

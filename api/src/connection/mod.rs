@@ -1,13 +1,13 @@
-//! HTTP connections: HTTP/1.1 or HTTP/2 without TLS, from the first byte to the end.
+//! HTTP connections: HTTP/1.1 or HTTP/2, with or without TLS, from the first byte to the end.
 //!
 //! ```text
-//!   accepted ─ first bytes ─┬─ "PRI" ─ HTTP/2 (prior knowledge)
-//!                           └─ else ── HTTP/1.1 (upgradable)
+//!   accepted ─ TLS handshake, if any ─ first bytes ─┬─ "PRI" ─ HTTP/2 (ALPN or prior knowledge)
+//!                                                   └─ else ── HTTP/1.1 (upgradable)
 //! ```
 //!
-//! Slow connections are closed: a slow head by [`Limits::head_timeout_ms`], a slow body by [`crate::request`], and a connection without any
-//! traffic by [`IDLE_TIMEOUT`], also between requests and after an upgrade. Only a body whose handler allows it may pause for longer. The
-//! operating system then checks from time to time whether the client is still reachable.
+//! Slow connections are closed: a slow handshake or head by [`Limits::head_timeout_ms`], a slow body by [`crate::request`], and a
+//! connection without any traffic by [`IDLE_TIMEOUT`], also between requests and after an upgrade. Only a body whose handler allows it may
+//! pause for longer. The operating system then checks from time to time whether the client is still reachable.
 //!
 //! Hyper itself answers heads that are no HTTP, and heads of more than twice the limit, with a bare 400, 414 or 431. Heads between the
 //! limit and its double reach the middleware and are answered with a problem.
@@ -18,6 +18,7 @@ mod placeholders;
 mod sendfile;
 mod service;
 mod socket;
+mod stream;
 
 use std::io;
 use std::ops::ControlFlow;
@@ -42,8 +43,10 @@ pub(crate) use self::placeholders::{PlaceholderBody, SendfileQueue};
 use self::service::HttpService;
 pub(crate) use self::service::Shortcut;
 use self::socket::Socket;
+pub(crate) use self::stream::Stream;
 use crate::listener::{ConnectionGuard, ShutdownStage};
 use crate::response::stored_batches::sendfile_bytes;
+use crate::tls::Tls;
 
 /// A connection without traffic for this long is closed: between requests, or because its client stopped reading. This is longer than any
 /// request may wait for new records.
@@ -70,12 +73,16 @@ pub(crate) const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnect
 content-length: 213\r\n\r\n{\"type\":\"https://tidegate.dev/problems/overloaded\",\"title\":\"Overloaded\",\"status\":503,\
 \"detail\":\"the node has no room for another connection\",\"code\":\"overloaded\",\"retryable\":true,\"side_effects\":\"none\",\"instance\":\"\"}";
 
+/// The body of the response to plain HTTP on a listener with TLS.
+const USE_HTTPS: &str = "This port speaks TLS: use https:// instead of http://.\n";
+
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// Serves the connections of one listener.
 pub(crate) struct HttpServer {
     app: Router,
     shortcut: Shortcut,
+    tls: Option<Tls>,
     head_timeout: Duration,
     idle_timeout: Duration,
     http1: http1::Builder,
@@ -105,6 +112,7 @@ impl HttpServer {
         Self {
             app,
             shortcut: Arc::new(|request, _| ControlFlow::Continue(request)),
+            tls: None,
             head_timeout,
             idle_timeout: IDLE_TIMEOUT,
             http1,
@@ -117,6 +125,11 @@ impl HttpServer {
         Self { shortcut, ..self }
     }
 
+    /// With `Some`, each connection begins with a TLS handshake.
+    pub(crate) fn with_tls(self, tls: Option<Tls>) -> Self {
+        Self { tls, ..self }
+    }
+
     /// Serves one connection to its end.
     pub(crate) async fn serve(&self, stream: TcpStream, guard: ConnectionGuard) {
         // Errors of a connection are caused by its client: it disconnected, was too slow, or sent no HTTP.
@@ -125,44 +138,51 @@ impl HttpServer {
         }
     }
 
-    async fn try_serve(&self, mut stream: TcpStream, mut guard: ConnectionGuard) -> Result<(), BoxError> {
-        let prefix = tokio::select! {
-            prefix = tokio::time::timeout(self.head_timeout, first_bytes(&mut stream)) => prefix??,
+    /// Returns the connection after its handshake with its first bytes, or `None` if the client disconnected.
+    async fn begin(&self, stream: TcpStream) -> io::Result<Option<(Stream, Bytes)>> {
+        let accepted = Stream::accept(stream, self.tls.as_ref(), USE_HTTPS).await;
+        let Some(mut stream) = accepted.inspect_err(|_| metrics::counter!("tidegate_tls_handshake_failures_total").increment(1))? else {
+            return Ok(None);
+        };
+        let prefix = first_bytes(&mut stream).await?;
+        Ok((!prefix.is_empty()).then_some((stream, prefix)))
+    }
+
+    async fn try_serve(&self, stream: TcpStream, mut guard: ConnectionGuard) -> Result<(), BoxError> {
+        let begun = tokio::select! {
+            begun = tokio::time::timeout(self.head_timeout, self.begin(stream)) => begun??,
             _ = guard.shutdown() => return Ok(()), // There is no request yet.
         };
-        if prefix.is_empty() {
-            return Ok(());
-        }
-        let client = Arc::new(Client::new(stream.peer_addr()?.ip(), false, None));
+        let Some((stream, prefix)) = begun else { return Ok(()) };
+        let client = Arc::new(Client::new(stream.tcp().peer_addr()?.ip(), stream.is_tls(), stream.subject()));
         let activity = Arc::new(Activity::new(self.idle_timeout));
         let is_http2 = prefix.starts_with(H2_PREFACE_START);
         let head_timeout = (!is_http2).then_some(self.head_timeout);
-        let socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(&activity), head_timeout);
+        let mut socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(&activity), head_timeout);
         let (app, shortcut) = (self.app.clone(), Arc::clone(&self.shortcut));
         let service = HttpService { app, shortcut, client, activity: Arc::clone(&activity), guard: guard.clone(), sendfile_queue: None };
         if is_http2 {
             drive(self.http2.serve_connection(socket, service), &activity, guard).await
         } else {
-            let queue = Arc::new(SendfileQueue::default());
-            let socket = socket.with_sendfile(Arc::clone(&queue), sendfile_bytes);
-            let service = HttpService { sendfile_queue: Some(queue), ..service };
+            let service = HttpService { sendfile_queue: socket.enable_sendfile(sendfile_bytes), ..service };
             drive(self.http1.serve_connection(socket, service).with_upgrades(), &activity, guard).await
         }
     }
 }
 
-/// A socket without time limits that sends the files of `queue` where hyper writes their placeholders.
+/// A socket without time limits, and the queue of the files that it sends in place of placeholders. With TLS there is no queue.
 pub(crate) fn sendfile_socket(
-    stream: TcpStream,
+    stream: Stream,
     guard: ConnectionGuard,
-    queue: Arc<SendfileQueue>,
     counter: fn() -> metrics::Counter,
-) -> impl hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static {
-    Socket::new(stream, Bytes::new(), guard, Arc::new(Activity::new(IDLE_TIMEOUT)), None).with_sendfile(queue, counter)
+) -> (impl hyper::rt::Read + hyper::rt::Write + Unpin + Send + 'static, Option<Arc<SendfileQueue>>) {
+    let mut socket = Socket::new(stream, Bytes::new(), guard, Arc::new(Activity::new(IDLE_TIMEOUT)), None);
+    let queue = socket.enable_sendfile(counter);
+    (socket, queue)
 }
 
 /// Reads enough bytes to tell the protocol. Returns none if the client disconnected.
-async fn first_bytes(stream: &mut TcpStream) -> io::Result<Bytes> {
+async fn first_bytes(stream: &mut Stream) -> io::Result<Bytes> {
     let mut first = [0; 24];
     let mut length = 0;
     loop {

@@ -10,12 +10,12 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use super::activity::{Activity, IDLE, IN_HEAD, UPGRADED};
 use super::placeholders::{Next, SendfileQueue};
 use super::sendfile::FileSender;
+use super::stream::Stream;
 use crate::listener::{ConnectionGuard, ShutdownStage};
 
 /// A client that is silent for this long after the last response has read it. Closing earlier could reset the connection, and a slow client
@@ -34,7 +34,7 @@ const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
 /// The socket of one connection.
 pub(super) struct Socket {
-    io: TokioIo<TcpStream>,
+    io: TokioIo<Stream>,
     /// Bytes that were read to find out the protocol.
     prefix: Bytes,
     guard: ConnectionGuard,
@@ -70,7 +70,7 @@ impl Linger {
 impl Socket {
     /// `prefix` are the bytes that were read before. `head_timeout` is `None` for HTTP/2.
     pub(super) fn new(
-        stream: TcpStream,
+        stream: Stream,
         prefix: Bytes,
         guard: ConnectionGuard,
         activity: Arc<Activity>,
@@ -80,9 +80,12 @@ impl Socket {
         Self { io, prefix, guard, activity, head_timeout, head_timer: None, linger: None, files: None, cutoff: None }
     }
 
-    /// Sends the files in `queue` where hyper writes their placeholders.
-    pub(super) fn with_sendfile(self, queue: Arc<SendfileQueue>, counter: fn() -> metrics::Counter) -> Self {
-        Self { files: Some(FileSender::new(queue, counter)), ..self }
+    /// Returns a queue, and sends its files where hyper writes their placeholders. With TLS it returns none, because `sendfile` does not
+    /// encrypt. Only a queue makes placeholders, so such a connection has none.
+    pub(super) fn enable_sendfile(&mut self, counter: fn() -> metrics::Counter) -> Option<Arc<SendfileQueue>> {
+        let queue = (!self.io.inner().is_tls()).then(Arc::<SendfileQueue>::default)?;
+        self.files = Some(FileSender::new(Arc::clone(&queue), counter));
+        Some(queue)
     }
 
     fn received(&mut self) {
@@ -110,7 +113,7 @@ impl Socket {
         }
         let cutoff = self.cutoff.get_or_insert_with(|| {
             #[cfg(target_os = "linux")]
-            let _ = socket2::SockRef::from(self.io.inner()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
+            let _ = socket2::SockRef::from(self.io.inner().tcp()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX);
             Box::pin(cutoff(self.guard.clone(), Arc::clone(&self.activity)))
         });
         let error = ready!(cutoff.as_mut().poll(context));
@@ -137,7 +140,7 @@ async fn cutoff(mut guard: ConnectionGuard, activity: Arc<Activity>) -> io::Erro
     }
 }
 
-fn poll_write_slices(io: &mut TokioIo<TcpStream>, context: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+fn poll_write_slices(io: &mut TokioIo<Stream>, context: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
     if slices.iter().map(|slice| slice.len()).sum::<usize>() > JOINED_BYTES_MAX {
         return Pin::new(io).poll_write_vectored(context, slices);
     }
@@ -184,15 +187,17 @@ impl Write for Socket {
             // Hyper flushes only after it has written all placeholders.
             files.queue().check_empty()?;
         }
-        Pin::new(&mut self.io).poll_flush(context)
+        // With TLS, a flush waits for the client.
+        let polled = Pin::new(&mut self.io).poll_flush(context);
+        if polled.is_pending() { self.poll_cutoff(context).map(Err) } else { polled }
     }
 
     /// Ends the sending direction, then reads and discards what the client still sends. Closing with unread bytes would reset the
     /// connection, and a client that is still sending would lose the response.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
-        if this.linger.is_none() {
-            ready!(Pin::new(&mut this.io).poll_shutdown(context))?;
+        if this.linger.is_none() && Pin::new(&mut this.io).poll_shutdown(context)?.is_pending() {
+            return this.poll_cutoff(context).map(Err);
         }
         let linger = this.linger.get_or_insert_with(Linger::new);
         loop {
@@ -219,7 +224,7 @@ impl Write for Socket {
             None => poll_write_slices(&mut this.io, context, slices),
             Some(files) => match files.queue().next(slices)? {
                 Next::Slices(count) => poll_write_slices(&mut this.io, context, &slices[..count]),
-                Next::File(piece) => files.poll_send(this.io.inner(), context, &piece),
+                Next::File(piece) => files.poll_send(this.io.inner().tcp(), context, &piece),
             },
         };
         this.wrote(polled, context)

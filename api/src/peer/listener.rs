@@ -12,15 +12,18 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto;
+use tidegate_cluster::peer::body::BodyPart;
 use tidegate_cluster::peer_service::PeerService;
 use tokio::net::{TcpListener, TcpStream};
+use tokio::time::timeout;
 
 use super::body::AnswerBody;
 use super::handshake::{
     self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side, VERSIONS, WINDOW_BYTES,
 };
-use crate::connection::{SendfileQueue, sendfile_socket};
+use crate::connection::{SendfileQueue, Stream, sendfile_socket};
 use crate::listener::{self, ConnectionGuard, ListenerConfig};
+use crate::tls::Tls;
 
 /// Open connections. A node needs about five to each other node.
 const CONNECTIONS_MAX: usize = 1_024;
@@ -29,10 +32,20 @@ const STREAMS_MAX: u32 = 100_000;
 /// The time for receiving a message.
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The body of the response to a caller without TLS. A node shows its `detail`.
+const USE_TLS: &str =
+    "{\"detail\":\"this peer listener needs TLS: set tls.peer.certificate.file, tls.peer.key.file and tls.peer.ca.file\"}\n";
+
 type Answer = Response<AnswerBody>;
 
 /// Answers other nodes until `shutdown` completes. Calls in progress are cut off then.
-pub async fn serve(listener: TcpListener, secret: PeerSecret, service: Arc<PeerService>, shutdown: impl Future<Output = ()>) {
+pub async fn serve(
+    listener: TcpListener,
+    secret: PeerSecret,
+    tls: Option<Tls>,
+    service: Arc<PeerService>,
+    shutdown: impl Future<Output = ()>,
+) {
     let config = ListenerConfig {
         connections_max: CONNECTIONS_MAX,
         refusal: b"",
@@ -41,9 +54,8 @@ pub async fn serve(listener: TcpListener, secret: PeerSecret, service: Arc<PeerS
         linger: Duration::ZERO,
         drain_timeout: Duration::from_secs(1),
     };
-    let connection =
-        || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New), files: Arc::default() };
-    listener::run(listener, &config, shutdown, |stream, guard| connection().serve(stream, guard)).await;
+    let connection = || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New), files: None };
+    listener::run(listener, &config, shutdown, |stream, guard| connection().accept(stream, tls.clone(), guard)).await;
 }
 
 /// How far the handshake of a connection has come.
@@ -59,12 +71,30 @@ struct Connection {
     secret: PeerSecret,
     service: Arc<PeerService>,
     stage: Mutex<Stage>,
-    files: Arc<SendfileQueue>,
+    /// `None` if the connection cannot send files.
+    files: Option<Arc<SendfileQueue>>,
 }
 
 impl Connection {
-    async fn serve(self, stream: TcpStream, mut guard: ConnectionGuard) {
-        let this = Arc::new(self);
+    async fn accept(self, stream: TcpStream, tls: Option<Tls>, mut guard: ConnectionGuard) {
+        let accepted = tokio::select! {
+            accepted = timeout(HANDSHAKE_TIMEOUT, Stream::accept(stream, tls.as_ref(), USE_TLS)) => accepted,
+            _ = guard.shutdown() => return,
+        };
+        match accepted.unwrap_or_else(|late| Err(late.into())) {
+            Ok(Some(stream)) => self.serve(stream, guard).await,
+            Ok(None) => {}
+            Err(error) => {
+                tracing::debug!(%error, "the TLS handshake of a peer connection failed");
+                metrics::counter!("tidegate_peer_refusals_total").increment(1);
+            }
+        }
+    }
+
+    async fn serve(self, stream: Stream, mut guard: ConnectionGuard) {
+        let sent_bytes = || metrics::counter!("tidegate_replication_sent_bytes_total", "path" => "sendfile");
+        let (socket, files) = sendfile_socket(stream, guard.clone(), sent_bytes);
+        let this = Arc::new(Self { files, ..self });
         let service = service_fn(|request| {
             let this = Arc::clone(&this);
             async move { Ok::<_, Infallible>(this.answer(request).await) }
@@ -80,8 +110,7 @@ impl Connection {
             .max_concurrent_streams(STREAMS_MAX)
             .max_pending_accept_reset_streams(STREAMS_MAX as usize)
             .max_local_error_reset_streams(None);
-        let sent_bytes = || metrics::counter!("tidegate_replication_sent_bytes_total", "path" => "sendfile");
-        let served = builder.serve_connection(sendfile_socket(stream, guard.clone(), Arc::clone(&this.files), sent_bytes), service);
+        let served = builder.serve_connection(socket, service);
         let is_late = async {
             tokio::time::sleep(HANDSHAKE_TIMEOUT).await;
             *this.stage() != Stage::Proved
@@ -127,16 +156,23 @@ impl Connection {
     }
 
     async fn call(&self, request: Request<Incoming>) -> Answer {
-        let (files, body) = ((request.version() == Version::HTTP_11).then_some(&self.files), request.into_body());
-        let Ok(Ok(message)) = tokio::time::timeout(MESSAGE_TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await else {
+        // The cluster's own calls, and with them replication, use HTTP/1.1.
+        let (is_own, body) = (request.version() == Version::HTTP_11, request.into_body());
+        let Ok(Ok(message)) = timeout(MESSAGE_TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await else {
             return refuse(StatusCode::BAD_REQUEST, "the message is too large or incomplete");
         };
-        match self.service.answer(&message.to_bytes()).await {
-            Ok(response) => match AnswerBody::new(response, files).await {
-                Ok(body) => Response::new(body),
-                Err(error) => refuse(StatusCode::INTERNAL_SERVER_ERROR, &format!("stored batches cannot be read: {error}")),
-            },
-            Err(error) => refuse(StatusCode::BAD_REQUEST, &error.to_string()),
+        let response = match self.service.answer(&message.to_bytes()).await {
+            Ok(response) => response,
+            Err(error) => return refuse(StatusCode::BAD_REQUEST, &error.to_string()),
+        };
+        if is_own && self.files.is_none() {
+            for part in response.0.iter().filter(|part| matches!(part, BodyPart::Files(_))) {
+                metrics::counter!("tidegate_replication_sent_bytes_total", "path" => "copy").increment(part.bytes());
+            }
+        }
+        match AnswerBody::new(response, self.files.as_ref().filter(|_| is_own)).await {
+            Ok(body) => Response::new(body),
+            Err(error) => refuse(StatusCode::INTERNAL_SERVER_ERROR, &format!("stored batches cannot be read: {error}")),
         }
     }
 

@@ -4,6 +4,7 @@
 //! All calls for clients share one connection with HTTP/2.
 
 use std::collections::{BTreeMap, HashMap};
+use std::error::Error;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -18,6 +19,7 @@ use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 use tidegate_types::NodeId;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
@@ -25,6 +27,7 @@ use tokio::time::{Instant, timeout};
 use super::handshake::{
     self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, PROOF_HEADER, PeerSecret, Side, VERSIONS, WINDOW_BYTES,
 };
+use crate::tls::Tls;
 
 /// Idle connections that are kept for one address.
 const IDLE_CONNECTIONS_MAX: usize = 8;
@@ -79,10 +82,20 @@ struct Pool {
     shared: tokio::sync::Mutex<Option<Shared>>,
 }
 
+/// Where a call goes.
+#[derive(Debug, Clone, Copy)]
+struct Target<'a> {
+    /// The address that is connected to.
+    route: &'a str,
+    /// The node's own address, whose host its certificate must have.
+    address: &'a str,
+}
+
 /// Calls the peer listeners of other nodes.
 #[derive(Debug)]
 pub struct HttpTransport {
     secret: PeerSecret,
+    tls: Option<Tls>,
     routes: BTreeMap<NodeId, String>,
     pools: Mutex<HashMap<String, Arc<Pool>>>,
 }
@@ -90,19 +103,25 @@ pub struct HttpTransport {
 impl HttpTransport {
     /// `routes` are addresses (`host:port`) that are called instead of those of the nodes.
     pub fn new(secret: PeerSecret, routes: BTreeMap<NodeId, String>) -> Self {
-        Self { secret, routes, pools: Mutex::default() }
+        Self { secret, tls: None, routes, pools: Mutex::default() }
     }
 
-    async fn send(&self, address: &str, message: Bytes, is_shared: bool) -> Result<Bytes, Failed> {
-        let (pool, mut request) = (self.pool(address), post(handshake::CALL, HeaderMap::new(), message));
+    /// With `Some`, each connection begins with a TLS handshake.
+    #[must_use]
+    pub fn with_tls(self, tls: Option<Tls>) -> Self {
+        Self { tls, ..self }
+    }
+
+    async fn send(&self, to: Target<'_>, message: Bytes, is_shared: bool) -> Result<Bytes, Failed> {
+        let (pool, mut request) = (self.pool(to.route), post(handshake::CALL, HeaderMap::new(), message));
         loop {
             let (mut connection, is_new) = if is_shared {
                 // It is not tried twice: the caller repeats what was not sent.
-                (timeout(SHARED_TIMEOUT, self.shared(&pool, address)).await.map_err(|_| late())??, true)
+                (timeout(SHARED_TIMEOUT, self.shared(&pool, to)).await.map_err(|_| late())??, true)
             } else if let Some(connection) = pool.take() {
                 (connection, false)
             } else {
-                (self.connect(&pool, address).await?, true)
+                (self.connect(&pool, to).await?, true)
             };
             match connection.send(request).await {
                 Ok(response) => {
@@ -119,12 +138,12 @@ impl HttpTransport {
         }
     }
 
-    async fn shared(&self, pool: &Pool, address: &str) -> Result<Connection, Failed> {
+    async fn shared(&self, pool: &Pool, to: Target<'_>) -> Result<Connection, Failed> {
         let mut shared = pool.shared.lock().await;
         if let Some(connection) = shared.as_ref().filter(|connection| !connection.is_closed()) {
             return Ok(Connection::Shared(connection.clone()));
         }
-        let connection = Box::pin(open(address, &self.secret, true)).await?;
+        let connection = Box::pin(open(to, &self.secret, self.tls.as_ref(), true)).await?;
         if let Connection::Shared(connection) = &connection {
             *shared = Some(connection.clone());
         }
@@ -133,11 +152,13 @@ impl HttpTransport {
 
     /// Makes a connection. If the caller stops waiting, the connection goes to the pool: on a slow network, a handshake can take longer
     /// than the timeout of a call.
-    async fn connect(&self, pool: &Arc<Pool>, address: &str) -> Result<Connection, Failed> {
+    async fn connect(&self, pool: &Arc<Pool>, to: Target<'_>) -> Result<Connection, Failed> {
         let permit = Arc::clone(&pool.connecting).acquire_owned().await;
-        let (pool, secret, address, (sender, connected)) = (Arc::clone(pool), self.secret.clone(), address.to_owned(), oneshot::channel());
+        let (pool, secret, tls, (sender, connected)) = (Arc::clone(pool), self.secret.clone(), self.tls.clone(), oneshot::channel());
+        let (route, address) = (to.route.to_owned(), to.address.to_owned());
         tokio::spawn(async move {
-            let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(&address, &secret, false))).await;
+            let to = Target { route: &route, address: &address };
+            let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(to, &secret, tls.as_ref(), false))).await;
             if let Err(Ok(connection)) = sender.send(result.unwrap_or_else(|_| Err(late()))) {
                 pool.put(connection);
             }
@@ -166,7 +187,8 @@ impl HttpTransport {
 impl Transport for HttpTransport {
     fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
         Box::pin(async move {
-            let sent = self.send(self.routes.get(&to.node_id).unwrap_or(&to.address), request, to.is_for_client).await;
+            let target = Target { route: self.routes.get(&to.node_id).unwrap_or(&to.address), address: &to.address };
+            let sent = self.send(target, request, to.is_for_client).await;
             sent.map_err(|(failure, reason)| Unreachable { node_id: to.node_id, failure, reason })
         })
     }
@@ -187,15 +209,19 @@ impl Pool {
     }
 }
 
-/// Connects, and checks the versions and the secret of the other node.
-async fn open(address: &str, secret: &PeerSecret, is_shared: bool) -> Result<Connection, Failed> {
-    let stream = TcpStream::connect(address).await.map_err(|error| match error.kind() {
+/// Connects, and checks the certificate, the versions and the secret of the other node.
+async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared: bool) -> Result<Connection, Failed> {
+    let stream = TcpStream::connect(to.route).await.map_err(|error| match error.kind() {
         io::ErrorKind::ConnectionRefused => (CallFailure::Refused, "the connection was refused".to_owned()),
         _ => (CallFailure::NotConnected, error.to_string()),
     })?;
     // If the socket refuses the option, its first write fails as well.
     let _ = stream.set_nodelay(true);
-    let mut connection = begin(TokioIo::new(stream), is_shared).await.map_err(|error| (CallFailure::NotConnected, error.to_string()))?;
+    let begun = match tls {
+        Some(tls) => begin(tls.connect(stream, to.address).await.map_err(|error| not_connected(&error))?, is_shared).await,
+        None => begin(stream, is_shared).await,
+    };
+    let mut connection = begun.map_err(|error| not_connected(&error))?;
     let rejected = |reason: &str| (CallFailure::Rejected, reason.to_owned());
     let (nonce, hello) = handshake::hello();
     let hello = step(&mut connection, handshake::HELLO, hello).await?;
@@ -211,7 +237,8 @@ async fn open(address: &str, secret: &PeerSecret, is_shared: bool) -> Result<Con
 }
 
 /// Begins HTTP on a stream. Its task ends when the connection is dropped.
-async fn begin(stream: TokioIo<TcpStream>, is_shared: bool) -> hyper::Result<Connection> {
+async fn begin(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, is_shared: bool) -> hyper::Result<Connection> {
+    let stream = TokioIo::new(stream);
     if !is_shared {
         let (connection, driver) = http1::handshake(stream).await?;
         tokio::spawn(driver);
@@ -232,7 +259,7 @@ async fn begin(stream: TokioIo<TcpStream>, is_shared: bool) -> hyper::Result<Con
 /// One request of the handshake. Returns the headers of its response.
 async fn step(connection: &mut Connection, path: &'static str, headers: HeaderMap) -> Result<HeaderMap, Failed> {
     let answered = async {
-        let response = connection.send(post(path, headers, Bytes::new())).await.map_err(|error| broken(error.into_error()))?;
+        let response = connection.send(post(path, headers, Bytes::new())).await.map_err(|error| not_connected(&error.into_error()))?;
         read(response, PROBLEM_BYTES_MAX).await
     };
     match answered.await {
@@ -261,6 +288,17 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<(HeaderM
     let detail = problem.as_ref().and_then(|problem| problem["detail"].as_str());
     let failure = if head.status.is_client_error() { CallFailure::Rejected } else { CallFailure::Broken };
     Err((failure, detail.map_or_else(|| format!("this is no peer listener: it answers with status {}", head.status), str::to_owned)))
+}
+
+/// The failure of a handshake. With TLS 1.3, a caller learns that its certificate is refused only when it reads the first response.
+fn not_connected(error: &(dyn Error + 'static)) -> Failed {
+    let mut causes = std::iter::successors(Some(error), |error| (*error).source());
+    match causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()) {
+        Some(rustls::Error::InvalidMessage(_)) => (CallFailure::Rejected, "the listener does not speak TLS, but this node does".to_owned()),
+        Some(error @ rustls::Error::AlertReceived(_)) => (CallFailure::Rejected, format!("the listener refuses this node's TLS: {error}")),
+        Some(error) => (CallFailure::Rejected, format!("this node refuses the listener's TLS: {error}")),
+        None => (CallFailure::NotConnected, error.to_string()),
+    }
 }
 
 fn late() -> Failed {

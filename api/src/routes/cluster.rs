@@ -115,7 +115,7 @@ pub(crate) struct NodeDetail {
     /// `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later versions may add roles.
     #[schema(value_type = Vec<String>)]
     roles: Vec<&'static str>,
-    /// The node's address for clients.
+    /// The node's address for clients: `host:port`, or `https://host:port` if its listener has TLS.
     client_address: String,
     /// The node's address for other nodes, if it has a peer listener.
     #[schema(nullable = false)]

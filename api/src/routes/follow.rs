@@ -174,9 +174,10 @@ async fn follow_topic(
     Ok((head, Body::from_stream(frames)).into_response())
 }
 
-/// The same request to the node at `address`, with the client's scheme.
+/// The same request to the node at `address`, with the client's scheme unless the address has one.
 fn redirect(address: &str, uri: &Uri) -> Response {
-    Redirect::temporary(&format!("//{address}{}", uri.path_and_query().map_or("", |target| target.as_str()))).into_response()
+    let start = if address.contains("://") { "" } else { "//" };
+    Redirect::temporary(&format!("{start}{address}{}", uri.path_and_query().map_or("", |target| target.as_str()))).into_response()
 }
 
 impl FollowQuery {
@@ -309,5 +310,6 @@ mod tests {
         let response = redirect("n2:8080", &Uri::from_static("http://n1/v1/topics/t/stream?key=a"));
         assert_eq!(response.status(), 307);
         assert_eq!(response.headers()["location"], "//n2:8080/v1/topics/t/stream?key=a");
+        assert_eq!(redirect("https://n2:8080", &Uri::from_static("/a")).headers()["location"], "https://n2:8080/a");
     }
 }

@@ -19,6 +19,7 @@ use tidegate_cli::signals::Signals;
 use tidegate_cli::{Failure, Session, status_text};
 use tidegate_client::{Client, ClusterDescription};
 
+use super::config::load_file;
 use super::serve::keep_files_private;
 use crate::start::random_uuid;
 
@@ -52,6 +53,7 @@ pub(crate) struct DevArguments {
 struct Node {
     id: u16,
     folder: PathBuf,
+    url: String,
     client: Client,
     /// The process that this command has started, until it ends.
     child: Option<Child>,
@@ -66,7 +68,7 @@ pub(super) fn run(arguments: &DevArguments, session: &Session) -> Result<(), Fai
     let outcome = start(arguments, &session.output, &mut nodes).and_then(|()| {
         runtime.block_on(async {
             tokio::select! {
-                failure = watch(&mut nodes, arguments, &session.output) => failure,
+                failure = watch(&mut nodes, &session.output) => failure,
                 _ = signals.next() => Ok(()),
             }
         })
@@ -89,7 +91,7 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Re
         if !keep_or_write(&file, &configuration(arguments, id, &root))?.contains(&format!("CLIENT://127.0.0.1:{port},")) {
             return Err(Failure::Usage(format!("{} has another port than {port}; give the --port of the first start", file.display())));
         }
-        let client = Client::new(&format!("http://127.0.0.1:{port}"))?;
+        let (url, client) = client_of(&file, port)?;
         let mut command = Command::new(std::env::current_exe()?);
         command.arg("serve").arg("--config").arg(&file).stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(fs::File::options().create(true).append(true).open(&log).map_err(failed(&log))?);
@@ -97,9 +99,21 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Re
             // Ctrl-C then reaches only this process. A node that got two signals would stop without closing its logs.
             std::os::unix::process::CommandExt::process_group(&mut command, 0);
         }
-        nodes.push(Node { id, folder, client, child: Some(command.spawn()?), was_ready: false });
+        nodes.push(Node { id, folder, url, client, child: Some(command.spawn()?), was_ready: false });
     }
     Ok(())
+}
+
+/// The URL of a node and a client for it. The node's file or the environment can turn on TLS.
+fn client_of(file: &Path, port: u16) -> Result<(String, Client), Failure> {
+    // The node itself reports a wrong configuration.
+    let tls = load_file(file).map(|loaded| loaded.config.tls).unwrap_or_default();
+    let url = format!("{}://127.0.0.1:{port}", tls.scheme());
+    let client = match &tls.client {
+        Some(files) => Client::builder(&url).authorities(fs::read(&files.certificate).map_err(failed(&files.certificate))?).build()?,
+        None => Client::new(&url)?,
+    };
+    Ok((url, client))
 }
 
 fn configuration(arguments: &DevArguments, id: u16, root: &Path) -> String {
@@ -130,7 +144,7 @@ fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
 }
 
 /// Prints `ready` when the cluster is, and then shows its status. Returns only after an error.
-async fn watch(nodes: &mut [Node], arguments: &DevArguments, output: &Output) -> Result<(), Failure> {
+async fn watch(nodes: &mut [Node], output: &Output) -> Result<(), Failure> {
     let mut said = String::new();
     for look in 1_u32.. {
         if let Some(node) = nodes.iter_mut().find_map(|node| node.has_ended().then_some(&*node)) {
@@ -151,7 +165,7 @@ async fn watch(nodes: &mut [Node], arguments: &DevArguments, output: &Output) ->
     }
     for node in nodes.iter_mut() {
         node.was_ready = true;
-        output.text(&format!("node {}  http://127.0.0.1:{}  {}", node.id, arguments.port + node.id - 1, node.folder.display()))?;
+        output.text(&format!("node {}  {}  {}", node.id, node.url, node.folder.display()))?;
     }
     output.text("ready")?;
     let mut rows = 0;

@@ -173,6 +173,14 @@ pub const DEFINITIONS: &[Definition] = &[
     define("process.roles", Kind::List, "broker,controller", "What the node does: a broker stores partitions, a controller can vote in the metadata quorum."),
     define("producer.id.expiration.ms", int(1, i32::MAX as i64 * 1000), "86400000", "Time for which a partition stores the state of an inactive producer, in ms."),
     define("super.users", Kind::Text, "User:admin", "The users and groups to which no ACL applies, separated by semicolons; the same on all nodes."),
+    define("tls.certificate.file", Kind::Text, "", "A PEM file with the certificate of the client listener, followed by those of intermediate authorities. With it and tls.key.file, clients use https."),
+    define("tls.client.auth", Kind::OneOf(&["none", "requested", "required"]), "none", "Whether clients are asked for a certificate: with requested they can connect without one, with required they cannot."),
+    define("tls.client.ca.file", Kind::Text, "", "A PEM file with the authorities that sign the certificates of clients."),
+    define("tls.key.file", Kind::Text, "", "A PEM file with the private key of tls.certificate.file, without a password."),
+    define("tls.peer.ca.file", Kind::Text, "", "A PEM file with the authorities that sign the certificates of nodes. With it, tls.peer.certificate.file and tls.peer.key.file, nodes use mutual TLS."),
+    define("tls.peer.certificate.file", Kind::Text, "", "A PEM file with the certificate that the node shows to other nodes, as a server and as a client. It must have the host of the node's peer address."),
+    define("tls.peer.key.file", Kind::Text, "", "A PEM file with the private key of tls.peer.certificate.file, without a password."),
+    define("tls.reload.interval.ms", int(10, DAY_MS), "5000", "Time between two checks of the TLS files for new contents, in ms."),
 ];
 
 /// Kafka's older names of keys.

@@ -5,7 +5,7 @@ use std::fmt;
 use std::path::Path;
 
 use tidegate_cluster::Roles;
-use tidegate_storage::io::{RealIo, read_small};
+use tidegate_storage::io::read_config_file;
 use tidegate_types::{ClusterId, NodeId};
 
 use super::address::{Address, Listeners};
@@ -103,8 +103,7 @@ fn secret(values: &Values<'_>) -> Result<Option<Secret>, String> {
         (Some(secret), None) => secret.to_owned(),
         (None, Some(path)) => {
             let refuse = |reason: &dyn fmt::Display| format!("cluster.secret.file: {path}: {reason}");
-            let bytes =
-                read_small(&RealIo, Path::new(path)).map_err(|error| refuse(&error))?.ok_or_else(|| refuse(&"there is no such file"))?;
+            let bytes = read_config_file(Path::new(path)).map_err(|error| refuse(&error))?;
             String::from_utf8(bytes).map_err(|_| refuse(&"it is not UTF-8"))?.trim().to_owned()
         }
     };

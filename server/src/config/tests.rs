@@ -200,7 +200,7 @@ fn unsupported_values() {
         ("listeners", "PEER://127.0.0.1:1,CONTROLLER://127.0.0.1:2", "one peer listener"),
         ("listeners", "PEER://0.0.0.0:8081", "need a secret"),
         ("cluster.secret", "short", "at least 16 characters"),
-        ("cluster.secret.file", "/nowhere/secret", "no such file"),
+        ("cluster.secret.file", "/nowhere/secret", "No such file"),
         ("cluster.id", "MkU3OEVBNTcwNTJENDM2Qk", "not a UUID"),
         ("controller.quorum.voters", "a:1", "not id@host:port"),
         ("controller.quorum.voters", "1@a:1,1@b:1", "named twice"),

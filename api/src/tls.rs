@@ -1,0 +1,99 @@
+//! TLS of both listeners and of the calls to other nodes: settings from PEM, and the handshakes.
+//!
+//! Each handshake takes the current [`TlsSettings`]. A connection keeps those of its handshake when they are replaced.
+
+mod settings;
+mod subject;
+
+use std::io;
+use std::sync::{Arc, Weak};
+
+use arc_swap::ArcSwap;
+use rustls::pki_types::ServerName;
+use tokio::io::AsyncWriteExt as _;
+use tokio::net::TcpStream;
+use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
+
+pub use settings::{ClientAuth, Pem, PemFile, TlsError, TlsPurpose, TlsSettings};
+pub(crate) use subject::subject_of;
+
+/// The first byte of every TLS connection: the type of a handshake record. No HTTP request begins with it.
+const HANDSHAKE_RECORD: u8 = 0x16;
+
+/// The TLS settings of a listener, which can be replaced while it runs. Clones share them.
+#[derive(Debug, Clone)]
+pub struct Tls(Arc<ArcSwap<TlsSettings>>);
+
+/// Replaces the settings of a [`Tls`], and does not keep it alive.
+#[derive(Debug)]
+pub struct TlsReplacer(Weak<ArcSwap<TlsSettings>>);
+
+impl TlsReplacer {
+    /// Whether the [`Tls`] or a clone of it still exists.
+    pub fn is_used(&self) -> bool {
+        self.0.strong_count() > 0
+    }
+
+    /// Sets the settings of all later handshakes.
+    pub fn replace(&self, settings: TlsSettings) {
+        if let Some(current) = self.0.upgrade() {
+            current.store(Arc::new(settings));
+        }
+    }
+}
+
+impl Tls {
+    /// Begins with these settings.
+    pub fn new(settings: TlsSettings) -> Self {
+        Self(Arc::new(ArcSwap::from_pointee(settings)))
+    }
+
+    /// Returns the handle that replaces the settings.
+    pub fn replacer(&self) -> TlsReplacer {
+        TlsReplacer(Arc::downgrade(&self.0))
+    }
+
+    /// The handshake of a listener. Returns `None` if the other side closes the connection without a byte, as health checks do. The caller
+    /// limits the time.
+    ///
+    /// # Errors
+    /// The handshake fails, or the other side does not speak TLS. In the second case it gets `advice` as the body of a 400.
+    pub(crate) async fn accept(&self, stream: TcpStream, advice: &str) -> io::Result<Option<server::TlsStream<TcpStream>>> {
+        let mut first = [0];
+        if stream.peek(&mut first).await.unwrap_or(0) == 0 {
+            return Ok(None);
+        }
+        if first != [HANDSHAKE_RECORD] {
+            let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain";
+            let _ = close(stream, format!("{head}\r\ncontent-length: {}\r\n\r\n{advice}", advice.len()).as_bytes()).await;
+            return Err(io::Error::new(io::ErrorKind::InvalidData, "the other side does not speak TLS"));
+        }
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.0.load().listener));
+        match acceptor.accept(stream).into_fallible().await {
+            Ok(stream) => Ok(Some(stream)),
+            Err((error, stream)) => {
+                let _ = close(stream, b"").await;
+                Err(error)
+            }
+        }
+    }
+
+    /// The handshake of a caller. The listener's certificate must be valid for the host of `address` (`host:port`).
+    ///
+    /// # Errors
+    /// The host is no valid name, or the handshake fails.
+    pub(crate) async fn connect(&self, stream: TcpStream, address: &str) -> io::Result<client::TlsStream<TcpStream>> {
+        let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        let connector = TlsConnector::from(Arc::clone(&self.0.load().caller));
+        connector.connect(name, stream).await
+    }
+}
+
+/// Writes the last bytes, and reads until the other side closes. Closing with unread bytes would reset the connection, and the other side
+/// could lose the response or the TLS alert.
+async fn close(mut stream: TcpStream, last: &[u8]) -> io::Result<u64> {
+    stream.write_all(last).await?;
+    stream.shutdown().await?;
+    tokio::io::copy(&mut stream, &mut tokio::io::sink()).await
+}
