@@ -8,8 +8,8 @@ use std::fmt::Write as _;
 use x509_parser::asn1_rs::{Any, Class, FromDer as _, Oid, Tag};
 use x509_parser::prelude::X509Certificate;
 
-/// The longest text of a subject, in bytes.
-const SUBJECT_BYTES_MAX: usize = 1_024;
+/// The longest text of a subject, in bytes: that of the name of a principal.
+const SUBJECT_BYTES_MAX: usize = 512;
 
 /// The tag of a sequence in ASN.1.
 const SEQUENCE: Tag = Tag(0x10);
