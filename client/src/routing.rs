@@ -250,7 +250,8 @@ enum Reaction {
 
 fn reaction(error: &Error, had_leader: bool) -> Reaction {
     match error {
-        Error::Connect { .. } if had_leader => Reaction::Redirect,
+        // A client behind a proxy may not trust the authority of the nodes.
+        Error::Connect { .. } | Error::Certificate { .. } if had_leader => Reaction::Redirect,
         Error::Problem(problem) if problem.status == Some(421) || problem.known_code() == Some(ErrorCode::NotLeader) => Reaction::Redirect,
         // An overloaded leader still leads.
         Error::Problem(problem) if problem.known_code() == Some(ErrorCode::Overloaded) => Reaction::Fail,
@@ -344,6 +345,7 @@ mod tests {
         let connect = || Error::Connect { addresses: String::new(), reason: String::new() };
         for (error, with_leader, without) in [
             (connect(), Reaction::Redirect, Reaction::Fail),
+            (Error::Certificate { address: String::new(), reason: String::new() }, Reaction::Redirect, Reaction::Fail),
             (problem(421, "not-leader"), Reaction::Redirect, Reaction::Redirect),
             (problem(421, Problem::FOREIGN), Reaction::Redirect, Reaction::Redirect),
             (Error::Timeout(Duration::ZERO), Reaction::FailAndRefresh, Reaction::Fail),

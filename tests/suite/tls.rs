@@ -233,6 +233,10 @@ fn subjects_are_principals() {
     for (caller, principal) in [(&app, "User:CN=app,O=Example"), (&lookalike, r"User:CN=app\,O\=Example")] {
         let seen = caller.must(at, &whoami).json();
         assert_eq!((&seen["principal"], &seen["method"]), (&json!(principal), &json!("certificate")));
+        assert!(seen["expires_at"].is_i64(), "{seen}");
+    }
+    for (scheme, status) in [("https", 200), ("http", 403)] {
+        assert_eq!(app.send(at, &whoami.clone().header("origin", format!("{scheme}://{at}"))).unwrap().status, status);
     }
     for nobody in [&site.caller, &with(&[])] {
         assert_eq!(nobody.send(at, &whoami).unwrap().status, 401);

@@ -40,14 +40,19 @@ impl AuditedBody {
     }
 
     /// Keeps a body that was read successfully, without its password and without the fields at the `ignored` pointers.
-    pub(crate) fn keep(&self, json: &[u8], ignored: &[String]) {
-        let Ok(mut body) = serde_json::from_slice::<Value>(json) else { return };
+    ///
+    /// # Errors
+    /// 400 `malformed-body` if an ignored field has a number or a depth that no event can hold.
+    pub(crate) fn keep(&self, json: &[u8], ignored: &[String]) -> Result<(), ApiError> {
+        let unreadable = |_| ApiError::malformed_body("the body cannot be recorded in the audit topic; send it without unknown fields");
+        let mut body = serde_json::from_slice::<Value>(json).map_err(unreadable)?;
         for (parent, field) in ignored.iter().filter_map(|pointer| pointer.rsplit_once('/')) {
             let field = field.replace("~1", "/").replace("~0", "~");
             body.pointer_mut(parent).and_then(Value::as_object_mut).map(|object| object.remove(&field));
         }
         body.get_mut("password").into_iter().for_each(|field| *field = "(left out)".into());
         let _ = self.kept.set(body);
+        Ok(())
     }
 }
 

@@ -28,9 +28,12 @@ pub(crate) async fn authenticate(state: &ApiState, client: &Client, credential: 
                 None => node.verify_password(&user, &password, client.address).await?,
             }
         }
-        Credential::Certificate(subject) => {
-            Identity::new(Method::Certificate, Principal::user(subject).ok_or(CredentialFault::Invalid)?, Vec::new(), None)
-        }
+        Credential::Certificate(subject) => Identity::new(
+            Method::Certificate,
+            Principal::user(subject).ok_or(CredentialFault::Invalid)?,
+            Vec::new(),
+            client.certificate_end,
+        ),
     };
     caller(node, identity, client)
 }

@@ -5,6 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use tidegate_cluster::Gateway;
+use tidegate_types::Timestamp;
 
 /// How long a connection repeats a credential without another verification. Expiry and revocation are checked for each request anyway.
 const KNOWN_TIME: Duration = Duration::from_secs(5);
@@ -16,6 +17,8 @@ pub(crate) struct Client {
     pub(crate) is_tls: bool,
     /// The subject of its verified certificate.
     pub(crate) subject: Option<String>,
+    /// The end of that certificate. A connection can last longer.
+    pub(crate) certificate_end: Option<Timestamp>,
     known: Mutex<Option<Known>>,
 }
 
@@ -34,8 +37,9 @@ impl std::fmt::Debug for Known {
 }
 
 impl Client {
-    pub(crate) fn new(address: IpAddr, is_tls: bool, subject: Option<String>) -> Self {
-        Self { address: address.to_canonical(), is_tls, subject, known: Mutex::default() }
+    pub(crate) fn new(address: IpAddr, is_tls: bool, certificate: Option<(String, Timestamp)>) -> Self {
+        let (subject, certificate_end) = certificate.unzip();
+        Self { address: address.to_canonical(), is_tls, subject, certificate_end, known: Mutex::default() }
     }
 
     fn known(&self) -> MutexGuard<'_, Option<Known>> {

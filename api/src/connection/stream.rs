@@ -4,6 +4,7 @@ use std::io;
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
+use tidegate_types::Timestamp;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
@@ -28,8 +29,8 @@ impl Stream {
         matches!(self, Self::Tls(_))
     }
 
-    /// The subject of the certificate that the other side has proved in the handshake.
-    pub(super) fn subject(&self) -> Option<String> {
+    /// The subject and the end of the certificate that the other side has proved in the handshake.
+    pub(super) fn subject(&self) -> Option<(String, Timestamp)> {
         let Self::Tls(stream) = self else { return None };
         tls::subject_of(stream.get_ref().1.peer_certificates()?.first()?)
     }

@@ -97,7 +97,8 @@ impl AccessControl {
     /// The credential of a request, if its page may use it.
     fn credential<'r>(&self, visit: &'r Visit, head: Head<'r>) -> Result<Credential<'r>, ApiError> {
         let credential = Credential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;
-        if credential.is_ambient() && !visit.has_listed_origin && !self.pages.is_from_own_page(head.uri, head.headers) {
+        if credential.is_ambient() && !visit.has_listed_origin && !self.pages.is_from_own_page(head.uri, head.headers, visit.client.is_tls)
+        {
             let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists those that may use other credentials";
             return Err(ApiError::new(ErrorCode::OriginNotAllowed, detail));
         }

@@ -84,12 +84,17 @@ impl HostAndOriginCheck {
     }
 
     /// Whether a request comes from a page of this node, or from no page. Browsers send no `Origin` when a page embeds or links a URL;
-    /// `Sec-Fetch-Site` says it then.
-    pub(super) fn is_from_own_page(&self, uri: &Uri, headers: &HeaderMap) -> bool {
+    /// `Sec-Fetch-Site` says it then. Anybody on the network can make a page with `http://`, so it is no page of a node with TLS.
+    pub(super) fn is_from_own_page(&self, uri: &Uri, headers: &HeaderMap, is_tls: bool) -> bool {
         let mut origins = headers.get_all(ORIGIN).iter();
         let Some(origin) = origins.next() else {
             return headers.get("sec-fetch-site").is_none_or(|site| site == "same-origin" || site == "none");
         };
+        // A client that forges this header is only refused.
+        let is_tls = is_tls || headers.get("x-forwarded-proto").is_some_and(|scheme| scheme == "https");
+        if is_tls && !origin.as_bytes().starts_with(b"https:") {
+            return false;
+        }
         let host = uri.authority().cloned().or_else(|| stated_host(headers).ok().flatten());
         origins.next().is_none() && origin.to_str().is_ok_and(|origin| self.is_own(origin, host.as_ref()))
     }

@@ -79,7 +79,7 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
         audited.map_or(Ok(()), |audited| audited.check_size(bytes.len()))?;
         let (value, ignored) = parse_json_as(&bytes, Handling::of(&parts.headers))?;
         if let Some(audited) = audited {
-            audited.keep(&bytes, &ignored.0);
+            audited.keep(&bytes, &ignored.0)?;
         }
         Ok(Self { value, ignored, permit })
     }

@@ -5,6 +5,7 @@
 
 use std::fmt::Write as _;
 
+use tidegate_types::Timestamp;
 use x509_parser::asn1_rs::{Any, Class, FromDer as _, Oid, Tag};
 use x509_parser::prelude::X509Certificate;
 
@@ -27,9 +28,12 @@ const NAMES: [(&[u8], &str); 9] = [
     (b"\x09\x92\x26\x89\x93\xf2\x2c\x64\x01\x19", "DC"),
 ];
 
-/// The subject of a certificate in DER. `None` if it is empty, malformed, or longer than [`SUBJECT_BYTES_MAX`].
-pub(crate) fn subject_of(certificate: &[u8]) -> Option<String> {
-    text(X509Certificate::from_der(certificate).ok()?.1.subject().as_raw())
+/// The subject of a certificate in DER, and the first time at which the certificate is not valid.
+/// `None` if it is empty, malformed, or longer than [`SUBJECT_BYTES_MAX`].
+pub(crate) fn subject_of(certificate: &[u8]) -> Option<(String, Timestamp)> {
+    let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
+    let end = certificate.validity().not_after.timestamp().saturating_add(1).saturating_mul(1_000);
+    Some((text(certificate.subject().as_raw())?, Timestamp::from_millis(end)))
 }
 
 /// The library's parser of names skips what it cannot read, so two subjects could have the same text. This one reads every byte.

@@ -275,7 +275,7 @@ fn given_access(common: &Common, matches: &ArgMatches, target: &Target) -> Resul
     };
     let headers: Vec<String> = common.http_headers.iter().map(|header| header.expose().to_owned()).collect();
     // The environment's key belongs to the environment's certificate.
-    let by_variable = |id: &str| !by_flag(id) && !(id == "cert_key" && by_flag("cert")) && !target.is_foreign_to_environment();
+    let by_variable = |id: &str| !(by_flag(id) || (id == "cert_key" && by_flag("cert")) || target.is_foreign_to_environment());
     Ok(GivenAccess { flags: access(&headers, &by_flag)?, variables: access(&[], &by_variable)? })
 }
 

@@ -112,7 +112,7 @@ impl Gateway {
         let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
         let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::UNKNOWN);
         let checks = self.broker.password_checks();
-        let (counter, fingerprint) = (checks.counter(name, host.to_canonical()), password.fingerprint(text));
+        let (counter, fingerprint) = (checks.counter(name, host.to_canonical()), password.fingerprint(name, text));
         let admitted = checks.attempt(counter, &fingerprint, self.broker.fetch_context().clock.monotonic());
         admitted.map_err(|retry_after| AccessError::QuotaExceeded { quota: QuotaKind::FailedLogins, retry_after })?;
         if !checks.is_correct(&fingerprint) {

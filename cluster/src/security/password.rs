@@ -23,6 +23,8 @@ const FAILURES_MAX: u32 = 10;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(6);
 /// Pairs of user and address share this many counters. So the memory is fixed, and no counter can be pushed out.
 const FAILURE_COUNTERS: u16 = 16_384;
+/// One address uses so many of them, so it cannot fill those of other addresses.
+const COUNTERS_PER_ADDRESS: u64 = 64;
 
 /// Random bytes that differ for each password that was set.
 pub type Salt = [u8; 16];
@@ -58,9 +60,9 @@ impl Password {
         Self::derive(text, self.salt, self.iterations).stored_key == self.stored_key
     }
 
-    /// A quick hash of this password and a guess. It is kept only in memory.
-    pub(crate) fn fingerprint(&self, text: &str) -> [u8; 32] {
-        sha256(&[&self.salt, text.as_bytes()].concat())
+    /// A quick hash of this password, its user and a guess. It is kept only in memory.
+    pub(crate) fn fingerprint(&self, user: &str, text: &str) -> [u8; 32] {
+        sha256(&[&self.salt[..], &sha256(user.as_bytes()), text.as_bytes()].concat())
     }
 }
 
@@ -112,7 +114,8 @@ impl PasswordChecks {
             IpAddr::V4(address) => u128::from(address.to_bits()),
             IpAddr::V6(address) => address.to_bits() >> 64 << 64,
         };
-        usize::try_from(self.hasher.hash_one((user, network)) % u64::from(FAILURE_COUNTERS)).unwrap_or_default()
+        usize::try_from(self.hasher.hash_one((self.hasher.hash_one(user) % COUNTERS_PER_ADDRESS, network)) % u64::from(FAILURE_COUNTERS))
+            .unwrap_or_default()
     }
 
     /// Admits a guess. It counts as a failure until [`PasswordChecks::remember`] says otherwise, so a client that disconnects before its

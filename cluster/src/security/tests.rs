@@ -228,6 +228,7 @@ fn failures_are_forgotten_slowly() {
     let (checks, now) = (PasswordChecks::default(), Duration::from_secs(100));
     let counter = checks.counter("a", "2001:db8::1".parse().unwrap());
     assert_eq!(counter, checks.counter("a", "2001:db8::2".parse().unwrap()));
+    assert!(BTreeSet::from_iter((0..1_000).map(|user| checks.counter(&user.to_string(), [10, 0, 0, 1].into()))).len() <= 64);
     let attempt = |guess: u8, later| checks.attempt(counter, &[guess; 32], now + Duration::from_secs(later)).map_err(|wait| wait.as_secs());
     assert_eq!(attempt(100, 0), Ok(()));
     checks.remember(counter, [100; 32]);

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use tidegate_api::IssuerConfig;
-use tidegate_storage::io::{RealIo, read_small};
+use tidegate_storage::io::read_config_file;
 use tidegate_types::suggest::nearest;
 
 use super::definition::{DAY_MS, Definition, Kind, Meaning, define, int};
@@ -71,7 +71,7 @@ fn issuer(name: &str, settings: &[Setting]) -> Result<IssuerConfig, String> {
     let values = Values { by_name: own.map(|setting| (setting.definition.name, setting.value.as_str())).collect() };
     let read_file = |path: &str| {
         let refuse = |reason: &dyn std::fmt::Display| format!("{start}ca.file: {path}: {reason}");
-        read_small(&RealIo, Path::new(path)).map_err(|error| refuse(&error))?.ok_or_else(|| refuse(&"there is no such file"))
+        read_config_file(Path::new(path)).map_err(|error| refuse(&error))
     };
     Ok(IssuerConfig {
         name: name.to_owned(),

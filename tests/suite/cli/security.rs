@@ -44,6 +44,7 @@ async fn logins() {
     let (site, other) = (Secured::start().await, Secured::start().await);
     site.admin.put_user("anna", &UserChange { password: Some("correct horse".into()), groups: None }).await.unwrap();
     let person = Person::new(None);
+    assert!(run(&person, "login --user anna --server events.invalid:8080", "").stderr.contains("needs an address with https://"));
     ok(run(&person, &format!("login --user anna --server {}", site.node.url()), "correct horse\n"));
     let file = std::fs::read_to_string(person.contexts()).unwrap();
     assert!(file.contains("tg_") && !file.contains("horse") && !file.contains("Basic"), "{file}");

@@ -157,6 +157,7 @@ fn changes_and_refusals_are_audited() {
     let alice = node.admin.user("alice", &["allow all topic *"]).unwrap();
     alice.must("PUT", "/v1/topics/t", &json!({})).unwrap();
     let lenient = |body: String| alice.send(Request::json("/v1/topics", body).header("prefer", "handling=lenient")).unwrap().status;
+    assert_eq!(lenient(r#"{"name":"unrecorded","x":1e999}"#.to_owned()), 400);
     assert_eq!([70_000, 10].map(|bytes| lenient(json!({"name": "new", "a/b": "x".repeat(bytes)}).to_string())), [413, 201]);
     assert_eq!((status(&alice, "/v1/cluster"), status(&alice.with(""), "/v1/topics/t?access_token=in-the-url")), (403, 401));
     let minted = alice.must("POST", "/v1/security/tokens", &json!({})).unwrap();

@@ -49,6 +49,10 @@ pub(crate) fn login(arguments: &Arguments, session: &Session) -> Result<(), Fail
 async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
     let output = &session.output;
     let (server, access) = session.destination()?;
+    // An address without a scheme means `http://`, so the secret would cross the network unencrypted.
+    if !server.url.contains("://") && !["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| server.url.starts_with(host)) {
+        return Err(Failure::Usage("a login needs an address with https://, or with http:// for a network that you trust".to_owned()));
+    }
     let secret = match (&arguments.user, session.flags().token()) {
         (Some(_), Some(_)) => return Err(Failure::Usage("--user and --token cannot be used together".to_owned())),
         (None, Some(token)) => token,

@@ -78,7 +78,7 @@ fn mistakes() {
         ("auth.jwt.corp.jwks.uri", "https://a:b@example.org", "must not contain a name or a password"),
         ("auth.jwt.corp.clock.skew.ms", "-1", "auth.jwt.corp.clock.skew.ms must be a whole number"),
         ("auth.jwt.corp.principal.prefix", "a\tb", "no control characters"),
-        ("auth.jwt.corp.ca.file", "/none", "auth.jwt.corp.ca.file: /none: there is no such file"),
+        ("auth.jwt.corp.ca.file", "/none", "auth.jwt.corp.ca.file: /none: No such file"),
         ("auth.jwt.corp.ca.file", not_pem.to_str().unwrap(), "no certificate in PEM format"),
     ] {
         let problem = problem(from_set(&[(key, value)]));
