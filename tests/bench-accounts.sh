@@ -1,10 +1,12 @@
 #!/bin/bash
-# `make bench-accounts`: what credentials cost a produce of one record, and what 100,000 ACLs cost. Needs wrk and python3.
+# `make bench-accounts`: what credentials cost a produce of one record, what 100,000 ACLs cost, and how soon a revocation closes
+# sockets. Needs wrk and python3.
 # An open node and one with accounts take the load in turn. ROUNDS=6, SECONDS_EACH=3 and ACLS=100000 change it. The data is in TMPDIR.
 set -euo pipefail
 command -v wrk >/dev/null || { echo "this bench needs wrk" >&2; exit 1; }
+ulimit -n hard
 exec python3 - "$1" <<'END'
-import base64, http.client, json, os, re, statistics, subprocess, sys, tempfile, time
+import base64, http.client, json, os, re, selectors, socket, statistics, subprocess, sys, tempfile, threading, time
 
 binary, port = sys.argv[1], int(os.environ.get("PORT", 18280))
 rounds, seconds, acls = (int(os.environ.get(name, value)) for name, value in [("ROUNDS", 6), ("SECONDS_EACH", 3), ("ACLS", 100_000)])
@@ -100,6 +102,52 @@ def costs(node, key):
     return f"{statistics.median(node.start() for _ in range(3)):.2f} s | {node.mebibytes()} MiB | {check:.1f} µs | {change * 1e3:.1f} ms |"
 
 
+def subscribe(node, token):
+    """Opens a WebSocket that follows `app.997` with unlimited credit. The frame's mask is zero."""
+    connection = socket.create_connection(("127.0.0.1", node.port))
+    upgrade = f"Upgrade: websocket\r\nConnection: upgrade\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: {'A' * 22}=="
+    connection.sendall(f"GET /v1/ws HTTP/1.1\r\nHost: localhost\r\n{upgrade}\r\n\r\n".encode())
+    connection.recv(4096)
+    subscription = {"op": "subscribe", "sub": 0, "topic": "app.997", "credit": {"records": 10**9, "bytes": 10**12}}
+    hello, seen = json.dumps({"op": "hello", "token": token, "subs": [subscription]}).encode(), b""
+    connection.sendall(b"\x81\xfe" + len(hello).to_bytes(2, "big") + bytes(4) + hello)
+    while b"caught_up" not in seen:
+        seen += connection.recv(4096) or sys.exit(seen)
+    return connection
+
+
+def revoke(node, count):
+    """Half of the sockets have the revoked token. All get 20 records in a second."""
+    mint = lambda _: json.loads(node.call("POST", "/v1/security/tokens", {"name": "bench"}))
+    alone, tokens, selector = median_seconds(200, mint), [mint(0), mint(1)], selectors.DefaultSelector()
+    sockets = [subscribe(node, tokens[number % 2]["token"]) for number in range(count)]
+    beside, received, closed = median_seconds(200, mint), [b""] * count, {}
+    for number, connection in enumerate(sockets):
+        selector.register(connection, selectors.EVENT_READ, number)
+
+    def act():
+        for number in range(60):
+            if number == 20:
+                closed["sent"] = time.monotonic()
+                node.call("DELETE", f"/v1/security/tokens/{tokens[0]['id']}")
+            node.call("POST", "/v1/topics/app.997/records", {"records": [{"value": "before" if number < 20 else "after"}]})
+            time.sleep(0.05)
+
+    actor = threading.Thread(target=act)
+    actor.start()
+    while (events := selector.select(1)) or actor.is_alive():
+        for key, _ in events:
+            received[key.data] += (data := key.fileobj.recv(1 << 16))
+            if not data:
+                closed[key.data] = time.monotonic()
+                selector.unregister(key.fileobj)
+    sent, revoked, kept = closed.pop("sent"), received[0::2], received[1::2]
+    late, whole = sum(b'"after"' in it for it in revoked), sum((it.count(b'"before"'), it.count(b'"after"')) == (20, 40) for it in kept)
+    print(f"| {count:,} | {len(closed)} in {(max(closed.values()) - sent) * 1e3:.0f} ms | {late} | {whole} | {alone * 1e3:.2f} ms, {beside * 1e3:.2f} ms |")
+    for connection in sockets:
+        connection.close()
+
+
 with tempfile.TemporaryDirectory() as folder:
     plain, guarded = Node(f"{folder}/open", port), Node(f"{folder}/guarded", port + 1, "--set", "auth.required=true")
     try:
@@ -121,6 +169,9 @@ with tempfile.TemporaryDirectory() as folder:
         add_acls(guarded)
         print(f"| ACLs | start | memory after it | one check | one change |\n|---|---|---|---|---|\n| 1 | {few}")
         print(f"| {acls:,} | {costs(guarded, key)}")
+        print("\n| sockets | closed | of these with a later record | others with all records | minting without and with them |\n|---|---|---|---|---|")
+        for count in 1_000, 5_000:
+            revoke(guarded, count)
         with open(f"{folder}/load.lua", "w") as script:
             script.write('wrk.method, wrk.body = "POST", string.rep("x", 256)\n')
         plain.start()

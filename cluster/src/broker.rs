@@ -1,5 +1,6 @@
 //! The [`Broker`]: the state of a running node, and the start and stop of its parts.
 
+mod changes;
 mod cluster_config;
 mod registration;
 
@@ -13,6 +14,7 @@ use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
 use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
+use self::changes::Changes;
 use crate::Admission;
 use crate::config::BrokerConfig;
 use crate::controller::Controller;
@@ -31,6 +33,7 @@ use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::rates::RateHistory;
+use crate::security::Accounts;
 use crate::security::audit::AuditQueue;
 use crate::security::caller::Context;
 use crate::security::password::PasswordChecks;
@@ -85,6 +88,7 @@ struct Inner {
     groups: Groups,
     key_indexes: KeyIndexes,
     rates: Mutex<RateHistory>,
+    changes: Changes,
     meters: Meters,
     password_checks: PasswordChecks,
     audit_queue: AuditQueue,
@@ -126,6 +130,7 @@ impl Broker {
             groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
             key_indexes: KeyIndexes::new(),
             rates: Mutex::default(),
+            changes: Changes::default(),
             meters: Meters::default(),
             password_checks: PasswordChecks::default(),
             audit_queue: AuditQueue::default(),
@@ -149,6 +154,7 @@ impl Broker {
         // Before any partition is opened, because topics inherit configs from the cluster.
         broker.seed_cluster_config().await?;
         broker.inner.partitions.start(&broker.inner.quorum.image_at_start()).await?;
+        broker.inner.partitions.spawn(|_| broker.inner.changes.clone().relay(broker.inner.metadata.clone()));
         if let Err(error) = broker.go_online().await {
             broker.stop().await;
             return Err(error);
@@ -302,12 +308,18 @@ impl Broker {
         self.inner.rates.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+        Arc::clone(&self.inner.metadata.borrow().image.accounts)
+    }
+
     /// Passes the current accounts to `check`.
     pub(crate) fn with_accounts<T>(&self, check: impl FnOnce(Context<'_>) -> T) -> T {
-        let Inner { metadata, config, meters, clock, .. } = &*self.inner;
-        // The borrow ends here, so that no check delays new metadata.
-        let accounts = Arc::clone(&metadata.borrow().image.accounts);
-        check(Context { accounts: &accounts, super_users: &config.super_users, meters, clock: clock.as_ref() })
+        let Inner { config, meters, clock, .. } = &*self.inner;
+        check(Context { accounts: &self.accounts(), super_users: &config.super_users, meters, clock: clock.as_ref() })
+    }
+
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.inner.changes
     }
 
     pub(crate) fn password_checks(&self) -> &PasswordChecks {

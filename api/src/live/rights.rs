@@ -5,19 +5,24 @@ use std::task::Context;
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use tidegate_cluster::Gateway;
+use tidegate_cluster::security::Revision;
 
 /// Watches the rights of one caller.
 #[derive(Default)]
-pub(crate) struct RightsWatch(Option<BoxFuture<'static, ()>>);
+pub(crate) struct RightsWatch(Option<(Revision, BoxFuture<'static, ()>)>);
 
 impl RightsWatch {
     /// Whether the rights have to be checked now: at the first call, and after each possible change. The task is woken for the next one.
     pub(crate) fn is_due(&mut self, caller: &Gateway, context: &mut Context<'_>) -> bool {
-        if caller.is_trusted() || self.0.as_mut().is_some_and(|changed| changed.poll_unpin(context).is_pending()) {
+        // The wake-up comes after the change. The comparison makes sure that no record of a later produce is sent in between.
+        let is_current =
+            |(revision, changed): &mut (_, BoxFuture<'_, ()>)| caller.has_revision(revision) && changed.poll_unpin(context).is_pending();
+        if caller.is_trusted() || self.0.as_mut().is_some_and(is_current) {
             return false;
         }
         // The next wait begins before the check, so no change falls between the two.
-        self.0 = Some(Box::pin(caller.until_rights_change()));
+        let (revision, changed) = caller.until_rights_change();
+        self.0 = Some((revision, Box::pin(changed)));
         context.waker().wake_by_ref();
         true
     }

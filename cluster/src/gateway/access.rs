@@ -19,7 +19,7 @@ use crate::security::caller::{Caller, Context, Standing};
 use crate::security::password::Password;
 use crate::security::{
     AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation, QuotaKind, Resource,
-    ResourceType, Token, TokenKind, TokenSecret,
+    ResourceType, Revision, Token, TokenKind, TokenSecret,
 };
 
 /// A token that is younger than this may come from metadata that this node does not have yet. The time includes the skew of clocks.
@@ -92,7 +92,7 @@ impl Gateway {
 
     async fn find_token(&self, secret: &TokenSecret) -> Option<Token> {
         let hash = secret.hash();
-        let find = || self.broker.with_accounts(|context| context.accounts.token_with(&hash).cloned());
+        let find = || self.accounts().token_with(&hash).cloned();
         if let found @ Some(_) = find() {
             return found;
         }
@@ -130,7 +130,7 @@ impl Gateway {
     }
 
     pub(super) fn accounts(&self) -> Arc<Accounts> {
-        self.broker.with_accounts(|context| Arc::clone(context.accounts))
+        self.broker.accounts()
     }
 
     /// `trusted` is the result for a trusted caller.
@@ -256,23 +256,22 @@ impl Gateway {
         Some(Duration::from_millis(u64::try_from(left).unwrap_or(0)))
     }
 
-    /// Completes when the caller's rights may differ from those at the time of this call: the accounts have changed, or the credential
-    /// may have expired. Never completes for a trusted caller.
-    pub fn until_rights_change(&self) -> impl Future<Output = ()> + Send + use<> {
-        let (mut metadata, is_trusted) = (self.broker.fetch_context().metadata.clone(), self.is_trusted());
-        let (accounts, left) = (Arc::downgrade(&metadata.borrow_and_update().image.accounts), self.time_left());
-        async move {
-            let changed = async {
-                let differs = |now: &crate::VersionedImage| !std::ptr::eq(accounts.as_ptr(), Arc::as_ptr(&now.image.accounts));
-                // An error means that the node has stopped. Then nothing changes any more.
-                if is_trusted || metadata.wait_for(differs).await.is_err() {
-                    std::future::pending::<()>().await;
-                }
-            };
+    /// Whether the accounts still have this revision.
+    pub fn has_revision(&self, revision: &Revision) -> bool {
+        self.broker.fetch_context().metadata.borrow().image.accounts.revision.is(revision)
+    }
+
+    /// The current revision of the accounts, and a future that completes soon after it changes, or when the caller's credential may have
+    /// expired.
+    pub fn until_rights_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
+        let (mut changes, left) = (self.broker.changes().rights.subscribe(), self.time_left());
+        let changed = async move {
             tokio::select! {
-                () = changed => {}
+                Ok(()) = changes.changed() => {}
                 () = sleep(left.unwrap_or_default().min(EXPIRY_CHECK_INTERVAL)), if left.is_some() => {}
+                else => std::future::pending().await,
             }
-        }
+        };
+        (self.accounts().revision.clone(), changed)
     }
 }

@@ -30,16 +30,17 @@ impl Gateway {
     /// Waits until a topic has more partitions, and returns it.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`] when it is deleted, [`Error::Draining`] when the node has stopped.
+    /// [`Error::TopicNotFound`] when it is deleted.
     pub async fn until_grown(&self, topic: &Topic) -> Result<Arc<Topic>, Error> {
-        let mut metadata = self.broker.fetch_context().metadata.clone();
+        let mut changes = self.broker.changes().topics.subscribe();
         loop {
-            let now = metadata.borrow_and_update().image.topic(topic.name.as_str()).filter(|now| now.id == topic.id).cloned();
+            let now = self.broker.topic(topic.name.as_str()).ok().filter(|now| now.id == topic.id);
             let now = now.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
             if now.partition_count() > topic.partition_count() {
                 return Ok(now);
             }
-            metadata.changed().await.map_err(|_| Error::Draining)?;
+            // An error is impossible: the sender belongs to the broker.
+            let _ = changes.changed().await;
         }
     }
 

@@ -101,7 +101,7 @@ impl Coordinator {
     /// Takes a new image of the topics: members get new partitions, and offsets of deleted topics are removed.
     pub(crate) fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
         let old = std::mem::replace(&mut self.image, image);
-        if old.topics.values().map(Arc::as_ptr).eq(self.image.topics.values().map(Arc::as_ptr)) {
+        if self.image.has_topics_of(&old) {
             return;
         }
         self.names = self.image.topics.values().map(|topic| (topic.id, topic.name.clone())).collect();

@@ -45,7 +45,7 @@ pub struct MetadataImage {
     pub topics: BTreeMap<TopicName, Arc<Topic>>,
     /// Assigned producer ids, and the names that are bound to them.
     pub producers: Producers,
-    /// Users, tokens, ACLs and quotas. The pointer changes only when they do.
+    /// Users, tokens, ACLs and quotas.
     pub accounts: Arc<Accounts>,
 }
 
@@ -69,6 +69,11 @@ impl MetadataImage {
     /// Finds a topic by its name.
     pub fn topic(&self, name: &str) -> Option<&Arc<Topic>> {
         self.topics.get(name)
+    }
+
+    /// Whether it shares all topics with `other`, so that none was changed in between.
+    pub(crate) fn has_topics_of(&self, other: &Self) -> bool {
+        self.topics.values().map(Arc::as_ptr).eq(other.topics.values().map(Arc::as_ptr))
     }
 
     /// All partitions with their topics.

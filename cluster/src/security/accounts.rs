@@ -13,6 +13,7 @@ use super::acl::Acl;
 use super::acl_index::{AclIndex, key_of};
 use super::password::{Password, Salt};
 use super::quota::Rate;
+use super::revision::Revision;
 use super::token::{Token, TokenId, TokenKind};
 use crate::principal::Principal;
 
@@ -146,6 +147,7 @@ pub struct Accounts {
     tokens_by_removal: Set<(Timestamp, TokenId)>,
     weights: Map<Principal, usize>,
     weight: usize,
+    pub(crate) revision: Revision,
 }
 
 impl Accounts {
@@ -229,7 +231,11 @@ impl Accounts {
             }
             AccountChange::SetQuota(principal, rate) => next.set_quota(principal, *rate),
         }
-        let Changing { accounts, keys } = next;
+        let Changing { mut accounts, keys } = next;
+        let is_ticket = |id: &TokenId| self.token(*id).is_some_and(|token| matches!(token.kind, TokenKind::Ticket { .. }));
+        if !matches!(change, AccountChange::CreateToken(_)) && !matches!(change, AccountChange::RevokeToken(id) if is_ticket(id)) {
+            accounts.revision = Revision::default();
+        }
         if accounts.users.size() > USERS_MAX || accounts.quotas.size() > QUOTAS_MAX || accounts.acls.count() > ACLS_MAX {
             return Err(AccountRejection::TooMany);
         }

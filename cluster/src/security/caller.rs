@@ -1,9 +1,9 @@
 //! The caller of a gateway: an identity on a connection.
 //!
-//! Each check uses the current accounts and the current time. What was derived from the accounts is kept until they change.
+//! Each check uses the current accounts and the current time. What was derived from the accounts is kept until their revision changes.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tidegate_types::Clock;
@@ -13,12 +13,13 @@ use super::acl::{Operation, Operations, Resource, ResourceType};
 use super::error::{AccessError, CredentialFault};
 use super::identity::{Identity, Method, Subject};
 use super::quota::{self, Direction, InFlight, Meter, Meters};
+use super::revision::Revision;
 use crate::principal::Principal;
 
 /// What a check needs of the node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Context<'c> {
-    pub(crate) accounts: &'c Arc<Accounts>,
+    pub(crate) accounts: &'c Accounts,
     pub(crate) super_users: &'c [Principal],
     pub(crate) meters: &'c Meters,
     pub(crate) clock: &'c dyn Clock,
@@ -36,8 +37,8 @@ pub(crate) struct Caller {
 #[derive(Debug)]
 struct State {
     identity: Arc<Identity>,
-    /// The accounts from which `standing` was derived. A weak reference keeps their address from being used again.
-    accounts: Weak<Accounts>,
+    /// That of the accounts from which `standing` was derived.
+    revision: Revision,
     /// `None` if the credential was revoked.
     standing: Option<Standing>,
 }
@@ -54,7 +55,7 @@ pub(crate) struct Standing {
 impl Caller {
     pub(crate) fn new(identity: Identity, host: Option<IpAddr>) -> Self {
         let (principal, is_trusted) = (identity.principal.clone(), identity.method == Method::None);
-        let state = Mutex::new(State { identity: Arc::new(identity), accounts: Weak::new(), standing: None });
+        let state = Mutex::new(State { identity: Arc::new(identity), revision: Revision::default(), standing: None });
         Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, state }
     }
 
@@ -68,7 +69,7 @@ impl Caller {
 
     /// Replaces the identity by one of the same principal.
     pub(crate) fn renew(&self, identity: Arc<Identity>) {
-        *self.state() = State { identity, accounts: Weak::new(), standing: None };
+        *self.state() = State { identity, revision: Revision::default(), standing: None };
     }
 
     /// Passes the standing of the caller to `then`.
@@ -80,8 +81,8 @@ impl Caller {
         if state.identity.expires_at.is_some_and(|end| end <= context.clock.wall()) {
             return Err(CredentialFault::Expired);
         }
-        if !std::ptr::eq(state.accounts.as_ptr(), Arc::as_ptr(context.accounts)) {
-            (state.accounts, state.standing) = (Arc::downgrade(context.accounts), Standing::new(&state.identity, self.host, context));
+        if !state.revision.is(&context.accounts.revision) {
+            (state.revision, state.standing) = (context.accounts.revision.clone(), Standing::new(&state.identity, self.host, context));
         }
         state.standing.as_mut().map(then).ok_or(CredentialFault::Revoked)
     }

@@ -8,6 +8,7 @@
 //! | [`token`] | API keys, tokens and tickets, and their secrets |
 //! | [`password`] | stored passwords, and the limits on checking them |
 //! | [`accounts`] | users, tokens, ACLs and quotas as part of the metadata |
+//! | [`revision`] | whether a change concerns existing callers |
 //! | [`identity`] | what a credential proves, and what that allows |
 //! | [`caller`] | an identity on a connection |
 //! | [`quota`] | rates, and their meters |
@@ -23,6 +24,7 @@ pub mod error;
 pub mod identity;
 pub mod password;
 pub mod quota;
+pub mod revision;
 pub mod scope;
 pub mod token;
 
@@ -32,6 +34,7 @@ pub use audit::{AUDIT_TOPIC, AuditKind};
 pub use error::{AccessError, CredentialFault};
 pub use identity::{Explanation, Identity, Method, Verdict};
 pub use quota::{Direction, InFlight, QuotaKind, Rate};
+pub use revision::Revision;
 pub use scope::{NamePattern, Scope};
 pub use token::{Token, TokenId, TokenKind, TokenSecret};
 

@@ -171,6 +171,21 @@ fn tokens_are_bounded() {
     assert_eq!(["a", "b"].map(|name| create(&full, token(9, name, None, 0)).err()), [Some(AccountRejection::TooManyTokens), None]);
 }
 
+/// Minting a token and using a ticket wake no subscription. A revocation does.
+#[test]
+fn only_changes_of_rights_begin_a_revision() {
+    let ticket =
+        Token { kind: TokenKind::Ticket { path: "/".to_owned(), redeem_by: Timestamp::from_millis(9) }, ..token(2, "a", Some(1), 0) };
+    let [revoke, redeem] = [1, 2].map(|number| AccountChange::RevokeToken(TokenId::of(&[number; 32])));
+    let mut accounts = Accounts::default();
+    let is_kept = [AccountChange::CreateToken(token(1, "a", None, 0)), AccountChange::CreateToken(ticket), redeem, revoke].map(|change| {
+        let before = accounts.revision.clone();
+        accounts = accounts.apply(&change).unwrap().0;
+        accounts.revision.is(&before)
+    });
+    assert_eq!(is_kept, [true, true, true, false]);
+}
+
 /// The stored form of changes and records does not change.
 #[test]
 fn accounts_keep_their_bytes() {
