@@ -20,7 +20,7 @@ use crate::state::ApiState;
 #[openapi(
     info(
         title = "Tidegate",
-        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster answers any request. Two request headers apply to all operations. `Metadata-Version` repeats that header of an earlier response, and makes the node wait until it has this version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation needs the right that its `x-tidegate-access` names.",
+        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster answers any request. Two request headers apply to all operations. `Metadata-Version` repeats that header of an earlier response, and makes the node wait until it has this version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation needs the right that its description names after `Access`.",
         license(name = "Apache-2.0", identifier = "Apache-2.0")
     ),
     tags(

@@ -95,8 +95,8 @@ fn operations() -> Vec<(String, String)> {
     let document: Value = serde_json::from_str(&openapi::document_json()).unwrap();
     let mut all = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
-        let values = "{topic} t,{partition} 0,{offset} 17,{node_id} 1,{name} meter-7,{group} g,{member} m,{reassignment_id} 7".split(',');
-        let filled = values.filter_map(|value| value.split_once(' ')).fold(path.clone(), |path, (from, to)| path.replace(from, to));
+        let values = "topic t,partition 0,offset 17,node_id 1,name p,group g,member m,reassignment_id 7,user u,token_id 0000000000000007";
+        let filled = values.split(',').flat_map(|it| it.split_once(' ')).fold(path.clone(), |p, (a, b)| p.replace(&format!("{{{a}}}"), b));
         assert!(!filled.contains('{'), "{filled}");
         for method in ["get", "put", "post", "delete", "patch"] {
             if item.get(method).is_some() {

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
     use crate::error::ApiError;
 
-    /// 4xx and 503 mean that nothing was changed. 4xx also means that repeating the same request is useless, with three exceptions.
+    /// 4xx and 503 mean that nothing was changed. 4xx also means that repeating the same request is useless, except for 408, 421 and 429.
     #[test]
     fn statuses_agree_with_codes() {
         for code in ErrorCode::ALL {
@@ -87,7 +87,8 @@ mod tests {
             assert!(status.is_client_error() || status.is_server_error(), "{code}");
             if status.is_client_error() {
                 assert_eq!(code.side_effects(), SideEffects::None, "{code}");
-                let is_exception = matches!(code, ErrorCode::RequestTimeout | ErrorCode::NotLeader | ErrorCode::TooManyInFlight);
+                let is_exception =
+                    matches!(code, ErrorCode::RequestTimeout | ErrorCode::NotLeader) || status == StatusCode::TOO_MANY_REQUESTS;
                 assert_eq!(code.is_retryable(), is_exception, "{code}");
             }
             if status == StatusCode::GATEWAY_TIMEOUT {

@@ -4,7 +4,7 @@
 //! - Schemas of responses allow additional fields, because later releases add some. Schemas of requests do not, because the node refuses
 //!   them.
 //! - Headers about repeated requests are declared for all operations that send them.
-//! - `x-tidegate-access` says what an operation needs on a node with accounts.
+//! - The description of an operation ends with what it needs on a node with accounts.
 
 use std::collections::BTreeSet;
 
@@ -98,7 +98,8 @@ fn header(kind: Kind, description: &str) -> Header {
 
 fn declare_access(operation: &mut Operation) {
     let (need, _) = operation.operation_id.as_deref().and_then(Need::of).unwrap_or((Need::Administrator, None));
-    operation.extensions.get_or_insert_default().insert("x-tidegate-access".to_owned(), need.text().into());
+    let before = operation.description.take().map(|text| text + "\n\n").unwrap_or_default();
+    operation.description = Some(format!("{before}Access: `{}`", need.text()));
     if matches!(need, Need::Public | Need::Optional) {
         operation.security = Some(Vec::new());
     }

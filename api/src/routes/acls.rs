@@ -26,8 +26,8 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list_acls, alter_acls)).routes(routes!(check_acl))
 }
 
-/// A rule. An operation is allowed if an ACL allows it and none denies it. Responses have all fields.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+/// A rule. An operation is allowed if an ACL allows it and none denies it.
+#[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "operation": "read", "resource_type": "topic", "name": "flights"}))]
 struct Acl {
     /// `User:NAME`, `Group:NAME`, or `User:*` for every user.
@@ -89,16 +89,37 @@ impl Acl {
     }
 }
 
-impl From<&security::Acl> for Acl {
+/// An ACL in a response.
+#[derive(Debug, Serialize, ToSchema)]
+struct AclDetail {
+    /// `User:NAME`, `Group:NAME` or `User:*`.
+    principal: String,
+    /// `allow` or `deny`.
+    #[schema(value_type = String)]
+    permission: Permission,
+    /// The operation.
+    operation: &'static str,
+    /// `topic`, `group` or `cluster`.
+    resource_type: &'static str,
+    /// `literal` or `prefixed`.
+    #[schema(value_type = String)]
+    pattern_type: PatternType,
+    /// The name, the prefix, or `*`.
+    name: String,
+    /// An IP address, or `*`.
+    host: String,
+}
+
+impl From<&security::Acl> for AclDetail {
     fn from(acl: &security::Acl) -> Self {
         Self {
             principal: acl.principal.to_string(),
-            permission: Some(acl.permission),
-            operation: acl.operation,
-            resource_type: acl.resource_type,
-            pattern_type: Some(acl.pattern_type),
-            name: Some(acl.name.clone()),
-            host: Some(acl.host.map_or_else(|| "*".to_owned(), |host| host.to_string())),
+            permission: acl.permission,
+            operation: acl.operation.as_str(),
+            resource_type: acl.resource_type.as_str(),
+            pattern_type: acl.pattern_type,
+            name: acl.name.clone(),
+            host: acl.host.map_or_else(|| "*".to_owned(), |host| host.to_string()),
         }
     }
 }
@@ -185,7 +206,7 @@ struct ListAclsQuery {
 #[schema(example = json!({"items": []}))]
 struct AclPage {
     /// The ACLs of this page.
-    items: Vec<Acl>,
+    items: Vec<AclDetail>,
     /// The token for the next page; absent on the last page.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -211,7 +232,7 @@ async fn list_acls(state: ApiState, Query(query): Query<ListAclsQuery>) -> Resul
     };
     let mut acls: Vec<_> = accounts.acls().list(principal.as_ref(), after.as_ref()).filter(is_wanted).take(limit + 1).collect();
     let next_page_token = end_page(&mut acls, limit, |last| URL_SAFE_NO_PAD.encode(serde_json::to_vec(last).unwrap_or_default()));
-    Ok(JsonBody(AclPage { items: acls.into_iter().map(Acl::from).collect(), next_page_token }))
+    Ok(JsonBody(AclPage { items: acls.into_iter().map(AclDetail::from).collect(), next_page_token }))
 }
 
 /// Changes of ACLs, at most 1,000 in all.
@@ -241,9 +262,9 @@ struct AlterAcls {
 #[schema(example = json!({"added": [], "removed": []}))]
 struct AclChanges {
     /// The ACLs that did not exist before.
-    added: Vec<Acl>,
+    added: Vec<AclDetail>,
     /// The ACLs that existed before.
-    removed: Vec<Acl>,
+    removed: Vec<AclDetail>,
 }
 
 /// Add and remove ACLs
@@ -269,7 +290,7 @@ async fn alter_acls(state: ApiState, _: Query<NoParameters>, body: Json<AlterAcl
     };
     let (add, remove) = (read(("add", add), ("grant", grant))?, read(("remove", remove), ("revoke", revoke))?);
     let (added, removed) = state.gateway()?.alter_acls(add, remove).await?;
-    let changes = AclChanges { added: added.iter().map(Acl::from).collect(), removed: removed.iter().map(Acl::from).collect() };
+    let changes = AclChanges { added: added.iter().map(AclDetail::from).collect(), removed: removed.iter().map(AclDetail::from).collect() };
     Ok((body.ignored, JsonBody(changes)).into_response())
 }
 
@@ -307,7 +328,7 @@ struct AclAnswer {
     /// The reason as a sentence.
     detail: String,
     /// The ACLs that deny it, else those that allow it.
-    acls: Vec<Acl>,
+    acls: Vec<AclDetail>,
 }
 
 /// Check a right
@@ -337,5 +358,5 @@ async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclQuesti
             (false, "internal_topic", format!("{resource} is internal, and {principal} may not describe the cluster"))
         }
     };
-    Ok((body.ignored, JsonBody(AclAnswer { allowed, reason, detail, acls: acls.iter().map(Acl::from).collect() })).into_response())
+    Ok((body.ignored, JsonBody(AclAnswer { allowed, reason, detail, acls: acls.iter().map(AclDetail::from).collect() })).into_response())
 }

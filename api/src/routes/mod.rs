@@ -34,6 +34,7 @@ mod security_json;
 pub(crate) mod stats;
 mod stats_json;
 pub(crate) mod stream;
+mod token_json;
 pub(crate) mod tokens;
 pub(crate) mod topic_json;
 pub(crate) mod topics;

@@ -14,7 +14,8 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::security_json::{CreateToken, TokenDetail, TokenScope, end_page, read_limit, read_principal, wrong_page_token};
+use super::security_json::{CreateToken, end_page, read_limit, read_principal, wrong_page_token};
+use super::token_json::{ScopeDetail, TokenDetail};
 use crate::auth::audit::CreatedToken;
 use crate::auth::credential::cookie;
 use crate::connection::Client;
@@ -57,9 +58,9 @@ struct CallerDetail {
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     expires_at: Option<i64>,
-    #[schema(value_type = TokenScope, required = false)]
+    #[schema(value_type = ScopeDetail, required = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
-    scope: Option<TokenScope>,
+    scope: Option<ScopeDetail>,
 }
 
 /// Describe the caller

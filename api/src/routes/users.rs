@@ -9,7 +9,8 @@ use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::security_json::{CreateToken, Rate, TokenDetail, end_page, read_limit, read_principal, wrong_page_token};
+use super::security_json::{CreateToken, Rate, end_page, read_limit, read_principal, wrong_page_token};
+use super::token_json::{RateDetail, TokenDetail};
 use super::tokens::created;
 use crate::error::ApiError;
 use crate::request::{Json, NoParameters, Query, UserPath, require_range};
@@ -168,7 +169,7 @@ async fn create_key(state: ApiState, path: UserPath, _: Query<NoParameters>, bod
 }
 
 /// The limits of a user, for all its credentials together.
-#[derive(Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"principal": "User:alice", "rate": {"requests_per_second": 100}}))]
 struct Quota {
     /// `User:NAME`, or `User:*` for each user that has no quota of its own and is no super user.
@@ -176,12 +177,21 @@ struct Quota {
     rate: Rate,
 }
 
+/// The limits of a user.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"principal": "User:alice", "rate": {"requests_per_second": 100}}))]
+struct QuotaDetail {
+    /// `User:NAME`, or `User:*` for the default.
+    principal: String,
+    rate: RateDetail,
+}
+
 /// All quotas, ordered by principal.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"items": []}))]
 struct QuotaList {
     /// The quotas.
-    items: Vec<Quota>,
+    items: Vec<QuotaDetail>,
 }
 
 /// List quotas
@@ -191,7 +201,7 @@ struct QuotaList {
 )]
 async fn list_quotas(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<QuotaList>, ApiError> {
     let accounts = state.gateway()?.describe_accounts()?;
-    let items = accounts.quotas().map(|(principal, rate)| Quota { principal: principal.to_string(), rate: rate.into() });
+    let items = accounts.quotas().map(|(principal, rate)| QuotaDetail { principal: principal.to_string(), rate: rate.into() });
     Ok(JsonBody(QuotaList { items: items.collect() }))
 }
 
@@ -201,13 +211,14 @@ async fn list_quotas(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody
 /// subscriptions are slowed down.
 #[utoipa::path(
     put, path = "/v1/security/quotas", operation_id = "setQuota", tag = "security", request_body = Quota,
-    responses((status = 200, description = "The quota", body = Quota))
+    responses((status = 200, description = "The quota", body = QuotaDetail))
 )]
 async fn set_quota(state: ApiState, _: Query<NoParameters>, body: Json<Quota>) -> Result<Response, ApiError> {
     let principal = read_principal(&body.value.principal, "/principal")?;
     if principal.is_group() {
         return Err(ApiError::invalid("/principal", "principal", "only users have quotas"));
     }
-    state.gateway()?.set_quota(principal, body.value.rate.read()?).await?;
-    Ok((body.ignored, JsonBody(body.value)).into_response())
+    let rate = body.value.rate.read()?;
+    state.gateway()?.set_quota(principal, rate).await?;
+    Ok((body.ignored, JsonBody(QuotaDetail { principal: body.value.principal, rate: (&rate).into() })).into_response())
 }

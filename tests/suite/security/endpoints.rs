@@ -134,7 +134,8 @@ impl Table {
 
     /// Returns the statuses for the strangers, for the user without the right, and for the user with it.
     fn row(&self, route: (&str, &str, &Value)) -> Vec<u16> {
-        let (id, access) = (route.2["operationId"].as_str().unwrap(), route.2["x-tidegate-access"].as_str().unwrap());
+        let [id, description] = ["operationId", "description"].map(|field| route.2[field].as_str().unwrap());
+        let access = description.rsplit_once("Access: ").unwrap().1.trim_matches('`');
         let ((without, with), cursor) = (self.users(id, access), self.prepare(id, route.1));
         let [existing, missing] = [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
         let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();

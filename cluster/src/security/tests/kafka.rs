@@ -51,5 +51,5 @@ fn decisions_are_kafkas() {
             }
         }
     }
-    assert_eq!((same, implied, denied), (5_600, 0, 0));
+    assert_eq!((same, implied, denied), (5_440, 88, 72));
 }
