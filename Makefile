@@ -98,7 +98,7 @@ bench-replicas: setup ## Measure one replica against three, and forwarded reques
 	$(CARGO) build $(SAME) --bins
 	@exec tests/bench-replicas.sh $(BIN)/tidegate
 
-bench-accounts: setup ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=6)
+bench-accounts: setup ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
 	@$(CARGO) build $(SAME) --bin tidegate
 	@exec tests/bench-accounts.sh $(BIN)/tidegate
 

@@ -1,7 +1,7 @@
 #!/bin/bash
 # `make bench-accounts`: what credentials cost a produce of one record, what 100,000 ACLs cost, and how soon a revocation closes
 # sockets. Needs wrk and python3.
-# An open node and one with accounts take the load in turn. ROUNDS=6, SECONDS_EACH=3 and ACLS=100000 change it. The data is in TMPDIR.
+# An open node and one with accounts take the load in turn. ROUNDS=20, SECONDS_EACH=1 and ACLS=100000 change it. The data is in TMPDIR.
 set -euo pipefail
 command -v wrk >/dev/null || { echo "this bench needs wrk" >&2; exit 1; }
 ulimit -n hard
@@ -9,7 +9,7 @@ exec python3 - "$1" <<'END'
 import base64, http.client, json, os, re, selectors, socket, statistics, subprocess, sys, tempfile, threading, time
 
 binary, port = sys.argv[1], int(os.environ.get("PORT", 18280))
-rounds, seconds, acls = (int(os.environ.get(name, value)) for name, value in [("ROUNDS", 6), ("SECONDS_EACH", 3), ("ACLS", 100_000)])
+rounds, seconds, acls = (int(os.environ.get(name, value)) for name, value in [("ROUNDS", 20), ("SECONDS_EACH", 1), ("ACLS", 100_000)])
 
 
 class Node:
@@ -53,7 +53,8 @@ class Node:
 
 
 def produce(node, script, authorization):
-    """Returns the requests in a second, and the node's microseconds for one."""
+    """Returns the requests in a second, and the node's microseconds for one. Each run has an empty topic."""
+    node.call("DELETE", "/v1/topics/app.0"), node.call("PUT", "/v1/topics/app.0", {"partitions": 1})
     header, before = ["-H", f"Authorization: {authorization}"] if authorization else [], node.cpu_seconds()
     command = ["wrk", "-t1", "-c64", f"-d{seconds}", "-s", script, *header, f"http://127.0.0.1:{node.port}/v1/topics/app.0/raw"]
     report = subprocess.run(command, capture_output=True, text=True, check=True).stdout
@@ -63,15 +64,16 @@ def produce(node, script, authorization):
 
 
 def compare(title, plain, guarded, script, credentials):
-    results = {name: [] for name in ["open", *credentials]}
-    for number in range(rounds):
-        for name in list(results)[:: -1 if number % 2 else 1]:
-            results[name].append(produce(plain if name == "open" else guarded, script, credentials.get(name)))
-    print(f"\n{title}\n| credential | requests/s | to the open node: median (range) | µs of the node |\n|---|---|---|---|")
-    for name, runs in results.items():
-        ratios = sorted(run[0] / base[0] for run, base in zip(runs, results["open"]))
-        rate, cpu = map(statistics.median, zip(*runs))
-        print(f"| {name} | {rate:,.0f} | {statistics.median(ratios):.2f} ({ratios[0]:.2f} to {ratios[-1]:.2f}) | {cpu:.1f} |")
+    """Each run with a credential has a run on the open node beside it, in alternating order."""
+    print(f"\n{title}\n| credential | requests/s: open, with it | ratio: median (quartiles) | µs of the node |\n|---|---|---|---|")
+    for name, credential in credentials.items():
+        runs = {plain: [], guarded: []}
+        for number in range(rounds):
+            for node in list(runs)[:: -1 if number % 2 else 1]:
+                runs[node].append(produce(node, script, credential if node is guarded else None))
+        low, ratio, high = statistics.quantiles(own[0] / base[0] for base, own in zip(*runs.values()))
+        (base, base_cpu), (rate, cpu) = (map(statistics.median, zip(*each)) for each in runs.values())
+        print(f"| {name} | {base:,.0f}, {rate:,.0f} | {ratio:.2f} ({low:.2f} to {high:.2f}) | {base_cpu:.1f}, {cpu:.1f} |", flush=True)
 
 
 def add_acls(node):
@@ -174,7 +176,7 @@ with tempfile.TemporaryDirectory() as folder:
             revoke(guarded, count)
         with open(f"{folder}/load.lua", "w") as script:
             script.write('wrk.method, wrk.body = "POST", string.rep("x", 256)\n')
-        plain.start()
+        plain.start(), guarded.start()
         compare(f"One record of 256 bytes, 64 connections, {acls:,} ACLs", plain, guarded, script.name, credentials)
     finally:
         plain.stop(), guarded.stop()

@@ -38,6 +38,9 @@ pub(crate) async fn create(node: &Gateway, data_dir: &Path, recovers: bool) -> R
         let file = path(data_dir);
         off_runtime(move || RealIo.remove_file(&file)).await.map_err(StartError::FirstKey)?;
     }
+    if matches!(created, Ok(true)) {
+        tracing::info!(file = %path(data_dir).display(), "a new API key of the user admin was written");
+    }
     match created {
         Err(Error::ClusterChangeRefused(reason)) => Err(StartError::NoAccounts(reason)),
         created => Ok(created?.then_some(secret)),

@@ -249,6 +249,9 @@ impl Parts {
         if access.auth.is_none() {
             return Ok((broker, None));
         }
+        if self.config.tls.client.is_none() && !self.address.ip().is_loopback() {
+            tracing::warn!("credentials cross the network unencrypted; set tls.certificate.file, or use a proxy with TLS");
+        }
         match first_key::create(&node, &self.config.data_dir, access.recovers_admin).await {
             Ok(key) => Ok((broker, key)),
             Err(error) => {

@@ -40,6 +40,7 @@ use self::host_check::HostAndOriginCheck;
 use self::request_id::RequestIds;
 use self::request_metrics::{OperationMetrics, RequestMetrics};
 use self::routing::Demands;
+use crate::auth::credential::take_ticket;
 use crate::connection::Client;
 use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
@@ -85,6 +86,10 @@ impl MiddlewareLayer {
         let config = Arc::clone(&self.config);
         let (mut request, body) = body_watcher::watch(request);
         let mut visit = config.access.as_ref().map(|access| access.begin(&mut request, template, client));
+        if visit.is_none() && request.method() == Method::GET {
+            // A node without accounts ignores a ticket as it ignores other credentials.
+            take_ticket(&mut request);
+        }
         let mut context = config.begin(&request, template, body);
         if request.method() == Method::GET {
             // Live streams report problems after the response's head.

@@ -61,6 +61,7 @@ fn loopback_stays_open() {
     let caller = Caller { address: node.address(), token: "anything".to_owned() };
     super::create(&caller, "t");
     assert_eq!(caller.must("GET", WHOAMI, &NULL).unwrap()["principal"], "User:ANONYMOUS");
+    assert_eq!(status(&caller, "/v1/topics/t?ticket=anything"), 200);
     assert!(!data.path().join("admin.token").exists() && status(&caller, "/v1/topics/__audit") == 404);
 }
 
