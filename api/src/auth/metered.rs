@@ -13,6 +13,9 @@ use tokio::time::{Sleep, sleep};
 
 use crate::live::rights::RightsWatch;
 
+/// A request body of at most this size is counted by its stated length, which is cheaper than watching it.
+const SMALL_BYTES_MAX: u64 = 16 << 10;
+
 /// The pause of a stream that has exceeded a rate.
 #[derive(Debug, Default)]
 pub(crate) struct Pause(Option<Pin<Box<Sleep>>>);
@@ -33,9 +36,12 @@ impl Pause {
 
 /// Counts the body of a request as it arrives. One that is larger than `bytes_max` can only be read as a stream.
 pub(crate) fn count_request(body: &mut Body, caller: &Gateway, in_flight: &InFlight, bytes_max: u64) {
-    let is_stream = body.size_hint().exact().is_none_or(|bytes| bytes > bytes_max);
-    if is_stream || (in_flight.is_limited() && !body.is_end_stream()) {
-        *body = Body::new(Metered { is_stream, ..Metered::new(std::mem::take(body), caller.clone(), Direction::In) });
+    match body.size_hint().exact().filter(|bytes| *bytes <= bytes_max) {
+        Some(_) if !in_flight.is_limited() => {}
+        Some(bytes @ ..=SMALL_BYTES_MAX) => _ = caller.charge(Direction::In, bytes),
+        size => {
+            *body = Body::new(Metered { is_stream: size.is_none(), ..Metered::new(std::mem::take(body), caller.clone(), Direction::In) })
+        }
     }
 }
 

@@ -29,6 +29,10 @@ fn quotas_refuse_their_users() {
     assert!(matches!(refusal(&alice), Some((quota, 900..=1_001)) if quota == "bytes_in_per_second"));
     assert_eq!(node.admin.must("GET", "/v1/topics/t", &NULL).unwrap()["partitions"][0]["latest_offset"], 3);
 
+    set(&node.admin, "User:bob", &json!({"bytes_in_per_second": 1}));
+    assert_eq!([0, 1].map(|_| write(&bob, "t", &large[..1_000])), [200, 429]);
+    set(&node.admin, "User:bob", &json!({}));
+
     for (rate, target) in [(100, "records"), (101, "batches")] {
         set(&node.admin, "User:alice", &json!({"bytes_out_per_second": rate}));
         assert!(alice.send(Request::get(&format!("/v1/topics/t/partitions/0/{target}"))).unwrap().body.len() > 200_000);
