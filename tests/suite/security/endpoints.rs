@@ -15,6 +15,9 @@ const GROUP: &str = "billing";
 const EVERYTHING: [&str; 3] = ["allow all topic *", "allow all group *", "allow all cluster"];
 /// The only operations that need no credential.
 const PUBLIC: [&str; 3] = ["getLiveness", "getOpenApi", "getReadiness"];
+/// The only operations that need a credential and no right.
+const FOR_EVERY_USER: &str = "getLimits listNodes getNode listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats \
+                              getCaller createToken listTokens revokeToken createTicket createSession deleteSession";
 /// Operations that cannot succeed on a lone node. Their problem comes after the check of the right.
 const REFUSED_LATER: [&str; 4] = ["addNode", "removeNode", "replaceNode", "revokeToken"];
 const BATCH: &[u8] = include_bytes!("../../fixtures/produce-frames/java_4.4.0_plain.batches");
@@ -140,6 +143,7 @@ impl Table {
         let [existing, missing] = [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
         let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();
         let (before, is_public, has_right) = (version(), PUBLIC.contains(&id), access.contains(' ') || access == "administrator");
+        assert_eq!(has_right, !is_public && !FOR_EVERY_USER.split(' ').any(|known| known == id), "{id}: {access}");
         let mut statuses = Vec::new();
         for (caller, expected) in self.strangers.iter().map(|it| (it, 401)).chain(has_right.then_some((&without, 403))) {
             let answer = caller.send(existing.clone()).unwrap();
