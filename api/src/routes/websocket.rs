@@ -52,7 +52,7 @@ async fn open_socket(
         return Err(ApiError::malformed_header(SEC_WEBSOCKET_PROTOCOL.as_str(), format_args!("it offers neither {JSON} nor {BINARY}")));
     }
     let id = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
-    let own = state.clone();
+    let own = state.node().map(|_| state.clone())?;
     let mut response = upgrade(&state, request, move |wire| serve(wire, own, client, id, protocol == Some(BINARY)))?;
     response.headers_mut().extend(protocol.map(|name| (SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name))));
     Ok(response)
