@@ -146,7 +146,7 @@ stream-clients: setup ## Follow a topic over restarts with six WebSocket and SSE
 	@$(CARGO) build $(SAME) --bin tidegate
 	tests/clients/streams/run.sh $(BIN)/tidegate
 
-identity-providers: setup ## Use tokens of Keycloak and oidc-provider on a node, over a rotation of keys and an outage (needs Java, Maven, Node, Python)
+identity-providers: setup ## Try Keycloak and oidc-provider, with a key rotation and an outage (needs Java, Maven, Node, Python)
 	@$(CARGO) build $(SAME) --bin tidegate
 	tests/clients/identity-providers/run.sh $(BIN)/tidegate
 

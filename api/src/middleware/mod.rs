@@ -1,7 +1,8 @@
 //! What applies to every request and response, in one tower layer.
 //!
 //! ```text
-//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ metadata version ─ caller, quota, right ─ route ─ handler
+//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ metadata version
+//!            ─ caller, quota, right ─ route ─ handler
 //!   response ─ audit ─ body of a problem ─ ignored fields ─ compression ─ quota ─ headers ─ metrics, log
 //! ```
 

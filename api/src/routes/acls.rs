@@ -319,7 +319,9 @@ struct AclQuestion {
 
 /// Whether an operation is allowed, and why.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"allowed": false, "reason": "no_acl", "detail": "no ACL allows User:alice 'read' on topic 'flights'", "acls": []}))]
+#[schema(example = json!({
+    "allowed": false, "reason": "no_acl", "detail": "no ACL allows User:alice 'read' on topic 'flights'", "acls": []
+}))]
 struct AclAnswer {
     /// Whether it is allowed.
     allowed: bool,

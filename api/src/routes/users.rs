@@ -31,7 +31,9 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 
 /// A user that the cluster knows itself. Users of identity providers and of certificates need no entry.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"name": "alice", "principal": "User:alice", "groups": ["ops"], "has_password": true, "created_at": 1_798_000_000_000_i64}))]
+#[schema(example = json!({
+    "name": "alice", "principal": "User:alice", "groups": ["ops"], "has_password": true, "created_at": 1_798_000_000_000_i64
+}))]
 struct UserDetail {
     /// Its name.
     name: String,
