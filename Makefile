@@ -1,24 +1,29 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help run cluster bench-accounts bench-replicas bench-tls bench-journal bench-journal-nodes faults dist demo test test-fast verify fix crash chaos churn bench bench-groups bench-live bench-console console-test stream-clients autobahn fuzz openapi docs contract clients setup setup-python setup-test
+.PHONY: help setup setup-python setup-test node run cluster dist demo test test-fast test-suite test-outside verify fix openapi contract clients docs \
+	crash chaos faults churn console-test stream-clients identity-providers autobahn fuzz \
+	bench bench-kafka bench-replicas bench-accounts bench-tls bench-journal bench-journal-nodes bench-groups bench-live bench-console
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
 export TIDEGATE_VENV ?= $(CURDIR)/.venv
 export TIDEGATE_NODEJS ?= $(CURDIR)/.node
+export KAFKA_HOME ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/tidegate/kafka
 
-# One profile for everything, so that RocksDB is built once (see Cargo.toml). A crate below `api` is never built alone: with fewer features of what
-# RocksDB is built with, it would be built again.
 CARGO := cargo
 RELEASE := --release --locked
-# Always the same two packages, so that their libraries have the same features and are built once for all commands.
+# Always the same two packages, so that the dependencies have the same features and are built once for all commands.
 SAME := $(RELEASE) -p tidegate-server -p tidegate-tests
-BIN := $(or $(CARGO_TARGET_DIR),target)/release
-CONSOLE_TEST = PATH="$(TIDEGATE_NODEJS)/bin:$$PATH" TIDEGATE=$(abspath $(BIN))/tidegate FLIGHTS=$(abspath $(FLIGHTS)) SCREENSHOTS=$(abspath $(SCREENSHOTS)) web-console/test.sh
+TARGET := $(abspath $(or $(CARGO_TARGET_DIR),target))
+BIN := $(TARGET)/release
+# The programs that tests/cargo builds, without optimisation.
+TEST_BIN := $(TARGET)/test/release
+WITH_NODEJS = PATH="$(TIDEGATE_NODEJS)/bin:$$PATH"
+CONSOLE_TEST = $(WITH_NODEJS) TIDEGATE=$(BIN)/tidegate FLIGHTS=$(abspath $(FLIGHTS)) SCREENSHOTS=$(abspath $(SCREENSHOTS)) web-console/test.sh
 
 help: ## List the commands
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 16
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 21
 
 setup:
 	@.ci/setup console
@@ -29,12 +34,13 @@ setup-python:
 setup-test:
 	@.ci/setup console python node
 
-run: setup ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="--listen 127.0.0.1:9000" and the like)
+node: setup
 	@$(CARGO) build $(SAME) --bin tidegate
+
+run: node ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="--listen 127.0.0.1:9000" and the like)
 	@exec $(BIN)/tidegate serve $(ARGS)
 
-cluster: setup ## Start three nodes on 127.0.0.1:8080 to 8082, their data in ./tidegate-cluster (ARGS="--nodes 5 --port 9000" and the like)
-	@$(CARGO) build $(SAME) --bin tidegate
+cluster: node ## Start three nodes on 127.0.0.1:8080 to 8082, their data in ./tidegate-cluster (ARGS="--nodes 5 --port 9000" and the like)
 	@exec $(BIN)/tidegate dev $(ARGS)
 
 dist: setup ## Build the binary that is installed elsewhere: small, and slow to build (target/dist/tidegate)
@@ -42,117 +48,122 @@ dist: setup ## Build the binary that is installed elsewhere: small, and slow to 
 	@ls -lh $(dir $(BIN))dist/tidegate
 
 demo: setup ## Replay real flights through a node and check that they come out the same (DATA=path/to/flights.csv.zip for all 336,776)
-	@$(CARGO) build $(SAME) --bins
-	@exec $(BIN)/demo $(DATA)
+	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+	@exec $(BIN)/harness demo $(DATA)
 
-test: setup-test ## Run every test, the Python oracles and the generated clients included
-	$(CARGO) build $(SAME) --bins
-	$(CARGO) test $(RELEASE) --workspace
+test: setup-test ## Run the tests, and list those that were skipped (ARGS=a filter)
+	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+	@tests/run $(ARGS)
 
-test-fast: setup ## Run what needs no running node: two minutes at most
-	$(CARGO) test $(RELEASE) --workspace --lib
-	$(CARGO) test $(RELEASE) -p tidegate-tests --test suite tidy::
+test-fast: setup ## Run the unit tests and the tidy rules (CRATE=cluster for the unit tests of one crate, ARGS=a filter)
+	@tests/run $(if $(CRATE),--crate $(CRATE),--unit) $(ARGS)
+	$(if $(CRATE)$(ARGS),,@tests/run --suite tidy::)
+
+test-suite: setup-test ## Run tests of the whole system on a node without optimisation, which is built sooner (ARGS=cluster::joins)
+	@tests/cargo build --workspace --bin tidegate --bin harness
+	@TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
+
+test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients stream-clients identity-providers autobahn")
+	@tests/outside/run $(ARGS)
 
 verify: setup-test ## Everything a reviewer checks, read-only: format, lints, tests, documentation, licences
 	@.ci/setup deny
 	$(CARGO) fmt --all --check
-	$(CARGO) clippy $(RELEASE) --workspace --all-targets -- -D warnings
-	$(MAKE) --no-print-directory test
-	RUSTDOCFLAGS="-D warnings -A rustdoc::private-intra-doc-links" $(CARGO) doc $(RELEASE) --workspace --no-deps --document-private-items
+	tests/cargo clippy --workspace --all-targets -- -D warnings
+	RUSTDOCFLAGS="-D warnings -A rustdoc::private-intra-doc-links" tests/cargo doc --workspace --no-deps --document-private-items
 	$(CARGO) deny --log-level error check licenses bans sources
+	@$(MAKE) --no-print-directory test
 
 fix: setup ## Rewrite what can be rewritten: format, lints, openapi.json, the guide's tables
-	$(CARGO) clippy $(RELEASE) --workspace --all-targets --fix --allow-dirty --allow-staged
+	tests/cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
 	$(CARGO) fmt --all
-	cd web-console && PATH="$(TIDEGATE_NODEJS)/bin:$$PATH" node_modules/.bin/prettier --log-level warn --write src tests *.ts '!src/generated'
+	cd web-console && $(WITH_NODEJS) node_modules/.bin/prettier --log-level warn --write src tests *.ts '!src/generated'
 	$(MAKE) --no-print-directory openapi docs
 
 openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its copy in 3.0.3, and asyncapi.json
-	$(CARGO) run $(RELEASE) -p tidegate-api --example openapi > openapi/openapi.json.new
+	tests/cargo build --workspace --example openapi
+	$(TEST_BIN)/examples/openapi > openapi/openapi.json.new
 	"$(TIDEGATE_VENV)/bin/python" openapi/downconvert.py openapi/openapi.json.new > openapi/openapi-3.0.3.json.new
-	$(CARGO) run $(RELEASE) -p tidegate-api --example openapi async > openapi/asyncapi.json.new
+	$(TEST_BIN)/examples/openapi async > openapi/asyncapi.json.new
 	mv openapi/asyncapi.json.new openapi/asyncapi.json
 	mv openapi/openapi.json.new openapi/openapi.json
 	mv openapi/openapi-3.0.3.json.new openapi/openapi-3.0.3.json
 
 contract: setup-test ## Check the contract: lint, its copy in 3.0.3, what would break since the last release
-	$(CARGO) test $(RELEASE) -p tidegate-tests --test suite contract::
+	tests/run --suite contract::
 
 clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
 
-docs: setup ## Write the guide's tables anew from the code
-	UPDATE=1 $(CARGO) test $(RELEASE) -p tidegate-tests --test suite guide::tables
+docs: node ## Write the guide's tables anew from the code
+	UPDATE=1 tests/run --suite guide::tables
 
-crash: setup ## Play random histories on a bad disk (SEED=n to begin at one, SECONDS_EACH=60, 0 is until one fails), cut it off at every write, and kill nodes
-	$(CARGO) build $(SAME) --bins
-	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(CARGO) test $(RELEASE) -p tidegate-storage -p tidegate-cluster -p tidegate-tests --lib history:: -- --nocapture
-	$(CARGO) test $(RELEASE) -p tidegate-storage -p tidegate-cluster -p tidegate-tests --lib crash
-	$(CARGO) test $(RELEASE) -p tidegate-tests --test suite crash::
+crash: node ## Play random histories on a bad disk (SEED=n to begin at one, SECONDS_EACH=60, 0 is until one fails), cut it off at every write, and kill nodes
+	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(CARGO) test $(RELEASE) -p tidegate-storage -p tidegate-tests --lib history:: -- --nocapture
+	tests/run --unit crash
+	tests/run --suite crash::
 
 chaos: setup-python ## Send records over a bad network to a node that is killed again and again, and check that each is there once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
-	$(CARGO) build $(SAME) --bins
-	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/chaos
+	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness chaos
 
-bench-replicas: setup ## Measure one replica against three, and forwarded requests; beside three Kafka nodes with KAFKA_HOME (ROUNDS=2)
-	$(CARGO) build $(SAME) --bins
+bench-kafka: setup ## Measure beside Kafka, which it fetches (ARGS="one-node three-nodes groups" ROUNDS=3)
+	@.ci/setup kafka
+	@$(CARGO) build $(SAME) --bin tidegate --bin bench
+	@exec tests/bench-kafka.py $(BIN) $(ARGS)
+
+bench-replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
 	@exec tests/bench-replicas.sh $(BIN)/tidegate
 
-bench-accounts: setup ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
-	@$(CARGO) build $(SAME) --bin tidegate
+bench-accounts: node ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
 	@exec tests/bench-accounts.sh $(BIN)/tidegate
 
-bench-tls: setup ## Measure a large read of stored batches: plain with sendfile against TLS with copying (MIB=512 READS=8 ROUNDS=3)
-	@$(CARGO) build $(SAME) --bin tidegate
+bench-tls: node ## Measure a large read of stored batches: plain with sendfile against TLS with copying (MIB=512 READS=8 ROUNDS=3)
 	@exec tests/bench-tls.sh $(BIN)/tidegate
 
-bench-journal: setup ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
-	@$(CARGO) build $(SAME) --bin tidegate
+bench-journal: node ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
 	@exec tests/bench-journal.sh $(BIN)/tidegate
 
-bench-journal-nodes: setup ## Measure the journal in a cluster, at a start, and beside Kafka (ARGS="replicas start kafka" KAFKA_HOME=…)
-	$(CARGO) build $(SAME) --bins
+bench-journal-nodes: node ## Measure the journal in a cluster and at a start (ARGS="replicas start")
 	@exec tests/bench-journal-nodes.sh $(BIN)/tidegate $(ARGS)
 
 faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut KEEP=1)
-	$(CARGO) build $(SAME) --bins
-	@exec $(BIN)/faults $(ARGS)
+	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+	@exec $(BIN)/harness faults $(ARGS)
 
 churn: setup-python ## Let the members of a group come and go while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
-	$(CARGO) build $(SAME) --bins
-	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/churn
+	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness churn
 
 bench: setup ## Measure a node beside its limits, and write docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
-	@$(CARGO) build $(SAME) --bins
+	@$(CARGO) build $(SAME) --bin tidegate --bin bench
 	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
 
-bench-groups: setup ## Measure joining, rebalancing, commits and idle members (KAFKA_HOME=folder KAFKA=host:port measures a broker too)
-	@$(CARGO) build $(SAME) --bins
-	@ulimit -n hard; exec $(BIN)/groups
+bench-groups: setup ## Measure joining, rebalancing, commits and idle members
+	@$(CARGO) build $(SAME) --bin tidegate --bin bench
+	@ulimit -n hard; exec $(BIN)/bench groups
 
-bench-live: setup ## Measure live streams beside plain axum and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
-	@$(CARGO) build $(SAME) --bins
-	@ulimit -n hard; exec $(BIN)/live $(ARGS)
+bench-live: setup ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
+	@$(CARGO) build $(SAME) --bin tidegate --bin bench
+	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)
 
-console-test: setup ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
-	@$(CARGO) build $(SAME) --bin tidegate
+console-test: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
 	@$(CONSOLE_TEST) $(ARGS)
 
-bench-console: setup ## Measure the console: first paint, searches, 10,000 topics, the tail (FLIGHTS as above, TAIL_SECONDS=600)
-	@$(CARGO) build $(SAME) --bin tidegate
+bench-console: node ## Measure the console: first paint, searches, 10,000 topics, the tail (FLIGHTS as above, TAIL_SECONDS=600)
 	@BENCH=1 $(CONSOLE_TEST) $(ARGS)
 
-stream-clients: setup ## Follow a topic over restarts with six WebSocket and SSE libraries at their default settings (needs Go, Java, Maven, Node, Python)
-	@$(CARGO) build $(SAME) --bin tidegate
-	tests/clients/streams/run.sh $(BIN)/tidegate
+stream-clients: node ## Follow a topic over restarts with six WebSocket and SSE libraries at their default settings
+	@.ci/setup java
+	$(WITH_NODEJS) tests/clients/streams/run.sh $(BIN)/tidegate
 
-identity-providers: setup ## Try Keycloak and oidc-provider, with a key rotation and an outage (needs Java, Maven, Node, Python)
-	@$(CARGO) build $(SAME) --bin tidegate
-	tests/clients/identity-providers/run.sh $(BIN)/tidegate
+identity-providers: node ## Try Keycloak and oidc-provider, with a key rotation and an outage
+	@.ci/setup java
+	$(WITH_NODEJS) tests/clients/identity-providers/run.sh $(BIN)/tidegate
 
 autobahn: setup ## Run the Autobahn suite against an echo endpoint on the node's WebSocket code (needs Python 2.7)
-	@$(CARGO) build $(SAME) -p tidegate-api --features tidegate-api/echo --bin tidegate
-	tests/clients/streams/autobahn.sh $(BIN)/tidegate
+	@tests/cargo build --workspace --features tidegate-api/echo --bin tidegate
+	tests/clients/streams/autobahn.sh $(TEST_BIN)/tidegate
 
 fuzz: ## Fuzz the batch decoder (SECONDS_EACH=60)
 	@.ci/setup fuzz

@@ -1,6 +1,6 @@
 #!/bin/bash
-# `make bench-journal-nodes`: the journal in a cluster (`replicas`), at a start after a kill (`start`), and beside Kafka (`kafka`).
-# The arguments after the program choose the parts. `kafka` needs KAFKA_HOME, a folder with Kafka's `libs`.
+# `make bench-journal-nodes`: the journal in a cluster (`replicas`), and at a start after a kill (`start`).
+# The arguments after the program choose the parts.
 set -euo pipefail
 tidegate=$1 folder=$(mktemp -d) port=${PORT:-18280} pids=(); shift
 stop() { [ ${#pids[@]} = 0 ] || kill "$@" "${pids[@]}"; wait 2>/dev/null; pids=(); }
@@ -48,30 +48,4 @@ start() {
     done
 }
 
-# Each server with its own client. Kafka does not sync.
-kafka() {
-    [ -n "${KAFKA_HOME:-}" ] || { echo "KAFKA_HOME is not set, so Kafka is not measured"; return; }
-    local java=(java -Xmx1g -cp "$KAFKA_HOME/libs/*") broker=127.0.0.1:$((port + 10)) controller=127.0.0.1:$((port + 11))
-    printf '%s\n' process.roles=broker,controller node.id=1 "log.dirs=$folder/kafka" controller.listener.names=CONTROLLER \
-        "listeners=PLAINTEXT://$broker,CONTROLLER://$controller" "controller.quorum.voters=1@$controller" log.retention.bytes=268435456 \
-        log.segment.bytes=268435456 log.retention.check.interval.ms=5000 log.segment.delete.delay.ms=0 >"$folder/properties"
-    "${java[@]}" kafka.tools.StorageTool format -t AAAAAAAAAAAAAAAAAAAAAg -c "$folder/properties" >/dev/null 2>&1
-    "${java[@]}" kafka.Kafka "$folder/properties" >/dev/null 2>&1 & pids+=($!)
-    serve; healthy
-    for count in 1 1000; do
-        "${java[@]}" org.apache.kafka.tools.TopicCommand --bootstrap-server "$broker" --create --topic "of-$count" --partitions $count >/dev/null 2>&1
-    done
-    # Arguments: partitions, bytes of a record, records of a batch, records for Kafka, connections for Tidegate.
-    both() {
-        echo "$1 partitions, $3 records of $2 bytes in a batch"
-        sync
-        echo "  kafka: $("${java[@]}" org.apache.kafka.tools.ProducerPerformance --topic "of-$1" --num-records "$4" --record-size "$2" \
-            --throughput -1 --bootstrap-server "$broker" --command-property acks=all linger.ms=5 batch.size=$(($3 * ($2 + 10) + 61)) 2>/dev/null | tail -1)"
-        sync
-        echo "  tidegate: $(produce --form batches --duration 4s --partitions "$1" --record-bytes "$2" --records-per-request "$3" --connections "$5" | xargs)"
-    }
-    for _ in $(seq "${ROUNDS:-2}"); do both 1 1024 96 2000000 16; both 1 100 900 10000000 16; both 1000 256 10 1500000 64; done
-    stop
-}
-
-for part in ${*:-replicas start kafka}; do "$part"; done
+for part in ${*:-replicas start}; do "$part"; done

@@ -125,8 +125,15 @@ report() {
 start_tidegate this "$1"
 [ -z "${BASELINE:-}" ] || start_tidegate baseline "$BASELINE"
 [ -z "${PEER:-}" ] || start_peer
-# The first load of a server is slower, and does not count.
-for name in "${servers[@]}"; do seconds=1 measure "$name" 1 "${partitions%% *}" 64; done
+# A server is measured only after two rounds in a row agree within 10 %.
+is_steady() { tail -n 2 "$folder/results" | awk '{ rate[NR] = $5 } END { exit !(NR == 2 && rate[1] >= 0.9 * rate[2] && rate[2] >= 0.9 * rate[1]) }'; }
+for name in "${servers[@]}"; do
+    : >"$folder/results"
+    until is_steady; do
+        [ "$(wc -l <"$folder/results")" -lt 30 ] || { echo "no two rounds of $name in a row agree" >&2; exit 1; }
+        seconds=1 measure "$name" 1 "${partitions%% *}" 64
+    done
+done
 rm "$folder/results"
 for round in $(seq "${ROUNDS:-3}"); do
     echo "round $round" >&2

@@ -1,6 +1,5 @@
 #!/bin/bash
 # `make bench-replicas`: one partition with one and with three replicas, written at its leader and through another node, in turn.
-# With KAFKA_HOME (a folder with Kafka's `libs`), three Kafka nodes take the same load in each round.
 set -euo pipefail
 tidegate=$1 folder=$(mktemp -d) port=${PORT:-18080} pids=()
 trap 'kill "${pids[@]}"; wait; rm -rf "$folder"' EXIT
@@ -39,32 +38,11 @@ copies() {
 }
 sum_of() { curl -s "$1/metrics" | awk -v series="^$2" '$0 ~ series { sum += $NF } END { printf "%.0f", sum }'; }
 
-kafka() { java -Xmx768m -cp "$KAFKA_HOME/libs/*" "$@"; }
-if [ -n "${KAFKA_HOME:-}" ]; then
-    at() { echo "127.0.0.1:$((port + 100 + $1))"; }
-    for node in 1 2 3; do
-        printf '%s\n' process.roles=broker,controller "node.id=$node" "log.dirs=$folder/kafka$node" controller.listener.names=CONTROLLER \
-            "listeners=PLAINTEXT://$(at "$node"),CONTROLLER://$(at "1$node")" "controller.quorum.voters=1@$(at 11),2@$(at 12),3@$(at 13)" \
-            default.replication.factor=3 min.insync.replicas=2 log.retention.bytes=268435456 log.segment.bytes=268435456 \
-            log.retention.check.interval.ms=5000 log.segment.delete.delay.ms=0 >"$folder/$node.properties"
-        kafka kafka.tools.StorageTool format -t AAAAAAAAAAAAAAAAAAAAAg -c "$folder/$node.properties" >/dev/null 2>&1
-        java -Xmx768m -cp "$KAFKA_HOME/libs/*" kafka.Kafka "$folder/$node.properties" >/dev/null 2>&1 & pids+=($!)
-    done
-fi
-theirs() {
-    [ -n "${KAFKA_HOME:-}" ] || return 0
-    echo "kafka, 3 replicas$1"
-    kafka org.apache.kafka.tools.ProducerPerformance --topic t --num-records 600000 --record-size 1024 --throughput -1 \
-        --bootstrap-server "$(at 1)" --command-property acks=all batch.size=100000 linger.ms=5 2>/dev/null | tail -1
-}
-
-theirs ", to warm up"
 for _ in $(seq "${ROUNDS:-2}"); do
     sync
     for load in "--form batches" "--form raw --connections 64 --record-bytes 256"; do
         for where in "1 0" "3 0" "3 1"; do ours $where $load; done
     done
-    theirs ""
 done
 for node in 0 1 2; do curl -s "http://127.0.0.1:$((port + node))/metrics" | grep '^tidegate_replication_sent'; done
 if command -v strace >/dev/null; then copies 1; copies 3; fi

@@ -3,7 +3,7 @@
 # Ends with 75 if this machine has no Chromium.
 set -euo pipefail
 cd "$(dirname "$0")"
-node_modules/.bin/tsc
-node_modules/.bin/prettier --log-level warn --check src tests ./*.ts '!src/generated'
-CHROMIUM=$(command -v chromium || command -v google-chrome) || exit 75
+node_modules/.bin/tsc --incremental --tsBuildInfoFile node_modules/.cache/tsc.json
+node_modules/.bin/prettier --cache --log-level warn --check src tests ./*.ts '!src/generated'
+CHROMIUM=$(command -v chromium || command -v google-chrome) || { echo "Chromium is not installed" >&2; exit 75; }
 CHROMIUM="$CHROMIUM" exec node_modules/.bin/playwright test "$@"

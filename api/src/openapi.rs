@@ -1,7 +1,6 @@
 //! The OpenAPI 3.1 document, generated from the handlers, so that no route can be missing.
 //!
-//! It is committed as `openapi/openapi.json`, and a test compares the two. To update it:
-//! `cargo run --release -p tidegate-api --example openapi > openapi/openapi.json`.
+//! It is committed as `openapi/openapi.json`, and a test compares the two. `make openapi` updates it.
 
 mod common;
 mod frames;
@@ -137,10 +136,7 @@ mod tests {
     #[test]
     fn the_committed_document_is_current() {
         let committed = include_str!("../../openapi/openapi.json");
-        assert!(
-            committed == document_json(),
-            "openapi/openapi.json is out of date: `cargo run --release -p tidegate-api --example openapi > openapi/openapi.json`"
-        );
+        assert!(committed == document_json(), "openapi/openapi.json is out of date: `make openapi`");
         assert!(include_str!("../../openapi/asyncapi.json") == async_api_json(), "openapi/asyncapi.json is out of date: `make openapi`");
     }
 

@@ -1,88 +1,18 @@
 //! The HTTP API over real sockets, on a node that has not finished starting: what applies to all requests.
 #![allow(clippy::unwrap_used, reason = "a failure here is a failed test")]
 
+mod node;
+
 use std::io::Read as _;
-use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
 
+use node::{Answer, Node};
 use serde_json::Value;
-use tidegate_api::{ApiConfig, ApiState, openapi, serve};
+use tidegate_api::{ApiConfig, openapi};
 use tidegate_types::Limits;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::oneshot;
-use tokio::task::JoinHandle;
-
-struct Node {
-    address: SocketAddr,
-    stop: Option<oneshot::Sender<()>>,
-    served: JoinHandle<()>,
-}
-
-impl Node {
-    async fn start(config: ApiConfig) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let address = listener.local_addr().unwrap();
-        let (stop, stopped) = oneshot::channel();
-        let served = tokio::spawn(serve(listener, ApiState::new(config), async {
-            let _ = stopped.await;
-        }));
-        Self { address, stop: Some(stop), served }
-    }
-
-    fn stop(&mut self) {
-        self.stop.take().unwrap().send(()).unwrap();
-    }
-
-    async fn connect(&self) -> TcpStream {
-        TcpStream::connect(self.address).await.unwrap()
-    }
-
-    /// Sends `request` and reads up to the end of the connection.
-    async fn ask(&self, request: &str) -> Answer {
-        let mut stream = self.connect().await;
-        stream.write_all(request.as_bytes()).await.unwrap();
-        Answer::read(&mut stream).await
-    }
-
-    async fn call(&self, method: &str, path: &str, headers: &str) -> Answer {
-        self.ask(&format!("{method} {path} HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n{headers}\r\n")).await
-    }
-}
-
-/// A response.
-#[derive(Debug)]
-struct Answer {
-    status: u16,
-    head: String,
-    body: Vec<u8>,
-}
-
-impl Answer {
-    async fn read(stream: &mut TcpStream) -> Self {
-        let mut all = Vec::new();
-        let _ = stream.read_to_end(&mut all).await;
-        let end = all.windows(4).position(|w| w == b"\r\n\r\n").unwrap_or_else(|| panic!("no head in {:?}", String::from_utf8_lossy(&all)));
-        let head = String::from_utf8(all[..end].to_vec()).unwrap();
-        Self { status: head[9..12].parse().unwrap(), head, body: all[end + 4..].to_vec() }
-    }
-
-    fn header(&self, name: &str) -> Option<&str> {
-        let lines = self.head.lines().filter_map(|line| line.split_once(": "));
-        lines.into_iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, value)| value)
-    }
-
-    /// The status and code. Checks that the response is a complete problem.
-    fn problem(&self) -> (u16, String) {
-        assert_eq!(self.header("content-type"), Some("application/problem+json"), "{self:?}");
-        let problem: Value = serde_json::from_slice(&self.body).unwrap();
-        assert_eq!(problem["status"], self.status);
-        assert_eq!(problem["request_id"].as_str(), self.header("request-id"));
-        assert!(problem["instance"].is_string() && problem["retryable"].is_boolean() && problem["side_effects"].is_string());
-        (self.status, problem["code"].as_str().unwrap().to_owned())
-    }
-}
+use tokio::net::TcpStream;
 
 fn limits(change: impl FnOnce(&mut Limits)) -> ApiConfig {
     let mut limits = Limits::default();

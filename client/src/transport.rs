@@ -344,7 +344,10 @@ mod tests {
     /// If no server accepts a connection, the error names all of them and has no side effects.
     #[tokio::test]
     async fn no_server_answers() {
-        let closed = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        // A port that is bound without a listener refuses connections, and no other test gets it.
+        let bound = tokio::net::TcpSocket::new_v4().unwrap();
+        bound.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let closed = bound.local_addr().unwrap();
         let addresses = [format!("http://{closed}"), format!("http://{closed}/2")];
         let transport = Transport::new(&addresses, &RequestHeaders::default(), &Certificates::default(), Duration::from_secs(5)).unwrap();
         let error = transport.send(&Call::new(Method::GET, ["topics"])).await.unwrap_err();

@@ -106,7 +106,10 @@ async fn configured_address() {
 async fn unreachable_first_server() {
     let world = Arc::new(Mutex::new(World { leader: 1, ..World::default() }));
     let one = node(1, &world).await;
-    let dead = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+    // A port that is bound without a listener refuses connections, and no other test gets it.
+    let bound = tokio::net::TcpSocket::new_v4().unwrap();
+    bound.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let dead = bound.local_addr().unwrap();
     let client = Client::builder(&format!("http://{dead}")).server(&format!("http://{}", one.address)).build().unwrap();
     let producer = client.producer().build().unwrap();
     assert_eq!(producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset, 7);

@@ -79,3 +79,8 @@ pub use reader::{FileRange, Located, LogReader, ReadMode, ReadResult};
 pub use recovery::RecoveryReport;
 pub use shutdown_marker::PreviousShutdown;
 pub use store::{DirectoryIdentity, Store};
+
+// The node's allocator. With the system's, the random histories spend a fifth of their time on allocations.
+#[cfg(test)]
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -12,7 +12,7 @@ import org.apache.kafka.common.errors.WakeupException;
 import org.apache.kafka.common.serialization.*;
 
 /**
- * Measures joining and rebalancing on a Kafka broker, as tests/src/bin/groups.rs does on a node. The consumers have group.protocol=consumer
+ * Measures joining and rebalancing on a Kafka broker, as tests/src/bin/bench/groups.rs does on a node. The consumers have group.protocol=consumer
  * and otherwise the defaults. Creating a consumer is not part of a time.
  */
 public class KafkaGroups {
@@ -28,22 +28,30 @@ public class KafkaGroups {
             admin.createTopics(List.of(new NewTopic(TOPIC, PARTITIONS, (short) 1))).all().get();
             for (int partition = 0; partition < PARTITIONS; partition++) producer.send(new ProducerRecord<>(TOPIC, partition, null, "record")).get();
         }
-        join();
+        // The JVMs are warm when two rounds in a row agree within 10 %.
+        long previous = 0;
+        long last = median(join());
+        for (int round = 1; Math.abs(last - previous) > Math.max(last, previous) / 10; round++) {
+            if (round == 20) throw new IllegalStateException("no two rounds in a row agree");
+            previous = last;
+            last = median(join());
+        }
+        report("join to first record, nobody else joining", join());
         rebalance();
         System.exit(0);
     }
 
-    static void join() {
+    static List<Long> join() {
         var times = new ArrayList<Long>();
         for (int number = 0; number < 30; number++) {
-            try (var consumer = consumer("join-" + number)) {
+            try (var consumer = consumer("join-" + UUID.randomUUID())) {
                 long begun = System.nanoTime();
                 consumer.subscribe(List.of(TOPIC));
                 while (consumer.poll(Duration.ofMillis(5)).isEmpty()) {}
                 times.add(System.nanoTime() - begun);
             }
         }
-        report("join to first record, nobody else joining", times);
+        return times;
     }
 
     static void rebalance() throws Exception {
@@ -93,8 +101,11 @@ public class KafkaGroups {
         }
     }
 
+    static long median(List<Long> nanos) {
+        return nanos.stream().sorted().toList().get(nanos.size() / 2);
+    }
+
     static void report(String what, List<Long> nanos) {
-        var sorted = nanos.stream().sorted().toList();
-        System.out.printf("Kafka: %s: p50 %.1f ms, least %.1f ms (%d times)%n", what, sorted.get(sorted.size() / 2) / 1e6, sorted.get(0) / 1e6, sorted.size());
+        System.out.printf("Kafka: %s: p50 %.1f ms, least %.1f ms (%d times)%n", what, median(nanos) / 1e6, Collections.min(nanos) / 1e6, nanos.size());
     }
 }

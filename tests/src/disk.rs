@@ -11,6 +11,7 @@ use rustix::process::Signal;
 use tempfile::TempDir;
 
 use crate::nodes::Nodes;
+use crate::skip::skip;
 
 /// A change of the machine. A shell undoes it when this is dropped, and also when this process is killed.
 #[derive(Debug)]
@@ -42,11 +43,11 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Empty disks for the nodes 1 to `count`, from their next start on. `None` if no image can be mounted here.
+    /// Empty disks for the nodes 1 to `count`, from their next start on. If no image can be mounted, the test is reported as skipped.
     pub fn for_nodes(nodes: &mut Nodes, count: u8) -> Option<Vec<Self>> {
         let new = |node| Ok(Self::mount(tempfile::tempdir()?, "truncate -s 2G image; mkfs.ext4 -q image")?.given_to(nodes, node));
         let disks: anyhow::Result<_> = (1..=count).map(new).collect();
-        disks.inspect_err(|error| eprintln!("SKIPPED: no power is cut and no disk stalls, because no image can be mounted: {error}")).ok()
+        disks.inspect_err(|error| skip(&format!("no disk image can be mounted: {error}"))).ok()
     }
 
     /// Without `commit`, ext4 would write its journal every five seconds, also during a copy.

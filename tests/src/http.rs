@@ -165,7 +165,7 @@ pub fn await_metric(address: SocketAddr, series: &str, value: u32) -> io::Result
         if begun.elapsed() > PATIENCE {
             return Err(io::Error::new(ErrorKind::TimedOut, format!("{series} is {now}, not {value}")));
         }
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(2));
     }
 }
 

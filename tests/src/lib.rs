@@ -19,6 +19,8 @@
 //! | [`churn`] | members of a group that come and go |
 //! | [`http`] | requests byte by byte, good and bad, and their answers |
 //! | [`live`] | plain clients of live streams, and a network that cuts them |
+//! | [`ports`] | ports that refuse connections, or wait for a server, without a race |
+//! | [`skip`] | tests that cannot run on this machine |
 //! | [`usage`] | the processor time and memory of a process |
 //! | [`flights`] | real data: the flights that left New York in 2013 |
 //! | [`oracle`] | kafka-python and the crate kafka-protocol: what they read in our files, what they make for us to read |
@@ -38,6 +40,8 @@ pub mod ledger;
 pub mod live;
 pub mod nodes;
 pub mod oracle;
+pub mod ports;
 pub mod process;
 pub mod proxy;
+pub mod skip;
 pub mod usage;

@@ -10,6 +10,8 @@ use bytes::Bytes;
 use kafka_protocol::records::{Compression, RecordBatchDecoder, RecordSet};
 use serde::Deserialize;
 
+use crate::skip::skip;
+
 /// The names of the five codecs in the scripts, in the order of their numbers.
 pub const CODECS: [&str; 5] = ["none", "gzip", "snappy", "lz4", "zstd"];
 
@@ -78,13 +80,14 @@ pub fn program(name: &str) -> anyhow::Result<PathBuf> {
     Ok(path)
 }
 
-/// The folder of the installed Node.js packages, with `bin/node`. `None` if `TIDEGATE_NODEJS=none` is set.
+/// The folder of the installed Node.js packages, with `bin/node`. With `TIDEGATE_NODEJS=none`, the test is reported as skipped.
 ///
 /// # Errors
 /// The packages are not installed.
 pub fn node_folder() -> anyhow::Result<Option<PathBuf>> {
     let folder = std::env::var_os("TIDEGATE_NODEJS").map_or_else(|| root().join(".node"), PathBuf::from);
     if folder == Path::new("none") {
+        skip("TIDEGATE_NODEJS=none");
         return Ok(None);
     }
     let is_made = folder.join("bin/node").is_file() && folder.join("node_modules").is_dir();
@@ -95,6 +98,19 @@ pub fn node_folder() -> anyhow::Result<Option<PathBuf>> {
         folder.display()
     );
     Ok(Some(folder))
+}
+
+/// Runs a main class of Kafka with the jars in `$KAFKA_HOME/libs`. Returns its standard output and error.
+///
+/// # Errors
+/// `KAFKA_HOME` is not set, or the program fails.
+pub fn kafka_tool(class: &str, arguments: &[&str]) -> anyhow::Result<String> {
+    let home = std::env::var_os("KAFKA_HOME").context("KAFKA_HOME is not set: `make test-outside` fetches Kafka and sets it")?;
+    let output = Command::new("java").arg("-cp").arg(Path::new(&home).join("libs/*")).arg(class).args(arguments).output()?;
+
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    ensure!(output.status.success(), "{class}: {printed}");
+    Ok(printed)
 }
 
 fn script(name: &str, argument: &Path) -> anyhow::Result<String> {

@@ -11,23 +11,30 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
+use crate::ports::ReservedPort;
+
 /// The longest time for a start or stop before a test fails.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// The path of the binary: beside the test's own.
+/// The path of the binary: that in the variable `TIDEGATE`, or else the one that `make run` builds.
 ///
 /// # Errors
 /// The binary has not been built.
 pub fn binary() -> anyhow::Result<PathBuf> {
+    if let Some(path) = std::env::var_os("TIDEGATE") {
+        return Ok(path.into());
+    }
+
     let own = std::env::current_exe()?;
     let path = own.ancestors().skip(1).map(|folder| folder.join("tidegate")).find(|path| path.is_file());
-    path.context("the binary `tidegate` is not beside the tests: build it with `cargo build --release -p tidegate-server`")
+    path.context("the binary `tidegate` is not beside the tests: `make test` builds it")
 }
 
 #[derive(Debug)]
 pub struct Process {
     child: Child,
     address: SocketAddr,
+    port: Arc<ReservedPort>,
     output: Output,
     readers: Vec<JoinHandle<()>>,
 }
@@ -107,7 +114,8 @@ impl Process {
         if command.get_envs().all(|(name, _)| name != SMALL_JOURNAL.0) {
             command.env(SMALL_JOURNAL.0, SMALL_JOURNAL.1);
         }
-        command.arg("serve").arg("--data-dir").arg(data).args(["--listen", "127.0.0.1:0"]).args(arguments);
+        let port = Arc::new(ReservedPort::new()?);
+        command.arg("serve").arg("--data-dir").arg(data).args(["--listen", &port.address().to_string()]).args(arguments);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let output = Output::default();
         let (sender, lines) = mpsc::channel();
@@ -130,7 +138,7 @@ impl Process {
                 }
             }
         };
-        let process = Self { child, address, output, readers };
+        let process = Self { child, address, port, output, readers };
         // A node with TLS answers no plain request. It prints its address when it is ready.
         if !process.output().contains(&format!("https://{address}")) {
             process.wait_ready()?;
@@ -141,6 +149,11 @@ impl Process {
     /// The node's address.
     pub fn address(&self) -> SocketAddr {
         self.address
+    }
+
+    /// The node's port. While a test keeps this, no other test's server gets the port, also after the node has ended.
+    pub fn port(&self) -> Arc<ReservedPort> {
+        Arc::clone(&self.port)
     }
 
     /// The node's URL without a slash at the end.
@@ -257,6 +270,26 @@ pub fn run(arguments: &[&str]) -> anyhow::Result<(Option<i32>, String, String)> 
     let status = wait_for_end(&mut child)?;
     join(readers);
     Ok((status.code(), out.text(), err.text()))
+}
+
+/// Runs the body of the test on this thread in a new process, so that other tests do not change the memory that it measures.
+///
+/// # Panics
+/// If the body fails.
+pub fn in_own_process(body: impl FnOnce()) {
+    const IS_CHILD: &str = "TEST_HAS_OWN_PROCESS";
+    if std::env::var_os(IS_CHILD).is_some() {
+        return body();
+    }
+
+    let thread = std::thread::current();
+    let test = thread.name().expect("the thread has the name of its test");
+    let program = std::env::current_exe().expect("the test has an executable");
+    let output =
+        Command::new(program).args(["--exact", test]).env(IS_CHILD, "1").stderr(Stdio::inherit()).output().expect("the test starts");
+
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains(" 1 passed;"), "{printed}");
 }
 
 /// Copies a directory with all its files, as `cp -r` does: the copies have new modification times.

@@ -30,10 +30,11 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context, ensure};
-use tokio::net::{TcpListener, TcpSocket, TcpStream};
+use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 
+use crate::ports::{Listener, ReservedPort};
 use connection::{Connection, Shared};
 pub use counts::Counts;
 use counts::{Counters, count};
@@ -71,8 +72,9 @@ impl Proxy {
     /// # Errors
     /// There is no free port.
     pub async fn start(node: SocketAddr, seed: u64) -> anyhow::Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").await?;
-        let address = listener.local_addr()?;
+        let port = ReservedPort::new()?;
+        let address = port.address();
+        let listener = Listener::bind(address).await?;
         let (settings, receiver) = watch::channel(Settings { node: Some(node), faults: Faults::default(), is_gone: false });
         let (listening_sender, listening) = watch::channel(true);
         let shared = Arc::new(Shared { settings: receiver.clone(), counters: Counters::default(), passed: watch::Sender::new(0) });
@@ -80,7 +82,7 @@ impl Proxy {
         let accepting = {
             let (shared, failure) = (Arc::clone(&shared), Arc::clone(&failure));
             tokio::spawn(async move {
-                if let Err(error) = accept(listener, address, receiver, listening_sender, shared, seed).await {
+                if let Err(error) = accept(listener, port, receiver, listening_sender, shared, seed).await {
                     *failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(format!("{error:#}"));
                 }
             })
@@ -134,36 +136,29 @@ impl Proxy {
 }
 
 async fn accept(
-    listener: TcpListener,
-    address: SocketAddr,
+    listener: Listener,
+    port: ReservedPort,
     mut settings: watch::Receiver<Settings>,
     listening: watch::Sender<bool>,
     shared: Arc<Shared>,
     seed: u64,
 ) -> anyhow::Result<()> {
-    let mut port = Port::Listening(listener);
+    let mut listener = Some(listener);
     let mut connections = JoinSet::new();
     loop {
         let is_gone = settings.borrow_and_update().is_gone;
-        port = match port {
-            Port::Listening(listener) if is_gone => {
-                connections.shutdown().await;
-                drop(listener);
-                let held = Port::Held(hold(address).context("the port is somebody else's now")?);
-                listening.send_replace(false);
-                held
-            }
-            Port::Held(socket) if !is_gone => {
-                let listener = socket.listen(BACKLOG)?;
-                listening.send_replace(true);
-                Port::Listening(listener)
-            }
-            as_it_was => as_it_was,
-        };
+        if is_gone {
+            listener = None;
+            connections.shutdown().await;
+        } else if listener.is_none() {
+            listener = Some(Listener::bind(port.address()).await?);
+        }
+        listening.send_replace(!is_gone);
+
         tokio::select! {
             changed = settings.changed() => changed.context("the proxy is gone")?,
             Some(_) = connections.join_next() => {}
-            accepted = next_connection(&port) => {
+            accepted = next_connection(listener.as_ref()) => {
                 // A client that disconnects before it is accepted is no error.
                 if let Ok(client) = accepted {
                     let number = shared.counters.read().connections;
@@ -176,25 +171,9 @@ async fn accept(
     }
 }
 
-/// The proxy's port: listening, or bound without listening, so that connections are refused and no other process gets it.
-#[derive(Debug)]
-enum Port {
-    Listening(TcpListener),
-    Held(TcpSocket),
-}
-
-const BACKLOG: u32 = 1_024;
-
-fn hold(address: SocketAddr) -> std::io::Result<TcpSocket> {
-    let socket = TcpSocket::new_v4()?;
-    socket.set_reuseaddr(true)?;
-    socket.bind(address)?;
-    Ok(socket)
-}
-
-async fn next_connection(port: &Port) -> std::io::Result<TcpStream> {
-    match port {
-        Port::Listening(listener) => listener.accept().await.map(|(stream, _)| stream),
-        Port::Held(_) => std::future::pending().await,
+async fn next_connection(listener: Option<&Listener>) -> std::io::Result<TcpStream> {
+    match listener {
+        Some(listener) => listener.accept().await,
+        None => std::future::pending().await,
     }
 }

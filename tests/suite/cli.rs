@@ -5,6 +5,7 @@ mod coverage;
 mod others;
 mod security;
 mod transcript;
+mod without_node;
 
 use std::io::{BufRead, BufReader, Write};
 use std::os::unix::fs::PermissionsExt;
@@ -15,6 +16,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 use tidegate_client::{Client, NewRecord, NewTopic, ProduceOptions};
+use tidegate_tests::ports::ReservedPort;
 use tidegate_tests::process::{Process, binary};
 
 use transcript::check;
@@ -170,16 +172,11 @@ fn help() {
     check("help.txt");
 }
 
-/// An address without a listener.
-fn unused_address() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
-}
-
 /// If no node answers, the exit code is 5. The message tells where the address comes from and what to do.
 #[test]
 fn no_server() {
-    let person = Person::new(Some(unused_address()));
+    let refusing = ReservedPort::new().unwrap();
+    let person = Person::new(Some(refusing.url()));
     for verb in [&["topic", "list"][..], &["topic", "delete", "x", "--yes"], &["cluster", "status"], &["cluster", "health"]] {
         let ran = person.run(verb);
         assert_eq!((ran.code, ran.stdout.as_str()), (Some(5), ""), "{verb:?}");
@@ -245,6 +242,7 @@ fn watching_outlives_the_node() {
     let mut child = command.spawn().unwrap();
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
     assert_eq!(lines.next().unwrap()["healthy"], true);
+    let _refusing = node.port();
     node.kill().unwrap();
     let sick = lines.find(|health| health["healthy"] == false).unwrap();
     assert_eq!(sick["problems"][0]["code"], "no-answer");
@@ -259,7 +257,8 @@ fn contexts_provide_addresses() {
     let (_data, node) = node();
     let person = Person::new(None);
     assert_eq!(person.run(&["context", "add", "here", &node.url()]).code, Some(0));
-    assert_eq!(person.run(&["context", "add", "nowhere", &unused_address()]).code, Some(0));
+    let refusing = ReservedPort::new().unwrap();
+    assert_eq!(person.run(&["context", "add", "nowhere", &refusing.url()]).code, Some(0));
     let mode = std::fs::metadata(person.contexts()).unwrap().permissions().mode();
     assert_eq!(mode & 0o777, 0o600, "{mode:o}");
     assert_eq!(person.run(&["topic", "list", "-o", "name"]).stdout, "orders\npayments\n");

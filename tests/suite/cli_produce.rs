@@ -174,7 +174,7 @@ fn until_unconnected(port: u16) {
         columns.next().is_some_and(|address| address.ends_with(&remote)) && columns.next().is_some_and(|state| HELD.contains(&state))
     };
     while std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(is_held) {
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(2));
     }
 }
 

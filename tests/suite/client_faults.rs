@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
 use tidegate_client::{Client, Delivery, NewRecord, NewTopic, Producer, ProducerError, Until};
-use tidegate_tests::process::Process;
+use tidegate_tests::process::{Process, in_own_process};
 use tidegate_tests::proxy::{Faults, Proxy};
 use tidegate_types::SideEffects;
 use tokio::sync::Mutex;
@@ -191,12 +191,17 @@ async fn a_million_records_without_idempotence() {
 
 /// While the node is unreachable, `send` waits and then fails because the buffer is full. The buffer and the process's memory stay within
 /// their limits, and accepted records fail after their timeout. When the node is back, sending continues.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_unreachable_node() {
+#[test]
+fn an_unreachable_node() {
+    let _alone = ALONE.blocking_lock();
+    in_own_process(send_to_an_unreachable_node);
+}
+
+#[tokio::main(flavor = "multi_thread", worker_threads = 2)]
+async fn send_to_an_unreachable_node() {
     const BUFFER: usize = 1 << 20;
     const MAX_BLOCK: Duration = Duration::from_millis(300);
     const DELIVERY: Duration = Duration::from_secs(2);
-    let _alone = ALONE.lock().await;
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     make_topic(&node).await;
@@ -318,6 +323,7 @@ async fn acknowledged_records_survive_kills() {
         while producer.metrics().acknowledged_records < part {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
+        let _refusing = node.port();
         node.kill().unwrap();
         node = Process::start(data.path()).unwrap();
         proxy.set_node(node.address());

@@ -1,28 +1,18 @@
 //! The web console: its files on a node, and its own tests in a browser (`web-console/tests`).
 
-use std::io::Write as _;
 use std::process::Command;
 
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::oracle::{node_folder, root};
 use tidegate_tests::process::binary;
+use tidegate_tests::skip::script_output;
 
 use crate::live::Site;
-
-/// The exit code of `test.sh` if this machine has no Chromium.
-const LEFT_OUT: i32 = 75;
-
-/// Prints to the terminal that a test is skipped, because the output of passing tests is hidden.
-fn skip(why: &str) {
-    let _ = writeln!(std::io::stderr(), "LEFT OUT: the console was not tried: {why}");
-}
 
 /// Each view gets the page, with a base that leads back to the console. Files are compressed, cached for good, and small.
 #[test]
 fn files_are_served() {
-    if node_folder().unwrap().is_none() {
-        return skip("TIDEGATE_NODEJS=none");
-    }
+    let Some(_) = node_folder().unwrap() else { return };
     let site = Site::new(1);
     let get = |target: &str| http::get(site.node.address(), target).unwrap();
     assert_eq!(get("/console").header("location"), Some("console/"));
@@ -46,11 +36,10 @@ fn files_are_served() {
 /// The sources have no type errors, and every page and action works in Chromium.
 #[test]
 fn pages_work_in_a_browser() {
-    let Some(folder) = node_folder().unwrap() else { return skip("TIDEGATE_NODEJS=none") };
+    let Some(folder) = node_folder().unwrap() else { return };
     let path = format!("{}:{}", folder.join("bin").display(), std::env::var("PATH").unwrap());
-    let output = Command::new(root().join("web-console/test.sh")).env("PATH", path).env("TIDEGATE", binary().unwrap()).output().unwrap();
-    if output.status.code() == Some(LEFT_OUT) {
-        return skip("there is no Chromium");
-    }
+    let mut script = Command::new(root().join("web-console/test.sh"));
+    script.env("PATH", path).env("TIDEGATE", binary().unwrap());
+    let Some(output) = script_output(&mut script).unwrap() else { return };
     assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
 }

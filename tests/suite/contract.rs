@@ -39,10 +39,7 @@ fn lint(node: &Path, document: &Path) -> (u64, String) {
 /// redocly finds no errors and no warnings in the document.
 #[test]
 fn a_linter_finds_nothing() {
-    let Some(node) = node_folder().unwrap() else {
-        println!("left out: TIDEGATE_NODEJS=none");
-        return;
-    };
+    let Some(node) = node_folder().unwrap() else { return };
     let contract = root().join("openapi/openapi.json");
     let scratch = tempfile::tempdir().unwrap();
     let broken = scratch.path().join("openapi.json");

@@ -108,6 +108,7 @@ async fn live(data: &Path, writers: Vec<Writer>, fatal: usize) -> (Vec<Writer>, 
     let life = Arc::new(Life { client, acknowledged: Mutex::default(), answers: AtomicUsize::new(0), fatal, doom: Notify::new() });
     let mut tasks: JoinSet<Writer> = writers.into_iter().map(|writer| write(Arc::clone(&life), writer)).collect();
     let mut done = Vec::new();
+    let _refusing = node.port();
     let mut node = Some(node);
     while !tasks.is_empty() {
         tokio::select! {

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::Process;
+use tidegate_tests::skip::skip;
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -104,7 +105,7 @@ fn await_space(node: &Process, topic: &str, n: u64) {
     while let Err(refusal) = produce(node, topic, n) {
         assert_eq!(refusal.0, 503);
         assert!(begun.elapsed() < PATIENCE, "{}", node.output());
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(2));
     }
 }
 
@@ -114,8 +115,7 @@ fn await_space(node: &Process, topic: &str, n: u64) {
 fn a_full_disk_loses_nothing_and_can_be_freed() {
     let scratch = tempfile::tempdir().unwrap();
     let Some(disk) = SmallDisk::mount(scratch.path()) else {
-        eprintln!("SKIPPED: nobody may mount anything here, so no disk was really filled");
-        return;
+        return skip("no file system can be mounted, not even in a new namespace");
     };
     let data = disk.path.join("data");
     let start = || Process::start_with(&data, &["--set", "log.retention.check.interval.ms=50"]).unwrap();

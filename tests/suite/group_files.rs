@@ -1,9 +1,9 @@
 //! The state of groups is stored in Kafka's format: other readers find the same values in the files.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use serde_json::json;
+use tempfile::TempDir;
 use tidegate_tests::http::Request;
 use tidegate_tests::oracle::{self, problems};
 use tidegate_tests::process::Process;
@@ -18,9 +18,8 @@ fn groups_log(data: &Path) -> PathBuf {
     logs.remove(0)
 }
 
-/// A group with members and offsets is read by the second reader, and by Kafka's own tool if `KAFKA_HOME` is set.
-#[test]
-fn kafkas_tool_reads_our_groups() {
+/// The data directory of a stopped node that has a group with members and offsets.
+fn directory_with_a_group() -> TempDir {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let records = json!({"records": [{"text": "a"}, {"text": "b"}]});
@@ -39,23 +38,28 @@ fn kafkas_tool_reads_our_groups() {
     // A clean stop: Kafka's tool does not accept the space that a killed node leaves at the end of a log.
     node.terminate().unwrap();
     assert!(node.wait().unwrap().0.success());
+    data
+}
 
+/// The second reader accepts the records of a group, and they are in the partition that Kafka would choose.
+#[test]
+fn the_second_reader_accepts_our_groups() {
+    let data = directory_with_a_group();
     assert_eq!(problems(&oracle::verify(data.path(), &["--contiguous"]).unwrap()), [] as [&serde_json::Value; 0]);
     let log = groups_log(data.path());
     assert!(log.parent().unwrap().ends_with("__consumer_offsets-31"), "as Kafka's hash says: {}", log.display());
-    let Some(home) = std::env::var_os("KAFKA_HOME") else {
-        eprintln!("SKIPPED: KAFKA_HOME is not set, so Kafka's own tool has not looked at the groups");
-        return;
-    };
-    let output = Command::new("java")
-        .arg("-cp")
-        .arg(Path::new(&home).join("libs/*"))
-        .args(["org.apache.kafka.tools.DumpLogSegments", "--offsets-decoder", "--files"])
-        .arg(&log)
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success() && !said.contains("Exception") && !said.contains("rror"), "{said}");
+}
+
+/// Kafka's own tool finds the members and offsets of a group.
+#[test]
+#[ignore = "needs Kafka's jars: make test-outside"]
+fn kafkas_tool_reads_our_groups() {
+    let data = directory_with_a_group();
+    let log = groups_log(data.path());
+    let said =
+        oracle::kafka_tool("org.apache.kafka.tools.DumpLogSegments", &["--offsets-decoder", "--files", log.to_str().unwrap()]).unwrap();
+    assert!(!said.contains("Exception") && !said.contains("rror"), "{said}");
+
     let topic = said.split_once(r#""topicId":""#).and_then(|(_, rest)| rest.split_once('"')).unwrap().0;
     let assignment = format!(r#"[{{"topicId":"{topic}","partitions":[0]}}]"#);
     for expected in [

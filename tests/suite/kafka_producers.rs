@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use tidegate_tests::http::{Answer, Request, get};
 use tidegate_tests::oracle::{self, CODECS, OracleRecord};
 use tidegate_tests::process::Process;
@@ -183,6 +184,18 @@ fn as_json(record: &OracleRecord) -> Value {
 /// records are the same as JSON, as stored batches, and for other readers of the files.
 #[test]
 fn every_reader_finds_the_records_of_kafkas_clients() {
+    write_and_read_all_frames();
+}
+
+/// Kafka's own tool accepts the files with these batches.
+#[test]
+#[ignore = "needs Kafka's jars: make test-outside"]
+fn kafkas_tool_accepts_the_batches_of_kafkas_clients() {
+    crate::second_reader::check_with_kafkas_tool(&write_and_read_all_frames().path().join("t-0"));
+}
+
+/// Returns the data directory of the stopped node.
+fn write_and_read_all_frames() -> TempDir {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
@@ -230,5 +243,5 @@ fn every_reader_finds_the_records_of_kafkas_clients() {
     assert_eq!(read, records, "kafka-python");
     let report = oracle::verify(data.path(), &["--contiguous"]).unwrap();
     assert_eq!(oracle::problems(&report), [] as [&Value; 0]);
-    crate::second_reader::check_with_kafkas_tool(&data.path().join("t-0"));
+    data
 }

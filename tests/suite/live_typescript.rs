@@ -1,28 +1,19 @@
 //! The live client for TypeScript passes one conformance script in Node and in a browser.
 
-use std::io::Write;
 use std::process::Command;
 
 use tidegate_tests::oracle::{node_folder, root};
 use tidegate_tests::process::binary;
-
-/// The exit code of the runner if this machine has no Chromium.
-const LEFT_OUT: i32 = 75;
-
-/// Prints to the terminal that a test is skipped, because the output of passing tests is hidden.
-fn skip(runtime: &str, why: &str) {
-    let _ = writeln!(std::io::stderr(), "LEFT OUT: the live client was not tried in {runtime}: {why}");
-}
+use tidegate_tests::skip::script_output;
 
 /// Runs the script. The runner starts its own node.
 fn run_script(runtime: &str) {
-    let Some(folder) = node_folder().unwrap() else { return skip(runtime, "TIDEGATE_NODEJS=none") };
+    let Some(folder) = node_folder().unwrap() else { return };
     let runner = root().join("openapi/typescript/conformance/run.mjs");
-    let output = Command::new(folder.join("bin/node")).arg(runner).arg(binary().unwrap()).arg(runtime).output().unwrap();
+    let mut script = Command::new(folder.join("bin/node"));
+    script.arg(runner).arg(binary().unwrap()).arg(runtime);
+    let Some(output) = script_output(&mut script).unwrap() else { return };
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    if output.status.code() == Some(LEFT_OUT) {
-        return skip(runtime, err.trim());
-    }
     assert!(output.status.success() && out.ends_with("cases passed\n"), "{out}\n{err}");
 }
 

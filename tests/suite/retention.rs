@@ -69,7 +69,7 @@ fn until(node: &Process, what: &str, is_so: impl Fn() -> bool) {
     let begun = Instant::now();
     while !is_so() {
         assert!(begun.elapsed() < PATIENCE, "{what}; it said:\n{}", node.output());
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(2));
     }
 }
 
@@ -195,7 +195,7 @@ fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) 
             (next, read) = (next + 1, read + 1);
         }
         while lags && resets == 0 && earliest(address) <= next {
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(2));
         }
         if last && page["caught_up"] == true {
             return (read, resets);

@@ -92,6 +92,15 @@ fn slow_searches_report_their_progress() {
     assert_eq!((numbers(&found), scanned), (vec![1_499], 1_500));
 }
 
+/// A deep expression fits into the stack of the node's threads. The unit tests have larger stacks.
+#[test]
+fn deep_expressions_are_evaluated() {
+    let site = Site::new(1);
+    site.produce((0..1).map(|_| json!({"value": [1]})));
+    let (found, scanned) = search(&site, json!({"filter": format!("size(value{}) == 51", "+[1]".repeat(50))}));
+    assert_eq!((found.len(), scanned), (1, 1));
+}
+
 /// Values keep their bytes. A large record is named in a search, and whole in an export.
 #[test]
 fn records_keep_their_shape() {

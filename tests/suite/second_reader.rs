@@ -6,6 +6,7 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::{Value, json};
+use tempfile::TempDir;
 use tidegate_tests::http::Request;
 use tidegate_tests::oracle::{self, problems};
 use tidegate_tests::process::Process;
@@ -34,10 +35,9 @@ fn verify(data: &Path, options: &[&str]) -> Value {
     oracle::verify(data, options).unwrap()
 }
 
-/// The second reader accepts all files after rolled segments, a kill, a recovery, a trim and a clean stop. It finds changes in an index and
-/// in a log.
-#[test]
-fn the_second_reader_accepts_all_files() {
+/// The data directory of a node after rolled segments, a kill, a recovery, a trim and a clean stop. The second reader has accepted the
+/// files after the kill.
+fn directory_with_a_history() -> TempDir {
     let data = tempfile::tempdir().unwrap();
     let mut node = Process::start(data.path()).unwrap();
     let topic = json!({"name": "t", "config": {"segment.bytes": "1048576", "message.timestamp.before.max.ms": "9000000000000"}});
@@ -53,12 +53,17 @@ fn the_second_reader_accepts_all_files() {
     produce(node.address(), 80);
     node.terminate().unwrap();
     assert!(node.wait().unwrap().0.success());
+    data
+}
 
+/// The second reader accepts all files. It finds changes in an index and in a log.
+#[test]
+fn the_second_reader_accepts_all_files() {
+    let data = directory_with_a_history();
     let stopped = verify(data.path(), &["--contiguous", "--index-interval", "4096"]);
     assert_eq!(problems(&stopped), [] as [&Value; 0], "after a stop");
     assert!(stopped["ok"] == true && stopped["counts"].to_string().len() > 20, "{stopped}");
     let log = data.path().join("t-0");
-    check_with_kafkas_tool(&log);
     let names: Vec<String> = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     for suffix in [".timeindex", ".index", ".log", ".snapshot"] {
         let mut files: Vec<_> = names.iter().filter(|name| name.ends_with(suffix)).collect();
@@ -74,34 +79,30 @@ fn the_second_reader_accepts_all_files() {
     }
 }
 
+/// Kafka's own tool accepts all files.
+#[test]
+#[ignore = "needs Kafka's jars: make test-outside"]
+fn kafkas_tool_accepts_all_files() {
+    check_with_kafkas_tool(&directory_with_a_history().path().join("t-0"));
+}
+
 /// The files that Kafka's tool can read.
 const SUFFIXES: [&str; 4] = ["log", "index", "timeindex", "snapshot"];
 
-/// Runs the `DumpLogSegments` of Kafka 4 on a partition if `KAFKA_HOME` is a folder with Kafka's jars in `libs` and `java` is installed.
+/// Runs the `DumpLogSegments` of Kafka 4 on a partition.
 pub(crate) fn check_with_kafkas_tool(log: &Path) {
-    let Some(home) = std::env::var_os("KAFKA_HOME") else {
-        eprintln!("SKIPPED: KAFKA_HOME is not set, so Kafka's own tool has not looked at the files");
-        return;
-    };
     let entries = std::fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path());
     let is_known = |path: &Path| path.extension().and_then(|suffix| suffix.to_str()).is_some_and(|suffix| SUFFIXES.contains(&suffix));
 
     let mut files: Vec<_> = entries.filter(|path| is_known(path)).map(|path| path.display().to_string()).collect();
     files.sort();
-    let jars = Path::new(&home).join("libs/*");
-    let output = Command::new("java")
-        .arg("-cp")
-        .arg(jars)
-        .args(["org.apache.kafka.tools.DumpLogSegments", "--deep-iteration", "--files", &files.join(",")])
-        .output()
-        .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
+    let said = oracle::kafka_tool("org.apache.kafka.tools.DumpLogSegments", &["--deep-iteration", "--files", &files.join(",")]).unwrap();
     let batches = said.lines().filter(|line| line.starts_with("baseOffset: ")).count();
     let complaints: Vec<_> = ["Found ", "ismatch", "isvalid: false", "non-consecutive", "Exception"]
         .into_iter()
         .flat_map(|word| said.lines().filter(move |line| line.contains(word)))
         .collect();
-    assert!(output.status.success() && batches > 50 && complaints.is_empty(), "{batches} batches, {complaints:?}");
+    assert!(batches > 50 && complaints.is_empty(), "{batches} batches, {complaints:?}");
     println!("DumpLogSegments: {batches} batches in {} files, no complaint", files.len());
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{self, Process};
+use tidegate_tests::skip::skip;
 
 /// A node tries again after one second, and then after half a minute.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -56,8 +57,7 @@ fn failed_syncs_are_reported_and_repaired() {
     assert_eq!(Request::json("/v1/topics", json!({"name": "t", "partitions": 1}).to_string()).send(node.address()).unwrap().status, 201);
     assert_eq!(produce(&node, "kept").0, 200);
     let Some(sickness) = FailingSyncs::of(&node) else {
-        eprintln!("SKIPPED: there is no strace here, or it may not trace, so no sync of a real node has failed");
-        return;
+        return skip("strace is not installed, or may not trace");
     };
     assert_eq!(produce(&node, "in doubt").0, 504);
     let refused = produce(&node, "refused");

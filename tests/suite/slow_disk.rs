@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use tidegate_client::{Client, Error, Fetch, NewRecord, NewTopic, OffsetQuery, ProduceOptions, batch};
+use tidegate_tests::process::binary;
 use tidegate_types::{Codec, ErrorCode, Limits};
 use tokio::task::JoinSet;
 
@@ -18,7 +19,7 @@ const STALL_MS: u64 = 5_000;
 /// Memory outside the limit: the buffers of a thousand connections, and memory that the allocator keeps.
 const SLACK_BYTES: u64 = 256 << 20;
 
-/// The process `faulty-node`. It is killed when dropped.
+/// The process `harness faulty-node`. It is killed when dropped.
 struct FaultyNode {
     child: Child,
     orders: ChildStdin,
@@ -27,8 +28,9 @@ struct FaultyNode {
 
 impl FaultyNode {
     fn start() -> (Self, Client) {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_faulty-node"));
-        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        // The program beside the node's binary is optimised like the node.
+        let mut command = Command::new(binary().unwrap().with_file_name("harness"));
+        let mut child = command.arg("faulty-node").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (orders, answers) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
         let mut node = Self { child, orders, answers };
         let client = Client::new(&node.heard()).unwrap();

@@ -57,9 +57,9 @@ const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
     ("OpenOptions", &["storage/src/io.rs", "storage/src/io/", "client/cli/", "tests/"], "files are accessed only through `storage::io`"),
     ("SystemTime::now", &["types/src/time.rs"], "time is passed as an argument"),
     ("StatusCode", &["api/", "client/", "tests/"], "only the API and the client know HTTP"),
-    ("debug_assert!", &[], "the only build profile does not compile it"),
-    ("debug_assert_eq!", &[], "the only build profile does not compile it"),
-    ("debug_assert_ne!", &[], "the only build profile does not compile it"),
+    ("debug_assert!", &[], "no build profile compiles it"),
+    ("debug_assert_eq!", &[], "no build profile compiles it"),
+    ("debug_assert_ne!", &[], "no build profile compiles it"),
     ("todo!", &[], "unfinished code is not committed"),
 ];
 
@@ -321,6 +321,8 @@ fn documents_name_what_exists() {
     let mut documents = vec![
         "README.md".to_owned(),
         "README.zh-CN.md".to_owned(),
+        "CONTRIBUTING.md".to_owned(),
+        "SECURITY.md".to_owned(),
         "web-console/README.md".into(),
         "openapi/README.md".into(),
         "findings/README.md".into(),

@@ -65,7 +65,7 @@ impl Node {
         let trimmed = Request::json("/v1/topics/t/partitions/0/trim", order).send(self.process.address()).unwrap();
         assert_eq!(trimmed.status, 200, "{}", trimmed.text());
         while self.logs().len() > 1 {
-            std::thread::yield_now();
+            std::thread::sleep(std::time::Duration::from_millis(2));
         }
     }
 

@@ -83,6 +83,8 @@ export class Site {
   }
 
   async stop(signal: NodeJS.Signals = 'SIGKILL') {
+    // Another test's node can get the port, and must not get our requests. Nobody listens on port 1.
+    this.port = 1;
     if (this.node?.kill(signal)) await once(this.node, 'exit');
   }
 

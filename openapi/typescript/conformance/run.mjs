@@ -23,7 +23,7 @@ if (!['node', 'chromium'].includes(runtime)) {
 const places = process.env.PATH.split(delimiter);
 const chromium = ['chromium', 'google-chrome'].flatMap((name) => places.map((place) => join(place, name))).find(existsSync);
 if (runtime === 'chromium' && !chromium) {
-  console.error('there is no Chromium');
+  console.error('Chromium is not installed');
   process.exit(75);
 }
 

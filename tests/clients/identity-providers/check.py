@@ -20,11 +20,16 @@ import urllib.request
 
 BINARY, WORK, RECORD = sys.argv[1], pathlib.Path(sys.argv[2]), sys.argv[3]
 SECRET = secrets.token_hex(16)
+RESERVED = []
 
 
 def free_port():
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        return free.getsockname()[1]
+    """A port that stays bound without a listener, so that no other program gets it."""
+    bound = socket.socket()
+    bound.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    bound.bind(("127.0.0.1", 0))
+    RESERVED.append(bound)
+    return bound.getsockname()[1]
 
 
 def call(method, url, token=None, body=None, form=None):

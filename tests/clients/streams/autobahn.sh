@@ -1,6 +1,6 @@
 #!/bin/sh
 # Runs Autobahn's WebSocket suite against /v1/ws-echo, which exists only in a binary that is built with `--features tidegate-api/echo`.
-# Needs Python 3.11, and Python 2.7 with pip (PYTHON2, or python2.7). With REPORT_DIR, the suite's report stays in that folder.
+# Needs Python 3.11, and Python 2.7 with pip (PYTHON2, pyenv or python2.7). With REPORT_DIR, the suite's report stays in that folder.
 # Usage: autobahn.sh PATH_TO_TIDEGATE
 set -eu
 tidegate="$(realpath "${1:?usage: autobahn.sh PATH_TO_TIDEGATE}")"
@@ -9,7 +9,11 @@ work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
 trap 'exit 1' INT TERM
 
-"${PYTHON2:=python2.7}" -m pip install -q --disable-pip-version-check --target "$work/suite" autobahntestsuite==25.10.1
+# The command of pyenv's Python fails unless its version is selected.
+: "${PYTHON2:=$(ls "${PYENV_ROOT:-$HOME/.pyenv}"/versions/2.7*/bin/python 2>/dev/null | tail -n 1)}"
+: "${PYTHON2:=python2.7}"
+"$PYTHON2" -m pip --version >/dev/null 2>&1 || { echo "Autobahn needs Python 2.7 with pip: set PYTHON2, or pyenv install 2.7" >&2; exit 1; }
+"$PYTHON2" -m pip install -q --disable-pip-version-check --target "$work/suite" autobahntestsuite==25.10.1
 PYTHONPATH="$here" python3 -B - "$tidegate" "$PYTHON2" "$work" "${REPORT_DIR:-$work/report}" <<'END'
 import collections, json, pathlib, subprocess, sys, urllib.error
 from node import Node

@@ -20,8 +20,11 @@ def wait_until(condition, seconds=60):
 
 class Node:
     def __init__(self, binary, data):
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            self.address = f"127.0.0.1:{free.getsockname()[1]}"
+        # The bound socket keeps the port from other programs while the node is not running.
+        self.reserved = socket.socket()
+        self.reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        self.reserved.bind(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self.reserved.getsockname()[1]}"
         self.command = [binary, "serve", "--data-dir", data, "--listen", self.address, "--log-level", "error"]
 
     def __enter__(self):

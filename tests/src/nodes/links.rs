@@ -6,12 +6,14 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
-use tokio::net::{TcpListener, TcpStream};
 use tokio::runtime::Runtime;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
+
+use crate::ports::Listener;
 
 /// The largest number of reads that are on their way in one direction of a connection.
 const WINDOW: usize = 256;
@@ -81,9 +83,9 @@ impl Links {
                 accepting.abort();
                 _ = self.runtime.block_on(accepting);
             } else if listens && relay.accepting.is_none() {
-                let listener = self.runtime.block_on(TcpListener::bind(relay.address))?;
+                let listener = self.runtime.block_on(Listener::bind(relay.address))?;
                 relay.accepting = Some(self.runtime.spawn(async move {
-                    while let Ok((stream, _)) = listener.accept().await {
+                    while let Ok(stream) = listener.accept().await {
                         tokio::spawn(gate.clone().relay(stream, target));
                     }
                 }));

@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use tokio::net::TcpListener;
+
 use super::*;
 use tokio::io::AsyncWriteExt;
 use wire::Side;

@@ -3,9 +3,11 @@
 use std::path::Path;
 use std::process::Stdio;
 
+use tidegate_tests::ports::ReservedPort;
 use tidegate_tests::process::binary;
+use tidegate_tests::skip::installed;
 
-use super::{Person, node, unused_address};
+use super::{Person, node};
 
 /// Runs a script in a shell with `tidegate` in its path. Returns the output.
 fn shell(person: &Person, program: &str, arguments: &[&str]) -> String {
@@ -15,15 +17,6 @@ fn shell(person: &Person, program: &str, arguments: &[&str]) -> String {
     let output = command.args(arguments).env("PATH", path).env("TERM", "dumb").stdin(Stdio::null()).output().unwrap();
     assert!(output.status.success(), "{program}: {}", String::from_utf8_lossy(&output.stderr));
     String::from_utf8_lossy(&output.stdout).into_owned()
-}
-
-/// Whether this machine has the shell. Prints a message if not.
-fn is_installed(program: &str) -> bool {
-    let is_installed = std::process::Command::new(program).arg("--version").stdout(Stdio::null()).status().is_ok();
-    if !is_installed {
-        println!("SKIPPED: {program} is not on the path, so that its completion is not tried");
-    }
-    is_installed
 }
 
 /// Splits a line as bash does for completions, also at `=` and `:`.
@@ -62,7 +55,8 @@ fn in_bash(person: &Person, line: &str) -> Vec<String> {
 fn bash_completes() {
     let (_data, node) = node();
     let person = Person::new(Some(node.url()));
-    let nowhere = Person::new(Some(unused_address()));
+    let refusing = ReservedPort::new().unwrap();
+    let nowhere = Person::new(Some(refusing.url()));
     let types = ["producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"];
     for (line, offered) in [
         ("tidegate topic describe ord", &["orders"][..]),
@@ -85,9 +79,7 @@ fn bash_completes() {
 /// fish completes names of topics and values of configs.
 #[test]
 fn fish_completes() {
-    if !is_installed("fish") {
-        return;
-    }
+    let Some(_) = installed("fish") else { return };
     let (_data, node) = node();
     let person = Person::new(Some(node.url()));
     let in_fish = |line: &str| {
@@ -102,9 +94,7 @@ fn fish_completes() {
 /// zsh, set up as the help describes, completes at the first Tab, and adds no space behind `=`.
 #[test]
 fn zsh_completes() {
-    if !is_installed("zsh") {
-        return;
-    }
+    let Some(_) = installed("zsh") else { return };
     let (_data, node) = node();
     let person = Person::new(Some(node.url()));
     // The function is loaded from `fpath` at its first call, as zsh does at Tab. Completions are printed instead of displayed.

@@ -1,7 +1,7 @@
 //! `tidegate dev`.
 
 use std::io::{BufRead, BufReader};
-use std::net::{SocketAddr, TcpListener};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
@@ -37,9 +37,11 @@ fn pid(folder: &Path, node: u16) -> Pid {
 /// next start finds the data.
 #[test]
 fn dev_runs_three_nodes() {
-    // Below the ports that the system assigns.
-    let is_free = |port: &u16| [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpListener::bind(("127.0.0.1", port + offset)).is_ok());
-    let (port, folder) = ((23_000..30_000).step_by(20).find(is_free).unwrap(), tempfile::tempdir().unwrap());
+    // These ports are below those that the system assigns. A test claims twenty of them by listening on the last one.
+    let is_free = |port: &u16| [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpStream::connect(("127.0.0.1", port + offset)).is_err());
+    let claim = |port| Some((port, TcpListener::bind(("127.0.0.1", port + 19)).ok()?));
+    let (port, _claim) = (23_000..30_000).step_by(20).filter(is_free).find_map(claim).unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let (text, path, at) =
         (port.to_string(), folder.path().to_str().unwrap(), |node: u16| SocketAddr::from(([127, 0, 0, 1], port + node - 1)));
     let arguments = ["dev", "--nodes", "3", "--port", &text, "--data-dir", path];

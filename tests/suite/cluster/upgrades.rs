@@ -90,11 +90,9 @@ fn a_directory_with_accounts_is_opened() {
 
 /// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way.
 #[test]
+#[ignore = "needs the previous build: make test-outside"]
 fn the_previous_program_works_beside_this_one() {
-    let Some(previous) = std::env::var_os("PREVIOUS").filter(|path| !path.is_empty()).map(PathBuf::from) else {
-        eprintln!("SKIPPED: PREVIOUS is not the path of an earlier `tidegate`, so no cluster has had two programs");
-        return;
-    };
+    let previous = PathBuf::from(std::env::var_os("PREVIOUS").expect("PREVIOUS is the path of an earlier `tidegate`"));
     let mut nodes = Nodes::new(3).unwrap();
     let current = std::mem::replace(&mut nodes.program, previous.clone());
     nodes.start_all().unwrap();

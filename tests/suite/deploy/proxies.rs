@@ -1,31 +1,20 @@
 //! The proxies in the guide. Their configurations run as they are on the page, with other ports, files and the address of a node.
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use tidegate_tests::http;
+use tidegate_tests::ports::ReservedPort;
 use tidegate_tests::process::Process;
+use tidegate_tests::skip::installed;
 
 /// The name in the guide.
 const NAME: &str = "log.example.com";
 const PATIENCE: Duration = Duration::from_secs(60);
-
-/// The path of an installed program. Many users do not have `/usr/sbin` in their `PATH`.
-fn installed(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let folders = std::env::split_paths(&path).chain(["/usr/sbin".into(), "/usr/local/sbin".into()]);
-    let found = folders.map(|folder| folder.join(program)).find(|path| path.is_file());
-    if found.is_none() {
-        // Printed to the terminal, because the output of passing tests is hidden.
-        let _ =
-            writeln!(std::io::stderr(), "LEFT OUT: the guide's example for {program} was not tried, because {program} is not installed");
-    }
-    found
-}
 
 /// The block of this language on the page, with each of `changes` made.
 fn example(language: &str, changes: &[(&str, &str)]) -> String {
@@ -53,10 +42,6 @@ fn certificate(folder: &Path) -> PathBuf {
     both
 }
 
-fn free_port() -> u16 {
-    TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port()
-}
-
 /// A running proxy.
 struct Proxy {
     child: Child,
@@ -78,7 +63,7 @@ impl Proxy {
         let begun = Instant::now();
         while TcpStream::connect(("127.0.0.1", port)).is_err() {
             assert!(proxy.child.try_wait().unwrap().is_none() && begun.elapsed() < PATIENCE, "the proxy did not start");
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(2));
         }
         proxy
     }
@@ -144,7 +129,10 @@ fn start_node(data: &Path) -> Process {
 fn nginx_as_in_the_guide() {
     let Some(program) = installed("nginx") else { return };
     let folder = tempfile::tempdir().unwrap();
-    let (node, port, certificate) = (start_node(&folder.path().join("data")), free_port(), certificate(folder.path()));
+    let node = start_node(&folder.path().join("data"));
+    let reserved = ReservedPort::new().unwrap();
+    let port = reserved.address().port();
+    let certificate = certificate(folder.path());
     let file = certificate.to_str().unwrap();
     let server = example(
         "nginx",
@@ -174,7 +162,7 @@ fn checked(stats: &Path, before: &str) -> String {
         // HAProxy may bind this socket after the port.
         let Ok(mut socket) = UnixStream::connect(stats) else {
             assert!(begun.elapsed() < PATIENCE, "there is no socket for statistics");
-            std::thread::yield_now();
+            std::thread::sleep(Duration::from_millis(2));
             continue;
         };
         socket.write_all(b"show stat\n").unwrap();
@@ -189,7 +177,7 @@ fn checked(stats: &Path, before: &str) -> String {
             return status.to_owned();
         }
         assert!(begun.elapsed() < PATIENCE, "the status of the check stays {status}");
-        std::thread::yield_now();
+        std::thread::sleep(Duration::from_millis(2));
     }
 }
 
@@ -198,7 +186,10 @@ fn checked(stats: &Path, before: &str) -> String {
 fn haproxy_as_in_the_guide() {
     let Some(program) = installed("haproxy") else { return };
     let folder = tempfile::tempdir().unwrap();
-    let (node, port, certificate) = (start_node(&folder.path().join("data")), free_port(), certificate(folder.path()));
+    let node = start_node(&folder.path().join("data"));
+    let reserved = ReservedPort::new().unwrap();
+    let port = reserved.address().port();
+    let certificate = certificate(folder.path());
     let changed = example(
         "haproxy",
         &[
@@ -214,6 +205,7 @@ fn haproxy_as_in_the_guide() {
     let proxy = Proxy::start(&mut command, port, certificate);
     assert_eq!(checked(&stats, ""), "L7OK");
     use_through(&proxy, node.address(), folder.path());
+    let _refusing = node.port();
     node.kill().unwrap();
     assert_eq!(checked(&stats, "L7OK"), "L4CON");
 }

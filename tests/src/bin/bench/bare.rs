@@ -47,7 +47,7 @@ pub(crate) fn serve() -> anyhow::Result<()> {
             .layer(DefaultBodyLimit::disable())
             .with_state(Page::default());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
-        super::say(&listener.local_addr()?.to_string());
+        println!("{}", listener.local_addr()?);
         Ok(axum::serve(axum::serve::ListenerExt::tap_io(listener, |stream| drop(stream.set_nodelay(true))), router).await?)
     })
 }

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | [`workload`] | what is sent, by how many, to whom, and the goal |
 //! | [`row`] | measuring in turn, judging by medians |
+//! | [`steady`] | the warm-up |
 //! | [`contender`] | a round: the node, a limit, a peer |
 //! | [`load`] | prebuilt requests over plain sockets |
 //! | [`bare`], [`disk`], [`peers`] | the limits: HTTP alone, the disk alone; and others |
@@ -11,16 +12,22 @@
 //! | [`writing`] | syncs a request, deletion under load |
 //! | [`remembering`] | many keys and producers |
 //! | [`machine`], [`report`] | what the figures stand beside, and how they are told |
+//! | [`groups`], [`live`] | `make bench-groups` and `make bench-live` |
+
+#![expect(clippy::print_stdout, reason = "it prints figures")]
 
 mod bare;
 mod contender;
 mod disk;
+mod groups;
+mod live;
 mod load;
 mod machine;
 mod peers;
 mod remembering;
 mod report;
 mod row;
+mod steady;
 mod waiting;
 mod workload;
 mod writing;
@@ -40,7 +47,7 @@ use report::Report;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-const USAGE: &str = "bench [--seconds N] [--rounds N] [--only WORKLOAD]… [--json FILE] [--write DOCUMENT]";
+const USAGE: &str = "bench [--seconds N] [--rounds N] [--only WORKLOAD]… [--json FILE] [--write DOCUMENT] | groups [IDLE] | live [PART]…";
 
 #[derive(Debug)]
 struct Arguments {
@@ -81,8 +88,12 @@ impl Arguments {
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
-    let outcome =
-        if arguments.peek().map(String::as_str) == Some("bare") { bare::serve() } else { Arguments::parse(arguments).and_then(run) };
+    let outcome = match arguments.peek().map(String::as_str) {
+        Some("bare") => bare::serve(),
+        Some("groups") => groups::run(arguments.nth(1)),
+        Some("live") => live::run(arguments.skip(1).collect()),
+        _ => Arguments::parse(arguments).and_then(run),
+    };
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
@@ -125,7 +136,7 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         report.other.push(remembering::measure().await?);
     }
     let table = report.markdown()?;
-    say(&table);
+    println!("{table}");
     if let Some(path) = arguments.json {
         fs::write(&path, serde_json::to_string_pretty(&report)?).with_context(|| path.display().to_string())?;
     }
@@ -134,9 +145,4 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
         fs::write(&path, report::splice(&document, &table)?)?;
     }
     Ok(())
-}
-
-#[expect(clippy::print_stdout, reason = "a command's output")]
-fn say(line: &str) {
-    println!("{line}");
 }

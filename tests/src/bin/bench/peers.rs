@@ -1,12 +1,13 @@
 //! Other servers for comparison: `nats-server` (JetStream) and `nginx`. Those that are not installed are skipped with a message.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
+use tidegate_tests::ports::ReservedPort;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -32,7 +33,9 @@ impl Peer {
     /// Starts `nats-server` with a stream on disk for the subject `bench`; `None` if it is not installed.
     pub(crate) async fn nats() -> anyhow::Result<Option<Self>> {
         let Some(program) = find("nats-server") else { return Ok(None) };
-        let (folder, address) = (tempfile::tempdir()?, free_address()?);
+        let folder = tempfile::tempdir()?;
+        let port = ReservedPort::new()?;
+        let address = port.address();
         let child = Command::new(program)
             .args(["-js", "-a", "127.0.0.1", "-p", &address.port().to_string(), "-sd"])
             .arg(folder.path())
@@ -59,7 +62,9 @@ impl Peer {
     /// Starts `nginx` with one worker that sends `page` by `sendfile`; `None` if it is not installed.
     pub(crate) async fn nginx(page: &[u8]) -> anyhow::Result<Option<Self>> {
         let Some(program) = find("nginx") else { return Ok(None) };
-        let (folder, address) = (tempfile::tempdir()?, free_address()?);
+        let folder = tempfile::tempdir()?;
+        let port = ReservedPort::new()?;
+        let address = port.address();
         let root = folder.path().display();
         fs::write(folder.path().join("page"), page)?;
         let config = format!(
@@ -107,9 +112,4 @@ fn find(program: &str) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     let folders = std::env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
     folders.map(|folder| folder.join(program)).find(|file| Path::is_file(file))
-}
-
-/// A free port. Neither server reports a port that the system has chosen.
-fn free_address() -> anyhow::Result<SocketAddr> {
-    Ok(TcpListener::bind("127.0.0.1:0")?.local_addr()?)
 }

@@ -30,11 +30,15 @@ impl Report {
     /// The results as a Markdown table.
     pub(crate) fn markdown(&self) -> anyhow::Result<String> {
         let mut text = String::new();
-        writeln!(text, "`{}`: {} rounds of {} s each, in turn; medians, ratios round by round.", self.command, self.rounds, self.seconds)?;
+        writeln!(
+            text,
+            "`{}`: {} rounds of {} s each, in turn, after two rounds in a row agreed; medians, ratios round by round.",
+            self.command, self.rounds, self.seconds
+        )?;
         writeln!(text, "Machine: {}.\nNode, limits, peers and load share its cores.\n", self.machine.sentence())?;
         writeln!(
             text,
-            "| what | who | records/s (least to most) | MB/s | p50 | p99 | server CPU | ratio | goal |\n|---|---|---|---|---|---|---|---|---|"
+            "| what | who | records/s (least to most) | MB/s | p50 | p99 | server CPU a record | ratio | goal |\n|---|---|---|---|---|---|---|---|---|"
         )?;
         for row in &self.rows {
             for (n, result) in row.results.iter().enumerate() {
@@ -45,7 +49,7 @@ impl Report {
                 let Cell { records_per_second, megabytes_per_second, p50_us, p99_us, server_cpu, .. } = result.median;
                 let rates = result.rounds.iter().map(|cell| cell.records_per_second);
                 let (least, most) = rates.fold((f64::MAX, 0.0_f64), |(least, most), rate| (least.min(rate), most.max(rate)));
-                let mut cpu = server_cpu.map(|share| format!("{:.0} %", share * 100.0)).unwrap_or_default();
+                let mut cpu = server_cpu.map(|share| format!("{:.2} µs", share * 1e6 / records_per_second)).unwrap_or_default();
                 if matches!(row.goal, Goal::RangeRead { .. }) {
                     write!(cpu, ", {:.3} s a GB", cpu_per_gigabyte(&result.median))?;
                 }

@@ -2,9 +2,11 @@
 
 use std::time::Duration;
 
+use anyhow::Context;
 use serde::Serialize;
 
 use super::contender::{Cell, Contender};
+use super::steady::warm_up;
 
 /// The goal of the node. Its limit is the row's second contender.
 #[derive(Debug, Clone, Copy, Serialize)]
@@ -54,11 +56,10 @@ pub(crate) struct ContenderOutcome {
 }
 
 impl Row {
-    /// Runs each contender once as a warm-up, then measures them in turns.
+    /// Warms each contender up, then measures them in turns.
     pub(crate) async fn measure(self, rounds: usize, duration: Duration) -> anyhow::Result<Outcome> {
-        // The first run is slower for every program.
         for contender in &self.contenders {
-            contender.round(duration / 4).await?;
+            warm_up(async || Ok(contender.round(duration / 4).await?.records_per_second)).await.context(contender.name)?;
         }
         let mut cells = vec![Vec::with_capacity(rounds); self.contenders.len()];
         for _ in 0..rounds {

@@ -1,7 +1,7 @@
 //! Our assignors beside those of Kafka 4.4.0.
 //!
-//! `kafka-4.4.0.ndjson` has groups and what Kafka assigned to them. If `KAFKA_HOME` is a folder with Kafka's jars in `libs` and `java` is
-//! installed, Kafka is also asked about 1,000 random histories; `UPDATE=1` then writes the file anew.
+//! `kafka-4.4.0.ndjson` has groups and what Kafka assigned to them. `make test-outside` also asks Kafka about 1,000 random
+//! histories; `UPDATE=1` then writes the file anew.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -60,11 +60,9 @@ fn as_good_as_kafka_was() {
 
 /// Our assignments are as good as those that Kafka gives in 1,000 random histories. Half of these go on with Kafka's assignments.
 #[test]
+#[ignore = "needs Kafka's jars: make test-outside"]
 fn as_good_as_kafka_is() {
-    let Some(home) = std::env::var_os("KAFKA_HOME") else {
-        eprintln!("SKIPPED: KAFKA_HOME is not set, so Kafka's assignors were not asked");
-        return;
-    };
+    let home = std::env::var_os("KAFKA_HOME").expect("KAFKA_HOME is a folder with Kafka's jars in `libs`");
     let root = Path::new(env!("CARGO_MANIFEST_DIR"));
     let mut java = Command::new("java")
         .arg("-cp")

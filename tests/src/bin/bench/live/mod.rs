@@ -1,19 +1,13 @@
 //! `make bench-live`: measures live streams. The arguments choose parts: `fanout paced producers idle stalled state`.
 
-#![allow(clippy::print_stdout, reason = "it prints figures")]
-
 mod costs;
 mod fanout;
 mod servers;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let given: Vec<String> = std::env::args().skip(1).collect();
+pub(crate) async fn run(given: Vec<String>) -> anyhow::Result<()> {
     let all = ["fanout", "paced", "producers", "idle", "stalled", "state"].map(str::to_owned);
-    for part in if given.is_empty() { &all[..] } else { &given } {
+    for part in if given.is_empty() { all.to_vec() } else { given } {
         match part.as_str() {
             "fanout" => fanout::compare(None).await?,
             "paced" => fanout::compare(Some(1_000)).await?,

@@ -13,7 +13,6 @@ mod report;
 use std::collections::BTreeMap;
 use std::io::Write;
 use std::path::Path;
-use std::process::ExitCode;
 
 use anyhow::{Context, ensure};
 use tidegate_client::{Client, NewTopic};
@@ -24,19 +23,8 @@ const TOPIC: &str = "flights";
 /// The number of partitions, and of requests in progress.
 const PARTITIONS: u32 = 4;
 
-fn main() -> ExitCode {
-    let archive = std::env::args_os().nth(1);
-    match run(archive.as_ref().map(Path::new)) {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            drop(writeln!(std::io::stderr(), "the demo failed: {error:#}"));
-            ExitCode::FAILURE
-        }
-    }
-}
-
-fn run(archive: Option<&Path>) -> anyhow::Result<bool> {
+/// Returns whether all checks have succeeded.
+pub(crate) fn run(archive: Option<&Path>) -> anyhow::Result<bool> {
     let flights = load(archive)?;
     let directory = tempfile::tempdir()?;
     say(&format!("\n  Starting a node on an empty directory, and sending it {} flights …", report::grouped(flights.len())))?;

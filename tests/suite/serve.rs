@@ -1,5 +1,4 @@
 //! Tests of the binary as a node: banner, command line, lock and shutdown.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on ends by panicking")]
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
@@ -7,6 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
+use tidegate_tests::process::binary;
 
 /// A node in a child process, which is killed when dropped.
 struct Node {
@@ -25,7 +25,7 @@ impl Drop for Node {
 }
 
 fn command(arguments: &[&str]) -> Command {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate"));
+    let mut command = Command::new(binary().unwrap());
     // Variables of the environment must not affect the tests.
     for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TIDEGATE_")) {
         command.env_remove(name);
@@ -36,7 +36,7 @@ fn command(arguments: &[&str]) -> Command {
 
 fn serve(data: &Path) -> Node {
     let arguments = ["serve", "--listen", "127.0.0.1:0", "--data-dir", data.to_str().unwrap()];
-    serve_with(command(&arguments).stderr(Stdio::inherit()))
+    serve_with(command(&arguments).stderr(Stdio::null()))
 }
 
 fn serve_with(command: &mut Command) -> Node {

@@ -6,8 +6,6 @@
 //! `records` takes `MINUTES`, `SEED`, `EVENTS` (names with commas between them; by default all), and `ROUNDS` to end earlier. With `KEEP=1`
 //! it also keeps the history and the logs of a run without anomalies.
 
-#![expect(clippy::print_stdout, reason = "this is what whoever runs it reads")]
-
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -17,18 +15,12 @@ use tidegate_tests::histories::{self, Event, Plan};
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::usage::{cpu_seconds, resident_mib};
 
+use crate::settings::setting;
+
 /// The time over which the processor time of idle nodes is measured.
 const IDLE: Duration = Duration::from_secs(10);
 
-fn setting(name: &str, otherwise: usize) -> anyhow::Result<usize> {
-    std::env::var(name)
-        .ok()
-        .filter(|text| !text.is_empty())
-        .map_or(Ok(otherwise), |text| text.parse().with_context(|| format!("{name}={text}")))
-}
-
-fn main() -> anyhow::Result<()> {
-    let mut runs: Vec<String> = std::env::args().skip(1).collect();
+pub(crate) fn run(mut runs: Vec<String>) -> anyhow::Result<()> {
     if runs.is_empty() {
         runs = ["kill", "pause", "partition", "scale", "leaders", "records"].map(str::to_owned).into();
     }
@@ -71,9 +63,9 @@ fn records() -> anyhow::Result<()> {
     let events = if names.is_empty() { Event::ALL.to_vec() } else { names.split(',').map(named).collect::<anyhow::Result<_>>()? };
     let plan = Plan {
         rounds: setting("ROUNDS", usize::MAX)?,
-        duration: Duration::from_secs(60 * setting("MINUTES", 60)? as u64),
-        seed: setting("SEED", usize::try_from(std::time::UNIX_EPOCH.elapsed()?.as_micros())?)? as u64,
-        keeps_files: setting("KEEP", 0)? > 0,
+        duration: Duration::from_secs(60 * setting("MINUTES", 60_u64)?),
+        seed: setting("SEED", u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_micros())?)?,
+        keeps_files: setting("KEEP", 0_u8)? > 0,
         ..Plan::once(&events)
     };
     println!("SEED={}; a fault that the cluster need not overcome usually lasts {:?}", plan.seed, plan.hold);

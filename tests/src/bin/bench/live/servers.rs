@@ -1,21 +1,19 @@
 //! The servers that are compared, and how to publish and subscribe over their WebSockets.
 
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, ensure};
-use axum::extract::WebSocketUpgrade;
-use axum::extract::ws::{self, Utf8Bytes};
-use axum::routing::get;
-use axum::serve::ListenerExt as _;
-use futures_util::SinkExt as _;
+use futures_util::{SinkExt as _, StreamExt as _};
 use serde_json::{Value, json};
 use tidegate_tests::http::{Request, connect};
+use tidegate_tests::ports::ReservedPort;
 use tidegate_tests::process::Process;
 use tokio::sync::broadcast;
-use tokio_tungstenite::tungstenite::{Message, WebSocket, client};
+use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::tungstenite::{Message, Utf8Bytes, WebSocket, client};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
@@ -23,7 +21,7 @@ pub(crate) enum Kind {
     Tidegate,
     /// A node with its default: as many records in a frame as are there and fit.
     Batched,
-    /// axum, which passes ready frames on from memory.
+    /// A plain server on tungstenite, which passes ready frames on from memory.
     Plain,
     /// nats-server without JetStream. It puts all pending messages into one frame.
     Nats,
@@ -47,7 +45,9 @@ impl Drop for Server {
 impl Server {
     /// Starts a server. A node has the topic `t` with one partition, synced.
     pub(crate) fn start(kind: Kind) -> anyhow::Result<Self> {
-        let (data, address) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?.local_addr()?);
+        let data = tempfile::tempdir()?;
+        let port = ReservedPort::new()?;
+        let address = port.address();
         let child = match kind {
             Kind::Tidegate | Kind::Batched => {
                 // Few partitions leave more open files to connections.
@@ -55,7 +55,9 @@ impl Server {
                 Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address())?;
                 return Ok(Self { kind, address: node.address(), process: node.id(), child: None, _node: Some(node), _data: data });
             }
-            Kind::Plain => Command::new(std::env::current_exe()?).arg("plain-server").env("LISTEN", address.to_string()).spawn()?,
+            Kind::Plain => {
+                Command::new(std::env::current_exe()?).args(["live", "plain-server"]).env("LISTEN", address.to_string()).spawn()?
+            }
             Kind::Nats => {
                 let config = data.path().join("nats.conf");
                 let websocket = format!("websocket {{ listen: \"{address}\", no_tls: true }}");
@@ -102,24 +104,28 @@ impl Server {
 /// The plain server: each line of a published message becomes a frame for all subscribers.
 pub(crate) async fn serve_plain() -> anyhow::Result<()> {
     let published = broadcast::Sender::new(8_192);
-    let upgrade = async move |upgrade: WebSocketUpgrade| {
-        upgrade.read_buffer_size(16 << 10).on_upgrade(async move |socket| _ = pass_on(socket, published).await)
-    };
-    let listener = tokio::net::TcpListener::bind(std::env::var("LISTEN")?).await?.tap_io(|stream| _ = stream.set_nodelay(true));
-    Ok(axum::serve(listener, axum::Router::new().route("/v1/ws", get(upgrade))).await?)
+    let listener = tokio::net::TcpListener::bind(std::env::var("LISTEN")?).await?;
+    loop {
+        let (stream, _) = listener.accept().await?;
+        tokio::spawn(pass_on(stream, published.clone()));
+    }
 }
 
-async fn pass_on(mut socket: ws::WebSocket, published: broadcast::Sender<Arc<[Utf8Bytes]>>) -> anyhow::Result<()> {
-    let frames = (socket.recv().await.context("closed")??.to_text()? == "subscribe").then(|| published.subscribe());
+async fn pass_on(stream: tokio::net::TcpStream, published: broadcast::Sender<Arc<[Utf8Bytes]>>) -> anyhow::Result<()> {
+    stream.set_nodelay(true)?;
+    let config = WebSocketConfig::default().read_buffer_size(16 << 10);
+    let mut socket = tokio_tungstenite::accept_async_with_config(stream, Some(config)).await?;
+
+    let frames = (socket.next().await.context("closed")??.to_text()? == "subscribe").then(|| published.subscribe());
     socket.send("ready".into()).await?;
     let Some(mut frames) = frames else {
         loop {
-            published.send(socket.recv().await.context("closed")??.to_text()?.lines().map(Utf8Bytes::from).collect())?;
+            published.send(socket.next().await.context("closed")??.to_text()?.lines().map(Utf8Bytes::from).collect())?;
         }
     };
     loop {
         for frame in frames.recv().await?.iter() {
-            socket.feed(ws::Message::Text(frame.clone())).await?;
+            socket.feed(Message::Text(frame.clone())).await?;
         }
         if frames.is_empty() {
             socket.flush().await?;

@@ -1,9 +1,7 @@
 //! Measures consumer groups on a new node: joining, rebalancing, committing, polling, and idle members.
 //!
-//! `groups [IDLE]`: IDLE is the number of members that only wait (15,000). If `KAFKA_HOME` has Kafka's jars in `libs` and `KAFKA` is the
-//! address of a broker, joining and rebalancing are measured there too, in turn.
-
-#![allow(clippy::print_stdout, reason = "it prints figures")]
+//! `bench groups [IDLE]`: IDLE is the number of members that only wait (15,000). If `KAFKA_HOME` has Kafka's jars in `libs` and `KAFKA` is
+//! the address of a broker, joining and rebalancing are measured there too, in turn.
 
 use std::time::{Duration, Instant};
 
@@ -20,8 +18,8 @@ const TOPIC: &str = "bench-groups";
 const PARTITIONS: u32 = 100;
 
 #[tokio::main]
-async fn main() -> anyhow::Result<()> {
-    let idle: u32 = std::env::args().nth(1).map_or(Ok(15_000), |text| text.parse())?;
+pub(crate) async fn run(idle: Option<String>) -> anyhow::Result<()> {
+    let idle: u32 = idle.map_or(Ok(15_000), |text| text.parse())?;
     let data = tempfile::tempdir()?;
     // Few partitions leave more open files to connections.
     let node = Process::start_measured(data.path(), &[("TIDEGATE_LIMIT_PARTITIONS", "1000")])?;

@@ -7,8 +7,8 @@ use tidegate_client::Record;
 use tidegate_tests::flights::Flight;
 use tidegate_types::partitioner::partition_for_key;
 
-use crate::PARTITIONS;
-use crate::replay::{Read, Sent};
+use super::PARTITIONS;
+use super::replay::{Read, Sent};
 
 /// One check with its result.
 #[derive(Debug)]

@@ -5,35 +5,17 @@
 //! fault in thousandths, `PATIENCE` in seconds for each run, and `ONLY`, a part of a run's name. With `UNPROTECTED=1`, requests have no
 //! keys or sequences, so contradictions are expected.
 
-use std::process::ExitCode;
-use std::str::FromStr;
 use std::time::Duration;
 
 use anyhow::Context;
 use tidegate_tests::chaos::{self, Form, KillSchedule, Mode, RunConfig, Work};
 use tidegate_tests::proxy::Faults;
 
-fn setting<T: FromStr<Err: std::error::Error + Send + Sync + 'static>>(name: &str, otherwise: T) -> anyhow::Result<T> {
-    match std::env::var(name) {
-        Ok(text) if !text.is_empty() => text.parse().with_context(|| format!("{name}={text}")),
-        _ => Ok(otherwise),
-    }
-}
-
-#[tokio::main]
-async fn main() -> ExitCode {
-    match run_all().await {
-        Ok(true) => ExitCode::SUCCESS,
-        Ok(false) => ExitCode::FAILURE,
-        Err(error) => {
-            say(&format!("FAILED: {error:#}"));
-            ExitCode::FAILURE
-        }
-    }
-}
+use crate::settings::setting;
 
 /// Returns whether there was no contradiction.
-async fn run_all() -> anyhow::Result<bool> {
+#[tokio::main]
+pub(crate) async fn run() -> anyhow::Result<bool> {
     let (requests, records) = (setting("REQUESTS", 100_000)?, setting("RECORDS", 1_000_000)?);
     let config = RunConfig {
         faults: Faults::every(setting("RATE", 15)?, RunConfig::LATE),
@@ -58,15 +40,10 @@ async fn run_all() -> anyhow::Result<bool> {
             continue;
         }
         let account = chaos::run(work, config).await.with_context(|| format!("{work} seed={}", config.seed))?;
-        say(&account.to_string());
+        println!("{account}");
         if account.verdict.is_err() {
             return Ok(false);
         }
     }
     Ok(true)
-}
-
-#[expect(clippy::print_stdout, reason = "this is what whoever runs it reads")]
-fn say(line: &str) {
-    println!("{line}");
 }

@@ -1,17 +1,15 @@
 //! Tests of the binary without a running node: arguments, exit codes and output streams.
-#![allow(clippy::unwrap_used, reason = "a test that cannot go on ends by panicking")]
 
 use std::process::{Command, Output};
 
 use serde_json::Value;
+use tidegate_tests::ports::ReservedPort;
+use tidegate_tests::process::binary;
+
+use super::Person;
 
 fn tidegate(arguments: &[&str]) -> Output {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate"));
-    // Variables of the environment must not affect the tests.
-    for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TIDEGATE_")) {
-        command.env_remove(name);
-    }
-    command.args(arguments).output().unwrap()
+    Person::new(None).command(&binary().unwrap()).args(arguments).output().unwrap()
 }
 
 fn stdout(output: &Output) -> String {
@@ -20,12 +18,6 @@ fn stdout(output: &Output) -> String {
 
 fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
-}
-
-/// An address without a listener.
-fn nobody() -> String {
-    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("http://{}", listener.local_addr().unwrap())
 }
 
 /// Wrong arguments have exit code 2, a message on standard error, and nothing on standard output.
@@ -63,7 +55,8 @@ fn help_and_version() {
 /// Without a node the exit code is 5. With `-o json` the error is a problem object without side effects.
 #[test]
 fn no_node() {
-    let output = tidegate(&["topic", "list", "--server", &nobody(), "-o", "json"]);
+    let refusing = ReservedPort::new().unwrap();
+    let output = tidegate(&["topic", "list", "--server", &refusing.url(), "-o", "json"]);
     assert_eq!(output.status.code(), Some(5));
     let problem: Value = serde_json::from_str(&stderr(&output)).unwrap();
     assert_eq!((&problem["code"], &problem["side_effects"], &problem["retryable"]), (&"unreachable".into(), &"none".into(), &true.into()));
@@ -104,7 +97,7 @@ fn wrong_configuration() {
 /// A closed output is no error.
 #[test]
 fn closed_output() {
-    let script = format!("set -o pipefail; '{}' config show -o json | head -c 1 >/dev/null", env!("CARGO_BIN_EXE_tidegate"));
+    let script = format!("set -o pipefail; '{}' config show -o json | head -c 1 >/dev/null", binary().unwrap().display());
     let output = Command::new("bash").args(["-c", &script]).output().unwrap();
     assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""));
 }

@@ -13,7 +13,7 @@ use tidegate_tests::flights::Flight;
 use tidegate_types::partitioner::partition_for_key;
 use tokio::task::JoinSet;
 
-use crate::{PARTITIONS, TOPIC};
+use super::{PARTITIONS, TOPIC};
 
 const CHUNK: usize = 1_000;
 const FETCH_BYTES: u64 = 8 << 20;

@@ -8,8 +8,8 @@ use serde::Deserialize;
 use tidegate_client::Record;
 use tidegate_tests::flights::Flight;
 
-use crate::check::Check;
-use crate::replay::{Read, Sent};
+use super::check::Check;
+use super::replay::{Read, Sent};
 
 /// Rows of each list.
 const TOP: usize = 3;

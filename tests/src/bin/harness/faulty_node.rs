@@ -10,14 +10,14 @@ use tidegate_storage::io::{FaultPlan, Faulty};
 use tidegate_tests::cluster::TestNode;
 use tidegate_types::Limits;
 
-fn main() -> anyhow::Result<()> {
+pub(crate) fn run() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Runtime::new()?;
     let disk = Faulty::new();
     let node = runtime.block_on(TestNode::start(disk.clone(), Limits::default()))?;
-    say(&format!("http://{}", node.address()));
+    println!("http://{}", node.address());
     for line in std::io::stdin().lines() {
         disk.set_plan(plan(&line?)?);
-        say("done");
+        println!("done");
     }
     runtime.block_on(node.stop())
 }
@@ -31,9 +31,4 @@ fn plan(line: &str) -> anyhow::Result<FaultPlan> {
         None if line == "well" => Ok(FaultPlan::default()),
         _ => bail!("it knows `stall MS` and `well`, not `{line}`"),
     }
-}
-
-#[expect(clippy::print_stdout, reason = "this is how the test hears from it")]
-fn say(line: &str) {
-    println!("{line}");
 }

@@ -14,8 +14,8 @@ use tidegate_tests::usage::{cpu_seconds, resident_mib};
 use tokio::task::JoinSet;
 use tokio::time::{interval, interval_at, sleep};
 
-use crate::fanout::{Received, adopt, median, read};
-use crate::servers::{Kind, Server};
+use super::fanout::{Received, adopt, median, read};
+use super::servers::{Kind, Server};
 
 /// The rate of 16 producers with and without 1,000 readers that each take 10 records a second.
 pub(crate) async fn producers() -> anyhow::Result<()> {

@@ -10,7 +10,8 @@ use tidegate_tests::usage::cpu_seconds;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use crate::servers::{Kind, Server};
+use super::servers::{Kind, Server};
+use crate::steady::warm_up;
 
 const RECORD_BYTES: usize = 1_024;
 const SPAN: Duration = Duration::from_secs(2);
@@ -155,6 +156,11 @@ pub(crate) async fn compare(rate: Option<u32>) -> anyhow::Result<()> {
     kinds.extend(Server::start(Kind::Nats).ok().map(|server| server.kind));
     println!("\n| subscribers | server | deliveries/s | CPU s a million | p50 ms | p99 ms | Tidegate to this |\n{}|", "|---".repeat(7));
     for subscribers in [1, 100, 1_000] {
+        // Each round starts a new server, so this only shows that the peer's rate is steady.
+        if kinds.contains(&Kind::Nats) {
+            warm_up(async || measure(Kind::Nats, subscribers, rate).await.map(|[deliveries, ..]| deliveries)).await?;
+        }
+
         let mut results = vec![Vec::new(); kinds.len()];
         for index in (0..ROUNDS).flat_map(|_| 0..kinds.len()) {
             results[index].push(measure(kinds[index], subscribers, rate).await?);

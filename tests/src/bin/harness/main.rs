@@ -1,0 +1,26 @@
+//! The programs of the harness. They are one executable, because each would link RocksDB.
+
+#![expect(clippy::print_stdout, reason = "these programs print their results")]
+
+mod chaos;
+mod churn;
+mod demo;
+mod faults;
+mod faulty_node;
+mod settings;
+
+use std::path::Path;
+use std::process::ExitCode;
+
+fn main() -> anyhow::Result<ExitCode> {
+    let mut arguments = std::env::args().skip(1);
+    let has_passed = match arguments.next().as_deref() {
+        Some("chaos") => chaos::run()?,
+        Some("churn") => churn::run()?,
+        Some("demo") => demo::run(arguments.next().as_deref().map(Path::new))?,
+        Some("faults") => faults::run(arguments.collect()).map(|()| true)?,
+        Some("faulty-node") => faulty_node::run().map(|()| true)?,
+        _ => anyhow::bail!("usage: harness chaos | churn | demo [FLIGHTS] | faults [RUN]… | faulty-node"),
+    };
+    Ok(if has_passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
