@@ -51,16 +51,15 @@ demo: setup ## Replay real flights through a node and check that they come out t
 	@$(CARGO) build $(SAME) --bin tidegate --bin harness
 	@exec $(BIN)/harness demo $(DATA)
 
-test: setup-test ## Run the tests, and list those that were skipped (ARGS=a filter)
-	@$(CARGO) build $(SAME) --bin tidegate --bin harness
-	@tests/run $(ARGS)
+test: setup-test node ## Run the tests, and list those that were skipped (ARGS=a filter)
+	@LIBRARIES=optimised tests/run $(ARGS)
 
 test-fast: setup ## Run the unit tests and the tidy rules (CRATE=cluster for the unit tests of one crate, ARGS=a filter)
 	@tests/run $(if $(CRATE),--crate $(CRATE),--unit) $(ARGS)
 	$(if $(CRATE)$(ARGS),,@tests/run --suite tidy::)
 
 test-suite: setup-test ## Run tests of the whole system on a node without optimisation, which is built sooner (ARGS=cluster::joins)
-	@tests/cargo build --workspace --bin tidegate --bin harness
+	@tests/cargo build --workspace --bin tidegate
 	@TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
 
 test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients stream-clients identity-providers autobahn")

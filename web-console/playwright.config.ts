@@ -1,5 +1,8 @@
 import { defineConfig } from '@playwright/test';
 
+// Pages of tests live for a second. Optimising their scripts and collecting garbage in parallel cost more processor time than they save.
+const SHORT_LIVED = '--js-flags=--no-maglev --no-turbofan --single-threaded-gc --min-semi-space-size=64 --max-semi-space-size=64';
+
 export default defineConfig({
   testDir: 'tests',
   testMatch: process.env.BENCH ? '*.bench.ts' : '*.spec.ts',
@@ -17,7 +20,7 @@ export default defineConfig({
     contextOptions: { reducedMotion: 'reduce' },
     launchOptions: {
       executablePath: process.env.CHROMIUM,
-      args: ['--host-resolver-rules=MAP *.example.test 127.0.0.1', '--no-proxy-server'],
+      args: ['--host-resolver-rules=MAP *.example.test 127.0.0.1', '--no-proxy-server', ...(process.env.BENCH ? [] : [SHORT_LIVED])],
     },
     screenshot: 'only-on-failure',
   },

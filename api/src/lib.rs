@@ -66,6 +66,7 @@ use axum::extract::MatchedPath;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
 use axum::response::IntoResponse;
+use futures_util::future::BoxFuture;
 use tidegate_types::ErrorCode;
 use tokio::net::TcpListener;
 
@@ -112,7 +113,13 @@ fn http_server(state: &ApiState) -> HttpServer {
 
 /// Serves `listener` until `shutdown` completes. Returns when every request in progress has its response, or after
 /// [`ApiConfig::drain_linger`] and [`ApiConfig::drain_timeout`], when the other connections are cut off.
-pub async fn serve(listener: TcpListener, state: ApiState, shutdown: impl Future<Output = ()>) {
+///
+/// The futures are boxed, so that the caller's crate does not compile the server again (docs/decisions/build-profiles.md).
+pub fn serve(listener: TcpListener, state: ApiState, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+    Box::pin(serve_until(listener, state, shutdown))
+}
+
+async fn serve_until(listener: TcpListener, state: ApiState, shutdown: BoxFuture<'static, ()>) {
     let server = Arc::new(http_server(&state));
     let config = ListenerConfig {
         connections_max: state.limits().connections,

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
+use futures_util::future::BoxFuture;
 use tidegate_storage::{PreviousShutdown, Store};
 use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
 use tokio::sync::{Semaphore, watch};
@@ -101,7 +102,11 @@ impl Broker {
     /// # Errors
     /// [`Error::Quorum`] if the node cannot be registered, [`Error::Storage`] if the data directory cannot be used. A damaged log stops
     /// only its own partition.
-    pub async fn start(parts: BrokerParts) -> Result<Self, Error> {
+    pub fn start(parts: BrokerParts) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::assemble(parts))
+    }
+
+    async fn assemble(parts: BrokerParts) -> Result<Self, Error> {
         let BrokerParts { config, store, quorum, controller, peers, clock } = parts;
         let metadata = quorum.watch();
         let directory_id = store.identity().directory_id;

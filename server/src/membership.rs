@@ -87,7 +87,7 @@ impl Membership {
         };
         let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport));
         let (service, (stop, stopped)) = (PeerService::new(Arc::clone(&controller)), oneshot::channel());
-        let listener = tokio::spawn(peer::serve(listener, secret, tls, Arc::clone(&service), async { _ = stopped.await }));
+        let listener = tokio::spawn(peer::serve(listener, secret, tls, Arc::clone(&service), Box::pin(async { _ = stopped.await })));
         tracing::info!(%address, "listening for other nodes");
         let is_new_founder = belongs_to.is_none() && peers.founders.contains_key(&config.node_id);
         let awaited = peers.founders.keys().copied().filter(|_| is_new_founder).collect();

@@ -129,7 +129,7 @@ impl Node {
             // A dropped sender means the same as a message.
             let _ = stopped.await;
         };
-        let connections = tokio::spawn(tidegate_api::serve(listener, state.clone(), shutdown));
+        let connections = tokio::spawn(tidegate_api::serve(listener, state.clone(), Box::pin(shutdown)));
         let upkeep = tokio::spawn(telemetry::upkeep(recorder));
         tracing::info!(%address, data_dir = %config.data_dir.display(), "listening; the node is starting");
         tracing::info!(
@@ -195,7 +195,8 @@ impl Listening {
                 state.set_gateway(Gateway::new(&broker, Principal::ANONYMOUS));
                 let sampling = tokio::spawn(Gateway::new(&broker, Principal::NODE).sample_rates());
                 let (stop, stopped) = oneshot::channel();
-                let auditing = (tokio::spawn(Gateway::new(&broker, Principal::NODE).write_audit(async { _ = stopped.await })), stop);
+                let writing = Gateway::new(&broker, Principal::NODE).write_audit(Box::pin(async { _ = stopped.await }));
+                let auditing = (tokio::spawn(writing), stop);
                 Ok(Node {
                     address: parts.address,
                     scheme: parts.config.tls.scheme(),

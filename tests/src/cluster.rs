@@ -93,7 +93,7 @@ impl TestNode {
                 // An error means that the sender was dropped, which also stops the node.
                 let _ = stopped.await;
             };
-            tidegate_api::serve(listener, state, until).await;
+            tidegate_api::serve(listener, state, Box::pin(until)).await;
         });
         Ok(Self { address, broker, quorum, stop, serving, _metadata: metadata })
     }

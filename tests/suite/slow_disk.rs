@@ -8,7 +8,6 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use tidegate_client::{Client, Error, Fetch, NewRecord, NewTopic, OffsetQuery, ProduceOptions, batch};
-use tidegate_tests::process::binary;
 use tidegate_types::{Codec, ErrorCode, Limits};
 use tokio::task::JoinSet;
 
@@ -28,8 +27,7 @@ struct FaultyNode {
 
 impl FaultyNode {
     fn start() -> (Self, Client) {
-        // The program beside the node's binary is optimised like the node.
-        let mut command = Command::new(binary().unwrap().with_file_name("harness"));
+        let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
         let mut child = command.arg("faulty-node").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         let (orders, answers) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
         let mut node = Self { child, orders, answers };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::http::header::{CONNECTION, CONTENT_TYPE, HOST};
 use axum::http::{HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Version};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use http_body_util::{BodyExt as _, Limited};
 use hyper::body::Incoming;
 use hyper::service::service_fn;
@@ -39,13 +40,13 @@ const USE_TLS: &str =
 type Answer = Response<AnswerBody>;
 
 /// Answers other nodes until `shutdown` completes. Calls in progress are cut off then.
-pub async fn serve(
+pub fn serve(
     listener: TcpListener,
     secret: PeerSecret,
     tls: Option<Tls>,
     service: Arc<PeerService>,
-    shutdown: impl Future<Output = ()>,
-) {
+    shutdown: BoxFuture<'static, ()>,
+) -> BoxFuture<'static, ()> {
     let config = ListenerConfig {
         connections_max: CONNECTIONS_MAX,
         refusal: b"",
@@ -54,8 +55,11 @@ pub async fn serve(
         linger: Duration::ZERO,
         drain_timeout: Duration::from_secs(1),
     };
-    let connection = || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New), files: None };
-    listener::run(listener, &config, shutdown, |stream, guard| connection().accept(stream, tls.clone(), guard)).await;
+    Box::pin(async move {
+        let connection =
+            || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New), files: None };
+        listener::run(listener, &config, shutdown, |stream, guard| connection().accept(stream, tls.clone(), guard)).await;
+    })
 }
 
 /// How far the handshake of a connection has come.

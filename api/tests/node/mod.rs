@@ -24,9 +24,7 @@ impl Node {
         let address = bound.local_addr().unwrap();
         let listener = TcpListener::bind(address).await.unwrap();
         let (stop, stopped) = oneshot::channel();
-        let served = tokio::spawn(serve(listener, ApiState::new(config), async {
-            let _ = stopped.await;
-        }));
+        let served = tokio::spawn(serve(listener, ApiState::new(config), Box::pin(async { _ = stopped.await })));
         Self { address, stop: Some(stop), served, _bound: bound }
     }
 

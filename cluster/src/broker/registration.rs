@@ -32,7 +32,7 @@ impl Broker {
             Ok::<_, Error>(())
         };
         if !matches!(timeout(HAND_OVER_TIMEOUT, handed_over).await, Ok(Ok(()))) {
-            tracing::warn!("no controller has moved the leaders of this node; that happens when the node is fenced");
+            tracing::warn!("no controller has moved the leaders of this node, or a follower is slow; they move when the node is fenced");
         }
     }
 

@@ -17,17 +17,19 @@ use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::partition::{HAND_OVER_MAX, Partition, PartitionOffsets};
+use crate::partition::{Partition, PartitionOffsets};
 use crate::peer::message::Kind;
 use crate::subscription::{Batches, read};
 
 /// How long a leader may take to describe its logs.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
+/// How long an overview waits for a node that the metadata names as the leader. Most hand-overs take milliseconds.
+const NEW_LEADER_WAIT: Duration = Duration::from_secs(1);
 
 /// What happens if a partition has no leader that answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Patience {
-    /// It gets [`Error::LeaderUnavailable`], after up to [`HAND_OVER_MAX`] if the metadata names a leader.
+    /// It gets [`Error::LeaderUnavailable`], after up to [`NEW_LEADER_WAIT`] if the metadata names a leader.
     None,
     /// The request waits for a leader for some seconds.
     Wait,
@@ -56,7 +58,7 @@ impl Logs {
     /// Describes logs, with one call to each leader. Every record that was acknowledged before is below its high watermark.
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, patience: Patience) -> LogStates {
         let (mut states, mut retry) = (LogStates::default(), Retry::new());
-        let handed_over = Instant::now() + HAND_OVER_MAX;
+        let handed_over = Instant::now() + NEW_LEADER_WAIT;
         loop {
             self.describe_once(wanted, &mut states).await;
             let missing = states.0.iter().filter(|(_, state)| matches!(state, Err(Error::LeaderUnavailable)));

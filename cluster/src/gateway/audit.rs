@@ -6,6 +6,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use serde::Serialize;
 use tidegate_types::{Encoding, NodeId, PartitionIndex};
 use tokio::time::{sleep, timeout};
@@ -51,8 +52,12 @@ impl Gateway {
     }
 
     /// Writes queued events until `stop` completes, and then those that are left. The caller must be the node.
-    pub async fn write_audit(self, stop: impl Future<Output = ()>) {
-        let (queue, mut stop) = (self.broker.audit_queue(), pin!(stop));
+    pub fn write_audit(self, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        Box::pin(self.write_audit_until(stop))
+    }
+
+    async fn write_audit_until(self, mut stop: BoxFuture<'static, ()>) {
+        let queue = self.broker.audit_queue();
         let write_all = async || {
             while let Some((kind, events)) = queue.take() {
                 self.write_patiently(kind, &events).await;

@@ -14,8 +14,8 @@ use super::high_watermark::PartitionOffsets;
 use super::role::{Assignment, RoleChange};
 use crate::error::Error;
 
-/// The longest time for which a role is put off.
-pub(crate) const HAND_OVER_MAX: Duration = Duration::from_secs(1);
+/// The longest time for which a role is put off. The followers may have to copy an append of 32 MiB, which takes 2.7 s at 100 Mbit/s.
+pub(crate) const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
 /// The assignment that a replica has not taken yet.
 #[derive(Debug, Default)]

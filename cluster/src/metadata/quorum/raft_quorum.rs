@@ -60,12 +60,14 @@ impl RaftQuorum {
     /// # Errors
     /// [`QuorumError::Start`] or [`QuorumError::Stopped`] if the store cannot be read or written, [`QuorumError::Timeout`] if a sole voter
     /// does not become the leader in time.
-    pub async fn start(config: RaftConfig, kv: Arc<KvStore>, transport: Arc<dyn Transport>) -> Result<Self, QuorumError> {
-        let started = Box::pin(Self::assemble(&config, &kv, transport)).await;
-        if started.is_err() {
-            close(&kv).await;
-        }
-        started
+    pub fn start(config: RaftConfig, kv: Arc<KvStore>, transport: Arc<dyn Transport>) -> BoxFuture<'static, Result<Self, QuorumError>> {
+        Box::pin(async move {
+            let started = Self::assemble(&config, &kv, transport).await;
+            if started.is_err() {
+                close(&kv).await;
+            }
+            started
+        })
     }
 
     async fn assemble(config: &RaftConfig, kv: &Arc<KvStore>, transport: Arc<dyn Transport>) -> Result<Self, QuorumError> {

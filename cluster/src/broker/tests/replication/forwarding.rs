@@ -102,6 +102,22 @@ async fn records_are_read_in_the_rack() {
     cluster.stop().await;
 }
 
+/// A follower may need seconds for what the old leader has written: the append is large, or the machine is busy.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_planned_change_waits_for_a_slow_follower() {
+    let cluster = Cluster::start(3, &[]).await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+    cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::from_millis(1_500), ..FaultPlan::default() });
+    let pending = cluster.write_to_leader(A, "m2", Acks::All).await;
+    until("C has got the record", cluster.way(C, A).subscribe().wait_for(|way| way.batches == 2)).await.unwrap();
+
+    cluster.shared.move_leadership(FIRST, B);
+    assert_eq!(pending.wait(LONG).await.unwrap().base_offset.get(), 1);
+
+    cluster.disks[C].set_plan(FaultPlan::default());
+    cluster.stop().await;
+}
+
 /// A planned change of the leader waits for the appends that the old leader has written. The new leader has them.
 #[tokio::test(flavor = "multi_thread")]
 async fn written_appends_outlast_a_planned_change() {
