@@ -34,8 +34,9 @@ setup-python:
 setup-test:
 	@.ci/setup console python node
 
+# Cargo starts with the crates that most targets wait for. The example puts `api`, which takes the longest, before `cli`.
 node: setup
-	@$(CARGO) build $(SAME) --bin tidegate
+	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-api --example openapi
 
 run: node ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="--listen 127.0.0.1:9000" and the like)
 	@exec $(BIN)/tidegate serve $(ARGS)

@@ -114,7 +114,7 @@ impl State {
 
     /// The entry of `path`: its directory and its name.
     fn entry(&self, path: &Path) -> io::Result<tree::Entry> {
-        let name = names(path).pop().ok_or(io::ErrorKind::InvalidInput)?;
+        let name = names(path).next_back().ok_or(io::ErrorKind::InvalidInput)?;
         Ok((self.directory(path.parent().unwrap_or(Path::new("/")))?, name))
     }
 
@@ -262,10 +262,9 @@ impl Faulty {
 }
 
 /// The components of a path.
-fn names(path: &Path) -> Vec<String> {
-    let named = |part: Component<'_>| match part {
-        Component::Normal(name) => Some(name.to_string_lossy().into_owned()),
+fn names(path: &Path) -> impl DoubleEndedIterator<Item = String> {
+    path.components().filter_map(|part| match part {
+        Component::Normal(name) => Some(name.to_str().map_or_else(|| name.to_string_lossy().into_owned(), str::to_owned)),
         _ => None,
-    };
-    path.components().filter_map(named).collect()
+    })
 }
