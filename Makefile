@@ -20,6 +20,8 @@ BIN := $(TARGET)/release
 # The programs that tests/cargo builds, without optimisation.
 TEST_BIN := $(TARGET)/test/release
 WITH_NODEJS = PATH="$(TIDEGATE_NODEJS)/bin:$$PATH"
+# These targets build the node anyway, so their tests link its libraries (tests/cargo).
+test test-outside docs crash: export LIBRARIES := optimised
 CONSOLE_TEST = $(WITH_NODEJS) TIDEGATE=$(BIN)/tidegate FLIGHTS=$(abspath $(FLIGHTS)) SCREENSHOTS=$(abspath $(SCREENSHOTS)) web-console/test.sh
 
 help: ## List the commands
@@ -53,7 +55,7 @@ demo: setup ## Replay real flights through a node and check that they come out t
 	@exec $(BIN)/harness demo $(DATA)
 
 test: setup-test node ## Run the tests, and list those that were skipped (ARGS=a filter)
-	@LIBRARIES=optimised tests/run $(ARGS)
+	@tests/run $(ARGS)
 
 test-fast: setup ## Run the unit tests and the tidy rules (CRATE=cluster for the unit tests of one crate, ARGS=a filter)
 	@tests/run $(if $(CRATE),--crate $(CRATE),--unit) $(ARGS)

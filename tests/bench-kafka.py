@@ -55,7 +55,9 @@ class Tidegate:
     def __init__(self, stack, nodes):
         self.nodes = nodes
         folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        start(stack, [BINARIES / "tidegate", "dev", "--nodes", str(nodes), "--port", str(PORT), "--data-dir", folder])
+        # Both servers delete old segments at the same interval.
+        retention = "TIDEGATE_LOG_RETENTION_CHECK_INTERVAL_MS=5000"
+        start(stack, ["env", retention, BINARIES / "tidegate", "dev", "--nodes", str(nodes), "--port", str(PORT), "--data-dir", folder])
         self.run("cluster", "health", "--exit-when-healthy", "--timeout", "60s")
         self.pids = [path.read_text().strip() for path in folder.glob("*/pid")]
 

@@ -12,27 +12,28 @@ use crate::metadata::command::{Command, CommandRejection, CommandResult, Partiti
 use crate::metadata::image::{Node, NodeState};
 use crate::metadata::quorum::QuorumError;
 use crate::metadata::version;
+use crate::partition::HAND_OVER_MAX;
 
 /// The pause before a command is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 /// The interval at which a node looks for partitions that it cannot lead.
 const RESIGN_INTERVAL: Duration = Duration::from_millis(500);
-/// How long a node that stops waits for other nodes to take over its partitions.
-const HAND_OVER_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a node that stops waits for a controller to name other leaders of its partitions.
+const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Broker {
     /// Has other in-sync replicas take over the partitions that this node leads, and takes it out of the in-sync replicas. Call this
     /// before [`Broker::drain`]. Without a controller it gives up after some seconds.
     pub async fn hand_over(&self) {
         let Some(Node { node_id, broker_epoch, .. }) = self.own_node().filter(|_| self.metadata().image.nodes.len() > 1) else { return };
-        let handed_over = async {
-            if let Ok(version) = self.propose_patiently(Command::StopNode { node_id, broker_epoch }).await? {
-                self.partitions().wait_for_roles(version).await;
-            }
-            Ok::<_, Error>(())
+        let proposing = self.propose_patiently(Command::StopNode { node_id, broker_epoch });
+        let Ok(Ok(decision)) = timeout(STOP_TIMEOUT, proposing).await else {
+            return tracing::warn!("no controller has moved the leaders of this node; that happens when the node is fenced");
         };
-        if !matches!(timeout(HAND_OVER_TIMEOUT, handed_over).await, Ok(Ok(()))) {
-            tracing::warn!("no controller has moved the leaders of this node, or a follower is slow; they move when the node is fenced");
+
+        if let Ok(version) = decision {
+            // The second part is for the disk, which may still be busy at the end of a hand-over.
+            let _ = timeout(HAND_OVER_MAX + STOP_TIMEOUT, self.partitions().wait_for_roles(version)).await;
         }
     }
 

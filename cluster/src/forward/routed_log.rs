@@ -161,6 +161,7 @@ fn offsets_of(state: &LogState) -> PartitionOffsets {
         role_start: high_watermark,
         repairs,
         is_matched: false,
+        is_abandoned: false,
         followers: None,
     }
 }

@@ -45,6 +45,10 @@ impl DiskFaults {
         (!self.is_stalled && !self.has_failed).then(|| *self.stall_at.get_or_insert_with(limit))
     }
 
+    pub(super) fn is_stalled(&self) -> bool {
+        self.is_stalled
+    }
+
     /// Reports that the running job is stalled.
     pub(super) fn stalled(&mut self) {
         self.is_stalled = true;

@@ -8,7 +8,7 @@
 //! with `durability=replicated` its end. It does not move while fewer replicas than `min.insync.replicas` are in sync.
 
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{LeaderEpoch, Offset};
+use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
 use super::in_sync::{FollowerMarks, InSync, Proposal, Review};
@@ -31,6 +31,8 @@ pub(crate) struct PartitionOffsets {
     pub(crate) repairs: u32,
     /// Whether this follower has removed the records that the leader of its epoch does not have.
     pub(crate) is_matched: bool,
+    /// Whether this leader is replaced while its disk stalls. It cannot hand over, and it cannot take its next role yet.
+    pub(crate) is_abandoned: bool,
     /// `None` unless this node leads the partition and has followers.
     pub(crate) followers: Option<FollowerMarks>,
 }
@@ -45,6 +47,11 @@ impl PartitionOffsets {
     /// Whether this replica has the records that the leader of `epoch` has below `end`.
     pub(crate) fn has_records(&self, epoch: LeaderEpoch, end: Offset) -> bool {
         self.role.epoch() == Some(epoch) && (self.is_matched || self.is_serving()) && self.log_end >= end
+    }
+
+    /// Whether the followers of `epoch` copy from this replica.
+    pub(super) fn is_source(&self, epoch: LeaderEpoch) -> bool {
+        self.role == RoleChange::Leading { epoch } && !self.is_abandoned
     }
 
     /// Whether this node leads the partition and is ready.
@@ -74,6 +81,7 @@ impl HighWatermark {
             role_start,
             repairs: 0,
             is_matched: false,
+            is_abandoned: false,
             followers: None,
         };
         let mut high_watermark = Self { durability, offsets, followers: InSync::default() };
@@ -122,6 +130,11 @@ impl HighWatermark {
     /// The number of in-sync replicas and their minimum, if there are too few.
     pub(super) fn shortage(&self) -> Option<(usize, usize)> {
         self.followers.shortage()
+    }
+
+    /// The followers that the high watermark waits for.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.followers.awaited()
     }
 
     /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.

@@ -111,6 +111,11 @@ impl InSync {
         Some(FollowerMarks { slowest_end: self.followers.values().map(end).min()?, log_start })
     }
 
+    /// The followers that the high watermark waits for.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.followers.iter().filter(|(_, follower)| follower.is_in_sync || follower.is_joining).map(|(node, _)| *node)
+    }
+
     pub(super) fn has_any(&self) -> bool {
         !self.followers.is_empty()
     }

@@ -12,7 +12,7 @@ use std::collections::VecDeque;
 use tidegate_storage::PartitionLog;
 use tidegate_storage::producer_state::{PlannedState, SharedIdempotencyKeys};
 use tidegate_types::topic_config::Durability;
-use tidegate_types::{LeaderEpoch, Offset, Timestamp, TopicConfig};
+use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicConfig};
 use tokio::time::Instant;
 
 use super::high_watermark::{HighWatermark, PartitionOffsets};
@@ -76,6 +76,11 @@ impl Leader {
 
     pub(super) fn offsets(&self) -> PartitionOffsets {
         self.high_watermark.offsets()
+    }
+
+    /// The followers that an acknowledgement waits for.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.high_watermark.awaited()
     }
 
     pub(super) fn set_durability(&mut self, durability: Durability) {

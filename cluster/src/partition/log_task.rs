@@ -167,8 +167,11 @@ impl LogTask {
 
     fn start_next_job(&mut self) {
         // Also while the disk is busy, which may take long.
-        if let Some(error) = self.hand_over.refusal(&self.offsets.borrow()) {
+        if let Some(error) = self.hand_over.refusal(&self.leader.offsets()) {
             self.leader.refuse_queue(&error);
+            if self.faults.is_stalled() {
+                self.update_offsets();
+            }
         }
         match std::mem::replace(&mut self.log, LogState::Lost) {
             LogState::Idle(log) => self.log = self.next_job(log),
@@ -225,9 +228,10 @@ impl LogTask {
     }
 
     fn take_role(&mut self, now: Instant) {
-        let is_fenced = |node: Option<NodeId>| {
-            let node = node.unwrap_or(self.context.links.node().node_id);
-            self.context.metadata.borrow().image.nodes.get(&node).is_none_or(|node| node.state == NodeState::Fenced)
+        let is_node_fenced = |node| self.context.metadata.borrow().image.nodes.get(&node).is_none_or(|it| it.state == NodeState::Fenced);
+        let is_fenced = |leader: Option<NodeId>| match leader {
+            Some(leader) => is_node_fenced(leader),
+            None => is_node_fenced(self.context.links.node().node_id) || self.leader.awaited().any(is_node_fenced),
         };
         if let Some(assignment) = self.hand_over.take(&self.leader.offsets(), is_fenced, now) {
             self.leader.assign(&assignment);
@@ -298,7 +302,8 @@ impl LogTask {
 
     /// Publishes the offsets, then acknowledges the appends below the high watermark, so that a client can read what it has written.
     fn update_offsets(&mut self) {
-        let offsets = self.leader.offsets();
+        let mut offsets = self.leader.offsets();
+        offsets.is_abandoned = self.faults.is_stalled() && self.hand_over.refusal(&offsets).is_some();
         // Also if no offset has changed: the start of the log may have.
         let before = self.offsets.send_replace(offsets);
         if (before.role, before.is_ready()) != (offsets.role, offsets.is_ready()) {

@@ -24,8 +24,8 @@ impl Partition {
     /// or `None` if [`Partition::read_for_follower`] has to make it.
     pub(crate) async fn wait_for_follower(&self, follower: OnlineNode, epoch: LeaderEpoch, call: ReplicaCall) -> Option<ReplicaResponse> {
         // The follower may know of the epoch before this node has begun it.
-        let role = self.watch().wait_for(|now| now.role.epoch() >= Some(epoch)).await.map(|now| now.role);
-        if role.ok() != Some(RoleChange::Leading { epoch }) {
+        let is_source = self.watch().wait_for(|now| now.role.epoch() >= Some(epoch)).await.is_ok_and(|now| now.is_source(epoch));
+        if !is_source {
             return Some(ReplicaResponse::NotLeading);
         }
         match call {
@@ -56,7 +56,7 @@ impl Partition {
 
     async fn wait_for_news(&self, epoch: LeaderEpoch, ends: LogEnds, known: KnownOffsets) -> Option<ReplicaResponse> {
         let mut offsets = self.watch();
-        let is_urgent = |now: &PartitionOffsets| now.role != RoleChange::Leading { epoch } || now.log_end > ends.log_end;
+        let is_urgent = |now: &PartitionOffsets| !now.is_source(epoch) || now.log_end > ends.log_end;
         let has_news = |now: &PartitionOffsets| {
             // A follower that syncs after a change of the durability reports that with its next fetch.
             let will_sync = ends.synced_end < ends.log_end && self.config.borrow().durability == Durability::Fsync;
@@ -89,7 +89,7 @@ impl Partition {
         // Read after the batches: what a node reads that has become a follower meanwhile comes from another leader.
         let (now, log_start) = (self.marks(), self.reader.log_start());
         Ok(match found {
-            _ if now.role != (RoleChange::Leading { epoch }) => (ReplicaResponse::NotLeading, None),
+            _ if !now.is_source(epoch) => (ReplicaResponse::NotLeading, None),
             Some(batches) => (ReplicaResponse::Batches { log_start, high_watermark: now.high_watermark }, Some(batches)),
             None => (ReplicaResponse::Trimmed { log_start }, None),
         })

@@ -187,9 +187,12 @@ async fn a_leader_that_stands_still_resigns() {
     cluster.disks[A].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
     let stalled = cluster.submit(A, "stalled", ProduceOptions { acks: Acks::Leader, ..ProduceOptions::default() });
     assert_eq!(offset_of(stalled).await, Ok(1));
+    let start = std::time::Instant::now();
     let written = cluster.write(A, "m2").await;
+    let pause = start.elapsed();
     cluster.disks[A].set_plan(FaultPlan::default());
     assert_eq!((written, cluster.converged().await), (Ok(1), vec!["m1".to_owned(), "m2".to_owned()]));
+    assert!(pause < crate::partition::HAND_OVER_MAX, "the followers have waited for a hand-over: {pause:?}");
     assert!(cluster.brokers[A].health().is_healthy());
     cluster.stop().await;
 }

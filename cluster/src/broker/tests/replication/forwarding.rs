@@ -142,3 +142,43 @@ async fn written_appends_outlast_a_planned_change() {
     cluster.converged().await;
     cluster.stop().await;
 }
+
+/// An append that waits for a fenced follower is never acknowledged, so it does not delay the next leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_planned_change_does_not_wait_for_a_fenced_follower() {
+    let cluster = Cluster::start(3, &[]).await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+    cluster.shared.isolate(&[C]);
+    cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    let pending = cluster.write_to_leader(A, "m2", Acks::All).await;
+    cluster.until(B, "B has the record", |now| now.log_end.get() == 2).await;
+
+    let start = std::time::Instant::now();
+    cluster.shared.move_leadership(FIRST, B);
+    cluster.brokers[A].partitions().wait_for_version(cluster.brokers[A].metadata().version).await;
+    cluster.fence(C);
+    let result = pending.wait(LONG).await;
+    let pause = start.elapsed();
+
+    cluster.disks[C].set_plan(FaultPlan::default());
+    cluster.shared.isolate(&[]);
+    assert!(result.is_err() && pause < crate::partition::HAND_OVER_MAX, "{result:?} after {pause:?}");
+    cluster.stop().await;
+}
+
+/// A node that stops has ended its hand-over before it closes its logs, also if that takes the longest time.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stop_waits_for_the_hand_over() {
+    let cluster = Cluster::start(3, &[]).await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+    cluster.disks[C].set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    cluster.write_to_leader(A, "m2", Acks::All).await.detach();
+    cluster.until(B, "B has the record", |now| now.log_end.get() == 2).await;
+
+    cluster.brokers[A].hand_over().await;
+    let is_leading = cluster.partition(A, FIRST).marks().is_serving();
+
+    cluster.disks[C].set_plan(FaultPlan::default());
+    assert!(!is_leading);
+    cluster.stop().await;
+}
