@@ -41,6 +41,8 @@ pub(crate) struct FollowerMarks {
     pub(crate) slowest_end: Offset,
     /// The followers that may be elected have deleted the records before this offset.
     pub(crate) log_start: u64,
+    /// The version of the replicas that the leader knows.
+    pub(super) partition_epoch: u32,
 }
 
 #[derive(Debug, Clone, Copy, Default)]
@@ -108,7 +110,7 @@ impl InSync {
         let end = |follower: &Follower| follower.reported.map_or(role_start, |(ends, _)| counted(ends, durability));
         let electable = self.followers.values().filter(|follower| follower.is_in_sync || follower.is_joining);
         let log_start = electable.map(|follower| follower.log_start).min().unwrap_or(u64::MAX);
-        Some(FollowerMarks { slowest_end: self.followers.values().map(end).min()?, log_start })
+        Some(FollowerMarks { slowest_end: self.followers.values().map(end).min()?, log_start, partition_epoch: self.partition_epoch })
     }
 
     /// The followers that the high watermark waits for.

@@ -212,3 +212,26 @@ async fn a_stalled_follower_does_not_stay_leader() {
     assert_eq!((written, cluster.state().leader), (Ok(2), Some(id(A))));
     cluster.stop().await;
 }
+
+/// A new replica copies an idle log before the leader knows of the move. It joins the in-sync replicas without another append.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_replica_joins_a_leader_that_learns_of_it_late() {
+    let cluster = Cluster::start(3, &[]).await;
+    let reassign = async |replicas: &[usize]| {
+        let moves = vec![((cluster.topic.id, FIRST), replicas.iter().copied().map(id).collect())];
+        cluster.shared.decide(Command::Reassign { moves, throttle: None });
+        cluster.brokers[C].partitions().wait_for_version(cluster.brokers[C].metadata().version).await;
+    };
+    reassign(&[A, B]).await;
+    cluster.until_in_sync(A, &[A, B]).await;
+    assert_eq!(cluster.write(A, "m1").await, Ok(0));
+
+    cluster.shared.isolate(&[A]);
+    reassign(&[A, B, C]).await;
+    cluster.until(C, "C has the record", |now| now.high_watermark.get() == 1).await;
+    cluster.until_called(C, A, 2).await;
+
+    cluster.shared.isolate(&[]);
+    cluster.until_in_sync(A, &[A, B, C]).await;
+    cluster.stop().await;
+}
