@@ -242,9 +242,9 @@ async fn least_rights_in_a_cluster() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set_all("auth.required", "true");
     (1..=3).for_each(|node| nodes.start(node).unwrap());
-    let key_of = |node| std::fs::read_to_string(nodes.data(node).join("admin.token")).ok().filter(|key| key.ends_with('\n'));
-    let key = nodes.until("the first key", || (1..=3).find_map(key_of)).unwrap();
     (1..=3).for_each(|node| _ = nodes.until("readiness", || nodes.at.look(node, "/readyz")).unwrap());
+    // Each node that starts writes a key. Before it is ready, it deletes that key if the cluster has taken another one.
+    let key = (1..=3).find_map(|node| std::fs::read_to_string(nodes.data(node).join("admin.token")).ok()).unwrap();
     let url = nodes.at.client(1).to_string();
     let admin = client_with(&url, &key.trim().into());
     admin.create_topic("t", &NewTopic { partitions: Some(3), replication_factor: Some(3), ..NewTopic::default() }).await.unwrap();
