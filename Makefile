@@ -109,7 +109,7 @@ chaos: setup-python ## Send records over a bad network to a node that is killed 
 	@$(CARGO) build $(SAME) --bin tidegate --bin harness
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness chaos
 
-bench-kafka: setup ## Measure beside Kafka, which it fetches (ARGS="one-node three-nodes groups" ROUNDS=3)
+bench-kafka: setup ## Measure beside Kafka, which it fetches (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
 	@.ci/setup kafka
 	@$(CARGO) build $(SAME) --bin tidegate --bin bench
 	@exec tests/bench-kafka.py $(BIN) $(ARGS)

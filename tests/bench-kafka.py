@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """`make bench-kafka`: Tidegate and Kafka take the same loads in turn, each from its own client. Tidegate syncs, and Kafka does not.
 
-Usage: bench-kafka.py FOLDER_OF_BINARIES [one-node] [three-nodes] [groups]
+Usage: bench-kafka.py FOLDER_OF_BINARIES [one-node] [many-partitions] [three-nodes] [groups]
 KAFKA_HOME is a folder with Kafka's `libs`. ROUNDS=3 and SECONDS_EACH=4 change the rounds. The data is in TMPDIR.
 A server is measured only after two rounds in a row agree within 10 %.
 """
@@ -24,6 +24,8 @@ SECONDS = int(os.environ.get("SECONDS_EACH", 4))
 PORT = int(os.environ.get("PORT", 18280))
 TOLERANCE = 0.1
 MOST_WARM_UPS = 20
+# Two early rounds of a JVM can agree at half of its later rate.
+JVM_WARM_UP_SECONDS = 45
 
 
 class Load(NamedTuple):
@@ -159,6 +161,8 @@ def compare(nodes, loads):
         tidegate = Tidegate(stack, nodes)
         for load in loads:
             with kafka.client(load) as to_kafka, tidegate.client(load) as to_tidegate:
+                for _ in range(JVM_WARM_UP_SECONDS // SECONDS):
+                    to_kafka()
                 warm_up(kafka, to_kafka)
                 warm_up(tidegate, to_tidegate)
                 ours, theirs = zip(*[(measure(tidegate, to_tidegate), measure(kafka, to_kafka)) for _ in range(ROUNDS)])
@@ -177,7 +181,8 @@ LARGE_RECORDS = Load(partitions=1, record_bytes=1024, batch_records=96, connecti
 SMALL_RECORDS = Load(partitions=1, record_bytes=100, batch_records=900, connections=16)
 MANY_PARTITIONS = Load(partitions=1000, record_bytes=256, batch_records=10, connections=64)
 PARTS = {
-    "one-node": lambda: compare(1, [LARGE_RECORDS, SMALL_RECORDS, MANY_PARTITIONS]),
+    "one-node": lambda: compare(1, [LARGE_RECORDS, SMALL_RECORDS]),
+    "many-partitions": lambda: compare(1, [MANY_PARTITIONS]),
     "three-nodes": lambda: compare(3, [LARGE_RECORDS]),
     "groups": groups,
 }

@@ -1,15 +1,20 @@
+import static java.util.stream.Collectors.toMap;
+
 import java.io.BufferedReader;
 import java.io.InputStreamReader;
 import java.util.List;
 import java.util.Map;
 import java.util.Random;
+import java.util.concurrent.ExecutionException;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.stream.IntStream;
 
 import org.apache.kafka.clients.admin.Admin;
 import org.apache.kafka.clients.admin.NewTopic;
+import org.apache.kafka.clients.admin.OffsetSpec;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
@@ -29,7 +34,9 @@ public class KafkaLoad {
         try (var admin = Admin.create(Map.of("bootstrap.servers", broker))) {
             short replicas = Short.parseShort(arguments[3]);
             for (int tries = 0; tries < 600 && admin.describeCluster().nodes().get().size() < replicas; tries++) Thread.sleep(100);
-            admin.createTopics(List.of(new NewTopic(topic, Integer.parseInt(arguments[2]), replicas))).all().get();
+            int partitions = Integer.parseInt(arguments[2]);
+            admin.createTopics(List.of(new NewTopic(topic, partitions, replicas))).all().get();
+            awaitLeaders(admin, topic, partitions);
         }
 
         byte[] value = new byte[Integer.parseInt(arguments[4])];
@@ -55,6 +62,20 @@ public class KafkaLoad {
         producers.forEach(KafkaProducer::close);
         try (var admin = Admin.create(Map.of("bootstrap.servers", broker))) {
             admin.deleteTopics(List.of(topic)).all().get();
+        }
+    }
+
+    /** Returns when each partition answers. The brokers open the logs after the topic is created. */
+    static void awaitLeaders(Admin admin, String topic, int partitions) throws Exception {
+        var ends = IntStream.range(0, partitions).boxed().collect(toMap(it -> new TopicPartition(topic, it), it -> OffsetSpec.latest()));
+        for (int tries = 1; ; tries++) {
+            try {
+                admin.listOffsets(ends).all().get();
+                return;
+            } catch (ExecutionException error) {
+                if (tries == 20) throw error;
+                Thread.sleep(500);
+            }
         }
     }
 
