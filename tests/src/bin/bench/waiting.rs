@@ -35,7 +35,8 @@ pub(crate) async fn measure(duration: Duration) -> anyhow::Result<Vec<Other>> {
 async fn long_polls(duration: Duration) -> anyhow::Result<Vec<Other>> {
     const WAITING: u32 = 10_000;
     let data = tempfile::tempdir()?;
-    let node = Process::start_measured(data.path(), &[])?;
+    // Otherwise half of the limit of open files is kept for partitions.
+    let node = Process::start_measured(data.path(), &[("TIDEGATE_LIMIT_PARTITIONS", "1000")])?;
     create_topic(node.address(), "idle", 1)?;
     create_topic(node.address(), "live", 1)?;
     let late = wake_ups(node.address()).await?;
