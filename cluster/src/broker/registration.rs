@@ -31,9 +31,11 @@ impl Broker {
             return tracing::warn!("no controller has moved the leaders of this node; that happens when the node is fenced");
         };
 
-        if let Ok(version) = decision {
-            // The second part is for the disk, which may still be busy at the end of a hand-over.
-            let _ = timeout(HAND_OVER_MAX + STOP_TIMEOUT, self.partitions().wait_for_roles(version)).await;
+        let Ok(version) = decision else { return };
+
+        // The second part is for the disk, which may still be busy at the end of a hand-over.
+        if timeout(HAND_OVER_MAX + STOP_TIMEOUT, self.partitions().wait_for_roles(version)).await.is_err() {
+            tracing::warn!("the node stops before all its partitions are handed over; their waiting writes fail");
         }
     }
 

@@ -108,14 +108,18 @@ impl InSync {
     /// A follower that has reported nothing yet is taken to end at `role_start`.
     pub(super) fn marks(&self, durability: Durability, role_start: Offset) -> Option<FollowerMarks> {
         let end = |follower: &Follower| follower.reported.map_or(role_start, |(ends, _)| counted(ends, durability));
-        let electable = self.followers.values().filter(|follower| follower.is_in_sync || follower.is_joining);
-        let log_start = electable.map(|follower| follower.log_start).min().unwrap_or(u64::MAX);
+        let log_start = self.electable().map(|(_, follower)| follower.log_start).min().unwrap_or(u64::MAX);
         Some(FollowerMarks { slowest_end: self.followers.values().map(end).min()?, log_start, partition_epoch: self.partition_epoch })
     }
 
     /// The followers that the high watermark waits for.
     pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
-        self.followers.iter().filter(|(_, follower)| follower.is_in_sync || follower.is_joining).map(|(node, _)| *node)
+        self.electable().map(|(node, _)| *node)
+    }
+
+    /// The followers that the controller may elect.
+    fn electable(&self) -> impl Iterator<Item = (&NodeId, &Follower)> {
+        self.followers.iter().filter(|(_, follower)| follower.is_in_sync || follower.is_joining)
     }
 
     pub(super) fn has_any(&self) -> bool {
@@ -130,8 +134,8 @@ impl InSync {
 
     /// The offset below which the leader and all followers that may be elected have the records; `None` if too few are in sync.
     pub(super) fn replicated(&self, own: LogEnds, durability: Durability) -> Option<Offset> {
-        let electable = self.followers.values().filter(|follower| follower.is_in_sync || follower.is_joining);
-        self.shortage().is_none().then(|| electable.map(|follower| follower.end(durability)).fold(counted(own, durability), Offset::min))
+        let ends = self.electable().map(|(_, follower)| follower.end(durability));
+        self.shortage().is_none().then(|| ends.fold(counted(own, durability), Offset::min))
     }
 
     /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the leader's log. A

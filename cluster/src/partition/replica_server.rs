@@ -31,12 +31,12 @@ impl Partition {
         match call {
             ReplicaCall::EpochEnd { epoch: asked } => Some(self.epoch_end(epoch, asked).await.unwrap_or(ReplicaResponse::Failed)),
             ReplicaCall::Fetch { ends, known } => {
-                let replicas = partition_epoch(&self.marks());
+                let reported_in = partition_epoch(&self.marks());
                 let progress = ReplicaProgress::Follower { epoch, follower, ends, log_start: known.log_start };
                 if self.mailbox.send(Message::Replica(progress)).await.is_err() {
                     return Some(ReplicaResponse::NotLeading);
                 }
-                self.wait_for_news(epoch, ends, known, replicas).await
+                self.wait_for_news(epoch, ends, known, reported_in).await
             }
         }
     }
@@ -55,14 +55,14 @@ impl Partition {
         Ok(found.await??.unwrap_or(ReplicaResponse::NotLeading))
     }
 
-    /// `replicas` is the partition epoch from before the follower's report. The leader ignores the report of a node that it does not know
-    /// as a replica yet, so a later epoch ends the wait, and the follower reports again.
+    /// `reported_in` is the partition epoch from before the follower's report. The leader ignores the report of a node that it does not
+    /// know as a replica yet, so a later epoch ends the wait, and the follower reports again.
     async fn wait_for_news(
         &self,
         epoch: LeaderEpoch,
         ends: LogEnds,
         known: KnownOffsets,
-        replicas: Option<u32>,
+        reported_in: Option<u32>,
     ) -> Option<ReplicaResponse> {
         let mut offsets = self.watch();
         let is_urgent = |now: &PartitionOffsets| !now.is_source(epoch) || now.log_end > ends.log_end;
@@ -71,7 +71,7 @@ impl Partition {
             let will_sync = ends.synced_end < ends.log_end && self.config.borrow().durability == Durability::Fsync;
             will_sync || now.high_watermark.get() > known.high_watermark || self.reader.log_start().get() > known.log_start
         };
-        if offsets.wait_for(|now| is_urgent(now) || has_news(now) || partition_epoch(now) != replicas).await.is_err() {
+        if offsets.wait_for(|now| is_urgent(now) || has_news(now) || partition_epoch(now) != reported_in).await.is_err() {
             return Some(ReplicaResponse::NotLeading);
         }
         let _ = timeout(OFFSETS_DELAY, offsets.wait_for(is_urgent)).await;

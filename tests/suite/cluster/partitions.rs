@@ -49,7 +49,9 @@ fn leaders_move_and_return() {
     write(&nodes, 1, "t", &json!(1));
     nodes.signal(3, Signal::TERM).unwrap();
     assert!(nodes.ended(3).unwrap().success());
-    assert!(!nodes.log(3).contains("no controller has moved"), "{}", nodes.log(3));
+    for warning in ["no controller has moved", "before all its partitions are handed over"] {
+        assert!(!nodes.log(3).contains(warning), "{}", nodes.log(3));
+    }
     has(&nodes, 1, Some(2), &[2, 1]);
     let elect = json!({"kind": "preferred", "partitions": [{"topic": "t", "partition": 0}]});
     let elect = |nodes: &Nodes| must(nodes, 1, "POST", "/v1/leader-elections", &elect)["partitions"][0]["result"].clone();

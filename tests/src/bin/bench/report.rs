@@ -53,10 +53,11 @@ impl Report {
                 if matches!(row.goal, Goal::RangeRead { .. }) {
                     write!(cpu, ", {:.3} s a GB", cpu_per_gigabyte(&result.median))?;
                 }
+                let unsteady = if result.is_steady { "" } else { " (**unsteady**: no two rounds agreed)" };
                 let (rate, least, most) = (thousands(records_per_second), thousands(least), thousands(most));
                 writeln!(
                     text,
-                    "| {title} | {} | {rate} ({least} to {most}) | {megabytes_per_second:.0} | {} | {} | {cpu} | {ratio} | {goal} |",
+                    "| {title} | {}{unsteady} | {rate} ({least} to {most}) | {megabytes_per_second:.0} | {} | {} | {cpu} | {ratio} | {goal} |",
                     result.name,
                     time(p50_us),
                     time(p99_us),

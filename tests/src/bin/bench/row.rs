@@ -50,6 +50,8 @@ pub(crate) struct Outcome {
 #[derive(Debug, Serialize)]
 pub(crate) struct ContenderOutcome {
     pub(crate) name: &'static str,
+    /// Whether two rounds of the warm-up agreed.
+    pub(crate) is_steady: bool,
     /// The round with the median rate.
     pub(crate) median: Cell,
     pub(crate) rounds: Vec<Cell>,
@@ -58,9 +60,12 @@ pub(crate) struct ContenderOutcome {
 impl Row {
     /// Warms each contender up, then measures them in turns.
     pub(crate) async fn measure(self, rounds: usize, duration: Duration) -> anyhow::Result<Outcome> {
+        let mut steady = Vec::new();
         for contender in &self.contenders {
-            warm_up(async || Ok(contender.round(duration / 4).await?.records_per_second)).await.context(contender.name)?;
+            let round = async || Ok(contender.round(duration / 4).await?.records_per_second);
+            steady.push(warm_up(round).await.context(contender.name)?);
         }
+
         let mut cells = vec![Vec::with_capacity(rounds); self.contenders.len()];
         for _ in 0..rounds {
             for (contender, cells) in self.contenders.iter().zip(&mut cells) {
@@ -70,7 +75,8 @@ impl Row {
         let ratios = cells[0].iter().zip(&cells[1]).map(|(node, limit)| node.records_per_second / limit.records_per_second).collect();
         let ratio = median(ratios);
         let names = self.contenders.iter().map(|contender| contender.name);
-        let results: Vec<_> = names.zip(cells).map(|(name, rounds)| ContenderOutcome { name, median: middle(&rounds), rounds }).collect();
+        let outcome = |((name, is_steady), rounds): (_, Vec<Cell>)| ContenderOutcome { name, is_steady, median: middle(&rounds), rounds };
+        let results: Vec<_> = names.zip(steady).zip(cells).map(outcome).collect();
         let is_met = self.goal.is_met(&results[0].median, &results[1].median, ratio);
         Ok(Outcome { id: self.id, title: self.title, goal: self.goal, is_met, ratio, results })
     }

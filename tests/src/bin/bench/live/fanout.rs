@@ -158,7 +158,8 @@ pub(crate) async fn compare(rate: Option<u32>) -> anyhow::Result<()> {
     for subscribers in [1, 100, 1_000] {
         // Each round starts a new server, so this only shows that the peer's rate is steady.
         if kinds.contains(&Kind::Nats) {
-            warm_up(async || measure(Kind::Nats, subscribers, rate).await.map(|[deliveries, ..]| deliveries)).await?;
+            let round = async || measure(Kind::Nats, subscribers, rate).await.map(|[deliveries, ..]| deliveries);
+            anyhow::ensure!(warm_up(round).await?, "no two rounds of NATS agree");
         }
 
         let mut results = vec![Vec::new(); kinds.len()];
