@@ -129,7 +129,7 @@ bench-journal: node ## Measure small synced appends over 1 to 1,000 partitions; 
 bench-journal-nodes: node ## Measure the journal in a cluster and at a start (ARGS="replicas start")
 	@exec tests/bench-journal-nodes.sh $(BIN)/tidegate $(ARGS)
 
-faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut KEEP=1)
+faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
 	@$(CARGO) build $(SAME) --bin tidegate --bin harness
 	@exec $(BIN)/harness faults $(ARGS)
 

@@ -96,7 +96,10 @@ pub struct ClusterDescription {
     /// Up to 100 topics whose replication factor is below the cluster's default.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub topics_below_default_replication: Vec<String>,
-    /// Faults of partitions and disks.
+    /// Up to 100 partitions whose replicas are in fewer racks than they could be.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub partitions_lacking_racks: Vec<GroupTopicPartition>,
+    /// Faults of partitions and nodes.
     #[serde(default)]
     pub health: Health,
 }
@@ -112,11 +115,23 @@ pub struct Health {
     pub fault_count: u64,
 }
 
+/// A partition of a topic.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct GroupTopicPartition {
+    /// The topic.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+}
+
 /// One fault.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     /// The kind of fault in kebab-case.
     pub code: String,
+    /// The node that has the fault; `None` if the metadata shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node_id: Option<u64>,
     /// The affected topic; `None` if the whole node is affected.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,

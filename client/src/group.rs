@@ -6,6 +6,7 @@ use serde_json::json;
 
 use crate::call::Call;
 use crate::client::Client;
+use crate::description::GroupTopicPartition;
 use crate::error::Error;
 
 /// A group in a list.
@@ -54,15 +55,6 @@ pub struct GroupMember {
     /// Whether the member has left, and its partitions are kept for it.
     #[serde(default)]
     pub held: bool,
-}
-
-/// A partition of a topic.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct GroupTopicPartition {
-    /// The topic.
-    pub topic: String,
-    /// The partition.
-    pub partition: u32,
 }
 
 /// How far a group is in a partition.

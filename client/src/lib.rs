@@ -98,12 +98,13 @@ pub use client::{Client, ClientBuilder, Endpoint};
 pub use cluster::Liveness;
 pub use consumer::{ConsumedBatch, Consumer, ConsumerBuilder, ConsumerConfig, ConsumerError, ConsumerMetrics, Until};
 pub use description::{
-    ClusterDescription, ConfigEntry, Fault, Health, NodeDescription, PartitionDescription, TopicDescription, TopicSummary,
+    ClusterDescription, ConfigEntry, Fault, GroupTopicPartition, Health, NodeDescription, PartitionDescription, TopicDescription,
+    TopicSummary,
 };
 pub use error::{Error, Problem};
 pub use fetch::{Fetch, FetchedBatches, FetchedRecords, OffsetQuery, OffsetReset, Offsets, StartPosition, StoredValue};
 pub use follower::{Followed, Follower};
-pub use group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, GroupTopicPartition};
+pub use group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
 pub use group_consumer::{GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener};
 pub use headers::RequestHeaders;
 pub use identity::{BoundProducer, ProducerIdentity};

@@ -253,6 +253,7 @@ fn reaction(error: &Error, had_leader: bool) -> Reaction {
         // A client behind a proxy may not trust the authority of the nodes.
         Error::Connect { .. } | Error::Certificate { .. } if had_leader => Reaction::Redirect,
         Error::Problem(problem) if problem.status == Some(421) || problem.known_code() == Some(ErrorCode::NotLeader) => Reaction::Redirect,
+        Error::Problem(problem) if had_leader && problem.known_code() == Some(ErrorCode::NodeUnconfirmed) => Reaction::Redirect,
         // An overloaded leader still leads.
         Error::Problem(problem) if problem.known_code() == Some(ErrorCode::Overloaded) => Reaction::Fail,
         Error::Problem(problem) if had_leader && matches!(problem.status, Some(502..=504)) => Reaction::FailAndRefresh,

@@ -161,6 +161,8 @@ pub(crate) struct Append {
     pub(crate) bytes: usize,
     /// Whether the append has waited long enough for earlier records of its producer.
     pub(crate) was_held: bool,
+    /// The number of the topic's partitions that the gateway has known, if the way of a retry depends on it.
+    pub(crate) known_partitions: Option<u32>,
     pub(crate) reply: AppendReply,
     pub(crate) redirect: Option<Box<dyn Redirect>>,
 }
@@ -172,7 +174,15 @@ pub(crate) trait Redirect: std::fmt::Debug + Send {
 
 impl Append {
     pub(crate) fn new(payload: Payload, bytes: usize, reply: AppendReply) -> Self {
-        Self { stamps: payload.stamps().collect(), payload: Some(payload), bytes, was_held: false, reply, redirect: None }
+        Self {
+            stamps: payload.stamps().collect(),
+            payload: Some(payload),
+            bytes,
+            was_held: false,
+            known_partitions: None,
+            reply,
+            redirect: None,
+        }
     }
 
     /// Passes the append on to the next leader if it may be, or else answers it with `error`.
@@ -184,7 +194,7 @@ impl Append {
     }
 
     pub(crate) fn lookup(stamps: BatchStamps, reply: AppendReply) -> Self {
-        Self { stamps, payload: None, bytes: 0, was_held: false, reply, redirect: None }
+        Self { stamps, payload: None, bytes: 0, was_held: false, known_partitions: None, reply, redirect: None }
     }
 }
 

@@ -2,6 +2,7 @@
 
 mod changes;
 mod cluster_config;
+mod health;
 mod registration;
 
 use std::num::NonZeroUsize;
@@ -20,7 +21,6 @@ use crate::Admission;
 use crate::config::BrokerConfig;
 use crate::controller::Controller;
 use crate::error::Error;
-use crate::faults::Health;
 use crate::forward::{AppendQueues, Leaders, Logs, PartitionRef, reply};
 use crate::groups::{GroupCall, GroupReply, Groups};
 use crate::idempotence::ProducerIds;
@@ -39,6 +39,7 @@ use crate::security::audit::AuditQueue;
 use crate::security::caller::Context;
 use crate::security::password::PasswordChecks;
 use crate::security::quota::Meters;
+use crate::standing::Standing;
 use crate::subscription::{FetchContext, KeyIndexes};
 
 /// The parts of a broker. Nothing else may write to the store while the broker runs.
@@ -119,18 +120,20 @@ impl Broker {
             release: env!("CARGO_PKG_VERSION").to_owned(),
         };
         let partitions = PartitionRegistry::new(config.clone(), store, Arc::clone(&clock), metadata.clone(), peers)?;
-        let fetch_context = FetchContext {
-            in_flight: Admission::new("bytes of requests under way on the node", config.limits.in_flight_bytes),
-            draining: CancellationToken::new(),
+        let in_flight = Admission::new("bytes of requests under way on the node", config.limits.in_flight_bytes);
+        let draining = CancellationToken::new();
+        let leaders = Leaders::new(Arc::clone(&partitions), metadata.clone(), in_flight.clone(), draining.clone());
+        let fetch_context = Arc::new(FetchContext {
+            in_flight,
+            leaders: Arc::clone(&leaders),
+            standing: controller.as_ref().map_or_else(|| Arc::new(Standing::new()), |controller| Arc::clone(controller.standing())),
+            draining,
             clock: Arc::clone(&clock),
             metadata: metadata.clone(),
-        };
-        let fetch_context = Arc::new(fetch_context);
-        let leaders =
-            Leaders::new(Arc::clone(&partitions), metadata.clone(), fetch_context.in_flight.clone(), fetch_context.draining.clone());
+        });
         let inner = Inner {
             logs: Logs::new(Arc::clone(&leaders)),
-            appends: AppendQueues::new(Arc::clone(&leaders), config.limits.in_flight_bytes),
+            appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,
             groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
             key_indexes: KeyIndexes::new(),
@@ -233,19 +236,23 @@ impl Broker {
         self.inner.metadata.borrow().image.topic(name).cloned().ok_or_else(|| Error::TopicNotFound(name.to_owned()))
     }
 
-    /// The faults of this node.
-    pub fn health(&self) -> Health {
-        self.inner.partitions.health(None)
+    /// Whether this node may answer clients.
+    pub(crate) fn standing(&self) -> &Standing {
+        &self.inner.fetch_context.standing
     }
 
-    /// The faults that concern a topic. A full disk concerns all topics.
-    pub fn topic_health(&self, topic: &Topic) -> Health {
-        self.inner.partitions.health(Some(topic.id))
+    /// Waits briefly until all online nodes have the metadata of `version`. A client can then use a change through any node.
+    pub(crate) async fn spread(&self, version: u64) {
+        self.partitions().wait_for_version(version).await;
+        if let Some(controller) = self.controller() {
+            controller.spread(version).await;
+        }
     }
 
     /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
     pub fn show_health(&self) {
         self.inner.partitions.set_health_metrics();
+        metrics::gauge!("tidegate_node_confirmed").set(u8::from(!self.standing().is_lost()));
     }
 
     /// The partitions of this node.

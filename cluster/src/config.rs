@@ -49,6 +49,10 @@ pub struct BrokerConfig {
     pub idempotency_memory: usize,
     /// Bytes that compaction may read and write in a second, together (`log.cleaner.io.max.bytes.per.second`).
     pub compaction_bytes_per_second: u64,
+    /// Bytes that the scan for damage reads in a second; 0 means no scan (`log.scan.bytes.per.second`).
+    pub scan_bytes_per_second: u64,
+    /// The pause before each scan of all logs (`log.scan.backoff.ms`).
+    pub scan_pause: Duration,
 }
 
 /// How often recovery points are written down where nothing else is said.

@@ -126,9 +126,11 @@ pub enum Error {
         /// Which bound was met.
         what: &'static str,
     },
-    /// The node has no open files left for that many partitions, besides those for connections; nothing was created.
-    #[error("the node has {have} partitions and takes {most}, so that files stay free for connections")]
+    /// A node has no open files left for that many partitions, besides those for connections; nothing was created.
+    #[error("node {node} has {have} partitions and takes {most}, so that files stay free for connections")]
     TooManyPartitions {
+        /// That node.
+        node: NodeId,
         /// How many it has, those included that are being made.
         have: usize,
         /// How many it takes ([`tidegate_types::Limits::partitions`]).
@@ -166,6 +168,13 @@ pub enum Error {
     /// The state of the cluster does not allow a change; the text says why.
     #[error("{0}")]
     ClusterChangeRefused(String),
+    /// The node has lost its standing, so its answers might be out of date; nothing was written.
+    #[error("the voters of the cluster do not confirm this node, so it serves no requests")]
+    Unconfirmed,
+    /// The partition was chosen for a request with an `Idempotency-Key` before partitions were added. It has written nothing, because a
+    /// retry may have gone to another partition.
+    #[error("partitions were added to the topic while the request was on its way")]
+    PartitionsAdded,
     /// The node is stopping; nothing was written.
     #[error("the node is stopping")]
     Draining,
@@ -219,6 +228,15 @@ impl From<CredentialFault> for Error {
 }
 
 impl Error {
+    /// Whether a log has lost bytes for good, on this node or on the one that has answered.
+    pub(crate) fn is_damage(&self) -> bool {
+        match self {
+            Self::Storage(error) => error.is_damage() || error.is_missing(),
+            Self::OnLeader { code, .. } => matches!(code, ErrorCode::CorruptLog | ErrorCode::StorageFailed),
+            _ => false,
+        }
+    }
+
     /// The code that a client sees.
     pub fn code(&self) -> ErrorCode {
         match self {
@@ -239,12 +257,13 @@ impl Error {
             Self::Overloaded { .. } => ErrorCode::Overloaded,
             Self::TooManyPartitions { .. } => ErrorCode::TooManyOpenFiles,
             Self::NotLeader { .. } => ErrorCode::NotLeader,
-            Self::LeaderUnavailable | Self::NoController => ErrorCode::LeaderUnavailable,
+            Self::LeaderUnavailable | Self::NoController | Self::PartitionsAdded => ErrorCode::LeaderUnavailable,
             Self::NotEnoughReplicas { .. } => ErrorCode::NotEnoughReplicas,
             Self::NodeNotFound(_) => ErrorCode::NodeNotFound,
             Self::ReassignmentNotFound => ErrorCode::ReassignmentNotFound,
             Self::ReassignmentInProgress(_) => ErrorCode::ReassignmentInProgress,
             Self::ClusterChangeRefused(_) => ErrorCode::ClusterChangeRefused,
+            Self::Unconfirmed => ErrorCode::NodeUnconfirmed,
             Self::Draining => ErrorCode::Draining,
             Self::WriteTimeout | Self::WriteOutcomeUnknown => ErrorCode::WriteTimeout,
             Self::Storage(error) => error.code(),

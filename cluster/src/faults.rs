@@ -1,10 +1,10 @@
-//! The faults of a node: of its partitions, and of its disk.
+//! The faults of a node, and those of partitions that the metadata shows.
 //!
 //! ```text
-//!   opening a log ──┐                              ┌──> GET /v1/cluster, /v1/topics/{topic}, /readyz?verbose
+//!   opening a log ──┐                              ┌──> the node's heartbeats, and from there the health on all nodes
 //!   partition tasks ┼─ raise, clear ──> Faults ────┤
 //!   compaction ─────┘                     ^        └──> metrics, set once a second
-//!   free disk space ──────────────────────┘
+//!   disk, links, metadata ────────────────┘
 //! ```
 //!
 //! A fault is reported before the failed call is answered, so that a client that gets an error can read its cause here.
@@ -12,47 +12,94 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicId, TopicPartition};
+use serde::{Deserialize, Serialize};
+use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPartition};
 
-use crate::metadata::image::MetadataImage;
+use crate::metadata::evidence::Verdict;
+use crate::metadata::image::{MetadataImage, PartitionState};
 
 /// A kind of fault, the worst first.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum FaultKind {
+    /// The voters do not confirm the node: it serves no requests.
+    NodeUnconfirmed,
+    /// Two nodes have different metadata.
+    MetadataDiffers,
+    /// No controller answers the node: no leaders are elected, and the faults of other nodes are unknown.
+    NoController,
+    /// Another node does not answer, and is not fenced yet: its partitions wait for it.
+    NodeSilent,
     /// The partition's log could not be opened: it can be neither read nor written.
     PartitionOffline,
     /// No replica that can be elected is online: the partition can be neither read nor written.
     NoLeader,
     /// A write or a sync has failed: the partition can be read, but accepts no records.
     PartitionReadOnly,
+    /// Fewer replicas are in sync than an acknowledgement needs.
+    NotEnoughReplicas,
+    /// A follower has acknowledged records that its leader lacks. It keeps them, and copies nothing.
+    ReplicaDiverged,
+    /// A replica has lost bytes. It is copied anew as soon as another replica is in sync.
+    ReplicaDamaged,
+    /// The node cannot call another node that reaches the controller.
+    LinkCut,
     /// A write to a replicated partition does not finish.
     DiskStalled,
     /// The disk has no space for records: no partition accepts any.
     DiskFull,
     /// The partition cannot be compacted. It can still be read and written.
     CompactionFailed,
+    /// A fault that a newer program has reported.
+    #[serde(other)]
+    Unknown,
 }
 
 impl FaultKind {
     /// The name in the API. It never changes.
     pub const fn as_str(self) -> &'static str {
         match self {
+            Self::NodeUnconfirmed => "node-unconfirmed",
+            Self::MetadataDiffers => "metadata-differs",
+            Self::NoController => "no-controller",
+            Self::NodeSilent => "node-silent",
             Self::PartitionOffline => "partition-offline",
             Self::NoLeader => "no-leader",
             Self::PartitionReadOnly => "partition-read-only",
+            Self::NotEnoughReplicas => "not-enough-replicas",
+            Self::ReplicaDiverged => "replica-diverged",
+            Self::ReplicaDamaged => "replica-damaged",
+            Self::LinkCut => "link-cut",
             Self::DiskStalled => "disk-stalled",
             Self::DiskFull => "disk-full",
             Self::CompactionFailed => "compaction-failed",
+            Self::Unknown => "unknown",
         }
     }
 
     /// What an operator can do about the fault.
     pub const fn advice(self) -> &'static str {
         match self {
+            Self::NodeUnconfirmed => "use another node; check the network of this one, and that a majority of the voters runs",
+            Self::MetadataDiffers => {
+                "copy all data directories first, because the node that differs may be the only one with the latest changes; see the guide on clusters"
+            }
+            Self::NoController => "check that a majority of the voters runs, and their disks and network",
+            Self::NodeSilent => "check that node and its network; the controller fences it, and other replicas take over",
             Self::PartitionOffline => {
                 "repair the file that the detail names (for a damaged log, run `tidegate log repair` on the stopped node); a running node retries every 30 seconds"
             }
-            Self::NoLeader => "start a node with all records; if none can return, an unclean election goes on without the missing records",
+            Self::NoLeader => {
+                "start the nodes that the detail names; if they cannot return, `tidegate partition elect TOPIC PARTITION --unclean` goes on without the missing records"
+            }
+            Self::NotEnoughReplicas => {
+                "start the nodes that are down; records with acks=all are taken again when their replicas are in sync"
+            }
+            Self::ReplicaDiverged => {
+                "copy the partition's directory on that node if you need its records; `tidegate partition elect TOPIC PARTITION --unclean` removes them"
+            }
+            Self::ReplicaDamaged => "check the disk and the kernel's log; the node copies the replica anew when another one is in sync",
+            Self::LinkCut => "check the network between the two nodes; the controller fences one of them until they reach each other",
             Self::PartitionReadOnly => {
                 "check the disk and the kernel's log; the node copies the partition's last segment, and then accepts records again"
             }
@@ -61,15 +108,18 @@ impl FaultKind {
                 "free space on the disk: lower retention, trim or delete topics, or grow the disk; records are taken again by themselves"
             }
             Self::CompactionFailed => "check the files with `tidegate log verify`, then restart the node",
+            Self::Unknown => "ask that node for the health, because it runs a newer release",
         }
     }
 }
 
 /// One fault.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fault {
     /// The kind of fault.
     pub kind: FaultKind,
+    /// The node that has the fault; `None` if the metadata shows it.
+    pub node: Option<NodeId>,
     /// The affected partition; `None` if the whole node is affected.
     pub partition: Option<TopicPartition>,
     /// When the fault was found.
@@ -78,7 +128,7 @@ pub struct Fault {
     pub detail: String,
 }
 
-/// The faults of a node, or of one topic.
+/// The faults of the cluster, or of one topic.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Health {
     /// The faults, the worst first, at most [`FAULTS_SHOWN`].
@@ -88,6 +138,14 @@ pub struct Health {
 }
 
 impl Health {
+    /// Lists the worst of `faults`. `unlisted` is the number of further ones.
+    pub(crate) fn of(mut faults: Vec<Fault>, unlisted: usize) -> Self {
+        faults.sort_by(|a, b| (a.kind, &a.partition, a.node).cmp(&(b.kind, &b.partition, b.node)));
+        let fault_count = faults.len().saturating_add(unlisted);
+        faults.truncate(FAULTS_SHOWN);
+        Self { faults, fault_count }
+    }
+
     /// Whether there are no faults.
     pub fn is_healthy(&self) -> bool {
         self.fault_count == 0
@@ -129,8 +187,8 @@ struct Entry {
 #[derive(Debug, Default)]
 struct State {
     partitions: BTreeMap<(FaultKind, TopicId, PartitionIndex), Entry>,
-    /// When the disk was first found full, and the cause.
-    disk_full: Option<(Timestamp, String)>,
+    /// The faults of the whole node, each with its start and its cause.
+    node: BTreeMap<FaultKind, (Timestamp, String)>,
 }
 
 /// All faults of this node.
@@ -172,23 +230,38 @@ impl Faults {
         self.lock().partitions.contains_key(&(kind, topic, partition))
     }
 
-    /// Sets why the disk has no space for records; `None` if it has space.
-    pub(crate) fn set_disk_full(&self, cause: Option<String>) {
-        let full = &mut self.lock().disk_full;
-        *full = cause.map(|cause| (full.as_ref().map_or_else(|| self.clock.wall(), |(since, _)| *since), cause));
+    /// The partitions that have a fault of this kind.
+    pub(crate) fn partitions_with(&self, kind: FaultKind) -> Vec<(TopicId, PartitionIndex)> {
+        self.lock().partitions.keys().filter(|(of, ..)| *of == kind).map(|(_, topic, partition)| (*topic, *partition)).collect()
     }
 
-    /// Sets the partitions without a leader to those of `image`.
-    pub(crate) fn set_leaderless(&self, image: &MetadataImage) {
-        let leaderless = Vec::from_iter(image.partitions().filter(|(.., state)| state.leader.is_none()));
-        self.retain(FaultKind::NoLeader, &leaderless.iter().map(|(topic, index, _)| (topic.id, *index)).collect());
-        let (since, mut state) = (self.clock.wall(), self.lock());
-        for (topic, index, of) in leaderless {
-            let nodes = Vec::from_iter(of.eligible.iter().map(ToString::to_string)).join(", ");
-            let detail =
-                if nodes.is_empty() { "no replica has all records".to_owned() } else { format!("nodes with all records: {nodes}") };
-            let new = || Entry { partition: TopicPartition { topic: topic.name.clone(), partition: index }, since, detail: String::new() };
-            state.partitions.entry((FaultKind::NoLeader, topic.id, index)).or_insert_with(new).detail = detail;
+    /// Sets the cause of a fault of the whole node; `None` if the node does not have it.
+    pub(crate) fn set(&self, kind: FaultKind, cause: Option<String>) {
+        let faults = &mut self.lock().node;
+        let since = faults.remove(&kind).map(|(since, _)| since);
+        faults.extend(cause.map(|cause| (kind, (since.unwrap_or_else(|| self.clock.wall()), cause))));
+    }
+
+    /// Sets the faults that the metadata shows to those of `image`.
+    pub(crate) fn set_shown_by(&self, image: &MetadataImage) {
+        let now = self.clock.wall();
+        let mut state = self.lock();
+        let before: BTreeMap<_, _> = state.partitions.extract_if(.., |(kind, ..), _| is_shown_by_metadata(*kind)).collect();
+
+        for (topic, index, of) in image.partitions() {
+            let needed = of.in_sync_min(&topic.config);
+            let (kind, detail) = match (of.leader, of.in_sync.len()) {
+                (None, _) => (FaultKind::NoLeader, why_no_leader(image, of)),
+                (_, in_sync) if in_sync < needed => {
+                    (FaultKind::NotEnoughReplicas, format!("replicas in sync: {in_sync}, needed: {needed}"))
+                }
+                _ => continue,
+            };
+            let key = (kind, topic.id, index);
+            let since = before.get(&key).map_or(now, |entry| entry.since);
+            state
+                .partitions
+                .insert(key, Entry { partition: TopicPartition { topic: topic.name.clone(), partition: index }, since, detail });
         }
     }
 
@@ -203,30 +276,26 @@ impl Faults {
         }
     }
 
-    /// The faults of the topics in `image` and of the disk. With `only`, the faults of the other topics are left out.
-    pub(crate) fn health(&self, image: &MetadataImage, only: Option<TopicId>) -> Health {
+    /// The faults of the topics in `image`, and of this node, whose id is `me`.
+    pub(crate) fn list(&self, image: &MetadataImage, me: NodeId) -> Vec<Fault> {
         let state = self.lock();
         // Compaction may report a fault of a topic that was deleted meanwhile.
         let exists = |id: TopicId, entry: &Entry| image.topic(entry.partition.topic.as_str()).is_some_and(|topic| topic.id == id);
-        let concerned = state.partitions.iter().filter(|((_, id, _), entry)| only.is_none_or(|only| only == *id) && exists(*id, entry));
-        let of_partition = |((kind, ..), entry): (&(FaultKind, TopicId, PartitionIndex), &Entry)| Fault {
+        let of_partitions = state.partitions.iter().filter(|((_, id, _), entry)| exists(*id, entry)).map(|((kind, ..), entry)| Fault {
             kind: *kind,
+            node: Some(me).filter(|_| !is_shown_by_metadata(*kind)),
             partition: Some(entry.partition.clone()),
             since: entry.since,
             detail: entry.detail.clone(),
-        };
-        let of_disk = state.disk_full.iter().map(|(since, cause)| Fault {
-            kind: FaultKind::DiskFull,
+        });
+        let of_node = state.node.iter().map(|(kind, (since, cause))| Fault {
+            kind: *kind,
+            node: Some(me),
             partition: None,
             since: *since,
             detail: cause.clone(),
         });
-        let mut faults: Vec<_> = concerned.map(of_partition).chain(of_disk).collect();
-        drop(state);
-        faults.sort_by(|a, b| a.kind.cmp(&b.kind).then_with(|| a.partition.cmp(&b.partition)));
-        let fault_count = faults.len();
-        faults.truncate(FAULTS_SHOWN);
-        Health { faults, fault_count }
+        of_partitions.chain(of_node).collect()
     }
 
     /// The numbers of partitions in `image` that are online, read-only and offline, in this order.
@@ -241,6 +310,30 @@ impl Faults {
         let online = all.saturating_sub(offline + read_only);
         [(Availability::Online, online), (Availability::ReadOnly, read_only), (Availability::Offline, offline)]
     }
+}
+
+fn is_shown_by_metadata(kind: FaultKind) -> bool {
+    matches!(kind, FaultKind::NoLeader | FaultKind::NotEnoughReplicas)
+}
+
+fn why_no_leader(image: &MetadataImage, partition: &PartitionState) -> String {
+    // A replica that has stayed up needs no witness.
+    let mut awaited = partition.eligible.clone();
+    awaited.retain(|node| !partition.evidence.doubts.contains_key(node));
+    if awaited.is_empty() && image.has_evidence() {
+        awaited = match partition.evidence.verdict(&partition.replicas, &partition.eligible) {
+            Verdict::Awaits(nodes) => nodes,
+            Verdict::Complete(node) | Verdict::Best(node) => vec![node],
+            Verdict::Gone => Vec::new(),
+        };
+    }
+    if awaited.is_empty() { "no replica has all records".to_owned() } else { format!("it waits for {}", name_nodes(&awaited)) }
+}
+
+/// "node 2", or "nodes 2, 3".
+pub(crate) fn name_nodes<'n>(nodes: impl IntoIterator<Item = &'n NodeId>) -> String {
+    let ids: Vec<_> = nodes.into_iter().map(NodeId::to_string).collect();
+    format!("{} {}", if ids.len() == 1 { "node" } else { "nodes" }, ids.join(", "))
 }
 
 /// Reports the faults of one partition.
@@ -268,57 +361,18 @@ impl Reporter {
     pub(crate) fn clear(&self, kind: FaultKind) {
         self.faults.lock().partitions.remove(&(kind, self.topic, self.partition.partition));
     }
+
+    /// Removes all faults from the partition.
+    pub(crate) fn clear_all(&self) {
+        let partitions = &mut self.faults.lock().partitions;
+        partitions.retain(|(_, topic, partition), _| (*topic, *partition) != (self.topic, self.partition.partition));
+    }
+
+    /// Whether the disk of the node has no space for records.
+    pub(crate) fn is_disk_full(&self) -> bool {
+        self.faults.lock().node.contains_key(&FaultKind::DiskFull)
+    }
 }
 
 #[cfg(test)]
-mod tests {
-    use std::time::Duration;
-
-    use tidegate_types::time::ManualClock;
-    use tidegate_types::{TopicConfig, TopicName};
-    use uuid::Uuid;
-
-    use super::*;
-    use crate::metadata::image::Topic;
-
-    fn topic(name: &str, id: u128) -> Arc<Topic> {
-        Arc::new(Topic {
-            id: TopicId::new(Uuid::from_u128(id)),
-            name: TopicName::new(name).unwrap(),
-            partitions: Vec::new(),
-            replication_factor: 1,
-            overrides: BTreeMap::new(),
-            config: TopicConfig::default(),
-            created_at: Timestamp::from_millis(0),
-        })
-    }
-
-    /// The worst fault comes first, with the time when it was found. Faults beyond the limit are counted. A deleted topic has no faults.
-    #[test]
-    fn the_worst_comes_first_and_the_rest_is_counted() {
-        let clock = Arc::new(ManualClock::at(Timestamp::from_millis(5)));
-        let faults = Faults::new(Arc::clone(&clock) as Arc<dyn Clock>);
-        let (a, gone) = (topic("a", 1), topic("gone", 2));
-        let image = MetadataImage { topics: BTreeMap::from([(a.name.clone(), Arc::clone(&a))]), ..MetadataImage::default() };
-        let reporter =
-            |topic: &Topic, n| faults.reporter(topic.id, TopicPartition { topic: topic.name.clone(), partition: PartitionIndex::new(n) });
-        for n in 0..150 {
-            reporter(&a, n).raise(FaultKind::PartitionReadOnly, "sync failed".to_owned());
-        }
-        reporter(&gone, 0).raise(FaultKind::PartitionOffline, "gone".to_owned());
-        clock.advance(Duration::from_millis(1));
-        faults.set_disk_full(Some("full".to_owned()));
-        reporter(&a, 149).raise(FaultKind::PartitionOffline, "no such file".to_owned());
-        reporter(&a, 0).raise(FaultKind::PartitionReadOnly, "sync failed again".to_owned());
-        let health = faults.health(&image, None);
-        assert_eq!((health.fault_count, health.faults.len(), health.is_healthy()), (152, FAULTS_SHOWN, false));
-        let summary = |fault: &Fault| (fault.kind.as_str(), fault.since.millis(), fault.detail.clone());
-        assert_eq!(summary(&health.faults[0]), ("partition-offline", 6, "no such file".to_owned()));
-        assert_eq!(summary(&health.faults[1]), ("partition-read-only", 5, "sync failed again".to_owned()));
-        assert_eq!(faults.availability(a.id, PartitionIndex::new(149)), Availability::Offline);
-        faults.forget(a.id);
-        assert_eq!(faults.health(&image, Some(a.id)).faults[0].kind, FaultKind::DiskFull);
-        faults.set_disk_full(None);
-        assert!(faults.health(&image, None).is_healthy());
-    }
-}
+mod tests;

@@ -43,7 +43,9 @@ pub mod peer;
 pub mod peer_service;
 pub mod principal;
 pub mod rates;
+mod reports;
 pub mod security;
+mod standing;
 pub mod subscription;
 
 pub use admission::{Admission, Permit};
@@ -58,10 +60,10 @@ pub use error::Error;
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{
     ClusterDescription, EnsureOutcome, FetchRequest, Gap, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupStart, GroupStats,
-    MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite, PartitionDescription,
-    PartitionLag, PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse, RecordError,
-    RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription,
-    TopicOverview, TopicStats, Work,
+    KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite,
+    PartitionDescription, PartitionLag, PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions,
+    ProduceResponse, RecordError, RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy,
+    TopicChange, TopicDescription, TopicOverview, TopicStats, Work,
 };
 pub use gateway::{ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription};
 pub use groups::assignor::Assignor;
@@ -70,7 +72,7 @@ pub use groups::{
     MemberError, OffsetCommit,
 };
 pub use idempotence::ProducerIdentity;
-pub use metadata::image::{MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
+pub use metadata::image::{Growth, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
 pub use partition::RoleChange;
 pub use partitions::RoleChanges;
 pub use principal::Principal;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_types::time::Moment;
-use tidegate_types::{GroupId, Timestamp, TopicId};
+use tidegate_types::{GroupId, Offset, Timestamp, TopicId};
 
 /// The time between two samples.
 pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
@@ -43,6 +43,16 @@ pub(crate) struct GroupReading {
     pub(crate) committed: u128,
     pub(crate) latest: u128,
     pub(crate) lag: u64,
+}
+
+impl GroupReading {
+    /// Adds a partition in which the group continues at `next`.
+    pub(crate) fn add(&mut self, next: Offset, high_watermark: Offset, unread: u64) {
+        self.partitions += 1;
+        self.committed += u128::from(next.get());
+        self.latest += u128::from(high_watermark.get());
+        self.lag = self.lag.saturating_add(unread);
+    }
 }
 
 /// The groups that have offsets in a topic.

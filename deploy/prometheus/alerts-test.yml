@@ -26,6 +26,8 @@ tests:
       - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "0x60"}
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "1x60"}
+      - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x60"}
     promql_expr_test:
       - {expr: "count(ALERTS)", eval_time: 20m, exp_samples: []}
       - {expr: "count(ALERTS)", eval_time: 59m, exp_samples: []}
@@ -53,8 +55,10 @@ tests:
       - {series: 'tidegate_cluster_under_min_isr_partitions{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_cluster_under_replicated_partitions{job="tidegate",instance="a"}', values: "1x60"}
       - {series: 'tidegate_replica_lag_max_seconds{job="tidegate",instance="a"}', values: "5x60"}
+      - {series: 'tidegate_node_confirmed{job="tidegate",instance="a"}', values: "0x60"}
+      - {series: 'tidegate_replicas_discarded_total{job="tidegate",instance="a"}', values: "0x30 1x30"}
     promql_expr_test:
-      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 16}]}
+      - {expr: 'count(count by (alertname) (ALERTS{alertstate="firing"}))', eval_time: 59m, exp_samples: [{labels: "{}", value: 18}]}
     alert_rule_test:
       - alertname: TidegateRequestsFail
         eval_time: 20m

@@ -140,3 +140,18 @@ groups:
           summary: "A follower of {{ $labels.instance }} is {{ $value }} seconds behind"
           description: "Writes with `acks=all` wait for it while it is in sync. Check the disks and the network of the other nodes."
           runbook: docs/guide/alerts.md#tidegatefollowerslow
+      - alert: TidegateNodeUnconfirmed
+        expr: tidegate_node_confirmed == 0
+        for: 1m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }} serves no requests"
+          description: "The voters do not confirm it. Check its network, and that a majority of the voters runs."
+          runbook: docs/guide/alerts.md#tidegatenodeunconfirmed
+      - alert: TidegateReplicaDamaged
+        expr: increase(tidegate_replicas_discarded_total[1h]) > 0
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }} has found a damaged replica"
+          description: "The node copies it anew by itself. Its disk may be failing."
+          runbook: docs/guide/alerts.md#tidegatereplicadamaged

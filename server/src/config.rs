@@ -92,6 +92,10 @@ pub struct Config {
     pub compaction_memory: usize,
     /// Bytes that compaction may read and write in a second, together.
     pub compaction_bytes_per_second: u64,
+    /// `log.scan.bytes.per.second`
+    pub scan_bytes_per_second: u64,
+    /// `log.scan.backoff.ms`
+    pub scan_pause: Duration,
     /// How long partitions remember an inactive producer.
     pub producer_expiration: Duration,
     /// Memory for producers and idempotency keys, in bytes.
@@ -170,6 +174,8 @@ impl Config {
             compaction_backoff: Duration::from_millis(values.number("log.cleaner.backoff.ms")),
             compaction_memory: values.number("log.cleaner.dedupe.buffer.size"),
             compaction_bytes_per_second: values.number("log.cleaner.io.max.bytes.per.second"),
+            scan_bytes_per_second: values.number("log.scan.bytes.per.second"),
+            scan_pause: Duration::from_millis(values.number("log.scan.backoff.ms")),
             producer_expiration: Duration::from_millis(values.number("producer.id.expiration.ms")),
             idempotency_memory: values.number("idempotency.memory.bytes"),
             journal_bytes: values.number("journal.bytes"),

@@ -104,8 +104,11 @@ impl Membership {
                 MemberStatus::Member => break,
                 MemberStatus::Refused(reason) => return Err(StartError::Refused(reason)),
             }
-            // An error is impossible: the sender belongs to the controller.
-            let _ = statuses.changed().await;
+            tokio::select! {
+                // An error is impossible: the sender belongs to the controller.
+                _ = statuses.changed() => {}
+                reason = self.until_failed() => return Err(StartError::Refused(reason)),
+            }
         }
         waiting(None);
         Ok(())
@@ -121,8 +124,19 @@ impl Membership {
         let _ = tokio::time::timeout(FOUNDERS_TIMEOUT, metadata.wait_for(has_all)).await;
     }
 
-    /// Waits until the cluster no longer accepts the node. Returns the reason.
-    pub(crate) async fn until_refused(&self) -> String {
+    /// Waits until the node has to end: the cluster no longer accepts it, or its metadata store has failed. Returns the reason.
+    pub(crate) async fn until_ended(&self) -> String {
+        tokio::select! {
+            reason = self.until_refused() => reason,
+            reason = self.until_failed() => reason,
+        }
+    }
+
+    async fn until_failed(&self) -> String {
+        format!("the metadata store has failed, so the node ends; check its disk, and start it again: {}", self.quorum.until_failed().await)
+    }
+
+    async fn until_refused(&self) -> String {
         if let Some(mut statuses) = self.peers.as_ref().map(|peers| peers.controller.status()) {
             while statuses.changed().await.is_ok() {
                 if let MemberStatus::Refused(reason) = &*statuses.borrow() {

@@ -156,9 +156,9 @@ impl Node {
         self.first_key.as_ref()
     }
 
-    /// Waits until the cluster no longer accepts the node, because it was removed. Returns the reason.
-    pub async fn until_refused(&self) -> String {
-        self.membership.until_refused().await
+    /// Waits until the node has to end, because it was removed from the cluster or its metadata store has failed. Returns the reason.
+    pub async fn until_ended(&self) -> String {
+        self.membership.until_ended().await
     }
 
     /// Stops the node: has other nodes take over its partitions, refuses new requests, answers those in progress, and syncs and closes all
@@ -299,6 +299,8 @@ impl Parts {
             compaction_backoff: self.config.compaction_backoff,
             compaction_memory: self.config.compaction_memory,
             compaction_bytes_per_second: self.config.compaction_bytes_per_second,
+            scan_bytes_per_second: self.config.scan_bytes_per_second,
+            scan_pause: self.config.scan_pause,
             producer_expiration: self.config.producer_expiration,
             mending_backoff: MENDING_BACKOFF,
             idempotency_memory: self.config.idempotency_memory,

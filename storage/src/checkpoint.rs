@@ -20,6 +20,11 @@ pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// The file of log starts. All records below an entry's offset were deleted by a trim or by retention.
 pub const LOG_START: &str = "log-start-offset-checkpoint";
 
+/// A wrong digit would delete records, bring back deleted ones, or make a replica keep records that were never acknowledged. So the last
+/// entry of a file has this topic, and as its offset the CRC-32C of the other entries' lines. Other programs ignore the entry or remove it.
+/// A file without it is accepted. [`RECOVERY_POINT`] has none, because its entries are checked against the logs.
+const CHECKSUM: &str = "__checksum";
+
 /// The file of first dirty offsets. All records below an entry's offset were compacted.
 pub const FIRST_DIRTY: &str = "cleaner-offset-checkpoint";
 
@@ -55,6 +60,21 @@ impl OffsetCheckpoint {
             }
             opened => opened,
         }
+    }
+
+    /// Reads a file whose entries may be too low without harm, but must not be lost. They are all 0 if the checksum is wrong.
+    ///
+    /// # Errors
+    /// As [`OffsetCheckpoint::open`].
+    pub(crate) fn open_or_reset(io: Arc<dyn Io>, path: PathBuf) -> Result<Self, Error> {
+        let opened = Self::open(Arc::clone(&io), path.clone());
+        let Err(Error::Corrupt { .. }) = opened else { return opened };
+        let bytes = read_small(io.as_ref(), &path).map_err(Error::io("read", &path))?;
+        let Some((mut offsets, _)) = bytes.and_then(|bytes| parse_unchecked(&bytes)) else { return opened };
+
+        tracing::warn!(path = %path.display(), "the checkpoint is damaged; its offsets begin again at 0");
+        offsets.values_mut().for_each(|offset| *offset = Offset::ZERO);
+        Ok(Self { io, path, offsets: Mutex::new(offsets), is_in_doubt: AtomicBool::new(true) })
     }
 
     /// A partition's entry; [`Offset::ZERO`] if it has none.
@@ -183,8 +203,14 @@ impl LogCheckpoints {
 /// # Errors
 /// [`Error::Io`]; the old file then still exists.
 pub fn write_offsets(io: &dyn Io, path: &Path, offsets: &BTreeMap<TopicPartition, Offset>) -> Result<(), Error> {
-    let lines: String = offsets.iter().map(|(tp, offset)| format!("{} {} {offset}\n", tp.topic, tp.partition)).collect();
-    let text = format!("0\n{}\n{lines}", offsets.len());
+    let mut lines = lines_of(offsets);
+    let mut count = offsets.len();
+    if !path.ends_with(RECOVERY_POINT) && count > 0 {
+        lines += &format!("{CHECKSUM} 0 {}\n", crc32c::crc32c(lines.as_bytes()));
+        count += 1;
+    }
+
+    let text = format!("0\n{count}\n{lines}");
     write_atomically(io, path, text.as_bytes()).map_err(Error::io("write", path))
 }
 
@@ -200,13 +226,25 @@ pub fn read_offsets(io: &dyn Io, path: &Path) -> Result<BTreeMap<TopicPartition,
 }
 
 pub(crate) fn parse(bytes: &[u8]) -> Option<BTreeMap<TopicPartition, Offset>> {
+    parse_unchecked(bytes).and_then(|(offsets, is_intact)| is_intact.then_some(offsets))
+}
+
+/// The entries, and whether they match their checksum.
+fn parse_unchecked(bytes: &[u8]) -> Option<(BTreeMap<TopicPartition, Offset>, bool)> {
     let mut lines = std::str::from_utf8(bytes).ok()?.lines();
     if lines.next()? != "0" {
         return None;
     }
     let count: usize = lines.next()?.parse().ok()?;
-    let offsets = lines.map(parse_line).collect::<Option<BTreeMap<_, _>>>()?;
-    (offsets.len() == count).then_some(offsets)
+    let mut offsets = lines.map(parse_line).collect::<Option<BTreeMap<_, _>>>().filter(|offsets| offsets.len() == count)?;
+
+    let checksums: Vec<_> = offsets.extract_if(.., |tp, _| tp.topic.as_str() == CHECKSUM).map(|(_, sum)| sum.get()).collect();
+    let is_intact = checksums.iter().all(|sum| *sum == u64::from(crc32c::crc32c(lines_of(&offsets).as_bytes())));
+    Some((offsets, is_intact))
+}
+
+fn lines_of(offsets: &BTreeMap<TopicPartition, Offset>) -> String {
+    offsets.iter().map(|(tp, offset)| format!("{} {} {offset}\n", tp.topic, tp.partition)).collect()
 }
 
 fn parse_line(line: &str) -> Option<(TopicPartition, Offset)> {
@@ -237,6 +275,25 @@ mod tests {
         for bad in ["", "1\n0\n", "0\n2\na 0 0\n", "0\n1\na 0 -1\n", "0\n1\na 0 1 2\n", "0\n1\n../a 0 1\n"] {
             assert_eq!(parse(bad.as_bytes()), None, "{bad:?}");
         }
+    }
+
+    /// A first dirty offset that is too high would let compaction drop a tombstone without its value.
+    #[test]
+    fn a_wrong_digit_is_not_believed() {
+        let disk: Arc<dyn Io> = Arc::new(Faulty::new());
+        disk.create_dir_all(Path::new("/data")).unwrap();
+        let tp = TopicPartition { topic: TopicName::new("a").unwrap(), partition: PartitionIndex::new(0) };
+        let damaged = |name: &str| {
+            let path = Path::new("/data").join(name);
+            write_offsets(disk.as_ref(), &path, &BTreeMap::from([(tp.clone(), Offset::new(17).unwrap())])).unwrap();
+            let text = String::from_utf8(read_small(disk.as_ref(), &path).unwrap().unwrap()).unwrap();
+            write_atomically(disk.as_ref(), &path, text.replace("a 0 17", "a 0 37").as_bytes()).unwrap();
+            path
+        };
+
+        assert_eq!(OffsetCheckpoint::open_or_reset(Arc::clone(&disk), damaged(FIRST_DIRTY)).unwrap().find(&tp), Some(Offset::ZERO));
+        assert_eq!(OffsetCheckpoint::open_or_begin(Arc::clone(&disk), damaged(HIGH_WATERMARK)).unwrap().find(&tp), None);
+        assert!(OffsetCheckpoint::open(Arc::clone(&disk), damaged(LOG_START)).is_err());
     }
 
     /// If the write of a new entry fails half way, the entry is still removed with its partition.

@@ -90,7 +90,7 @@ impl Error {
     }
 
     /// Whether a file is damaged or lost for good. Other errors may be temporary.
-    pub(crate) fn is_damage(&self) -> bool {
+    pub fn is_damage(&self) -> bool {
         match self {
             Self::Io { source, .. } => is_unreadable(source),
             Self::Corrupt { .. } => true,
@@ -99,7 +99,7 @@ impl Error {
     }
 
     /// Whether a file does not exist.
-    pub(crate) fn is_missing(&self) -> bool {
+    pub fn is_missing(&self) -> bool {
         matches!(self, Self::Io { source, .. } if source.kind() == std::io::ErrorKind::NotFound)
     }
 

@@ -198,6 +198,11 @@ impl PartitionLog {
         self.synced_end
     }
 
+    /// The high watermark that the node has saved last, within the log.
+    pub fn saved_high_watermark(&self) -> Offset {
+        self.checkpoints.high_watermark.get().min(self.log_end).max(self.log_start())
+    }
+
     fn set_ends(&mut self, log_end: Offset, synced_end: Offset) {
         (self.log_end, self.synced_end) = (log_end, synced_end);
         self.ends.set(log_end, synced_end);

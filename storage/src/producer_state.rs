@@ -151,6 +151,24 @@ impl ProducerState {
         self.sequences.fill_up(entries);
     }
 
+    /// Adds the keys and producers of `other` that this state lacks, as far as they concern offsets below `end`. Returns whether there were
+    /// any.
+    pub(crate) fn adopt(&mut self, other: &Self, end: Offset) -> bool {
+        let last_offset = |entry: &ProducerEntry| entry.last().map(|batch| batch.offset);
+        let own: HashMap<_, _> = self.producers().map(|(id, entry)| (id, last_offset(entry))).collect();
+        let is_news =
+            |(id, entry): &(i64, &ProducerEntry)| last_offset(entry) < Some(end) && last_offset(entry) > own.get(id).copied().flatten();
+        let producers: Vec<_> = other.producers().filter(is_news).map(|(id, entry)| (id, *entry)).collect();
+
+        let mut keys = other.all_keys();
+        keys.retain(|key| key.offset < end && self.keys.find(key.id).is_none());
+        let has_news = !(producers.is_empty() && keys.is_empty());
+
+        self.fill_up(producers);
+        self.keys.write().insert_all(keys);
+        has_news
+    }
+
     /// Replaces all entries with those of `found`, also for the other threads that have [`ProducerState::keys`].
     pub(crate) fn become_like(&mut self, found: Self) {
         let Self { sequences, keys, told } = found;

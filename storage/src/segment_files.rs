@@ -47,3 +47,17 @@ pub(crate) fn remove_if_there(io: &dyn Io, path: &Path) -> Result<(), Error> {
         _ => Ok(()),
     }
 }
+
+/// The suffix of a directory that is being removed. It is Kafka's.
+pub(crate) const DELETED_DIRECTORY: &str = "delete";
+
+/// Removes the directories of partitions that were set aside with a suffix.
+pub(crate) fn remove_set_aside(io: &dyn Io, root: &Path, suffix: &str) -> Result<(), Error> {
+    for entry in io.list(root).map_err(Error::io("list", root))? {
+        if entry.is_dir && entry.name.rsplit_once('-').is_some_and(|(_, end)| end == suffix) {
+            let path = root.join(entry.name);
+            io.remove_dir_all(&path).map_err(Error::io("remove", &path))?;
+        }
+    }
+    Ok(())
+}

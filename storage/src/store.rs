@@ -13,6 +13,7 @@
 //!        <topic>-<partition>/               as in Kafka: .log, .index, .timeindex, partition.metadata; also segment-checkpoint, and
 //!                                           sync-failed after a failed sync
 //!        <topic>-<partition>.<hex>-delete/  of a deleted topic; will be removed
+//!        <topic>-<partition>.<hex>-damaged/ of a damaged replica, until it is copied anew
 //!        <topic>-<partition>.repair-<time>/ originals of a repair
 //!        <topic>-<partition>.<hex>-stray/   of another topic with the same name; the operator decides
 //! ```
@@ -38,10 +39,12 @@ use crate::partition_metadata::{METADATA, parse_topic_id, partition_ids, partiti
 use crate::recovery::{self, RecoveryReport};
 use crate::segment_cache::SegmentCache;
 use crate::segment_files::SWAP;
+use crate::segment_files::{DELETED_DIRECTORY, remove_set_aside};
 use crate::shutdown_marker::{self, PreviousShutdown};
 use crate::torn_tail::UNSYNCED_BYTES_MAX;
 
 mod journal;
+mod removal;
 mod replay;
 
 pub use crate::directory_identity::{DirectoryIdentity, FIRST_FORMAT, JOURNAL_FORMAT};
@@ -91,14 +94,14 @@ impl Store {
             let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
             io.sync_dir(parent).map_err(Error::io("sync directory", parent))?;
         }
-        remove_leftovers(io.as_ref(), root)?;
+        remove_set_aside(io.as_ref(), root, DELETED_DIRECTORY)?;
         let recovery_points = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(RECOVERY_POINT))?);
         let suspects = Arc::default();
         let journal = Arc::new(replay::recover(&io, root, identity.format, &suspects, &recovery_points)?);
         let last_stop = shutdown_marker::begin(io.as_ref(), root, is_new)?;
         let high_watermarks = Arc::new(OffsetCheckpoint::open_or_begin(Arc::clone(&io), root.join(HIGH_WATERMARK))?);
         let log_starts = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(LOG_START))?);
-        let first_dirty = Arc::new(OffsetCheckpoint::open(Arc::clone(&io), root.join(FIRST_DIRTY))?);
+        let first_dirty = Arc::new(OffsetCheckpoint::open_or_reset(Arc::clone(&io), root.join(FIRST_DIRTY))?);
         let free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&io), root, 0));
         let cache = Arc::new(SegmentCache::default());
         let disk = Disk { io: Arc::clone(&io), cache, free_space, recovered: Arc::default(), suspects, journal };
@@ -232,19 +235,6 @@ impl Store {
         Ok((log, report))
     }
 
-    /// Removes the directory of a partition. It is renamed first, so it is no longer used even if removing takes long or fails. Blocks
-    /// until it is removed.
-    ///
-    /// # Errors
-    /// [`Error::Io`].
-    pub fn remove_log(&self, tp: &TopicPartition) -> Result<(), Error> {
-        let directory = self.root.join(tp.to_string());
-        match self.retire(&directory) {
-            Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(()),
-            done => done,
-        }
-    }
-
     /// Removes all files of a partition except `partition.metadata`. Blocks until they are removed.
     ///
     /// # Errors
@@ -350,33 +340,6 @@ impl Store {
         self.io.sync_dir(&self.root).map_err(Error::io("sync directory", &self.root))?;
         write_topic_id(self.io.as_ref(), directory, topic)
     }
-
-    fn retire(&self, directory: &Path) -> Result<(), Error> {
-        let retired = self.set_aside(directory, "delete")?;
-        self.io.remove_dir_all(&retired).map_err(Error::io("remove", &retired))
-    }
-
-    /// Renames a directory, and returns the new path. The suffixes are Kafka's.
-    fn set_aside(&self, directory: &Path, suffix: &str) -> Result<PathBuf, Error> {
-        let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        // A long topic name is shortened so that the name fits.
-        let suffix = format!(".{}-{suffix}", Uuid::new_v4().simple());
-        let aside = self.root.join(format!("{}{suffix}", &name[..name.len().min(255 - suffix.len())]));
-        self.io.rename(directory, &aside).map_err(Error::io("rename", directory))?;
-        self.io.sync_dir(&self.root).map_err(Error::io("sync directory", &self.root))?;
-        Ok(aside)
-    }
-}
-
-/// Finishes interrupted removals of partitions.
-fn remove_leftovers(io: &dyn Io, root: &Path) -> Result<(), Error> {
-    for entry in io.list(root).map_err(Error::io("list", root))? {
-        if entry.is_dir && entry.name.ends_with("-delete") {
-            let path = root.join(entry.name);
-            io.remove_dir_all(&path).map_err(Error::io("remove", &path))?;
-        }
-    }
-    Ok(())
 }
 
 #[cfg(test)]

@@ -68,6 +68,8 @@ impl TestNode {
             compaction_backoff: COMPACTION_BACKOFF,
             compaction_memory: COMPACTION_MEMORY,
             compaction_bytes_per_second: u64::MAX,
+            scan_bytes_per_second: 0,
+            scan_pause: std::time::Duration::ZERO,
             producer_expiration: PRODUCER_EXPIRATION,
             mending_backoff: tidegate_cluster::MENDING_BACKOFF,
             journal_bytes: 0,

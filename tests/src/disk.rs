@@ -1,16 +1,17 @@
 //! Data directories on ext4 images. A copy of an image has what has reached the device, and lacks what is only in the page cache.
 
-use std::fs;
-use std::io::Read as _;
+use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::time::Duration;
 
 use anyhow::{Context, ensure};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
-use crate::nodes::Nodes;
+use crate::nodes::{Nodes, has_stopped};
+use crate::proxy::Random;
 use crate::skip::skip;
 
 /// A change of the machine. A shell undoes it when this is dropped, and also when this process is killed.
@@ -31,6 +32,43 @@ impl Held {
 impl Drop for Held {
     fn drop(&mut self) {
         // This closes the shell's input first.
+        _ = self.0.wait();
+    }
+}
+
+/// A tracer that changes the syncs of a process, until it is dropped.
+#[derive(Debug)]
+pub struct ChangedSyncs(Child);
+
+impl ChangedSyncs {
+    /// `change` is an injection of strace, such as `error=EIO`. If no process can be traced, the test is reported as skipped.
+    pub fn of(pid: u32, calls: &str, change: &str) -> Option<Self> {
+        let attach = || {
+            let mut command = Command::new("strace");
+            command.args(["-f", "-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:{change}"), "-p", &pid.to_string()]);
+            let mut tracer = Self(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().ok()?);
+            let mut lines = BufReader::new(tracer.0.stderr.take()?).lines();
+            let first = lines.next()?.ok()?;
+            // The tracer keeps writing; its output must be read, so that it does not block.
+            std::thread::spawn(move || lines.for_each(drop));
+            first.contains("attached").then_some(tracer)
+        };
+        attach().or_else(|| {
+            skip("strace is not installed, or may not trace");
+            None
+        })
+    }
+
+    /// Makes each sync take `delay` longer.
+    pub fn slow(pid: u32, delay: Duration) -> Option<Self> {
+        Self::of(pid, "fsync,fdatasync", &format!("delay_enter={}", delay.as_micros()))
+    }
+}
+
+impl Drop for ChangedSyncs {
+    fn drop(&mut self) {
+        // After SIGTERM the tracer detaches from the process before it ends. An error means that it has ended.
+        _ = kill_process(Pid::from_child(&self.0), Signal::TERM);
         _ = self.0.wait();
     }
 }
@@ -70,6 +108,12 @@ impl Disk {
         self.folder.path().join("image")
     }
 
+    /// Takes the free space of the disk except for `left` bytes, until the result is dropped.
+    pub fn fill(&self, left: u64) -> anyhow::Result<Held> {
+        let fill = format!("fallocate -l $(($(stat -f -c '%a*%S' mounted) - {left})) mounted/filler");
+        Held::new(&fill, "rm -f mounted/filler", self.folder.path())
+    }
+
     /// Blocks all writes until the result is dropped. A process that writes cannot end before that.
     pub fn stall(&self) -> anyhow::Result<Held> {
         Held::new("exec 3<mounted; fsfreeze -f mounted", "fsfreeze -u /dev/fd/3/", self.folder.path())
@@ -81,6 +125,21 @@ impl Disk {
         ensure!(Command::new("cp").arg("--sparse=always").arg(self.image()).arg(folder.path()).status()?.success(), "no copy was made");
         Self::mount(folder, ":")
     }
+}
+
+/// Changes one bit in a random file below `directory`, before the zeros at its end. Returns the place.
+pub fn change_a_bit(directory: &Path, random: &mut Random) -> anyhow::Result<String> {
+    let listed = Command::new("find").arg(directory).args(["-type", "f", "-size", "+0"]).output()?;
+    let mut files: Vec<_> = std::str::from_utf8(&listed.stdout)?.lines().collect();
+    files.sort_unstable();
+    let file = files[random.within(0..files.len())];
+
+    let mut bytes = std::fs::read(file)?;
+    let used = bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0) + 1;
+    let position = random.within(0..used);
+    bytes[position] ^= 1 << random.below(8);
+    std::fs::write(file, bytes)?;
+    Ok(format!("{file} at byte {position}"))
 }
 
 /// Cuts the power of the nodes of these disks at once. Their next start finds what the disks have.
@@ -95,10 +154,4 @@ pub fn cut_power(nodes: &mut Nodes, disks: &mut [Disk]) -> anyhow::Result<()> {
         *disk = copy.given_to(nodes, node);
     }
     Ok(())
-}
-
-/// A thread stops only after its sync. A copy during a sync could have later blocks without earlier ones, which no power cut leaves.
-fn has_stopped(pid: u32) -> bool {
-    let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
-    threads.all(|thread| fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T ")))
 }

@@ -5,6 +5,7 @@
 //! | `events` | the faults |
 //! | `clients` | plain writers and readers |
 //! | `producer` | the client's producer behind bad networks |
+//! | `witness` | the age of answers |
 //! | `check` | the anomalies |
 //! | `account` | the tables |
 
@@ -13,6 +14,7 @@ mod check;
 mod clients;
 mod events;
 mod producer;
+mod witness;
 
 use std::fs;
 use std::io::{BufWriter, Write as _};
@@ -28,6 +30,7 @@ use self::clients::{Clients, PARTITIONS, PRODUCER, READERS, TOPIC};
 pub use self::events::Event;
 use self::events::Scene;
 use self::producer::Proxied;
+use self::witness::{TABLE, USER, Witness};
 use crate::disk::Disk;
 use crate::failover::load;
 use crate::nodes::Nodes;
@@ -43,6 +46,10 @@ pub struct Plan {
     /// The usual duration of the faults that the cluster need not overcome. A follower may lag for two thirds of it.
     pub hold: Duration,
     pub seed: u64,
+    /// The number of nodes. All are voters.
+    pub nodes: u8,
+    /// Whether the cluster needs credentials.
+    pub has_accounts: bool,
     /// Whether the history and the logs are also kept after a success.
     pub keeps_files: bool,
 }
@@ -50,25 +57,53 @@ pub struct Plan {
 impl Plan {
     /// One round. Its `hold` leaves the nodes their default settings.
     pub fn once(events: &[Event]) -> Self {
-        Self { events: events.to_vec(), rounds: 1, duration: Duration::MAX, hold: Duration::from_secs(15), seed: 1, keeps_files: false }
+        Self {
+            events: events.to_vec(),
+            rounds: 1,
+            duration: Duration::MAX,
+            hold: Duration::from_secs(15),
+            seed: 1,
+            nodes: 3,
+            has_accounts: false,
+            keeps_files: false,
+        }
     }
 }
 
 /// # Errors
 /// The cluster or a client does not recover, or the history has anomalies. The error has the tables and the folder with the history.
 pub fn run(plan: &Plan) -> anyhow::Result<Account> {
-    let mut nodes = if plan.events.iter().any(|event| event.needs_links()) { Nodes::new(3)?.with_links()? } else { Nodes::new(3)? };
+    let mut nodes = Nodes::new(plan.nodes)?;
+    if plan.events.iter().any(|event| event.needs_links()) {
+        nodes = nodes.with_links()?;
+    }
     nodes.set_all("replica.lag.time.max.ms", &(plan.hold * 2 / 3).as_millis().to_string());
+    nodes.set_all("log.cleaner.backoff.ms", "500").set_all("log.scan.backoff.ms", "1000");
     let wants_images = plan.events.iter().any(|event| event.needs_images() || *event == Event::Combined);
-    let disks = wants_images.then(|| Disk::for_nodes(&mut nodes, 3)).flatten().unwrap_or_default();
+    let disks = wants_images.then(|| Disk::for_nodes(&mut nodes, plan.nodes)).flatten().unwrap_or_default();
     let (events, skipped) = plan.events.iter().partition(|event| !event.needs_images() || !disks.is_empty());
-    let (mut proxied, clients, random) = (Proxied::new(&mut nodes, plan.seed)?, Clients::new(nodes.at), Random::new(plan.seed));
-    let mut scene = Scene { stall: None, nodes, disks, clients, random, hold: plan.hold, journal: Vec::new(), moving: String::new() };
-    scene.nodes.start_all()?;
-    scene.must(1, "PUT", &format!("/v1/topics/{TOPIC}"), &json!({"partitions": PARTITIONS}))?;
-    (1..=3).try_for_each(|node| scene.nodes.shows(node, &format!("/v1/topics/{TOPIC}"), |_| true).map(|_| ()))?;
-    let (writers, mut account) = (scene.clients.start(plan.seed), Account { skipped, ..Account::default() });
-    proxied.start(&scene.clients);
+    let mut proxied = Proxied::new(&mut nodes, plan.seed)?;
+    if plan.has_accounts { nodes.start_with_accounts() } else { nodes.start_all() }?;
+
+    let clients = Clients::new(nodes.at, plan.nodes);
+    let witness = Witness::start(&clients, plan.seed);
+    let mut scene = Scene {
+        stall: None,
+        nodes,
+        disks,
+        clients,
+        witness,
+        random: Random::new(plan.seed),
+        hold: plan.hold,
+        journal: Vec::new(),
+        events_done: 0,
+        moving: String::new(),
+    };
+    create_topics(&mut scene)?;
+
+    let writers = scene.clients.start(plan.seed);
+    let mut account = Account { skipped, ..Account::default() };
+    proxied.start(&scene.clients)?;
     let suffered = suffer(&mut scene, plan, events, &mut account);
     scene.stall = None;
     scene.clients.is_writing.store(false, Ordering::Relaxed);
@@ -86,13 +121,27 @@ pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     Ok(account)
 }
 
+fn create_topics(scene: &mut Scene) -> anyhow::Result<()> {
+    let compacted =
+        json!({"cleanup.policy": "compact", "delete.retention.ms": "3000", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0"});
+    let table = json!({"partitions": 1, "replication_factor": scene.clients.node_count, "config": compacted});
+    scene.must(1, "PUT", &format!("/v1/topics/{TABLE}"), &table)?;
+    scene.must(1, "PUT", &format!("/v1/topics/{TOPIC}"), &json!({"partitions": PARTITIONS}))?;
+    scene.must(1, "PUT", USER, &json!({}))?;
+
+    for node in scene.nodes.ids() {
+        scene.nodes.shows(node, &format!("/v1/topics/{TOPIC}"), |_| true)?;
+    }
+    scene.same_tables()
+}
+
 fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut Account) -> anyhow::Result<()> {
     let begun = Instant::now();
     for step in (0..events.len().saturating_mul(plan.rounds)).take_while(|_| begun.elapsed() < plan.duration) {
         let index = step % events.len();
         let chosen = scene.random.within(index..events.len());
         events.swap(index, chosen);
-        let (event, victim) = (events[index], u8::try_from(scene.random.below(3))? + 1);
+        let (event, victim) = (events[index], scene.clients.any_node(&mut scene.random));
         scene.clients.avoided.store(victim, Ordering::Relaxed);
         let controller = scene.nodes.healthy()?;
         scene.must(controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
@@ -153,10 +202,30 @@ fn finish(scene: &Scene, proxied: &Proxied, account: &mut Account) -> anyhow::Re
             break ended;
         }
     };
-    let count = account.anomalies.insert(account.history.anomalies(&logs?)).len();
+    let logs = logs?;
+    check_replicas(scene, &logs)?;
+    for node in scene.nodes.ids() {
+        ensure!(!scene.nodes.log(node).contains("panicked"), "node {node} has had a panic");
+    }
+    account.checked_answers = scene.witness.checked.load(Ordering::Relaxed);
+    let count = account.anomalies.insert(account.history.anomalies(&logs)).len();
     account.network = proxied.counts()?;
     ensure!(count == 0, "the history has {count} anomalies");
     delivered.and(ended)
+}
+
+/// Checks that all replicas have the same records. A node reads from its own replica.
+fn check_replicas(scene: &Scene, logs: &[Vec<u64>]) -> anyhow::Result<()> {
+    for (node, (partition, log)) in scene.nodes.ids().into_iter().flat_map(|node| logs.iter().enumerate().map(move |log| (node, log))) {
+        let mut values = Vec::new();
+        while values.len() < log.len() {
+            let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records?offset={}", values.len());
+            let page = scene.nodes.shows(node, &target, |page| page["records"][0].is_object())?;
+            values.extend(page["records"].as_array().into_iter().flatten().map(|record| record["value"].as_u64().unwrap_or(u64::MAX)));
+        }
+        ensure!(values.starts_with(log), "node {node} has other records in partition {partition}");
+    }
+    Ok(())
 }
 
 /// Writes the history, the steps and the nodes' logs to a new folder.
@@ -167,6 +236,6 @@ fn keep(scene: &Scene, account: &Account) -> anyhow::Result<PathBuf> {
     let anomalies = account.anomalies.iter().flatten().map(|(kind, details)| format!("{kind}: {details}\n"));
     fs::write(folder.join("anomalies.txt"), anomalies.collect::<String>())?;
     fs::write(folder.join("events.log"), scene.journal.join("\n") + "\n")?;
-    (1..=3).try_for_each(|node| fs::write(folder.join(format!("node-{node}.log")), scene.nodes.log(node)))?;
+    scene.nodes.ids().into_iter().try_for_each(|node| fs::write(folder.join(format!("node-{node}.log")), scene.nodes.log(node)))?;
     Ok(folder)
 }

@@ -1,15 +1,12 @@
 //! A cluster of real processes. Each node has a loopback address of its own, so that it keeps its ports when it starts again.
 
+mod addresses;
 mod links;
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::io::Write as _;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -17,78 +14,15 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::TempDir;
 
+pub use self::addresses::Addresses;
+use self::addresses::{PATIENCE, PEER_PORT};
 use self::links::Links;
 pub use self::links::Network;
-use crate::http::{Answer, Request, read_answer};
 
 /// The secret of all these clusters.
 pub const SECRET: &str = "the secret of the tests";
-/// The longest time that a test waits for a state.
-const PATIENCE: Duration = Duration::from_secs(90);
 /// The interval for looking at a state, for which nodes have no event.
 const POLL: Duration = Duration::from_millis(10);
-const CLIENT_PORT: u16 = 21_080;
-const PEER_PORT: u16 = 21_081;
-
-/// The addresses of a cluster's nodes, and calls to them.
-#[derive(Debug, Clone, Copy)]
-pub struct Addresses([u8; 2]);
-
-impl Addresses {
-    /// Addresses that no other cluster has. A process claims its range by listening on a port in it.
-    pub fn new() -> Self {
-        static NEXT: AtomicU8 = AtomicU8::new(0);
-        static RANGE: LazyLock<(u8, TcpListener)> = LazyLock::new(|| {
-            let claim = |range| Some((range, TcpListener::bind(Addresses([range, 0]).client(254)).ok()?));
-            // The first choice differs between processes, because the nodes of a killed test may still use its range.
-            let first = std::process::id().to_le_bytes()[0].clamp(1, 254);
-            (first..=254).chain(1..first).find_map(claim).expect("a range of addresses is free")
-        });
-        Self([RANGE.0, NEXT.fetch_add(1, Ordering::Relaxed)])
-    }
-
-    /// A port of a node's address.
-    pub fn at(self, node: u8, port: u16) -> SocketAddr {
-        (Ipv4Addr::new(127, self.0[0], self.0[1], node), port).into()
-    }
-
-    pub fn client(self, node: u8) -> SocketAddr {
-        self.at(node, CLIENT_PORT)
-    }
-
-    pub fn peer(self, node: u8) -> SocketAddr {
-        self.at(node, PEER_PORT)
-    }
-
-    /// Sends JSON, or no body for `Value::Null`.
-    pub fn call_within(self, timeout: Duration, node: u8, method: &str, target: &str, body: &Value) -> std::io::Result<Answer> {
-        let (address, mut request) = (self.client(node), Request::new(method, target));
-        if !body.is_null() {
-            request = request.header("content-type", "application/json").body(body.to_string());
-        }
-        let mut stream = TcpStream::connect_timeout(&address, timeout)?;
-        stream.set_read_timeout(Some(timeout))?;
-        stream.write_all(&request.bytes(address))?;
-        read_answer(&mut stream, false)
-    }
-
-    /// As [`Addresses::call_within`], for a node that is running.
-    pub fn call(self, node: u8, method: &str, target: &str, body: &Value) -> std::io::Result<Answer> {
-        self.call_within(PATIENCE, node, method, target, body)
-    }
-
-    /// The body of a `GET` that succeeds within a second.
-    pub fn look(self, node: u8, target: &str) -> Option<Value> {
-        let answer = self.call_within(Duration::from_secs(1), node, "GET", target, &Value::Null).ok()?;
-        (answer.status == 200).then(|| answer.json())
-    }
-}
-
-impl Default for Addresses {
-    fn default() -> Self {
-        Self::new()
-    }
-}
 
 /// The nodes of a cluster. Dropping it kills them.
 #[derive(Debug)]
@@ -127,7 +61,7 @@ impl Nodes {
             let mut routes = Vec::new();
             for to in ids.iter().filter(|to| *to != from) {
                 let relay = at.at(*to, PEER_PORT + u16::from(*from));
-                links.add([*from, *to], relay, at.peer(*to));
+                links.add([*from, *to], relay, at);
                 routes.push(format!("{to}@{relay}"));
             }
             self.set(*from, "peer.routes", &routes.join(","));
@@ -191,6 +125,29 @@ impl Nodes {
         self.healthy()
     }
 
+    /// As [`Nodes::start_all`], for a new cluster that needs credentials. All later calls are those of its administrator.
+    pub fn start_with_accounts(&mut self) -> anyhow::Result<u8> {
+        let ids = self.set_all("auth.required", "true").ids();
+        ids.iter().try_for_each(|node| self.start(*node))?;
+
+        let read = |node: &u8| fs::read_to_string(self.data(*node).join("admin.token")).ok().filter(|key| key.ends_with('\n'));
+        let key = self.until("the administrator has a key", || ids.iter().find_map(read))?;
+        self.at.authorization = Some(format!("Bearer {}", key.trim()).leak());
+        self.healthy()
+    }
+
+    /// The configured nodes.
+    pub fn ids(&self) -> Vec<u8> {
+        self.configs.keys().copied().collect()
+    }
+
+    /// Returns the nodes that have ended by themselves. They no longer count as running.
+    pub fn take_ended(&mut self) -> anyhow::Result<Vec<u8>> {
+        let ended = Vec::from_iter(self.children.iter_mut().filter_map(|(node, child)| child.try_wait().ok()?.map(|_| *node)));
+        ended.iter().try_for_each(|node| self.ended(*node).map(|_| ()))?;
+        Ok(ended)
+    }
+
     pub fn pid(&self, node: u8) -> u32 {
         self.children[&node].id()
     }
@@ -216,6 +173,16 @@ impl Nodes {
         self.set_running(node, false).and(ended)
     }
 
+    /// Waits until a node that was just started is ready or has ended. Returns whether it has ended.
+    pub fn refuses_to_start(&mut self, node: u8) -> anyhow::Result<bool> {
+        let mut child = self.children.remove(&node).context("the node is not running")?;
+        let has_ended = self.until(&format!("node {node} is ready or ends"), || {
+            child.try_wait().ok().flatten().map(|_| true).or_else(|| self.at.look(node, "/readyz").map(|_| false))
+        });
+        self.children.insert(node, child);
+        if has_ended? { self.ended(node).map(|_| true) } else { Ok(false) }
+    }
+
     pub fn data(&self, node: u8) -> PathBuf {
         PathBuf::from(&self.configs[&node]["log.dirs"])
     }
@@ -224,6 +191,41 @@ impl Nodes {
     pub fn wipe(&mut self, node: u8) -> anyhow::Result<()> {
         self.kill(node)?;
         Ok(fs::remove_dir_all(self.data(node))?)
+    }
+
+    /// Copies the data directory of a running node, as a snapshot of its machine does.
+    pub fn snapshot(&self, node: u8) -> anyhow::Result<()> {
+        let copy = self.snapshot_path(node);
+        // An error means that there is no earlier copy.
+        let _ = fs::remove_dir_all(&copy);
+
+        self.signal(node, Signal::STOP)?;
+        self.until("all threads have stopped", || has_stopped(self.pid(node)).then_some(()))?;
+        let copied = Command::new("cp").args(["-a", "--sparse=always"]).arg(self.data(node)).arg(copy).status();
+        self.signal(node, Signal::CONT)?;
+        ensure!(copied?.success(), "the data directory was not copied");
+        Ok(())
+    }
+
+    /// Puts the snapshot in the place of a stopped node's data directory.
+    pub fn restore(&self, node: u8) -> anyhow::Result<()> {
+        fs::remove_dir_all(self.data(node))?;
+        let copied = Command::new("cp").args(["-a", "--sparse=always"]).arg(self.snapshot_path(node)).arg(self.data(node)).status()?;
+        // A later power cut must not take the copy.
+        let synced = Command::new("sync").arg("-f").arg(self.data(node)).status()?;
+        ensure!(copied.success() && synced.success(), "the snapshot was not copied");
+        Ok(())
+    }
+
+    fn snapshot_path(&self, node: u8) -> PathBuf {
+        self.root.path().join(format!("{node}.snapshot"))
+    }
+
+    /// Kills all nodes at the same moment, so that none is fenced before.
+    pub fn kill_all(&mut self) -> anyhow::Result<()> {
+        let running: Vec<_> = self.children.keys().copied().collect();
+        running.iter().try_for_each(|node| self.signal(*node, Signal::STOP))?;
+        running.into_iter().try_for_each(|node| self.kill(node))
     }
 
     /// What all processes of a node have logged.
@@ -290,6 +292,12 @@ impl Nodes {
         ensure!(seen.iter().all(|one| one["metadata_hash"] == seen[0]["metadata_hash"]), "the metadata differs: {seen:?}");
         Ok(())
     }
+}
+
+/// A thread stops only after its sync. A copy during a sync could have later blocks without earlier ones, which no power cut leaves.
+pub(crate) fn has_stopped(pid: u32) -> bool {
+    let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    threads.all(|thread| fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T ")))
 }
 
 impl Drop for Nodes {

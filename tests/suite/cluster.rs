@@ -1,13 +1,16 @@
 //! Clusters of real processes: failovers, and what the tests of their other subjects share.
 
 mod any_node;
+mod damage;
 mod dev;
+mod health;
 mod histories;
 mod joins;
 mod members;
 mod partitions;
 mod power_cuts;
 mod replicas;
+mod standing;
 mod upgrades;
 
 use serde_json::{Value, json};
@@ -20,7 +23,8 @@ use tidegate_tests::process;
 /// Sends a request, and again while the cluster has no controller: a busy machine can cause an election at any time.
 #[track_caller]
 fn call(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Answer {
-    let is_decided = |answer: &Answer| !["leader-unavailable", "metadata-unavailable", "starting"].contains(&answer.code().as_str());
+    let is_decided =
+        |answer: &Answer| !["leader-unavailable", "metadata-unavailable", "node-unconfirmed", "starting"].contains(&answer.code().as_str());
     nodes.until(target, || nodes.at.call(node, method, target, body).ok().filter(is_decided)).unwrap()
 }
 
@@ -37,7 +41,13 @@ fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
     let server = format!("http://{}", nodes.at.client(node));
     let arguments: Vec<_> = words.split(' ').chain(["--server", &server]).collect();
     let run = || process::run(&arguments).ok().map(|(code, out, err)| (code.unwrap_or(-1), out + &err));
-    nodes.until(words, || run().filter(|(_, said)| !said.contains("no controller that") && !said.contains("did not answer"))).unwrap()
+    nodes
+        .until(words, || {
+            run().filter(|(_, said)| {
+                !["no controller that", "did not answer", "(node-unconfirmed)"].iter().any(|words| said.contains(words))
+            })
+        })
+        .unwrap()
 }
 
 /// Writes a record to the leader of partition 0, until it is acknowledged.
@@ -53,6 +63,45 @@ fn values(nodes: &Nodes, node: u8, topic: &str) -> Vec<Value> {
     let mut values: Vec<_> = load::read(nodes, node, topic, 0).unwrap().into_iter().map(|(_, value)| value).collect();
     values.dedup();
     values
+}
+
+/// Creates a topic whose partitions have these replicas, and waits until the first of each leads.
+#[track_caller]
+fn place(nodes: &Nodes, topic: &str, partitions: &[&[u8]], config: &Value) {
+    let node = partitions[0][0];
+    let new = json!({"partitions": partitions.len(), "replication_factor": partitions[0].len(), "config": config});
+    must(nodes, node, "PUT", &format!("/v1/topics/{topic}"), &new);
+    shift(nodes, topic, partitions);
+}
+
+/// Gives the partitions of a topic these replicas, and waits until the first of each leads.
+#[track_caller]
+fn shift(nodes: &Nodes, topic: &str, partitions: &[&[u8]]) {
+    let node = partitions[0][0];
+    let moves: Vec<_> = partitions.iter().enumerate().map(|(n, to)| json!({"topic": topic, "partition": n, "replicas": to})).collect();
+    must(nodes, node, "POST", "/v1/reassignments", &json!({"partitions": moves}));
+
+    let is_placed = |(state, replicas): (&Value, &&[u8])| {
+        let is_whole = state["in_sync_replicas"].as_array().is_some_and(|in_sync| in_sync.len() == replicas.len());
+        is_whole && state["replicas"] == json!(replicas) && state["leader"] == replicas[0]
+    };
+    let look = || {
+        must(nodes, node, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
+        nodes.at.look(node, &format!("/v1/topics/{topic}"))?["partitions"].as_array()?.iter().zip(partitions).all(is_placed).then_some(())
+    };
+    nodes.until("the replicas are in their places", look).unwrap();
+}
+
+/// Waits until a node shows a fault with this code, and returns it.
+#[track_caller]
+fn fault(nodes: &Nodes, node: u8, code: &str) -> Value {
+    let look = || nodes.at.look(node, "/v1/cluster")?["health"]["faults"].as_array()?.iter().find(|fault| fault["code"] == code).cloned();
+    nodes.until(&format!("node {node} shows the fault {code}"), look).unwrap()
+}
+
+/// The other two of three nodes.
+fn others(node: u8) -> [u8; 2] {
+    [node % 3 + 1, (node + 1) % 3 + 1]
 }
 
 /// `make faults` does each of these 100 times, and measures them.

@@ -1,43 +1,14 @@
 //! A disk whose syncs fail: a tracer makes every sync call of a real node return an I/O error, until the tracer is stopped.
 
-use std::io::{BufRead, BufReader};
-use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
+use tidegate_tests::disk::ChangedSyncs;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{self, Process};
-use tidegate_tests::skip::skip;
 
 /// A node tries again after one second, and then after half a minute.
 const PATIENCE: Duration = Duration::from_secs(120);
-
-/// Makes the syncs of a process fail, until this value is dropped.
-struct FailingSyncs(Child);
-
-impl FailingSyncs {
-    /// `None` if this machine has no tracer, or does not allow tracing.
-    fn of(node: &Process) -> Option<Self> {
-        let inject = ["-f", "-e", "trace=fdatasync", "-e", "inject=fdatasync:error=EIO", "-p"];
-        let mut command = Command::new("strace");
-        let mut tracer = command.args(inject).arg(node.id().to_string()).stdout(Stdio::null()).stderr(Stdio::piped()).spawn().ok()?;
-        let mut lines = BufReader::new(tracer.stderr.take()?);
-        let mut line = String::new();
-        lines.read_line(&mut line).ok()?;
-        // The tracer keeps writing; its output must be read, so that it does not block.
-        std::thread::spawn(move || lines.lines().for_each(drop));
-        let sickness = Self(tracer);
-        line.contains("attached").then_some(sickness)
-    }
-}
-
-impl Drop for FailingSyncs {
-    fn drop(&mut self) {
-        // After SIGTERM the tracer detaches from the node before it ends.
-        let _ = rustix::process::kill_process(rustix::process::Pid::from_child(&self.0), rustix::process::Signal::TERM);
-        let _ = self.0.wait();
-    }
-}
 
 fn produce(node: &Process, value: &str) -> (u16, Value) {
     let answer = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string()).send(node.address()).unwrap();
@@ -56,9 +27,7 @@ fn failed_syncs_are_reported_and_repaired() {
     let node = Process::start(scratch.path()).unwrap();
     assert_eq!(Request::json("/v1/topics", json!({"name": "t", "partitions": 1}).to_string()).send(node.address()).unwrap().status, 201);
     assert_eq!(produce(&node, "kept").0, 200);
-    let Some(sickness) = FailingSyncs::of(&node) else {
-        return skip("strace is not installed, or may not trace");
-    };
+    let Some(sickness) = ChangedSyncs::of(node.id(), "fdatasync", "error=EIO") else { return };
     assert_eq!(produce(&node, "in doubt").0, 504);
     let refused = produce(&node, "refused");
     assert_eq!((refused.0, &refused.1["code"]), (503, &json!("storage-failed")));

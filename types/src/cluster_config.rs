@@ -126,6 +126,11 @@ impl ClusterConfigDefinition {
         self.topic().map_or_else(|| self.own().1, |topic| topic.default)
     }
 
+    /// The default value for topics with this replication factor.
+    pub fn default_with(self, replication_factor: u16) -> String {
+        self.topic().map_or_else(|| self.default().to_owned(), |topic| topic.default_with(replication_factor))
+    }
+
     /// The meaning, in one sentence.
     pub fn description(self) -> &'static str {
         self.topic().map_or_else(|| self.own().2, |topic| topic.description)

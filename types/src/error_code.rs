@@ -245,6 +245,9 @@ error_codes! {
     /// The node is stopping.
     Draining = "draining", "Draining", retryable: true, side_effects: None,
         advice: "Repeat the request after `Retry-After` seconds, when the node has restarted.";
+    /// The node is fenced, or cut off from the majority of the voters. It serves no requests, because its answers might be out of date.
+    NodeUnconfirmed = "node-unconfirmed", "Node unconfirmed", retryable: true, side_effects: None,
+        advice: "Repeat the request on another node. If all nodes answer so, start a majority of the voters.";
     /// The requests in progress exceed the node's memory limits.
     Overloaded = "overloaded", "Overloaded", retryable: true, side_effects: None,
         advice: "Repeat the request after `Retry-After` seconds. If the error persists, send fewer or smaller requests at a time.";

@@ -177,6 +177,12 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_recovery_read_bytes_total", &[], Unit::Bytes, "Bytes that the node read to check the logs when it started."),
     counter("tidegate_recovery_cut_bytes_total", &[], Unit::Bytes, "Bytes of incomplete, unacknowledged writes that the node removed when it started."),
     counter("tidegate_recovery_lost_records_total", &[], Unit::Count, "Records that clients could read before the machine failed, and that are lost; only in topics whose writes are not synced."),
+    // Damage and truncation.
+    counter("tidegate_scan_bytes_total", &[], Unit::Bytes, "Bytes that the scan for damage has verified."),
+    counter("tidegate_replicas_discarded_total", &[], Unit::Count, "Damaged replicas that the node has given up, to copy them anew."),
+    counter("tidegate_log_truncations_total", &[], Unit::Count, "Times that a follower has removed records which its leader does not have."),
+    counter("tidegate_log_truncated_records_total", &[], Unit::Count, "Records that were removed in this way."),
+    gauge("tidegate_node_confirmed", &[], Unit::Count, "1 while the voters confirm the node, so that it serves requests; otherwise 0."),
     // The process.
     gauge("tidegate_build_info", &[open("version")], Unit::Count, "Always 1; the label is the version of the node."),
     counter("process_cpu_seconds_total", &[], Unit::Seconds, "Processor time of the process, user and system."),

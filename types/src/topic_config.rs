@@ -135,6 +135,13 @@ const fn at_least(min: i64) -> ConfigType {
     ConfigType::Integer { min, max: i64::MAX }
 }
 
+impl ConfigDefinition {
+    /// The default for a topic with this replication factor. That of `min.insync.replicas` is the majority, which no constant can say.
+    pub fn default_with(&self, replication_factor: u16) -> String {
+        if self.name == "min.insync.replicas" { (replication_factor / 2 + 1).to_string() } else { self.default.to_owned() }
+    }
+}
+
 const fn define(name: &'static str, kind: ConfigType, default: &'static str, description: &'static str) -> ConfigDefinition {
     ConfigDefinition { name, kind, default, description, effect: ConfigEffect::Full }
 }

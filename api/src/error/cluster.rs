@@ -45,8 +45,8 @@ impl From<tidegate_cluster::Error> for ApiError {
                 problem
             }
             Error::NodeNotFound(node) => problem.with_some("node_id", u32::try_from(node.get()).ok()),
-            Error::NotEnoughReplicas { .. } | Error::NoController | Error::ClusterChangeRefused(_) => problem,
-            Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) => problem,
+            Error::NotEnoughReplicas { .. } | Error::NoController | Error::Unconfirmed | Error::ClusterChangeRefused(_) => problem,
+            Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
             Error::Commit(CommitError::GroupNotEmpty { members }) => problem.with("members", members),
             Error::Commit(CommitError::OffsetChanged { current, .. }) => problem.with_some("next_offset", current.map(Offset::get)),

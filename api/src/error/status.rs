@@ -61,6 +61,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         ErrorCode::Internal | ErrorCode::CorruptLog => StatusCode::INTERNAL_SERVER_ERROR,
         ErrorCode::Starting
         | ErrorCode::Draining
+        | ErrorCode::NodeUnconfirmed
         | ErrorCode::Overloaded
         | ErrorCode::IssuerUnavailable
         | ErrorCode::LeaderUnavailable

@@ -266,7 +266,7 @@ impl Drop for Feed {
 async fn added_logs(gateway: Gateway, before: Arc<Topic>) -> Result<(Arc<Topic>, Vec<LogStart>), ApiError> {
     let (topic, mut logs) = (gateway.until_grown(&before).await?, Vec::new());
     for partition in (before.partition_count()..topic.partition_count()).map(PartitionIndex::new) {
-        logs.push(LogStart { log: gateway.open_log(&topic, partition).await?, next: Offset::ZERO, rewound_from: None });
+        logs.push(LogStart::at(gateway.open_or_await_log(&topic, partition).await?, Offset::ZERO));
     }
     Ok((topic, logs))
 }

@@ -209,6 +209,7 @@ impl Member {
         for start in &mut logs {
             let at = start.log.position(start.next);
             match before.remove(&(at.topic, at.partition)) {
+                Some((_, known)) if start.awaited.is_some() => start.awaited = Some(known),
                 Some((_, known)) => start.next = start.log.resume_at(known).unwrap_or(known.next_offset),
                 None => add.push((start.log.id().clone(), start.next)),
             }
@@ -233,9 +234,13 @@ async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<Answer, ApiE
         // The next answer lacks a deleted topic.
         let Some(topic) = gateway.topic(at.partition.topic.as_str()).ok().filter(|topic| topic.id == at.topic_id) else { continue };
         let named = |error: Error| ApiError::from(error).with("topic", topic.name.as_str()).with("partition", at.partition.partition.get());
-        let log = gateway.open_log(&topic, at.partition.partition).await.map_err(named)?;
+        let log = gateway.open_or_await_log(&topic, at.partition.partition).await.map_err(named)?;
+
         // The reader reports the gap.
-        logs.push(LogStart { log, next: gaps.get(&at.partition).copied().unwrap_or(at.next_offset), rewound_from: None });
+        let next = gaps.get(&at.partition).copied().unwrap_or(at.next_offset);
+        let position = log.position(next);
+        let awaited = (!log.is_known()).then(|| LogPosition { epoch: at.leader_epoch.unwrap_or(position.epoch), ..position });
+        logs.push(LogStart { awaited, ..LogStart::at(log, next) });
     }
     Ok(Answer { member, logs })
 }

@@ -68,7 +68,23 @@ struct Part {
     /// The high watermark at the reader's start.
     target: Offset,
     rewound_from: Option<LogPosition>,
+    /// As [`LogStart::awaited`].
+    awaited: Option<LogPosition>,
     is_queued: bool,
+}
+
+impl Part {
+    /// Whether the partition has its place in its log. It gets one when the log is known.
+    fn is_placed(&mut self) -> Result<bool, Error> {
+        if let Some(position) = self.awaited {
+            let LogStart { log, next, rewound_from, awaited } = LogStart::resumed(self.source.log.clone(), position)?;
+            self.target = log.readable()?.end;
+            self.next = next;
+            self.rewound_from = rewound_from;
+            self.awaited = awaited;
+        }
+        Ok(self.awaited.is_none())
+    }
 }
 
 /// The result of a job for the partition whose turn it is.
@@ -112,11 +128,13 @@ impl Reader {
         Ok(reader)
     }
 
-    pub(super) fn add(&mut self, LogStart { log, next, rewound_from }: LogStart) -> Result<(), ApiError> {
+    pub(super) fn add(&mut self, LogStart { log, next, rewound_from, awaited }: LogStart) -> Result<(), ApiError> {
         let target = log.readable()?.end;
-        self.changes.add(self.parts.len(), &log);
+        // A shared source may have another handle of the log. Only that one stays open.
+        let source = self.source(log, None);
+        self.changes.add(self.parts.len(), &source.log);
         self.queue.push_back(self.parts.len());
-        self.parts.push(Part { source: self.source(log, None), next, target, rewound_from, is_queued: true });
+        self.parts.push(Part { source, next, target, rewound_from, awaited, is_queued: true });
         Ok(())
     }
 
@@ -130,13 +148,13 @@ impl Reader {
 
     /// A rewound partition keeps the client's position until the gap is reported. So a client that reconnects before that gets the gap.
     pub(super) fn positions(&self) -> impl ExactSizeIterator<Item = LogPosition> {
-        self.parts.iter().map(|part| part.rewound_from.unwrap_or_else(|| part.source.log.position(part.next)))
+        self.parts.iter().map(|part| part.awaited.or(part.rewound_from).unwrap_or_else(|| part.source.log.position(part.next)))
     }
 
     /// The start with which another reader continues this one in a partition.
     pub(super) fn restart(&self, part: usize) -> LogStart {
-        let Part { source, next, rewound_from, .. } = &self.parts[part];
-        LogStart { log: source.log.clone(), next: *next, rewound_from: *rewound_from }
+        let Part { source, next, rewound_from, awaited, .. } = &self.parts[part];
+        LogStart { log: source.log.clone(), next: *next, rewound_from: *rewound_from, awaited: *awaited }
     }
 
     pub(super) fn is_in_state(&self) -> bool {
@@ -159,6 +177,10 @@ impl Reader {
                 return self.poll_progress(context, credit);
             };
             let part = &mut self.parts[index];
+            if !part.is_placed()? {
+                self.skip_turn();
+                continue;
+            }
             let readable = part.source.log.readable()?;
             // A reader without credit gets one gap when it continues, not one for each deletion.
             if credit.records > 0
@@ -185,10 +207,33 @@ impl Reader {
                     context.waker().wake_by_ref();
                 }
                 return event.map_or(Poll::Pending, |event| Poll::Ready(Ok(event)));
+            } else if self.snapshot.is_none() && self.log(index).is_offline() {
+                self.skip_turn();
             } else {
-                let (source, gateway, next) = (Arc::clone(self.source_of(index)), self.options.gateway.clone(), self.parts[index].next);
-                self.job = Job::start(async move { Ok(pause_on_overload(source.load(&gateway, next).await).await?.map(Loaded::Chunk)) });
+                self.load(index);
             }
+        }
+    }
+
+    /// Begins to load the next records of a partition. If it loses its leader meanwhile, the others do not wait for it.
+    fn load(&mut self, part: usize) {
+        let source = Arc::clone(self.source_of(part));
+        let gateway = self.options.gateway.clone();
+        let next = self.parts[part].next;
+        let may_skip = self.snapshot.is_none();
+        self.job = Job::start(async move {
+            tokio::select! {
+                biased;
+                loaded = source.load(&gateway, next) => Ok(pause_on_overload(loaded).await?.map(Loaded::Chunk)),
+                () = source.log.until_offline(), if may_skip => Ok(None),
+            }
+        });
+    }
+
+    /// Takes the first partition out of the queue until its log changes.
+    fn skip_turn(&mut self) {
+        if let Some(index) = self.queue.pop_front() {
+            self.parts[index].is_queued = false;
         }
     }
 
@@ -220,7 +265,10 @@ impl Reader {
     fn catch_up(&mut self) -> Result<Option<Event>, ApiError> {
         self.snapshot.take_if(|snapshot| snapshot.part == self.parts.len());
         let Some(behind) = self.behind.as_mut().filter(|_| self.snapshot.is_none()) else { return Ok(None) };
-        *behind += self.parts[*behind..].iter().take_while(|part| part.next >= part.target && part.rewound_from.is_none()).count();
+        *behind += self.parts[*behind..]
+            .iter()
+            .take_while(|part| part.next >= part.target && part.awaited.or(part.rewound_from).is_none())
+            .count();
         if *behind < self.parts.len() {
             return Ok(None);
         }

@@ -63,6 +63,55 @@ pub(super) struct LogStart {
     pub(super) next: Offset,
     /// Where the reader was, if the log has lost its end since.
     pub(super) rewound_from: Option<LogPosition>,
+    /// Where the reader was, if the log is not known yet. `next` then means nothing.
+    pub(super) awaited: Option<LogPosition>,
+}
+
+impl LogStart {
+    pub(super) fn at(log: LogHandle, next: Offset) -> Self {
+        Self { log, next, rewound_from: None, awaited: None }
+    }
+
+    /// The start of a reader that was at `position`. The offset [`Offset::MAX`] stands for the end of its epoch.
+    ///
+    /// # Errors
+    /// As [`LogHandle::resume_at`].
+    pub(super) fn resumed(log: LogHandle, position: LogPosition) -> Result<Self, Error> {
+        if !log.is_known() {
+            return Ok(Self { awaited: Some(position), ..Self::at(log, position.next_offset) });
+        }
+        let next = log.resume_at(position)?;
+        let rewound_from = Some(position).filter(|was| was.next_offset > next && was.next_offset != Offset::MAX);
+        Ok(Self { rewound_from, ..Self::at(log, next) })
+    }
+
+    /// Opens a partition. With `may_await`, one without a leader is opened too, if its position needs no look at its records.
+    async fn open(gateway: &Gateway, topic: &Topic, partition: PartitionIndex, from: Begin, may_await: bool) -> Result<Self, Error> {
+        let offset = match from {
+            Begin::Cursor(position) => Some(position.next_offset),
+            Begin::Start(StartPosition::Earliest) => Some(Offset::ZERO),
+            Begin::Start(StartPosition::Latest) => Some(Offset::MAX),
+            Begin::Start(StartPosition::Offset(offset)) => Offset::new(offset),
+            Begin::Start(StartPosition::Timestamp(_) | StartPosition::Tail(_)) => None,
+        };
+        let log = match offset.filter(|_| may_await) {
+            Some(_) => gateway.open_or_await_log(topic, partition).await?,
+            None => gateway.open_log(topic, partition).await?,
+        };
+
+        match (from, offset.filter(|_| !log.is_known())) {
+            (Begin::Cursor(position), _) => Self::resumed(log, position),
+            (Begin::Start(_), Some(offset)) => Self::resumed(log.clone(), log.position(offset)),
+            (Begin::Start(start), None) => Ok(Self::at(log.clone(), log.resolve(start).await?)),
+        }
+    }
+}
+
+/// Where a subscription begins in one partition.
+#[derive(Clone, Copy)]
+enum Begin {
+    Cursor(LogPosition),
+    Start(StartPosition),
 }
 
 /// A resolved [`LiveStart`].
@@ -112,21 +161,23 @@ impl LiveStart {
         // A cursor lacks the partitions that were added after it.
         let otherwise = if cursor.is_some() { StartPosition::Offset(0) } else { StartPosition::Latest };
         let position = plain.into_iter().flatten().next().unwrap_or(otherwise);
+        let is_resumed = cursor.is_some_and(|cursor| cursor.is_in_state);
+        let snapshot = (is_resumed || self.at == Some(Place::State)).then(|| Snapshot::new(is_resumed));
+
+        let partitions = chosen.unwrap_or_else(|| (0..topic.partition_count()).collect());
+        let has_leader = |partition: &u32| topic.partition(PartitionIndex::new(*partition)).is_some_and(|state| state.leader.is_some());
+        // The state is sent partition by partition, so it needs them all.
+        let may_await = snapshot.is_none() && partitions.iter().any(has_leader);
         let mut logs = Vec::new();
-        for partition in chosen.unwrap_or_else(|| (0..topic.partition_count()).collect()) {
-            let named = |error| ApiError::from(error).with("partition", partition);
-            let log = gateway.open_log(&topic, PartitionIndex::new(partition)).await.map_err(named)?;
-            let next = match resumed.get(&partition) {
-                Some(at) => log.resume_at(*at).map_err(named)?,
-                None => log.resolve(*offsets.get(&partition).unwrap_or(&position)).await.map_err(named)?,
-            };
-            logs.push(LogStart { log, next, rewound_from: resumed.get(&partition).copied().filter(|was| was.next_offset > next) });
+        for partition in partitions {
+            let start = Begin::Start(*offsets.get(&partition).unwrap_or(&position));
+            let from = resumed.get(&partition).copied().map_or(start, Begin::Cursor);
+            let opened = LogStart::open(gateway, &topic, PartitionIndex::new(partition), from, may_await).await;
+            logs.push(opened.map_err(|error| ApiError::from(error).with("partition", partition))?);
         }
         if logs.is_empty() {
             return Err(ApiError::invalid("", "out-of-range", "a subscription has at least one partition"));
         }
-        let is_resumed = cursor.is_some_and(|cursor| cursor.is_in_state);
-        let snapshot = (is_resumed || self.at == Some(Place::State)).then(|| Snapshot::new(is_resumed));
         Ok(TopicStart { topic, is_whole, logs, snapshot })
     }
 }

@@ -1,7 +1,7 @@
 //! What applies to every request and response, in one tower layer.
 //!
 //! ```text
-//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ metadata version
+//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ standing ─ metadata version
 //!            ─ caller, quota, right ─ route ─ handler
 //!   response ─ audit ─ body of a problem ─ ignored fields ─ compression ─ quota ─ headers ─ metrics, log
 //! ```
@@ -14,6 +14,7 @@ mod host_check;
 mod request_id;
 mod request_metrics;
 mod routing;
+mod standing;
 mod webhook;
 
 use std::convert::Infallible;
@@ -41,6 +42,7 @@ use self::host_check::HostAndOriginCheck;
 use self::request_id::RequestIds;
 use self::request_metrics::{OperationMetrics, RequestMetrics};
 use self::routing::Demands;
+use self::standing::Doubted;
 use crate::auth::credential::take_ticket;
 use crate::connection::Client;
 use crate::error::ApiError;
@@ -104,7 +106,13 @@ impl MiddlewareLayer {
             None => Demands::of(&request, template).map(|it| it.map(Box::new)).map_err(|error| Box::new(error.into_response())),
         };
         let is_audited = visit.as_ref().is_some_and(Visit::is_audited);
+        let in_doubt = config.state.started().filter(|gateway| !gateway.is_confirmed_at(context.started) && demands.is_ok());
+        let doubted = in_doubt.and_then(|gateway| Doubted::of(&request, gateway));
         let finished = async move {
+            let demands = match doubted {
+                Some(doubted) => Box::pin(doubted.wait()).await.and(demands),
+                None => demands,
+            };
             let mut response = match demands {
                 Ok(None) if visit.is_none() => context.measure(handle(request, None)).await,
                 Ok(demands) => match config.admit(demands, visit.as_mut(), &mut request, context.started).await {

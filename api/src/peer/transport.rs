@@ -192,6 +192,10 @@ impl Transport for HttpTransport {
             sent.map_err(|(failure, reason)| Unreachable { node_id: to.node_id, failure, reason })
         })
     }
+
+    fn disconnect(&self, from: &PeerAddress) {
+        lock(&self.pools).remove(self.routes.get(&from.node_id).unwrap_or(&from.address));
+    }
 }
 
 impl Pool {

@@ -3,10 +3,12 @@
 use serde::Serialize;
 use tidegate_cluster::{ClusterDescription, Error, Gateway, NodeDescription, NodeState};
 use tidegate_types::NodeId;
+use tidegate_types::TopicPartition;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use super::group_json::PartitionName;
 use super::health_json::Health;
 use crate::error::ApiError;
 use crate::request::{NoParameters, NodePath, Query};
@@ -94,7 +96,11 @@ pub(crate) struct ClusterDetail {
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     topics_below_default_replication: Vec<String>,
-    /// Faults of partitions and the disk.
+    /// Up to 100 partitions whose replicas are in fewer racks than they could be. Absent if there are none.
+    #[schema(required = false)]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    partitions_lacking_racks: Vec<PartitionName>,
+    /// Faults of partitions and nodes.
     health: Health,
 }
 
@@ -169,7 +175,10 @@ impl From<&ClusterDescription> for ClusterDetail {
     fn from(cluster: &ClusterDescription) -> Self {
         let (topics, default) = (cluster.published.image.topics.values(), cluster.published.image.default_replication_factor());
         let below_default = topics.filter(|topic| topic.replication_factor < default && !topic.name.is_internal());
+        let lacking = cluster.published.image.partitions_lacking_racks().take(100);
+        let lacking = lacking.map(|(topic, partition)| PartitionName::from(&TopicPartition { topic: topic.name.clone(), partition }));
         Self {
+            partitions_lacking_racks: lacking.collect(),
             topics_below_default_replication: below_default.take(100).map(|topic| topic.name.to_string()).collect(),
             cluster_id: cluster.published.image.cluster_id.map(|id| id.get()),
             metadata_version: cluster.published.version,

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
+use tidegate_cluster::MetadataImage;
 use tidegate_types::cluster_config::{self, ClusterConfigDefinition};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -27,7 +28,8 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     responses((status = 200, description = "All configs of the cluster", body = ClusterConfig))
 )]
 async fn get_cluster_config(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<ClusterConfig>, ApiError> {
-    Ok(JsonBody(ClusterConfig::new(state.gateway()?.metadata().image.config.as_ref())))
+    let image = state.gateway()?.metadata().image;
+    Ok(JsonBody(ClusterConfig::new(image.config.as_ref(), &image)))
 }
 
 /// Change the cluster's configs
@@ -46,10 +48,12 @@ async fn alter_cluster_config(
 ) -> Result<Response, ApiError> {
     let (gateway, change) = (state.gateway()?, config_change(body.value.config, body.value.reset)?);
     if query.dry_run {
-        return Ok((body.ignored, JsonBody(ClusterConfig::new(Some(&gateway.plan_cluster_config(&change)?)))).into_response());
+        let planned = gateway.plan_cluster_config(&change)?;
+        return Ok((body.ignored, JsonBody(ClusterConfig::new(Some(&planned), &gateway.metadata().image))).into_response());
     }
     gateway.alter_cluster_config(&change).await?;
-    Ok((body.ignored, JsonBody(ClusterConfig::new(gateway.metadata().image.config.as_ref()))).into_response())
+    let image = gateway.metadata().image;
+    Ok((body.ignored, JsonBody(ClusterConfig::new(image.config.as_ref(), &image))).into_response())
 }
 
 /// A change to the cluster's configs.
@@ -77,12 +81,12 @@ pub(crate) struct ClusterConfig {
 }
 
 impl ClusterConfig {
-    fn new(set: Option<&BTreeMap<String, String>>) -> Self {
+    fn new(set: Option<&BTreeMap<String, String>>, image: &MetadataImage) -> Self {
         let one = |definition: &ClusterConfigDefinition| {
             let set = set.and_then(|config| config.get(definition.name));
             let value = match set {
                 Some(value) => ConfigValue { value: value.clone(), source: "cluster" },
-                None => ConfigValue { value: definition.default().to_owned(), source: "default" },
+                None => ConfigValue { value: definition.default_with(image.default_replication_factor()), source: "default" },
             };
             (definition.name.to_owned(), value)
         };

@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
+use axum::extract::Request;
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, VARY};
-use axum::http::{HeaderMap, HeaderName, Uri, Version};
+use axum::http::{HeaderMap, HeaderName, Method, Uri, Version};
 use axum::response::{IntoResponse, Redirect, Response};
 use bytes::Bytes;
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::Gateway;
+use tidegate_cluster::{Error, Gateway};
 use tidegate_types::ErrorCode;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -41,6 +42,7 @@ const HEARTBEAT: Duration = Duration::from_secs(3);
 /// Some clients count comments as part of the next event. After so many, a blank line ends that event.
 const COMMENTS_MAX: u32 = 1_000;
 const RETRY: &str = "retry: 1000\n";
+const EVENT_STREAM: &str = "text/event-stream";
 /// TCP is the flow control: hyper asks for a frame only when it can write.
 const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
 
@@ -138,12 +140,7 @@ async fn follow_topic(
     let header = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default();
     let accepts_lines = header(ACCEPT.as_str()).split([',', ';']).any(|accepted| is_json_lines(accepted.trim()));
     let (is_event, follows) = (query.format.map_or(!accepts_lines, |syntax| syntax == Syntax::Sse), query.follow != Some(false));
-    let head = [
-        (CONTENT_TYPE, if is_event { "text/event-stream" } else { "application/x-ndjson" }),
-        (CACHE_CONTROL, "no-store, no-transform"),
-        (VARY, "accept"),
-        (HeaderName::from_static("x-accel-buffering"), "no"),
-    ];
+    let head = head(is_event);
     let mut feed = match query.open(&state, &path, header("last-event-id"), is_event).await {
         Err(error) if is_event && error.code().is_retryable() => {
             let other = state.gateway_of_admitted().ok().filter(|_| error.code() == ErrorCode::Draining).and_then(Gateway::other_node);
@@ -172,6 +169,21 @@ async fn follow_topic(
         Some((Ok::<_, Infallible>(bytes), (None, follower)))
     });
     Ok((head, Body::from_stream(frames)).into_response())
+}
+
+fn head(is_event: bool) -> [(HeaderName, &'static str); 4] {
+    [
+        (CONTENT_TYPE, if is_event { EVENT_STREAM } else { "application/x-ndjson" }),
+        (CACHE_CONTROL, "no-store, no-transform"),
+        (VARY, "accept"),
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ]
+}
+
+/// The response that makes an `EventSource` connect again, if the request is from one. After a status other than 200 it never does.
+pub(crate) fn reconnect_later(request: &Request) -> Option<Response> {
+    let is_event_source = request.uri().path().ends_with("/stream") && request.headers().get(ACCEPT).is_some_and(|it| it == EVENT_STREAM);
+    (is_event_source && request.method() == Method::GET).then(|| (head(true), format!("{RETRY}\n")).into_response())
 }
 
 /// The same request to the node at `address`, with the client's scheme unless the address has one.
@@ -256,6 +268,7 @@ impl Follower {
         let frame = tokio::select! {
             biased;
             () = self.gateway.until_draining() => return Some(self.end(&ReconnectFrame { after_ms: 1_000, reason: "draining" })),
+            () = self.gateway.until_unconfirmed() => Err(Error::Unconfirmed.into()),
             frame = next => frame,
             () = tokio::time::sleep(HEARTBEAT) => return Some(self.heartbeat()),
         };

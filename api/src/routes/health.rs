@@ -6,8 +6,8 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_
 use axum::response::IntoResponse;
 use axum::routing::{get, options};
 use serde::Serialize;
-use tidegate_cluster::ClusterDescription;
 use tidegate_cluster::security::{Operation, Resource};
+use tidegate_cluster::{ClusterDescription, Error};
 use tidegate_types::ErrorCode;
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -60,8 +60,14 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
         error.with("checks", vec![check])
     })?;
     let (cluster, standing) = (gateway.describe_cluster(), gateway.standing());
+    let has_standing_rule = cluster.published.image.has_evidence();
+    if has_standing_rule && !standing.is_online {
+        return Err(ApiError::from(Error::Unconfirmed).with("checks", vec!["confirmed"]));
+    }
+
+    let needs_controller = must_be_in_sync || !has_standing_rule;
     let (check, detail) = match standing.lagging_replicas {
-        _ if cluster.controller.is_none() => ("metadata-leader", "the metadata has no leader just now".to_owned()),
+        _ if cluster.controller.is_none() && needs_controller => ("metadata-leader", "the metadata has no leader just now".to_owned()),
         _ if !standing.is_online => ("online", "the node is fenced, or the controller does not answer it".to_owned()),
         lagging @ 1.. if must_be_in_sync => ("in-sync", format!("replicas of this node that are not in sync: {lagging}")),
         _ => return Ok(cluster),
@@ -94,9 +100,9 @@ async fn get_liveness() -> impl IntoResponse {
 
 /// Check that the node accepts requests
 ///
-/// The status is 503 while the node starts or stops, while the metadata quorum has no leader, and while the node is fenced or cut off from
-/// the controller; `checks` names the failed check. Faults, such as an offline partition or a full disk, do not cause a 503, because the
-/// node still serves all other requests. `verbose` lists the faults.
+/// The status is 503 while the node starts or stops, and while the voters do not confirm it: it is fenced, or cut off from their majority.
+/// `checks` names the failed check. Faults, such as an offline partition or a full disk, do not cause a 503, because the node still serves
+/// all other requests. `verbose` lists the faults.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "getReadiness", tag = "health", params(ReadinessQuery),
     responses(

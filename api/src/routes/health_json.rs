@@ -4,7 +4,7 @@ use serde::Serialize;
 use tidegate_cluster::Fault;
 use utoipa::{IntoParams, ToSchema};
 
-/// The health of the node or of a topic.
+/// The health of the cluster or of a topic.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({"status": "healthy", "faults": [], "fault_count": 0}))]
 pub(crate) struct Health {
@@ -18,7 +18,7 @@ pub(crate) struct Health {
     fault_count: u64,
 }
 
-/// A fault of a partition or a disk.
+/// A fault of a partition or a node.
 #[derive(Debug, Serialize, ToSchema)]
 #[schema(example = json!({
     "code": "partition-read-only", "topic": "flights", "partition": 0, "since": 1_763_709_600_000_i64,
@@ -26,10 +26,15 @@ pub(crate) struct Health {
     "advice": "check the disk and the kernel's log"
 }))]
 pub(crate) struct FaultDetail {
-    /// The kind of fault: `partition-offline`, `no-leader`, `partition-read-only`, `disk-stalled`, `disk-full` or `compaction-failed`.
-    /// Later versions may add kinds.
+    /// The kind of fault: `node-unconfirmed`, `metadata-differs`, `no-controller`, `node-silent`, `partition-offline`, `no-leader`,
+    /// `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `link-cut`, `disk-stalled`, `disk-full` or
+    /// `compaction-failed`. Later versions may add kinds.
     #[schema(value_type = String)]
     code: &'static str,
+    /// The node that has the fault. Absent for `no-leader` and `not-enough-replicas`.
+    #[schema(nullable = false, value_type = Option<u32>)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    node_id: Option<u64>,
     /// The affected topic. Absent if the fault concerns the whole node.
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,6 +67,7 @@ impl From<&Fault> for FaultDetail {
     fn from(fault: &Fault) -> Self {
         Self {
             code: fault.kind.as_str(),
+            node_id: fault.node.map(|node| node.get()),
             topic: fault.partition.as_ref().map(|tp| tp.topic.to_string()),
             partition: fault.partition.as_ref().map(|tp| tp.partition.get()),
             since: fault.since.millis(),
@@ -79,8 +85,8 @@ pub(crate) struct ReadinessQuery {
     /// (`/readyz?verbose`).
     #[param(nullable = false)]
     pub(crate) verbose: Option<String>,
-    /// Also demands that all replicas of the node are in sync, unless the value is `false`. A rolling restart waits for this before it
-    /// stops the next node.
+    /// Also demands a controller, and that all replicas of the node are in sync, unless the value is `false`. A rolling restart
+    /// waits for this before it stops the next node.
     #[param(nullable = false)]
     pub(crate) in_sync: Option<String>,
 }

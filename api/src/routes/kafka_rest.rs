@@ -209,6 +209,7 @@ async fn produce_records(
     let (gateway, request_bytes) = (state.gateway()?, body.len());
     let (pending, ignored) = {
         let options = ProduceOptions { identity, partition, acks, timeout: Some(timeout), request_bytes, ..ProduceOptions::default() };
+        let options = gateway.route(topic, options).await?;
         let arrived = Arrived { body, form, handling, json_depth: state.limits().json_depth };
         let (own_gateway, topic) = (gateway.clone(), Arc::clone(topic));
         gateway.compute(Work::Bytes(request_bytes), move || arrived.submit(&own_gateway, &topic, options)).await??

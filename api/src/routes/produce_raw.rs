@@ -106,7 +106,7 @@ pub(super) async fn produce_body(
     }
     let (body, _permit) = read_body(state, &headers, body).await?;
     let (gateway, json_depth, work) = (state.gateway()?, state.limits().json_depth, Work::Bytes(body.len()));
-    let options = ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() };
+    let options = gateway.route(&topic, ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() }).await?;
     let pending = if work.is_inline() {
         let pending = submit(gateway, &topic, options, &record, &body, json_depth)?;
         drop(record);

@@ -232,18 +232,11 @@ fn configs(topic: &Topic, defaults: &BTreeMap<String, String>) -> BTreeMap<Strin
         let value = match (topic.overrides.get(definition.name), defaults.get(definition.name)) {
             (Some(value), _) => ConfigValue { value: value.clone(), source: "topic" },
             (None, Some(value)) => ConfigValue { value: value.clone(), source: "cluster" },
-            (None, None) => ConfigValue { value: default_of(definition, topic), source: "default" },
+            (None, None) => ConfigValue { value: definition.default_with(topic.replication_factor), source: "default" },
         };
         (definition.name.to_owned(), value)
     };
     topic_config::DEFINITIONS.iter().map(one).collect()
-}
-
-fn default_of(definition: &topic_config::ConfigDefinition, topic: &Topic) -> String {
-    if definition.name == "min.insync.replicas" {
-        return (topic.replication_factor / 2 + 1).to_string(); // The majority, which no constant can say.
-    }
-    definition.default.to_owned()
 }
 
 /// Which topics to list.

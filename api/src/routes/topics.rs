@@ -175,6 +175,7 @@ mod tests {
                 overrides: std::collections::BTreeMap::new(),
                 config: TopicConfig::default(),
                 created_at: Timestamp::from_millis(0),
+                growth: tidegate_cluster::Growth::default(),
             };
             (name, Arc::new(topic))
         };

@@ -149,7 +149,11 @@ impl Stream {
 
     /// Writes all lines or, unless the write fails in between, none.
     async fn write_lines(&mut self, gateway: &Gateway, lines: &[Bytes], first_line: u64) -> Result<(), BadLine> {
-        let (produce, bad) = self.read_lines(gateway, lines, first_line)?;
+        let request_bytes = lines.iter().map(Bytes::len).sum();
+        let options = ProduceOptions { piece: first_line, divisible_records: Some(PIECE_LINES), request_bytes, ..self.options.clone() };
+        let options = gateway.route(&self.topic, options).await.map_err(|error| BadLine { index: 0, error: error.into() })?;
+
+        let (produce, bad) = self.read_lines(gateway, lines, options)?;
         if produce.record_count() == 0 {
             return Ok(());
         }
@@ -179,10 +183,9 @@ impl Stream {
         &mut self,
         gateway: &'g Gateway,
         lines: &[Bytes],
-        first_line: u64,
+        options: ProduceOptions,
     ) -> Result<(Produce<'g>, Option<BadLine>), BadLine> {
-        let request_bytes = lines.iter().map(Bytes::len).sum();
-        let options = ProduceOptions { piece: first_line, divisible_records: Some(PIECE_LINES), request_bytes, ..self.options.clone() };
+        let first_line = options.piece;
         let topic = Arc::clone(&self.topic);
         let mut produce = gateway.produce(&topic, options).map_err(|error| BadLine { index: 0, error: error.into() })?;
         let mut bad = None;

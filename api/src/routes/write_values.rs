@@ -54,6 +54,7 @@ pub(super) async fn write_values(
     body: ValueBody,
 ) -> Result<Response, ApiError> {
     let (gateway, json_depth, work) = (state.gateway()?, state.limits().json_depth, Work::Bytes(body.text.len()));
+    let options = gateway.route(topic, options).await?;
     let (own_gateway, topic) = (gateway.clone(), Arc::clone(topic));
     let submitted = gateway.compute(work, move || body.submit(&own_gateway, &topic, options, json_depth)).await??;
     let mut tally = Tally::default();

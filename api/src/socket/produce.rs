@@ -61,6 +61,7 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
         request_bytes: body.len(),
         ..ProduceOptions::default()
     };
+    let options = gateway.route(&topic, options).await?;
     let (work, form) = if has_batches { (Work::on_batches(&body), Form::Record) } else { (Work::Bytes(body.len()), Form::Envelope) };
     let (own, own_topic, depth) = (gateway.clone(), Arc::clone(&topic), limits.json_depth);
     let submit = move || match has_batches {

@@ -71,10 +71,12 @@ impl Task {
     async fn run(&mut self) -> Result<Infallible, End> {
         let gateway = self.gateway.clone();
         let mut draining = pin!(gateway.until_draining());
+        let mut unconfirmed = pin!(gateway.until_unconfirmed());
         loop {
             let mut messages = 0;
             while let Some(received) = poll_fn(|context| match draining.as_mut().poll(context) {
                 Poll::Ready(()) => Poll::Ready(Err(End::DRAINING)),
+                Poll::Pending if unconfirmed.as_mut().poll(context).is_ready() => Poll::Ready(Err(End::UNCONFIRMED)),
                 Poll::Pending => self.poll_round(context, messages),
             })
             .await?
@@ -234,6 +236,7 @@ impl Task {
 
     /// Carries out a request of so many bytes. Those that it contains are added to `later`, the last one first.
     async fn carry_out(&mut self, request: Request, bytes: usize, later: &mut Vec<Request>) -> Result<(), Refusal> {
+        self.gateway.confirm().await.map_err(|error| Refusal::Violation(error.into()))?;
         self.session.admit(&request)?;
         if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
             self.access.admit(bytes)?;
@@ -323,7 +326,8 @@ impl Task {
 
     /// Ends the subscriptions and closes the socket. A stopping node first answers the records that it has queued.
     async fn finish(mut self, end: End) {
-        while let Some(number) = self.session.subscriptions.front().map(|it| it.number) {
+        // Without its standing the node reaches no coordinator. The client commits through another node.
+        while let Some(number) = self.session.subscriptions.front().map(|it| it.number).filter(|_| end != End::UNCONFIRMED) {
             // An acknowledgement with an id has got the error.
             let _ = self.unsubscribe(number, false).await;
         }

@@ -72,10 +72,11 @@ pub(crate) fn run(command: &ClusterCommand, session: &Session) -> Result<(), Fai
     })
 }
 
-/// One line for a fault.
-fn fault_line(fault: &Fault) -> String {
+/// One line for a fault. With `names_node`, it says which node has it.
+fn fault_line(fault: &Fault, names_node: bool) -> String {
+    let node = fault.node_id.filter(|_| names_node).map(|node| format!(" on node {node}")).unwrap_or_default();
     let partition = fault.topic.as_ref().zip(fault.partition).map(|(topic, partition)| format!(" {topic}-{partition}")).unwrap_or_default();
-    format!("{}{partition}: {}", fault.code, fault.detail)
+    format!("{}{partition}{node}: {}", fault.code, fault.detail)
 }
 
 /// Returns what is wrong with a cluster, one sentence for each problem.
@@ -93,8 +94,13 @@ pub fn status_text(look: Look, cluster: &ClusterDescription) -> String {
     let health = Health::of(cluster);
     let controller = cluster.controller.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
     let voters = cluster.voters.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+    let lacking: Vec<_> = cluster.partitions_lacking_racks.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
+    let few_racks = match lacking.as_slice() {
+        [] => String::new(),
+        names => format!("\nreplicas in fewer racks than they could be (see `tidegate partition move plan`): {}", names.join(", ")),
+    };
     let head = format!(
-        "cluster {}\ncontroller {controller}, voters {voters}, metadata version {}\n{}",
+        "cluster {}\ncontroller {controller}, voters {voters}, metadata version {}\n{}{few_racks}",
         cluster.cluster_id,
         cluster.metadata_version,
         health.line(look)
@@ -126,11 +132,11 @@ impl Health {
         let partitions = |n: u64| if n == 1 { "1 partition".to_owned() } else { format!("{n} partitions") };
         let mut problems = Vec::new();
         let mut add = |code: &str, detail| problems.push(Problem { code: code.to_owned(), detail });
-        if cluster.controller.is_none() {
+        if cluster.controller.is_none() && !cluster.health.faults.iter().any(|fault| fault.code == "no-controller") {
             add("no-controller", "there is no controller: topics cannot be created or changed".to_owned());
         }
         for fault in &cluster.health.faults {
-            add(&fault.code, fault_line(fault));
+            add(&fault.code, fault_line(fault, cluster.nodes.len() > 1));
         }
         let unlisted = cluster.health.fault_count.saturating_sub(cluster.health.faults.len() as u64);
         if unlisted > 0 {

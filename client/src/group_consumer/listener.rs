@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::GroupConsumer;
 use super::poll::GroupPoll;
+use crate::description::GroupTopicPartition;
 use crate::error::Error;
-use crate::group::GroupTopicPartition;
 
 /// Callbacks of [`GroupConsumer::poll_with`]. If one fails or is cancelled, the next poll calls it again.
 #[expect(async_fn_in_trait, reason = "listeners are concrete types, so callers know whether their futures are `Send`")]

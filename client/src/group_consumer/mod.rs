@@ -18,9 +18,10 @@ use self::poll::Polled;
 pub use self::poll::{GroupGap, GroupPoll, GroupPosition, GroupRecord};
 use crate::backoff::{backoff, deadline};
 use crate::call::{Answer, Call, ResponseLimit};
+use crate::description::GroupTopicPartition;
 use crate::error::Error;
 use crate::fetch::JSON_RECORD_BYTES;
-use crate::group::{GroupOffset, GroupTopicPartition};
+use crate::group::GroupOffset;
 
 /// The size of the records of a poll.
 const POLL_BYTES: usize = 1 << 20;

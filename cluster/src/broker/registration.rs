@@ -1,5 +1,5 @@
-//! The commands that a broker proposes about itself: its registration, going online, the in-sync replicas of its partitions, and its
-//! controlled shutdown.
+//! The commands that a broker proposes about itself: its registration, going online, the state of its replicas, and its controlled
+//! shutdown.
 
 use std::time::Duration;
 
@@ -8,14 +8,18 @@ use tokio::time::{sleep, timeout};
 
 use super::Broker;
 use crate::error::Error;
+use crate::faults::name_nodes;
 use crate::metadata::command::{Command, CommandRejection, CommandResult, PartitionId};
 use crate::metadata::image::{Node, NodeState};
 use crate::metadata::quorum::QuorumError;
 use crate::metadata::version;
 use crate::partition::HAND_OVER_MAX;
+use crate::standing::DOUBT_MAX;
 
 /// The pause before a command is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
+/// The shortest time between two searches for logs to report.
+const REPORT_PAUSE: Duration = Duration::from_millis(20);
 /// The interval at which a node looks for partitions that it cannot lead.
 const RESIGN_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a node that stops waits for a controller to name other leaders of its partitions.
@@ -61,7 +65,12 @@ impl Broker {
     /// Puts the node online after its logs are opened, and starts the tasks that keep it so.
     pub(super) async fn go_online(&self) -> Result<(), Error> {
         self.unfence(self.partitions().take_lost()).await?;
+        while self.report_logs().await? {}
         self.partitions().wait_for_roles(self.metadata().version).await;
+        let _ = timeout(DOUBT_MAX, self.standing().until_lost_is(false)).await;
+
+        self.inner.partitions.spawn(|_| self.clone().keep_reporting());
+        self.inner.partitions.spawn(|_| self.clone().report_health());
         if self.config().peer_address.is_some() {
             let (online, in_sync, resigning) = (self.clone(), self.clone(), self.clone());
             self.inner.partitions.spawn(|_| resigning.resign());
@@ -92,11 +101,51 @@ impl Broker {
             if self.is_draining() {
                 return;
             }
+            self.wait_for_links().await;
             tracing::warn!("the controller has fenced this node; it goes online again");
             if let Err(error) = self.unfence(self.partitions().take_lost()).await {
                 return tracing::error!(%error, "the node stays fenced");
             }
             sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Waits until this node and all online nodes reach each other.
+    async fn wait_for_links(&self) {
+        let cut = self.cut_links();
+        if !cut.is_empty() {
+            tracing::warn!("this node stays fenced while its link to {} is cut", name_nodes(&cut));
+        }
+        while !self.cut_links().is_empty() {
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+
+    /// Reports logs of partitions without a leader. Returns whether there were any.
+    async fn report_logs(&self) -> Result<bool, Error> {
+        let image = self.metadata().image;
+        let node_id = self.config().node_id;
+        let Some(since) = image.online_since(node_id).filter(|_| image.has_evidence()) else { return Ok(false) };
+
+        let logs = self.partitions().verified_reports(&image).await;
+        if logs.is_empty() {
+            return Ok(false);
+        }
+        Ok(self.propose_patiently(Command::ReportLogs { node_id, since, logs }).await?.is_ok())
+    }
+
+    async fn keep_reporting(self) {
+        let mut changes = self.partitions().any_role_change();
+        loop {
+            changes.mark_unchanged();
+            match self.report_logs().await {
+                Ok(true) => {}
+                // An error is impossible: the sender belongs to the partitions.
+                Ok(false) => _ = changes.changed().await,
+                Err(error) => return tracing::error!(%error, "the node reports no more logs"),
+            }
+            // A failover changes thousands of roles, and each report looks at all partitions.
+            sleep(REPORT_PAUSE).await;
         }
     }
 
@@ -110,7 +159,7 @@ impl Broker {
         }
     }
 
-    /// Gives up the partitions whose logs have failed on this node.
+    /// Gives up the partitions whose logs have failed on this node, and copies damaged replicas anew.
     pub(super) async fn resign(self) {
         loop {
             sleep(RESIGN_INTERVAL).await;
@@ -118,12 +167,26 @@ impl Broker {
             if !partitions.is_empty() {
                 tracing::warn!(
                     partitions = partitions.len(),
-                    "the node gives up the leadership of partitions whose logs have failed or stalled"
+                    "the node gives up the leadership of partitions whose logs are damaged, failed, stalled or full"
                 );
                 // A failed proposal is made again in the next round.
                 let _ = self.quorum().propose(Command::Resign { partitions }).await;
             }
+            if self.metadata().image.has_evidence() {
+                self.discard_damaged().await;
+            }
         }
+    }
+
+    async fn discard_damaged(&self) {
+        self.partitions().remove_damaged_files().await;
+        let partitions = self.partitions().close_damaged().await;
+        if !partitions.is_empty()
+            && let Ok(Ok(version)) = self.propose(Command::DiscardReplicas { node_id: self.config().node_id, partitions }).await
+        {
+            self.partitions().wait_for_version(version).await;
+        }
+        self.partitions().discard().await;
     }
 
     /// Proposes a command that may be applied twice, until the quorum decides it.

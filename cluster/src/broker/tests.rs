@@ -88,6 +88,8 @@ fn config() -> BrokerConfig {
         compaction_backoff: Duration::from_secs(3_600),
         compaction_memory: 1 << 20,
         compaction_bytes_per_second: u64::MAX,
+        scan_bytes_per_second: 0,
+        scan_pause: Duration::ZERO,
         producer_expiration: PRODUCER_EXPIRATION,
         // Not during a test: tests of faults look at the failed partitions.
         mending_backoff: Duration::from_secs(36_000),

@@ -18,6 +18,7 @@ use crate::metadata::quorum::{MetadataQuorum as _, QuorumError, QuorumMembership
 use crate::metadata::version;
 use crate::peer::CallFailure;
 use crate::peer::client::CallError;
+use crate::reports::worst_linked;
 
 /// The time between two checks of the sessions, and of the voters.
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
@@ -45,7 +46,9 @@ impl Controller {
             *self.sessions() = Sessions::new(Instant::now(), previous);
             // The previous controller has probably died.
             self.metadata().image.nodes.keys().for_each(|node| self.reported.add(*node));
-            let duties = async { tokio::join!(self.end_sessions(), self.probe_suspects(), self.keep_members(), self.keep_partitions()) };
+            let duties = async {
+                tokio::join!(self.end_sessions(), self.probe_suspects(), self.watch_links(), self.keep_members(), self.keep_partitions())
+            };
             tokio::select! {
                 _ = Box::pin(duties) => {}
                 _ = async { leaders.wait_for(|leader| *leader != me).await.is_ok() } => {}
@@ -98,6 +101,22 @@ impl Controller {
             if is_refused().await {
                 self.fence(node, since, "it refuses connections").await;
             }
+        }
+    }
+
+    /// Fences one end of a link that has been reported as cut for a session timeout. That node stays fenced until the link works.
+    async fn watch_links(&self) {
+        let mut suspect: Option<(NodeId, Instant)> = None;
+        loop {
+            let image = self.metadata().image;
+            let config = image.controller_config;
+            let worst = worst_linked(&self.reports(), self.identity().node_id, |node| image.online_since(node).is_some());
+            suspect = worst.map(|node| suspect.filter(|(known, _)| *known == node).unwrap_or((node, Instant::now())));
+
+            if let Some((node, _)) = suspect.take_if(|(_, since)| image.has_evidence() && since.elapsed() >= config.session_timeout) {
+                self.fence(node, image.nodes[&node].since, "its link to another node is cut").await;
+            }
+            sleep(config.heartbeat_interval).await;
         }
     }
 

@@ -18,6 +18,7 @@ use crate::metadata::quorum::{MetadataQuorum as _, QuorumError};
 use crate::peer::CallFailure;
 use crate::peer::client::CallError;
 use crate::peer::message::{Kind, NodeIdentity};
+use crate::reports::Reports;
 
 /// The shortest time between two heartbeats.
 const HEARTBEAT_PAUSE: Duration = Duration::from_millis(20);
@@ -30,15 +31,17 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(3);
 type Asked = Result<(NodeId, Result<JoinReply, QuorumError>), CallError>;
 
 impl Controller {
-    /// Sends a heartbeat at each interval, and at once if there is a new controller or a suspect.
+    /// Sends a heartbeat at each interval, and at once if there is a new controller, a suspect or a fault.
     pub(super) async fn send_heartbeats(self: Arc<Self>) {
         let mut leaders = self.quorum.leaders();
+        let mut reports = self.own_report.subscribe();
         loop {
             let (leader, published, start) = (*leaders.borrow_and_update(), self.metadata(), Instant::now());
             let config = published.image.controller_config;
             let mut suspects = self.transport.suspects.take();
             suspects.retain(|node| published.image.nodes.get(node).is_some_and(|node| node.state != NodeState::Fenced));
-            let heartbeat = Heartbeat { applied: published.version, suspects: suspects.into_iter().collect() };
+            let report = reports.borrow_and_update().clone();
+            let heartbeat = Heartbeat { applied: published.version, suspects: suspects.into_iter().collect(), report };
             tokio::select! {
                 answered = timeout(config.session_timeout / 2, self.heartbeat(leader, &heartbeat)) => if answered == Ok(true) {
                     *self.answered_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
@@ -49,6 +52,7 @@ impl Controller {
             tokio::select! {
                 () = tokio::time::sleep_until(start + config.heartbeat_interval) => {}
                 () = self.transport.suspects.added() => tokio::time::sleep_until(start + HEARTBEAT_PAUSE).await,
+                _ = reports.changed() => tokio::time::sleep_until(start + HEARTBEAT_PAUSE).await,
                 _ = leaders.changed() => {}
             }
         }
@@ -62,7 +66,12 @@ impl Controller {
         match leader.filter(|_| is_known && self.metadata().image.cluster_id.is_some()) {
             None => false,
             Some(leader) if leader == me.node_id => self.take_heartbeat(leader, heartbeat).is_ok(),
-            Some(leader) => self.quorum.pass_on::<()>(leader, Kind::Heartbeat, heartbeat).await.is_ok(),
+            Some(leader) => {
+                let Ok(reports) = self.quorum.pass_on::<Option<Reports>>(leader, Kind::Heartbeat, heartbeat).await else { return false };
+                let reports = reports.into_iter().flatten().map(|(node, report)| (node, (report, Instant::now())));
+                *self.reports.lock().unwrap_or_else(PoisonError::into_inner) = reports.collect();
+                true
+            }
         }
     }
 

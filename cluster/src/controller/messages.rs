@@ -5,6 +5,7 @@ use tidegate_types::{ClusterId, NodeId};
 
 use crate::metadata::version::Versions;
 use crate::peer::message::NodeIdentity;
+use crate::reports::NodeReport;
 
 /// What a node says about itself: the reply to `Hello`, and the body of `Join`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +43,27 @@ pub(super) struct Heartbeat {
     /// Nodes whose connections were refused or reset.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) suspects: Vec<NodeId>,
+    /// With a report, the reply has the reports of all nodes. Otherwise it is `null`, which older programs expect.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) report: Option<NodeReport>,
+}
+
+/// The body of `Confirm`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ConfirmCall {
+    /// A metadata version that the called node waits for, briefly.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) awaited: Option<u64>,
+}
+
+/// The reply to `Confirm`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct ConfirmReply {
+    /// The version of the node's metadata.
+    pub(super) version: u64,
+    /// The hash of that version, if the node has computed it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) hash: Option<String>,
 }
 
 /// An operator's change of the members.

@@ -4,12 +4,15 @@
 //! | module | runs on | subject |
 //! |---|---|---|
 //! | `member` | each node | founding or joining a cluster, heartbeats |
+//! | `confirm`, `confirmations` | each node | its standing, and the nodes that it cannot reach |
 //! | `duties` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
 //! | `members` | the controller | joins, and an operator's changes of the members |
 //! | `sessions`, `voters` | | the decisions of `duties`, without I/O |
 //! | `suspects` | each node | refused connections |
 //! | `messages` | | the calls between them |
 
+mod confirm;
+mod confirmations;
 mod duties;
 mod member;
 mod members;
@@ -18,7 +21,7 @@ mod sessions;
 mod suspects;
 mod voters;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -29,8 +32,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::confirmations::Confirmations;
 pub use self::messages::MemberChange;
-use self::messages::{Heartbeat, Introduction};
+use self::messages::{ConfirmReply, Heartbeat, Introduction};
 use self::sessions::Sessions;
 use self::suspects::Suspects;
 pub use self::suspects::WatchedTransport;
@@ -39,6 +43,8 @@ use crate::metadata::quorum::{MetadataQuorum as _, QuorumError, RaftQuorum};
 use crate::metadata::version::Versions;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
+use crate::reports::{NodeReport, Reports};
+use crate::standing::Standing;
 
 /// The timeout of a call that only asks who is at an address.
 const HELLO_TIMEOUT: Duration = Duration::from_secs(1);
@@ -82,6 +88,14 @@ pub struct Controller {
     status: watch::Sender<MemberStatus>,
     /// When the controller has last answered a heartbeat of this node.
     answered_at: Mutex<Option<Instant>>,
+    standing: Arc<Standing>,
+    confirmations: Mutex<Confirmations>,
+    /// The last version of the metadata that was hashed.
+    hash: Mutex<ConfirmReply>,
+    /// The report of this node; `None` until its broker has started.
+    own_report: watch::Sender<Option<NodeReport>>,
+    /// The latest report of each node, and when it has arrived here.
+    reports: Mutex<BTreeMap<NodeId, (NodeReport, Instant)>>,
     sessions: Mutex<Sessions>,
     /// The nodes that heartbeats have reported.
     reported: Suspects,
@@ -100,6 +114,11 @@ impl Controller {
             transport,
             status: watch::Sender::new(MemberStatus::Waiting("the node looks for its cluster".to_owned())),
             answered_at: Mutex::default(),
+            standing: Arc::new(Standing::new()),
+            confirmations: Mutex::default(),
+            hash: Mutex::default(),
+            own_report: watch::Sender::new(None),
+            reports: Mutex::default(),
             sessions: Mutex::new(Sessions::new(Instant::now(), None)),
             reported: Suspects::default(),
             changing: tokio::sync::Mutex::default(),
@@ -109,6 +128,8 @@ impl Controller {
         controller.spawn(Arc::clone(&controller).send_heartbeats());
         controller.spawn(Arc::clone(&controller).stay_member());
         controller.spawn(Arc::clone(&controller).control());
+        controller.spawn(Arc::clone(&controller).keep_standing());
+        controller.spawn(Arc::clone(&controller).keep_hash());
         controller
     }
 
@@ -129,6 +150,7 @@ impl Controller {
         let stopped = |error: QuorumError| PeerError::Stopped(error.to_string());
         match request.kind {
             Kind::Hello => Ok(json(&self.introduction().await.map_err(stopped)?)),
+            Kind::Confirm => Ok(json(&self.answer_confirm(parse(&request.body)?).await)),
             Kind::Join => Ok(json(&self.answer_join(request.from, parse(&request.body)?).await)),
             Kind::Heartbeat | Kind::ChangeMembers if !self.quorum.is_member(request.from) => Err(PeerError::UnknownStore),
             Kind::Heartbeat => Ok(json(&self.take_heartbeat(request.from.node_id, &parse(&request.body)?))),
@@ -142,12 +164,54 @@ impl Controller {
         self.quorum.identity()
     }
 
-    fn take_heartbeat(&self, node: NodeId, heartbeat: &Heartbeat) -> Result<(), QuorumError> {
+    pub(crate) fn standing(&self) -> &Arc<Standing> {
+        &self.standing
+    }
+
+    /// Sets the report that the next heartbeats carry. The first one, and one with other faults, is sent at once.
+    pub(crate) fn set_report(&self, report: NodeReport) {
+        self.own_report.send_if_modified(|known| {
+            let is_urgent = known.as_ref().is_none_or(|known| known.faults != report.faults);
+            *known = Some(report);
+            is_urgent
+        });
+    }
+
+    fn has_started(&self) -> bool {
+        self.own_report.borrow().is_some()
+    }
+
+    /// The members that do not answer this node, although they were online.
+    pub(crate) fn unreachable(&self) -> BTreeSet<NodeId> {
+        self.confirmations().unreachable()
+    }
+
+    /// The online nodes that have not answered this node for almost the session timeout.
+    pub(crate) fn silent(&self) -> BTreeSet<NodeId> {
+        let image = self.metadata().image;
+        let mut silent = self.confirmations().silent(image.controller_config.session_timeout * 9 / 10, Instant::now());
+        silent.retain(|node| image.online_since(*node).is_some());
+        silent
+    }
+
+    /// The reports of the last session timeout.
+    pub(crate) fn reports(&self) -> Reports {
+        let session_timeout = self.metadata().image.controller_config.session_timeout;
+        let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        reports.retain(|_, (_, arrived_at)| arrived_at.elapsed() < session_timeout);
+        reports.iter().map(|(node, (report, _))| (*node, report.clone())).collect()
+    }
+
+    fn take_heartbeat(&self, node: NodeId, heartbeat: &Heartbeat) -> Result<Option<Reports>, QuorumError> {
         self.quorum.check_leading()?;
         let version = self.metadata().version;
-        self.sessions().heard(node, heartbeat.applied, version, Instant::now());
+        let now = Instant::now();
+        self.sessions().heard(node, heartbeat.applied, version, now);
         heartbeat.suspects.iter().for_each(|suspect| self.reported.add(*suspect));
-        Ok(())
+
+        let Some(report) = heartbeat.report.clone() else { return Ok(None) };
+        self.reports.lock().unwrap_or_else(PoisonError::into_inner).insert(node, (report, now));
+        Ok(Some(self.reports()))
     }
 
     async fn introduction(&self) -> Result<Introduction, QuorumError> {

@@ -62,4 +62,8 @@ impl Transport for WatchedTransport {
             })
         })
     }
+
+    fn disconnect(&self, from: &PeerAddress) {
+        self.inner.disconnect(from);
+    }
 }

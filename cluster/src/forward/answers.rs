@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use tidegate_types::{LeaderEpoch, Offset, RecordBatch, StoredBatches, Timestamp};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, RecordBatch, StoredBatches, Timestamp};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
@@ -17,7 +17,7 @@ use crate::error::Error;
 use crate::metadata::image::VersionedImage;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::partitions::PartitionRegistry;
-use crate::subscription::{blocking, read};
+use crate::subscription::blocking;
 
 /// How long a watch waits for a change.
 pub(super) const WATCH_WAIT: Duration = Duration::from_secs(5);
@@ -50,6 +50,9 @@ impl OwnPartitions {
             PartitionCall::Search { of, search: wanted, end } => reply(async { search(&*self.get(&of)?, wanted, end).await }.await),
             PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
             PartitionCall::Lookup { of, stamps } => reply(async { self.get(&of)?.find_duplicate(stamps).await }.await),
+            PartitionCall::FindKey { of, partitions, partition_count, ids } => {
+                reply(self.find_key(of, &partitions, partition_count, &ids).await)
+            }
             PartitionCall::Trim { of, before } => reply(self.trim(&of, before).await),
         }
     }
@@ -93,7 +96,7 @@ impl OwnPartitions {
             return self.read_replica(of, generation.0, from, to, max_bytes).await.map(Some).ok_or(Error::LeaderUnavailable);
         };
         let to = to.min(partition.marks().high_watermark);
-        let found = read(partition.reader(), from, to, max_bytes, &self.in_flight).await;
+        let found = partition.read(from, to, max_bytes, &self.in_flight).await;
         if is_of(&self.get(of)?.marks(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
@@ -107,7 +110,7 @@ impl OwnPartitions {
         max_bytes: usize,
     ) -> Option<(Bytes, Offset)> {
         let replica = self.registry.replica(of.id, of.partition).filter(|replica| replica.marks().has_records(epoch, to))?;
-        let found: (Bytes, _) = read(replica.reader(), from, to, max_bytes, &self.in_flight).await.ok()??;
+        let found: (Bytes, _) = replica.read(from, to, max_bytes, &self.in_flight).await.ok()??;
         let found = replica.marks().has_records(epoch, to).then_some(found)?;
         if replica.marks().role.refusal().is_some() {
             metrics::counter!("tidegate_follower_read_bytes_total").increment(found.0.len() as u64);
@@ -128,13 +131,16 @@ impl OwnPartitions {
         for head in heads {
             let batches = stored.by_ref().take(head.batches).map(|batch| RecordBatch::from_peer(&batch?, head.are_copies));
             let batches = batches.collect::<Result<Vec<_>, _>>().ok().filter(|batches| batches.len() == head.batches.max(1));
-            payloads.push((head.acks, batches.ok_or_else(|| Error::Internal("another node has sent damaged batches".to_owned()))?));
+            payloads.push((head, batches.ok_or_else(|| Error::Internal("another node has sent damaged batches".to_owned()))?));
         }
         let (mut pending, mut refusal) = (Vec::new(), None);
-        for (acks, batches) in payloads {
+        for (head, batches) in payloads {
             let bytes = batches.iter().map(RecordBatch::len).sum();
             match partition.reserve(bytes, &self.in_flight) {
-                Ok(slot) => pending.push(slot.send(Payload::Batches(batches), bytes, acks)),
+                Ok(mut slot) => {
+                    slot.known_partitions = head.known_partitions;
+                    pending.push(slot.send(Payload::Batches(batches), bytes, head.acks));
+                }
                 Err(error) => {
                     refusal = Some(RemoteError::from(error));
                     break;
@@ -147,6 +153,19 @@ impl OwnPartitions {
         }
         refusal.into_iter().for_each(|refusal| results.resize(heads.len(), Err(refusal)));
         Ok(results)
+    }
+
+    async fn find_key(&self, mut of: PartitionRef, partitions: &[PartitionIndex], count: u32, ids: &[i64]) -> Result<Option<i64>, Error> {
+        if self.metadata.borrow().image.topic(of.topic.as_str()).is_none_or(|topic| topic.partition_count() < count) {
+            return Err(Error::LeaderUnavailable);
+        }
+        for partition in partitions {
+            of.partition = *partition;
+            if let Some(id) = self.get(&of)?.find_key(ids, count).await? {
+                return Ok(Some(id));
+            }
+        }
+        Ok(None)
     }
 
     async fn trim(&self, of: &PartitionRef, before: u64) -> Result<Offset, Error> {

@@ -5,13 +5,13 @@
 //!
 //! An append whose producer has a later sequence in the queue gets a queue of its own, because the leader holds the later one until then.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_types::producer_id::sequences_behind;
-use tidegate_types::{ProducerStamp, RecordBatch};
+use tidegate_types::{Limits, NodeId, ProducerStamp, RecordBatch};
 use tokio::time::{Instant, timeout_at};
 
 use super::leaders::{LEADER_WAIT, Leaders, Retry};
@@ -38,10 +38,27 @@ type QueueId = (PartitionRef, Option<(i64, i32)>);
 #[derive(Debug)]
 pub(crate) struct AppendQueues {
     leaders: Arc<Leaders>,
-    waiting: Admission,
     /// Half of the node's limit. The rest stays free for the appends that other nodes forward to this one.
-    bytes: Admission,
+    all: Room,
+    /// The share of each leader, so that one that does not answer leaves room for the others. Partitions without a leader have one share.
+    shares: Mutex<BTreeMap<Option<NodeId>, Room>>,
+    bytes_max: usize,
+    /// Each share has room for an append of this size.
+    append_bytes_max: usize,
     queues: Mutex<HashMap<QueueId, Queue>>,
+}
+
+/// Limits on the appends that wait.
+#[derive(Debug)]
+struct Room {
+    appends: Admission,
+    bytes: Admission,
+}
+
+impl Room {
+    fn admit(&self, bytes: usize) -> Result<[Permit; 2], Error> {
+        Ok([self.bytes.admit(bytes)?, self.appends.admit(1)?])
+    }
 }
 
 #[derive(Debug, Default)]
@@ -60,6 +77,7 @@ pub(crate) struct Forward {
     end: Instant,
     /// When the append is not sent any more.
     deadline: Instant,
+    known_partitions: Option<u32>,
 }
 
 /// The room for one append: in a partition of this node, or in a queue.
@@ -125,10 +143,14 @@ impl Forward {
     /// Reserves room for an append of `bytes`.
     ///
     /// # Errors
-    /// [`Error::Overloaded`].
+    /// [`Error::Overloaded`]; [`Error::LeaderUnavailable`] if too many appends wait for partitions without a leader.
     pub(crate) fn reserve(self, bytes: usize) -> Result<Slot, Error> {
         let queues = &self.queues;
-        let admitted = vec![queues.leaders.own.in_flight.admit(bytes)?, queues.bytes.admit(bytes)?, queues.waiting.admit(1)?];
+        let leader = queues.leaders.of(&self.of).ok().map(|(node, _)| node);
+        let share = queues.admit_for(leader, bytes).map_err(|error| if leader.is_some() { error } else { Error::LeaderUnavailable })?;
+
+        let mut admitted = vec![queues.leaders.own.in_flight.admit(bytes)?];
+        admitted.extend(share.into_iter().chain(queues.all.admit(bytes)?));
         Ok(Slot::Queued(self, admitted))
     }
 
@@ -136,7 +158,7 @@ impl Forward {
         let numbered = payload.stamps().next().map(|(stamp, _)| stamp).filter(|stamp| !stamp.is_idempotency_key());
         let (are_copies, batches) = (payload.required_offset().is_some(), payload.into_batches());
         let attempts = Attempts { is_repeatable: batches.iter().all(|batch| batch.producer().is_some()), may_be_written: false };
-        let head = AppendHead { acks: reply.acks, batches: batches.len(), are_copies };
+        let head = AppendHead { acks: reply.acks, batches: batches.len(), are_copies, known_partitions: self.known_partitions };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
         let (mut queues, mut id) = (self.queues.queues(), (self.of, None));
         id.1 =
@@ -165,14 +187,24 @@ impl Queue {
 }
 
 impl AppendQueues {
-    pub(crate) fn new(leaders: Arc<Leaders>, in_flight_bytes: usize) -> Arc<Self> {
-        let bytes = Admission::new("bytes waiting for other nodes", in_flight_bytes / 2);
-        Arc::new(Self {
-            leaders,
-            bytes,
-            waiting: Admission::new("requests waiting for other nodes", WAITING_MAX),
-            queues: Mutex::default(),
-        })
+    pub(crate) fn new(leaders: Arc<Leaders>, limits: &Limits) -> Arc<Self> {
+        let bytes_max = limits.in_flight_bytes / 2;
+        let all = Room {
+            appends: Admission::new("requests waiting for other nodes", WAITING_MAX),
+            bytes: Admission::new("bytes waiting for other nodes", bytes_max),
+        };
+        let append_bytes_max = limits.body_bytes;
+        Arc::new(Self { leaders, all, shares: Mutex::default(), bytes_max, append_bytes_max, queues: Mutex::default() })
+    }
+
+    /// Takes room in the share of a leader. The appends for a node that has died fill its share, and then the one without a leader.
+    fn admit_for(&self, leader: Option<NodeId>, bytes: usize) -> Result<[Permit; 2], Error> {
+        let parts = if leader.is_some() { 2 } else { 4 };
+        let new = || Room {
+            appends: Admission::new("requests waiting for the partition's leader", WAITING_MAX / parts),
+            bytes: Admission::new("bytes waiting for the partition's leader", self.append_bytes_max.max(self.bytes_max / parts)),
+        };
+        self.shares.lock().unwrap_or_else(PoisonError::into_inner).entry(leader).or_insert_with(new).admit(bytes)
     }
 
     /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the leader.
@@ -181,10 +213,10 @@ impl AppendQueues {
     }
 
     /// The way for an append whose request ends after `timeout`.
-    pub(crate) fn to(self: &Arc<Self>, of: PartitionRef, timeout: Option<Duration>) -> Forward {
+    pub(crate) fn to(self: &Arc<Self>, of: PartitionRef, timeout: Option<Duration>, known_partitions: Option<u32>) -> Forward {
         let timeout = timeout.unwrap_or(LEADER_WAIT);
         let end = Instant::now() + timeout;
-        Forward { queues: Arc::clone(self), of, end, deadline: end - DEADLINE_MARGIN.min(timeout / 10) }
+        Forward { queues: Arc::clone(self), of, end, deadline: end - DEADLINE_MARGIN.min(timeout / 10), known_partitions }
     }
 
     async fn forward(self: Arc<Self>, id: QueueId) {

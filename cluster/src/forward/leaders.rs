@@ -1,12 +1,14 @@
 //! Finds the leader of a partition and calls it.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
-use tidegate_types::{LeaderEpoch, NodeId};
+use tidegate_types::{LeaderEpoch, NodeId, Offset, PartitionIndex, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
@@ -16,7 +18,7 @@ use super::messages::{Envelope, PartitionCall, PartitionRef, WRITE_WAIT, decode,
 use super::remote_error::RemoteError;
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::metadata::image::{MetadataImage, NodeState, PartitionState, VersionedImage};
+use crate::metadata::image::{MetadataImage, NodeState, PartitionState, Topic, VersionedImage};
 use crate::partition::HAND_OVER_MAX;
 use crate::partitions::PartitionRegistry;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
@@ -96,8 +98,21 @@ impl Leaders {
         self.draining.is_cancelled()
     }
 
+    /// Whether a reader goes on waiting for a partition whose leader has not answered. Its other partitions go on meanwhile.
+    pub(super) fn may_return(&self, of: &PartitionRef) -> bool {
+        !self.is_alone() && !self.is_stopping() && state_in(&self.metadata.borrow().image, of).is_ok()
+    }
+
     pub(crate) fn is_me(&self, node: NodeId) -> bool {
         self.own.registry.links().node().node_id == node
+    }
+
+    /// # Errors
+    /// [`Error::TopicNotFound`].
+    pub(super) fn find(&self, partition: &TopicPartition) -> Result<PartitionRef, Error> {
+        let topic = partition.topic.as_str();
+        let found = self.metadata.borrow().image.topic(topic).map(|topic| PartitionRef::new(topic, partition.partition));
+        found.ok_or_else(|| Error::TopicNotFound(topic.to_owned()))
     }
 
     /// The leader of a partition, and its epoch.
@@ -124,6 +139,39 @@ impl Leaders {
             }
             if !retry.again(self).await {
                 return Err(last);
+            }
+        }
+    }
+
+    /// The one of the ids of idempotency keys that one of the partitions has. Each leader gets one call.
+    ///
+    /// # Errors
+    /// As [`Leaders::call`].
+    pub(crate) async fn find_key(&self, topic: &Topic, partitions: Vec<PartitionIndex>, ids: &[i64]) -> Result<Option<i64>, Error> {
+        let mut retry = Retry::new();
+        loop {
+            let mut by_leader = BTreeMap::<_, Vec<_>>::new();
+            for partition in &partitions {
+                let leader = self.of(&PartitionRef::new(topic, *partition)).ok().map(|(node, _)| node);
+                by_leader.entry(leader).or_default().push(*partition);
+            }
+
+            let ask = async |partitions: Vec<PartitionIndex>| {
+                let of = PartitionRef::new(topic, partitions[0]);
+                let call =
+                    PartitionCall::FindKey { of: of.clone(), partitions, partition_count: topic.partition_count(), ids: ids.to_vec() };
+                self.call_once::<Option<i64>>(&of, call, &[]).await.map(|(found, _)| found)
+            };
+            let answers = join_all(Vec::from_iter(by_leader.into_values().map(ask))).await;
+            if let Some(id) = answers.iter().flatten().flatten().next() {
+                return Ok(Some(*id));
+            }
+
+            match answers.into_iter().find_map(Result::err) {
+                None => return Ok(None),
+                Some(Error::LeaderUnavailable | Error::WriteTimeout) if retry.again(self).await => {}
+                Some(Error::WriteTimeout) => return Err(Error::LeaderUnavailable),
+                Some(error) => return Err(error),
             }
         }
     }
@@ -195,10 +243,21 @@ impl Leaders {
         read_reply(&Box::pin(client.call(Kind::Partition, body, FOLLOWER_TIMEOUT)).await.ok()?).ok()
     }
 
+    /// Reads from the in-sync followers, one after the other, because the leader's log is damaged. `None` if none has the records.
+    pub(super) async fn read_from_followers(&self, of: &PartitionRef, read: &PartitionCall) -> Option<(Bytes, Offset)> {
+        let state = state_in(&self.metadata.borrow().image, of).ok()?.clone();
+        for node in state.in_sync.into_iter().filter(|node| Some(*node) != state.leader && !self.is_me(*node)) {
+            if let Some((Some(next), batches)) = self.ask_follower(node, read).await {
+                return Some((batches, next));
+            }
+        }
+        None
+    }
+
     /// Reads the call of another node. Returns when this node has the caller's metadata, or has waited long enough for it.
     ///
     /// # Errors
-    /// [`PeerError::NotMe`], [`PeerError::Malformed`].
+    /// [`PeerError::NotMe`], [`PeerError::Malformed`]; [`PeerError::OldSession`] if the caller is fenced.
     pub(crate) async fn receive<C: DeserializeOwned>(&self, request: &PeerRequest) -> Result<(C, Bytes), PeerError> {
         if request.to != self.own.registry.links().node() {
             return Err(PeerError::NotMe);
@@ -206,7 +265,10 @@ impl Leaders {
         let (Envelope { version, call }, batches) = decode(&request.body).map_err(PeerError::Malformed)?;
         let mut metadata = self.metadata.clone();
         let _ = timeout(VERSION_WAIT, metadata.wait_for(|now| now.version >= version)).await;
-        Ok((call, batches))
+
+        let image = &metadata.borrow().image;
+        let is_fenced = image.nodes.get(&request.from.node_id).is_none_or(|caller| caller.state == NodeState::Fenced);
+        if is_fenced && image.has_evidence() { Err(PeerError::OldSession) } else { Ok((call, batches)) }
     }
 
     /// Answers a [`PartitionCall`] of another node.

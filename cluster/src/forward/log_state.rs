@@ -33,6 +33,12 @@ impl LogState {
         Self { log_start, high_watermark, log_end, epoch, size_bytes, repairs: marks.repairs, epochs }
     }
 
+    /// The state of a log whose leader of `epoch` is gone. It has no records, and a generation that no real log has.
+    pub(super) fn unknown(epoch: LeaderEpoch) -> Self {
+        let zero = Offset::ZERO;
+        Self { log_start: zero, high_watermark: zero, log_end: zero, epoch, size_bytes: 0, repairs: u32::MAX, epochs: Vec::new() }
+    }
+
     pub(super) fn generation(&self) -> Generation {
         (self.epoch, self.repairs)
     }

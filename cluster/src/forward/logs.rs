@@ -1,25 +1,27 @@
 //! Describes and opens the logs of partitions, wherever they are led.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::join_all;
 use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
 use super::answers::search;
-use super::leaders::{Leaders, Retry};
+use super::leaders::{Leaders, Retry, state_in};
 use super::log_state::{LogState, LogStates};
 use super::messages::{PartitionCall, PartitionRef, Search};
 use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
-use crate::admission::Admission;
 use crate::error::Error;
+use crate::metadata::image::MetadataImage;
 use crate::partition::{Partition, PartitionOffsets};
 use crate::peer::message::Kind;
-use crate::subscription::{Batches, read};
+use crate::subscription::Batches;
 
 /// How long a leader may take to describe its logs.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -64,7 +66,7 @@ impl Logs {
             let missing = states.0.iter().filter(|(_, state)| matches!(state, Err(Error::LeaderUnavailable)));
             wanted = missing.map(|(partition, _)| partition.clone()).collect();
             if patience == Patience::None {
-                let has_leader = |partition: &TopicPartition| self.find(partition).is_ok_and(|of| self.leaders.of(&of).is_ok());
+                let has_leader = |partition: &TopicPartition| self.leaders.find(partition).is_ok_and(|of| self.leaders.of(&of).is_ok());
                 wanted.retain(|partition| Instant::now() < handed_over && has_leader(partition));
             }
             if wanted.is_empty() || !retry.again(&self.leaders).await {
@@ -76,7 +78,7 @@ impl Logs {
     async fn describe_once(&self, wanted: Vec<TopicPartition>, states: &mut LogStates) {
         let mut remote = BTreeMap::<NodeId, (LeaderEpoch, Vec<PartitionRef>)>::new();
         for partition in wanted {
-            match self.find(&partition).and_then(|of| Ok((self.leaders.of(&of)?, of))) {
+            match self.leaders.find(&partition).and_then(|of| Ok((self.leaders.of(&of)?, of))) {
                 Ok(((node, epoch), of)) if !self.leaders.is_me(node) => remote.entry(node).or_insert((epoch, Vec::new())).1.push(of),
                 found => _ = states.0.insert(partition, found.and_then(|(_, of)| self.leaders.own.describe(&of))),
             }
@@ -93,15 +95,9 @@ impl Logs {
         partitions.iter().map(|of| (of.name(), states.next().unwrap_or(Err(RemoteError::NotLeading)).map_err(Error::from))).collect()
     }
 
-    fn find(&self, partition: &TopicPartition) -> Result<PartitionRef, Error> {
-        let topic = partition.topic.as_str();
-        let found = self.leaders.metadata.borrow().image.topic(topic).map(|topic| PartitionRef::new(topic, partition.partition));
-        found.ok_or_else(|| Error::TopicNotFound(topic.to_owned()))
-    }
-
     /// The log of a partition that this node leads.
     fn local(&self, partition: &TopicPartition) -> Option<Log> {
-        let of = self.find(partition).ok().filter(|of| self.leaders.of(of).is_ok_and(|(node, _)| self.leaders.is_me(node)))?;
+        let of = self.leaders.find(partition).ok().filter(|of| self.leaders.of(of).is_ok_and(|(node, _)| self.leaders.is_me(node)))?;
         self.leaders.own.get(&of).ok().map(Log::Local)
     }
 
@@ -130,9 +126,24 @@ impl Logs {
         if self.leaders.is_alone() { self.described(partition, &states) } else { self.routed(partition, &states) }
     }
 
+    /// Opens the log of a partition without a leader, and returns the epoch of its last one. The log is empty until it has the next.
+    /// `None` if the partition has a leader.
+    pub(crate) fn await_leader(&self, partition: &TopicPartition) -> Option<(Log, LeaderEpoch)> {
+        let of = self.leaders.find(partition).ok().filter(|_| !self.leaders.is_alone())?;
+        let epoch = state_in(&self.leaders.metadata.borrow().image, &of).ok().filter(|state| state.leader.is_none())?.leader_epoch;
+        Some((Log::Routed(self.routed.begin(&self.leaders, of, &LogState::unknown(epoch))), epoch))
+    }
+
+    /// As [`Logs::await_leader`], for a log that its leader has not been able to open since its epoch began.
+    pub(crate) fn await_opening(&self, partition: &TopicPartition) -> Result<(Log, LeaderEpoch), Error> {
+        let of = self.leaders.find(partition)?;
+        let before = LeaderEpoch::new(state_in(&self.leaders.metadata.borrow().image, &of)?.leader_epoch.get() - 1);
+        Ok((Log::Routed(self.routed.begin(&self.leaders, of, &LogState::unknown(before))), before))
+    }
+
     fn routed(&self, partition: &TopicPartition, states: &LogStates) -> Result<Log, Error> {
         let state = states.get(partition)?;
-        Ok(Log::Routed(self.routed.open(&self.leaders, self.find(partition)?, state)))
+        Ok(Log::Routed(self.routed.open(&self.leaders, self.leaders.find(partition)?, state)))
     }
 }
 
@@ -162,6 +173,11 @@ impl Log {
 
     pub(crate) fn epoch(&self) -> LeaderEpoch {
         self.marks().role.epoch().unwrap_or(LeaderEpoch::ZERO)
+    }
+
+    /// Whether the log outlasts its leaders, and has none in `image`.
+    pub(crate) fn is_offline_in(&self, image: &MetadataImage) -> bool {
+        matches!(self, Self::Routed(log) if log.is_offline_in(image))
     }
 
     /// A leader epoch and a number of repairs. While they stay the same, each offset keeps its record. `None` if that is not known.
@@ -203,21 +219,24 @@ impl Log {
         }
     }
 
-    /// As [`read`].
+    /// As [`Partition::read`]. Records that are damaged on the leader come from a follower.
     pub(crate) async fn read<T: Batches>(
         &self,
         from: Offset,
         to: Offset,
         max_bytes: usize,
-        in_flight: &Admission,
+        leaders: &Leaders,
     ) -> Result<Option<(T, Offset)>, Error> {
-        match self {
-            Self::Local(partition) => read(partition.reader(), from, to, max_bytes, in_flight).await,
-            Self::Routed(log) => {
-                let found = Box::pin(log.read(from, to, max_bytes)).await?;
-                found.map(|(batches, next)| Ok((T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next))).transpose()
-            }
-        }
+        let found = match self {
+            Self::Local(partition) => match partition.read(from, to, max_bytes, &leaders.own.in_flight).await {
+                Err(error) if error.is_damage() => {
+                    Some(Box::pin(read_elsewhere(partition, from..to, max_bytes, leaders)).await.ok_or(error)?)
+                }
+                found => return found,
+            },
+            Self::Routed(log) => Box::pin(log.read(from, to, max_bytes)).await?,
+        };
+        found.map(|(batches, next)| Ok((T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next))).transpose()
     }
 
     /// Finds a record below `end`.
@@ -227,4 +246,15 @@ impl Log {
             Self::Routed(log) => Box::pin(log.search(wanted, end)).await,
         }
     }
+}
+
+/// Reads the records of a damaged log from a follower.
+async fn read_elsewhere(partition: &Partition, range: Range<Offset>, max_bytes: usize, leaders: &Leaders) -> Option<(Bytes, Offset)> {
+    let of = leaders.find(partition.id()).ok()?;
+    let generation = (partition.epoch(), partition.marks().repairs);
+    let call = PartitionCall::Read { of: of.clone(), generation, from: range.start, to: range.end, max_bytes };
+
+    let (batches, next) = leaders.read_from_followers(&of, &call).await?;
+    let permit = leaders.own.in_flight.admit(batches.len()).ok()?;
+    Some((batches.counted(permit), next))
 }

@@ -42,7 +42,7 @@ impl PartitionRef {
         Self { topic: topic.name.clone(), id: topic.id, partition }
     }
 
-    pub(super) fn name(&self) -> TopicPartition {
+    pub(crate) fn name(&self) -> TopicPartition {
         TopicPartition { topic: self.topic.clone(), partition: self.partition }
     }
 }
@@ -73,6 +73,9 @@ pub(crate) enum PartitionCall {
     },
     /// Returns the receipt of an earlier append with these stamps, or `null`.
     Lookup { of: PartitionRef, stamps: BatchStamps },
+    /// Returns the one of these ids of idempotency keys that one of the partitions has, or `null`. `of` is the first of the partitions.
+    /// The called node must know that their topic has `partition_count` partitions.
+    FindKey { of: PartitionRef, partitions: Vec<PartitionIndex>, partition_count: u32, ids: Vec<i64> },
     /// Deletes the records before an offset, and returns the log start.
     Trim { of: PartitionRef, before: u64 },
 }
@@ -109,6 +112,9 @@ pub(crate) struct AppendHead {
     pub(super) batches: usize,
     /// Whether they keep their offsets.
     pub(super) are_copies: bool,
+    /// As [`crate::append::Append::known_partitions`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) known_partitions: Option<u32>,
 }
 
 pub(super) fn encode(value: &impl Serialize, batches: &[Bytes]) -> Bytes {
@@ -148,6 +154,8 @@ mod tests {
             format!(r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":2,"are_copies":false}}]}}}}"#),
             format!(r#"{{"append":{{{of},"appends":[],"timeout_ms":900}}}}"#),
             format!(r#"{{"lookup":{{{of},"stamps":[[{{"id":1,"epoch":0,"sequence":4}},10]]}}}}"#),
+            format!(r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":1,"are_copies":false,"known_partitions":3}}]}}}}"#),
+            format!(r#"{{"find_key":{{{of},"partitions":[2,4],"partition_count":6,"ids":[1]}}}}"#),
             format!(r#"{{"trim":{{{of},"before":5}}}}"#),
         ] {
             let text = format!(r#"{{"version":8,"call":{call}}}"#);

@@ -26,3 +26,4 @@ pub(crate) use self::leaders::{Leaders, Retry};
 pub(crate) use self::log_state::LogStates;
 pub(crate) use self::logs::{Log, Logs, Patience};
 pub(crate) use self::messages::{PartitionCall, PartitionRef, Search, reply};
+pub(crate) use self::routed_log::is_closed_log;

@@ -16,6 +16,7 @@ pub(super) enum RemoteError {
     OutcomeUnknown,
     Overloaded,
     KeyReused,
+    PartitionsAdded,
     OutOfRange {
         requested: u64,
         earliest: Offset,
@@ -49,10 +50,11 @@ impl From<Error> for RemoteError {
         match error {
             // Whether a topic exists is decided by the caller's metadata.
             Error::TopicNotFound(_) | Error::PartitionNotFound { .. } => Self::NotLeading,
-            Error::NotLeader { .. } | Error::LeaderUnavailable | Error::Draining => Self::NotLeading,
+            Error::NotLeader { .. } | Error::LeaderUnavailable | Error::Draining | Error::Unconfirmed => Self::NotLeading,
             Error::WriteTimeout | Error::WriteOutcomeUnknown => Self::OutcomeUnknown,
             Error::Overloaded { .. } => Self::Overloaded,
             Error::IdempotencyKeyReused => Self::KeyReused,
+            Error::PartitionsAdded => Self::PartitionsAdded,
             Error::OffsetOutOfRange { requested, earliest, latest, .. } => Self::OutOfRange { requested, earliest, latest },
             Error::SequenceGap { expected, received } => Self::SequenceGap { expected, received },
             Error::ProducerFenced { current } => Self::ProducerFenced { current },
@@ -72,6 +74,7 @@ impl From<RemoteError> for Error {
             RemoteError::OutcomeUnknown => Self::WriteTimeout,
             RemoteError::Overloaded => Self::Overloaded { what: "requests on the partition's leader" },
             RemoteError::KeyReused => Self::IdempotencyKeyReused,
+            RemoteError::PartitionsAdded => Self::PartitionsAdded,
             RemoteError::OutOfRange { requested, earliest, latest } => {
                 let reason = if requested < earliest.get() { RangeReason::Trimmed } else { RangeReason::Future };
                 Self::OffsetOutOfRange { requested, earliest, latest, reason }

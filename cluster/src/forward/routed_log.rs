@@ -1,9 +1,10 @@
 //! A log that is read wherever it is led. All readers of a partition on this node share one, and with it one watch of the leader.
 //!
-//! It outlasts its leaders. It is closed if records that could be read are lost, or if the partition stays without a leader.
+//! It outlasts its leaders. It is closed if records that could be read are lost.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tidegate_types::{NodeId, Offset, Timestamp, TopicPartition};
@@ -13,8 +14,17 @@ use super::leaders::{Leaders, Retry, state_in};
 use super::log_state::LogState;
 use super::messages::{Generation, PartitionCall, PartitionRef, Search};
 use crate::error::Error;
+use crate::metadata::image::MetadataImage;
 use crate::partition::{Partition, PartitionOffsets, RoleChange};
 use crate::subscription::Batches as _;
+
+/// The time between two looks at a log that its leader cannot open.
+const CLOSED_PAUSE: Duration = Duration::from_secs(1);
+
+/// Whether the error of a description says that the leader cannot open the log.
+pub(crate) fn is_closed_log(error: &Error) -> bool {
+    matches!(error, Error::Storage(_) | Error::OnLeader { .. })
+}
 
 /// The logs that have readers.
 #[derive(Debug, Default)]
@@ -39,10 +49,16 @@ impl RoutedLogs {
         if let Some(log) = logs.get(&of).and_then(Weak::upgrade).filter(|log| log.update(state)) {
             return log;
         }
+        let log = self.begin(leaders, of.clone(), state);
+        logs.insert(of, Arc::downgrade(&log));
+        log
+    }
+
+    /// A log that its caller shares with nobody.
+    pub(super) fn begin(self: &Arc<Self>, leaders: &Arc<Leaders>, of: PartitionRef, state: &LogState) -> Arc<RoutedLog> {
         let (sender, offsets) = watch::channel(offsets_of(state));
         let (id, generation, state) = (of.name(), state.generation(), Mutex::new((Arc::new(state.clone()), Some(sender))));
-        let log = Arc::new(RoutedLog { leaders: Arc::clone(leaders), of: of.clone(), id, generation, state, offsets });
-        logs.insert(of, Arc::downgrade(&log));
+        let log = Arc::new(RoutedLog { leaders: Arc::clone(leaders), of, id, generation, state, offsets });
         tokio::spawn(Arc::clone(self).watch(Arc::clone(&log)));
         log
     }
@@ -57,7 +73,15 @@ impl RoutedLogs {
                 log_start: state.log_start,
                 high_watermark: state.high_watermark,
             };
-            let is_open = log.leaders.call(&log.of, call, true).await.is_ok_and(|state| log.update(&state));
+            let is_open = match log.leaders.call(&log.of, call, true).await {
+                Ok(state) => log.update(&state),
+                Err(Error::LeaderUnavailable) => log.leaders.may_return(&log.of),
+                Err(error) if is_closed_log(&error) => {
+                    tokio::time::sleep(CLOSED_PAUSE).await;
+                    !log.leaders.is_stopping()
+                }
+                Err(_) => false,
+            };
             // Under this lock no reader is added.
             let mut logs = lock(&self.0);
             if !is_open || Arc::strong_count(&log) == 1 {
@@ -97,6 +121,11 @@ impl RoutedLog {
         u64::try_from(share).unwrap_or(state.size_bytes).max(1)
     }
 
+    /// Whether the metadata names no leader.
+    pub(super) fn is_offline_in(&self, image: &MetadataImage) -> bool {
+        state_in(image, &self.of).is_ok_and(|state| state.leader.is_none())
+    }
+
     /// This node's replica, if it has one.
     pub(super) fn replica(&self) -> Option<Arc<Partition>> {
         self.leaders.own.registry.replica(self.of.id, self.of.partition)
@@ -119,7 +148,13 @@ impl RoutedLog {
                 Some(node) => self.leaders.ask_follower::<Option<Offset>>(node, &call).await.filter(|(next, _)| next.is_some()),
                 None => None,
             };
-            let answer = if let Some(answer) = nearby { Ok(answer) } else { self.leaders.call_once(&self.of, call, &[]).await };
+            let answer = if let Some(answer) = nearby { Ok(answer) } else { self.leaders.call_once(&self.of, call.clone(), &[]).await };
+            let answer = match answer {
+                Err(error) if error.is_damage() => {
+                    self.leaders.read_from_followers(&self.of, &call).await.map(|(batches, next)| (Some(next), batches)).ok_or(error)
+                }
+                answer => answer,
+            };
             match answer {
                 Ok((Some(next), batches)) => {
                     permit.grow(batches.len().saturating_sub(permit.amount()))?;
@@ -162,6 +197,7 @@ fn offsets_of(state: &LogState) -> PartitionOffsets {
         repairs,
         is_matched: false,
         is_abandoned: false,
+        is_short: false,
         followers: None,
     }
 }

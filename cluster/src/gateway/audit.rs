@@ -12,7 +12,7 @@ use tidegate_types::{Encoding, NodeId, PartitionIndex};
 use tokio::time::{sleep, timeout};
 
 use super::Gateway;
-use super::produce::ProduceOptions;
+use super::produce_options::ProduceOptions;
 use super::request_identity::RequestIdentity;
 use super::topic_rules::NewRecord;
 use crate::metadata::image::Topic;

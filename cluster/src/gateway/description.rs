@@ -6,7 +6,7 @@ use std::sync::Arc;
 use tidegate_types::{NodeId, Offset, TopicName};
 
 use super::Gateway;
-use crate::faults::{Availability, Health};
+use crate::faults::{Availability, Fault, FaultKind, Health};
 use crate::metadata::image::{Node, NodeState, PartitionState, Topic, VersionedImage};
 
 /// A topic to be created.
@@ -94,14 +94,14 @@ pub struct ClusterDescription {
     pub offline_partitions: usize,
     /// Partitions with fewer in-sync replicas than replicas.
     pub under_replicated_partitions: usize,
-    /// Faults of the partitions and of the disk.
+    /// Faults of partitions and nodes.
     pub health: Health,
 }
 
 /// How this node stands in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeStanding {
-    /// Whether it is not fenced, and the controller answers its heartbeats.
+    /// Whether the voters confirm it. Before cluster version 5: whether it is not fenced, and the controller answers its heartbeats.
     pub is_online: bool,
     /// The number of its replicas that are not in sync. Replicas that a reassignment is filling do not count.
     pub lagging_replicas: usize,
@@ -112,9 +112,10 @@ impl Gateway {
     pub fn standing(&self) -> NodeStanding {
         let (image, me) = (self.metadata().image, self.broker.config().node_id);
         let is_answered = image.nodes.len() <= 1 || self.broker.controller().is_none_or(|controller| controller.is_answered());
+        let is_confirmed = if image.has_evidence() { self.is_confirmed_at(std::time::Instant::now()) } else { is_answered };
         let lags = |state: &PartitionState| state.settled_replicas().contains(&me) && !state.in_sync.contains(&me);
         NodeStanding {
-            is_online: is_answered && image.nodes.get(&me).is_some_and(|node| node.state != NodeState::Fenced),
+            is_online: is_confirmed && image.nodes.get(&me).is_some_and(|node| node.state != NodeState::Fenced),
             lagging_replicas: image.partitions().filter(|(.., state)| lags(state)).count(),
         }
     }
@@ -130,13 +131,21 @@ impl Gateway {
             replicas: partitions.clone().filter(|partition| partition.replicas.contains(&node.node_id)).count(),
             node: node.clone(),
         };
-        let [_, _, (_, offline_partitions)] = self.broker.partitions().faults().count(&published.image);
+
+        let (faults, unlisted) = self.broker.all_faults();
+        let leader_of = |fault: &Fault| {
+            let at = fault.partition.as_ref()?;
+            published.image.topic(at.topic.as_str())?.partition(at.partition)?.leader
+        };
+        let closed = faults.iter().filter(|fault| fault.kind == FaultKind::PartitionOffline && fault.node == leader_of(fault));
+        let offline_partitions = closed.count() + partitions.clone().filter(|partition| partition.leader.is_none()).count();
+
         ClusterDescription {
             controller: quorum.metrics().leader,
             nodes: published.image.nodes.values().map(describe).collect(),
             offline_partitions,
             under_replicated_partitions: partitions.filter(|partition| partition.is_under_replicated()).count(),
-            health: self.broker.health(),
+            health: Health::of(faults, unlisted),
             // A new voter cannot make up for a lost one before the change is complete.
             voters: membership.previous_voters.unwrap_or(membership.voters),
             published,

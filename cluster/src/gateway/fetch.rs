@@ -63,9 +63,17 @@ impl Gateway {
         if !matches!(position, StartPosition::Offset(offset) if offset > log.marks().log_end.get()) || self.broker.leaders().is_alone() {
             return Ok(log);
         }
-        // The command changes nothing. When it is answered, this node has all earlier changes.
-        let barrier = self.broker.quorum().propose(Command::AlterInSync { changes: Vec::new() });
-        let _ = timeout(CONFIRM_TIMEOUT, barrier).await.ok().and_then(Result::ok).ok_or(Error::LeaderUnavailable)?;
+        let quorum = self.broker.quorum();
+        let barrier = async {
+            if self.metadata().image.has_evidence() {
+                return quorum.barrier().await.is_ok();
+            }
+            // An older controller knows only commands. This one changes nothing.
+            quorum.propose(Command::AlterInSync { changes: Vec::new() }).await.is_ok()
+        };
+        if timeout(CONFIRM_TIMEOUT, barrier).await != Ok(true) {
+            return Err(Error::LeaderUnavailable);
+        }
         Box::pin(self.broker.logs().open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
     }
 
@@ -77,6 +85,12 @@ impl Gateway {
             }
             local => local.map(Log::Local),
         }
+    }
+
+    /// Whether the caller may read a partition, and it has no leader.
+    pub fn is_offline(&self, at: &TopicPartition) -> bool {
+        let has_no_leader = |topic: Arc<Topic>| topic.partition(at.partition).is_some_and(|state| state.leader.is_none());
+        self.broker.topic(at.topic.as_str()).is_ok_and(has_no_leader) && self.authorize_reading([at.topic.as_str()]).is_ok()
     }
 
     /// Whether [`Gateway::fetch_files`] can read a partition now: this node leads it, or no other node can.
@@ -104,7 +118,8 @@ impl Gateway {
         let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
         self.authorize_reading(name)?;
         let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
-        // The caller may have lost the right during the wait.
+        // The node may have lost its standing during the wait, and the caller its right.
+        self.confirm().await?;
         self.authorize_reading(name).and(fetched)
     }
 
@@ -122,8 +137,8 @@ impl Gateway {
         let (from, context) = (self.open_all(from).await?, Arc::clone(self.broker.fetch_context()));
         let fetched =
             Subscription::new(context, from, reset, ReadBound::HighWatermark).await?.begin_by_offsets().fetch_each(limits).await?;
-        self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str()))
-            .map_err(|error| FetchError { partition: None, error })?;
+        let allowed = self.confirm().await.and_then(|()| self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str())));
+        allowed.map_err(|error| FetchError { partition: None, error })?;
         Ok(fetched)
     }
 
@@ -135,7 +150,8 @@ impl Gateway {
         let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
         self.authorize_reading(name)?;
         let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
-        // The caller may have lost the right during the wait.
+        // The node may have lost its standing during the wait, and the caller its right.
+        self.confirm().await?;
         self.authorize_reading(name).and(fetched)
     }
 

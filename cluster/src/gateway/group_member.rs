@@ -34,7 +34,8 @@ pub struct MemberPosition {
     pub next_offset: Offset,
     /// The id of the topic.
     pub topic_id: TopicId,
-    leader_epoch: Option<LeaderEpoch>,
+    /// The leader epoch in which the member has reached that offset, if it is known.
+    pub leader_epoch: Option<LeaderEpoch>,
 }
 
 /// Records that a group could not read any more.

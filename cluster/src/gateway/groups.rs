@@ -209,7 +209,7 @@ impl Gateway {
             let mut state = match (self.ask_member(&coordinator, call).await, before.take()) {
                 // The positions are committed, so this call has succeeded. The next one returns the error.
                 (Err(Error::Member(_)), Some(before)) => return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new())),
-                (Err(_), Some(before)) => return Ok((before, Vec::new())),
+                (Err(_), Some(before)) => return self.confirm().await.map(|()| (before, Vec::new())),
                 (called, _) => called?,
             };
             guard.call = Some(state.call);
@@ -238,7 +238,8 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
-            // The caller may have lost a right during the wait.
+            // The node may have lost its standing during the wait, and the caller a right.
+            self.confirm().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched);
             guard.answer(!fetched.is_empty());

@@ -6,6 +6,7 @@ use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 
 use super::{Gateway, Work};
 use crate::error::Error;
+use crate::forward::is_closed_log;
 use crate::metadata::image::Topic;
 use crate::subscription::{LatestOffsets, LogHandle};
 
@@ -24,7 +25,37 @@ impl Gateway {
             self.broker.partitions().wait_for_version(self.metadata().version).await;
         }
         let log = Box::pin(self.broker.logs().follow(&TopicPartition { topic: topic.name.clone(), partition })).await?;
-        Ok(LogHandle::new(topic.id, log, Arc::clone(self.broker.fetch_context())))
+        Ok(LogHandle::new(topic.id, log, None, Arc::clone(self.broker.fetch_context())))
+    }
+
+    /// As [`Gateway::open_log`], but a partition without a leader, or whose log is closed, is opened at once.
+    /// See [`LogHandle::is_known`].
+    ///
+    /// # Errors
+    /// As [`Gateway::open_log`].
+    pub async fn open_or_await_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
+        self.authorize_reading([topic.name.as_str()])?;
+        let name = TopicPartition { topic: topic.name.clone(), partition };
+        let mut metadata = self.broker.fetch_context().metadata.clone();
+        let offline = async {
+            loop {
+                if let Some((log, epoch)) = self.broker.logs().await_leader(&name) {
+                    return Ok(LogHandle::new(topic.id, log, Some(epoch), Arc::clone(self.broker.fetch_context())));
+                }
+                metadata.changed().await.map_err(|_| Error::LeaderUnavailable)?;
+            }
+        };
+        tokio::select! {
+            biased;
+            opened = offline => opened,
+            opened = self.open_log(topic, partition) => match opened {
+                Err(error) if is_closed_log(&error) => {
+                    let (log, epoch) = self.broker.logs().await_opening(&name)?;
+                    Ok(LogHandle::new(topic.id, log, Some(epoch), Arc::clone(self.broker.fetch_context())))
+                }
+                opened => opened,
+            },
+        }
     }
 
     /// Waits until a topic has more partitions, and returns it.

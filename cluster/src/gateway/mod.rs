@@ -14,6 +14,7 @@ mod group_lag;
 mod group_member;
 mod group_reset;
 mod groups;
+mod key_routing;
 mod live;
 mod nodes;
 mod overview;
@@ -21,10 +22,12 @@ mod partitioner;
 mod pending_produce;
 mod produce;
 mod produce_error;
+mod produce_options;
 mod produce_part;
 mod produce_response;
 mod replicas;
 mod request_identity;
+mod sampling;
 mod stats;
 mod stored_batches;
 mod topic_rules;
@@ -52,8 +55,9 @@ pub use self::groups::{GroupPoll, GroupStart};
 pub use self::nodes::QuorumDescription;
 pub use self::overview::{GroupOverview, NodeOverview, TopicOverview};
 pub use self::pending_produce::{PendingProduce, RetryBy};
-pub use self::produce::{Produce, ProduceOptions};
+pub use self::produce::Produce;
 pub use self::produce_error::{PartialWrite, ProduceError};
+pub use self::produce_options::{KeyRouting, ProduceOptions};
 pub use self::produce_response::{PartitionResult, ProduceResponse, RecordPlacement};
 pub use self::replicas::{ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription};
 pub use self::request_identity::RequestIdentity;
@@ -151,6 +155,25 @@ impl Gateway {
     /// The limit on the bytes of all requests that the node is handling. Take the bytes of a body before reading it.
     pub fn in_flight(&self) -> &Admission {
         self.broker.in_flight()
+    }
+
+    /// Whether the node may begin a request that has arrived at `now`. If not, [`Gateway::confirm`] decides.
+    pub fn is_confirmed_at(&self, now: std::time::Instant) -> bool {
+        self.broker.standing().is_confirmed_at(now.into())
+    }
+
+    /// Makes sure that the node may answer clients. A protocol calls this before it looks at a request or its credential. It waits for
+    /// about a second while the node is in doubt.
+    ///
+    /// # Errors
+    /// [`Error::Unconfirmed`].
+    pub async fn confirm(&self) -> Result<(), Error> {
+        self.broker.standing().confirm().await
+    }
+
+    /// Waits until the node has lost its standing. Streams end then.
+    pub async fn until_unconfirmed(&self) {
+        self.broker.standing().until_lost_is(true).await;
     }
 
     /// Whether the node is stopping. It then refuses new requests.

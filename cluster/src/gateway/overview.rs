@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 use tidegate_storage::io::DiskSpace;
 use tidegate_types::{GroupId, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use super::Gateway;
 use super::group_lag::{GroupPositions, Positions, STATS_TIMEOUT};
@@ -16,7 +16,7 @@ use crate::faults::Availability;
 use crate::forward::{LogStates, Patience};
 use crate::groups::GroupSummary;
 use crate::metadata::image::Topic;
-use crate::rates::{GroupPace, GroupReading, Rates, Reading, SAMPLE_INTERVAL, TopicReaders};
+use crate::rates::{GroupPace, GroupReading, Rates, TopicReaders};
 
 /// The numbers of a topic. Partitions that are not open count as empty.
 #[derive(Debug, Clone)]
@@ -66,47 +66,11 @@ pub struct NodeOverview {
     pub replicas: usize,
     /// Bytes of its segments. Known only for this node.
     pub size_bytes: Option<u64>,
-    /// The disk of its data directory. Known only for this node.
+    /// The disk of its data directory; `None` if the node has not reported it.
     pub disk: Option<DiskSpace>,
 }
 
 impl Gateway {
-    /// Takes a sample of all rates every [`SAMPLE_INTERVAL`], until the node stops. One task of a node calls this.
-    pub async fn sample_rates(self) {
-        let mut ticks = interval(SAMPLE_INTERVAL);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let sample = async {
-            loop {
-                ticks.tick().await;
-                let reading = self.read_counters().await;
-                self.broker.rates().add(reading);
-            }
-        };
-        tokio::select! {
-            () = self.until_draining() => {}
-            () = sample => {}
-        }
-    }
-
-    async fn read_counters(&self) -> Reading {
-        let GroupPositions { positions, logs, is_complete: has_all_groups } = self.all_positions().await;
-        let (mut groups, mut readers) = (BTreeMap::<_, GroupReading>::new(), BTreeMap::<_, TopicReaders>::new());
-        for ((group, topic), positions) in positions {
-            let Ok(topic) = self.topic(topic.as_str()) else { continue };
-            let (sums, readers) = (groups.entry(group).or_default(), readers.entry(topic.id).or_default());
-            let lag = add_positions(sums, &topic.name, &positions, &logs);
-            *readers = TopicReaders { groups: readers.groups + 1, lag: readers.lag.max(lag) };
-        }
-        let topics = self.topic_stats().into_iter().map(|it| (it.id, [it.records_in, it.bytes_in, it.records_out, it.bytes_out]));
-        Reading {
-            at: self.broker.fetch_context().clock.moment(),
-            topics: topics.collect(),
-            groups,
-            has_all_groups,
-            readers: readers.into(),
-        }
-    }
-
     async fn all_positions(&self) -> GroupPositions {
         self.group_positions(self.coordinators(), Instant::now() + STATS_TIMEOUT).await
     }
@@ -186,6 +150,11 @@ impl Gateway {
                 node.leaders += usize::from(partition.leader == Some(*replica));
             }
         }
+        for (id, report) in self.broker.reports() {
+            let disk = report.free_bytes.zip(report.total_bytes).map(|(free, total)| DiskSpace { free, total });
+            nodes.entry(id).and_modify(|node| node.disk = disk);
+        }
+
         let own = nodes.entry(self.broker.config().node_id).or_default();
         own.size_bytes = Some(self.broker.partitions().all_open().iter().map(|(_, partition)| partition.reader().size_bytes()).sum());
         own.disk = self.broker.partitions().check_disk().await;
@@ -205,15 +174,10 @@ impl Gateway {
     }
 }
 
-/// Adds the available partitions to `sums`. Returns the lag in them.
-fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &Positions, logs: &LogStates) -> u64 {
-    let before = sums.lag;
+/// Adds the available partitions to `sums`.
+fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &Positions, logs: &LogStates) {
     for &(partition, next) in positions {
         let Ok(log) = logs.of(topic, partition) else { continue };
-        sums.partitions += 1;
-        sums.committed += u128::from(next.get());
-        sums.latest += u128::from(log.high_watermark.get());
-        sums.lag = sums.lag.saturating_add(log.unread(next));
+        sums.add(next, log.high_watermark, log.unread(next));
     }
-    sums.lag - before
 }

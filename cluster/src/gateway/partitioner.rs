@@ -13,11 +13,13 @@ pub(super) struct Partitioner {
     fixed: Option<PartitionIndex>,
     /// The partition of records without a key. It is chosen once for a request, so that these records stay together.
     keyless: Option<PartitionIndex>,
+    /// The number of partitions over which the keys of records are spread.
+    partition_count: u32,
 }
 
 impl Partitioner {
-    pub(super) fn new(fixed: Option<PartitionIndex>, keyless: Option<PartitionIndex>) -> Self {
-        Self { fixed, keyless }
+    pub(super) fn new(fixed: Option<PartitionIndex>, keyless: Option<PartitionIndex>, partition_count: u32) -> Self {
+        Self { fixed, keyless, partition_count }
     }
 
     /// The partition of a record: the request's, else the record's own, else that of its key. The topic may not have it.
@@ -29,7 +31,7 @@ impl Partitioner {
                 Err(RecordError::new(RecordField::Partition, RecordRule::PartitionDiffers, detail))
             }
             (_, Some(partition), _) | (Some(partition), None, _) => Ok(partition),
-            (None, None, Some(key)) => Ok(partitioner::partition_for_key(key, topic.partition_count())),
+            (None, None, Some(key)) => Ok(partitioner::partition_for_key(key, self.partition_count)),
             (None, None, None) => Ok(*self.keyless.get_or_insert_with(|| gateway.keyless_partition(topic))),
         }
     }

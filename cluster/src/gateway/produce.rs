@@ -4,15 +4,16 @@
 //! its partitions have been asked for the records.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{PartitionIndex, ProducerStamp, RecordBatch, RecordSetBuilder, Timestamp};
 
 use super::Gateway;
+use super::key_routing::key_scope;
 use super::partitioner::Partitioner;
 use super::pending_produce::{PendingProduce, State};
 use super::produce_error::ProduceError;
+use super::produce_options::{KeyRouting, ProduceOptions};
 use super::produce_part::Part;
 use super::produce_response::RecordPlacement;
 use super::request_identity::{RequestIdentity, RequestStamp};
@@ -20,34 +21,10 @@ use super::topic_rules::{NewRecord, RecordError, RecordErrors, TopicRules, limit
 use crate::append::{Acks, BatchStamps, Payload};
 use crate::error::Error;
 use crate::forward::{PartitionRef, Slot};
-use crate::idempotence::stamp_of_key;
+use crate::idempotence::{KeyScope, stamp_of_key};
 use crate::metadata::image::Topic;
 use crate::partition::Partition;
 use crate::security::Operation;
-
-/// What applies to all records of a produce.
-#[derive(Debug, Clone, Default)]
-pub struct ProduceOptions {
-    /// How a retry is recognised.
-    pub identity: RequestIdentity,
-    /// The number of the first record, if one request is written in several pieces. Each piece has an identity of its own.
-    pub piece: u64,
-    /// The number of records that the request can have, if those for one partition may take several batches. They are still written
-    /// together. `None` for [`tidegate_types::Limits::records_per_request`] and one batch.
-    pub divisible_records: Option<usize>,
-    /// The partition of all records.
-    pub partition: Option<PartitionIndex>,
-    /// The partition of records without a key; `None` lets the gateway choose.
-    pub keyless_partition: Option<PartitionIndex>,
-    /// When the produce is acknowledged.
-    pub acks: Acks,
-    /// How long the records wait for a leader on another node; `None` for some seconds.
-    pub timeout: Option<Duration>,
-    /// Whether later requests may be submitted before this one is answered, and must not be written before it.
-    pub is_pipelined: bool,
-    /// The size of the request, from which the needed memory is estimated.
-    pub request_bytes: usize,
-}
 
 /// A produce whose records are being read. Nothing is written before [`Produce::submit`].
 #[derive(Debug)]
@@ -90,18 +67,21 @@ impl Gateway {
     /// # Errors
     /// [`Error::TopicNotFound`], also if another topic has taken the name; [`Error::Invalid`] for internal topics and for a producer's
     /// epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the cluster starts for the first time.
-    pub fn produce(&self, topic: &Topic, options: ProduceOptions) -> Result<Produce<'_>, Error> {
+    pub fn produce(&self, topic: &Topic, mut options: ProduceOptions) -> Result<Produce<'_>, Error> {
         let current = Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
         self.check_not_internal(&topic.name)?;
-        let stamp = RequestStamp::new(self, &topic, &options.identity, options.piece)?;
+        options.routing = KeyRouting::of(&topic, &options);
+        let routed_over = options.routing.map(|routing| routing.used);
+        let partition_count = routed_over.unwrap_or(topic.partition_count());
+        let stamp = RequestStamp::new(self, key_scope(&topic, routed_over), &options.identity, options.piece)?;
         // A retry has to go to the same partition.
-        let keyless = options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(&topic)));
+        let keyless = options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(partition_count)));
         let limits = &self.broker.config().limits;
         Ok(Produce {
             gateway: self,
             rules: TopicRules::new(&topic.config, limits, self.broker.now()),
-            partitioner: Partitioner::new(options.partition, keyless),
+            partitioner: Partitioner::new(options.partition, keyless, partition_count),
             parts: Vec::new(),
             places: Vec::new(),
             records: Vec::new(),
@@ -192,6 +172,10 @@ impl<'g> Produce<'g> {
         if broker.is_draining() {
             return Err(Error::Draining.into());
         }
+        // The body of a request may arrive long after its head.
+        if broker.standing().is_lost() {
+            return Err(Error::Unconfirmed.into());
+        }
         if self.record_count == 0 && self.batches.count == 0 {
             return Err(ProduceError::Empty);
         }
@@ -207,15 +191,17 @@ impl<'g> Produce<'g> {
         let is_awaited = self.options.acks != Acks::None;
         let timeout = self.options.timeout.filter(|_| is_awaited);
         let may_redirect = is_awaited && !self.options.is_pipelined && !broker.leaders().is_alone();
+        let known_partitions = self.options.routing.map(|routing| routing.known);
         let mut slots = Vec::with_capacity(self.parts.len().max(1));
         for (partition, payload) in payloads(self.parts, &stamps, self.batches, self.options.partition) {
             let bytes = payload_bytes(&payload);
-            let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), timeout);
+            let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), timeout, known_partitions);
             let slot = match self.gateway.led_here(&self.topic, partition)? {
                 Some(open) => {
                     check_keys(&open, payload.stamps(), now)?;
                     let mut slot = open.reserve(bytes, broker.in_flight())?;
                     slot.redirect = may_redirect.then(|| Box::new(forward()) as _);
+                    slot.known_partitions = known_partitions;
                     Slot::Local(slot)
                 }
                 None => forward().reserve(bytes)?,
@@ -239,9 +225,13 @@ impl<'g> Produce<'g> {
             // If `max.message.bytes` was changed to or from less than 1 MiB, a retry has other batches. It is refused, because some of its
             // records could be written twice.
             let content = stamp.content_with(&records.to_be_bytes());
-            Ok((stamp_of_key(&image, self.gateway.caller(), self.topic.id, key, piece, content)?, records))
+            Ok((stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, piece, content)?, records))
         };
         (self.options.piece..).zip(part.batches()).map(of_batch).collect()
+    }
+
+    pub(super) fn key_scope(&self) -> KeyScope {
+        key_scope(&self.topic, self.options.routing.map(|routing| routing.used))
     }
 
     /// Asks the partitions for the records of a request that breaks a rule, if the request can be a retry.

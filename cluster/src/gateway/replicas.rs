@@ -1,12 +1,13 @@
 //! An operator's changes of partitions: elections of leaders, and reassignments of replicas.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use tidegate_types::{NodeId, PartitionIndex, TopicPartition};
+use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
 
 use super::Gateway;
 use super::topics::violation;
 use crate::error::Error;
+use crate::faults::FaultKind;
 use crate::metadata::command::{Command, PartitionId, RequestedElection};
 use crate::metadata::image::{MetadataImage, PartitionState, Reassignment};
 use crate::security::{Operation, Resource};
@@ -79,7 +80,13 @@ impl Gateway {
         let before = self.metadata().image;
         let ids = partitions.map(|partitions| resolve(&before, partitions.iter())).transpose()?;
         let named: Option<BTreeSet<_>> = ids.as_ref().map(|ids| ids.iter().copied().collect());
+        let mut diverged = if kind == RequestedElection::Unclean { self.diverged(&before) } else { BTreeMap::new() };
+        diverged.retain(|id, _| named.as_ref().is_none_or(|named| named.contains(id)));
+        if !diverged.is_empty() {
+            self.decide(Command::AcceptLoss { partitions: diverged.clone().into_iter().collect() }).await?;
+        }
         self.decide(Command::ElectLeaders { kind, partitions: ids }).await?;
+
         let has_goal = |state: &PartitionState| match kind {
             RequestedElection::Preferred => state.leader == state.replicas.first().copied(),
             RequestedElection::Unclean => state.leader.is_some(),
@@ -88,6 +95,7 @@ impl Gateway {
         let asked = after.partitions().filter(|(topic, index, _)| named.as_ref().is_none_or(|named| named.contains(&(topic.id, *index))));
         let results = asked.map(|(topic, index, state)| {
             let had_goal = before.topic(topic.name.as_str()).and_then(|topic| topic.partition(index)).is_none_or(has_goal);
+            let had_goal = had_goal && !diverged.contains_key(&(topic.id, index));
             let outcome = match (had_goal, has_goal(state)) {
                 (_, false) => ElectionOutcome::NotAvailable,
                 (true, true) => ElectionOutcome::NotNeeded,
@@ -96,6 +104,17 @@ impl Gateway {
             PartitionElection { partition: TopicPartition { topic: topic.name.clone(), partition: index }, outcome, leader: state.leader }
         });
         Ok(results.filter(|result| named.is_some() || result.outcome != ElectionOutcome::NotNeeded).collect())
+    }
+
+    /// The partitions in which a follower has acknowledged records that the leader lacks, each with its leader epoch.
+    fn diverged(&self, image: &MetadataImage) -> BTreeMap<PartitionId, LeaderEpoch> {
+        let (faults, _) = self.broker.all_faults();
+        let names = faults.into_iter().filter(|fault| fault.kind == FaultKind::ReplicaDiverged).filter_map(|fault| fault.partition);
+        let with_epoch = |at: TopicPartition| {
+            let topic = image.topic(at.topic.as_str())?;
+            Some(((topic.id, at.partition), topic.partition(at.partition)?.leader_epoch))
+        };
+        names.filter_map(with_epoch).collect()
     }
 
     /// Begins to move partitions to other replicas. `throttle` limits the copying, in bytes per second and receiving node.
@@ -115,6 +134,13 @@ impl Gateway {
                 return Err(violation(&pointer, "invalid-replicas", "a partition needs at least one replica, and each on another node"));
             }
         }
+
+        let added = |NewMove { partition, replicas }: &NewMove| {
+            let state = image.topic(&partition.topic).and_then(|topic| topic.partition(partition.partition));
+            replicas.iter().copied().filter(|node| state.is_none_or(|state| !state.replicas.contains(node))).collect()
+        };
+        let _planned = self.plan_replicas(&moves.iter().map(added).collect::<Vec<_>>())?;
+
         let moves = ids.into_iter().zip(moves).map(|(id, new)| (id, new.replicas.clone())).collect();
         let id = self.decide(Command::Reassign { moves, throttle }).await?;
         self.reassignment(id)

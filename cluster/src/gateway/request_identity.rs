@@ -4,8 +4,7 @@ use tidegate_types::{PartitionIndex, ProducerStamp};
 
 use super::Gateway;
 use crate::error::Error;
-use crate::idempotence::{ContentHash, partition_of_stamp, stamp_of_key, stamp_of_name};
-use crate::metadata::image::Topic;
+use crate::idempotence::{ContentHash, KeyScope, partition_of_stamp, stamp_of_key, stamp_of_name};
 
 /// How a retry of a request is recognised.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -47,12 +46,12 @@ pub(super) struct RequestStamp {
 
 impl RequestStamp {
     /// The stamp of the piece `piece` of a request, without content; `None` for a request without an identity.
-    pub(super) fn new(gateway: &Gateway, topic: &Topic, identity: &RequestIdentity, piece: u64) -> Result<Option<Self>, Error> {
+    pub(super) fn new(gateway: &Gateway, scope: KeyScope, identity: &RequestIdentity, piece: u64) -> Result<Option<Self>, Error> {
         let image = || gateway.metadata().image;
         let (stamp, content) = match identity {
             RequestIdentity::None => return Ok(None),
             RequestIdentity::Key(key) => {
-                (stamp_of_key(&image(), gateway.caller(), topic.id, key, piece, 0)?, Some(ContentHash::new(&image())?))
+                (stamp_of_key(&image(), gateway.caller(), scope, key, piece, 0)?, Some(ContentHash::new(&image())?))
             }
             RequestIdentity::Sequence { producer, epoch, sequence } => {
                 (stamp_of_name(&image(), &gateway.producer_name(producer), *epoch, *sequence)?, None)
@@ -62,8 +61,8 @@ impl RequestStamp {
     }
 
     /// The partition for records without a key.
-    pub(super) fn keyless_partition(&self, topic: &Topic) -> PartitionIndex {
-        partition_of_stamp(self.stamp, topic.partition_count())
+    pub(super) fn keyless_partition(&self, partition_count: u32) -> PartitionIndex {
+        partition_of_stamp(self.stamp, partition_count)
     }
 
     /// Adds a field of the content that a retry must repeat.

@@ -88,7 +88,7 @@ impl Produce<'_> {
             (RequestIdentity::Key(_), _) if own.is_some() => Err(ProduceError::TwoIdentities),
             (RequestIdentity::Key(key), Some(stamp)) => {
                 let (image, content) = (self.gateway.metadata().image, stamp.finish().sequence);
-                Ok(Some(stamp_of_key(&image, self.gateway.caller(), self.topic.id, key, index as u64, content)?))
+                Ok(Some(stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, index as u64, content)?))
             }
             _ => Ok(None),
         }

@@ -15,6 +15,7 @@ use crate::forward::{LogStates, Patience};
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::placement::Placement;
+use crate::partitions::PlannedPartitions;
 use crate::principal::Principal;
 use crate::security::{Operation, Resource};
 
@@ -37,8 +38,8 @@ impl Gateway {
         if image.topic(new.name.as_str()).is_some() {
             return Err(Error::TopicExists(new.name));
         }
-        let assignments = Placement::new(&image, None).partitions(partitions as usize, replication_factor);
-        let _planned = self.broker.partitions().plan_partitions(&assignments)?;
+        let assignments = Placement::new(&image, None).within(self.partition_limits()).partitions(partitions as usize, replication_factor);
+        let _planned = self.plan_replicas(&assignments)?;
         let command = Command::CreateTopic {
             id: TopicId::new(Uuid::new_v4()),
             name: new.name.clone(),
@@ -49,7 +50,7 @@ impl Gateway {
         };
         match self.broker.propose(command).await? {
             Ok(version) => {
-                self.broker.partitions().wait_for_version(version).await;
+                self.broker.spread(version).await;
                 let topic = self.topic(new.name.as_str())?;
                 match self.broker.partitions().first_failure(&topic) {
                     None => Ok(topic),
@@ -100,11 +101,12 @@ impl Gateway {
         let partition_count = topic.partition_count();
         let added = added_partitions(partition_count, change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
-        let added = assign(&self.metadata().image, &topic, added);
-        let _planned = self.broker.partitions().plan_partitions(&added)?;
-        match self.broker.propose(Command::AlterTopic { id: topic.id, partition_count, added, set, unset }).await? {
+        let added = self.assign(&topic, added);
+        let _planned = self.plan_replicas(&added)?;
+        let added_at = (!added.is_empty() && self.metadata().image.has_evidence()).then(|| self.broker.now());
+        match self.broker.propose(Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }).await? {
             Ok(version) => {
-                self.broker.partitions().wait_for_version(version).await;
+                self.broker.spread(version).await;
                 self.topic(name)
             }
             Err(CommandRejection::TopicNotFound) => Err(Error::TopicNotFound(name.to_owned())),
@@ -127,10 +129,31 @@ impl Gateway {
         self.check_not_internal(&topic.name)?;
         let added = added_partitions(topic.partition_count(), change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
-        let _planned = self.broker.partitions().plan_partitions(&assign(&self.metadata().image, topic, added))?;
+        let _planned = self.plan_replicas(&self.assign(topic, added))?;
         topic.overrides.retain(|name, _| !unset.contains(name));
         topic.overrides.extend(set);
         Ok(description)
+    }
+
+    /// The replicas of the partitions that are added to a topic.
+    fn assign(&self, topic: &Topic, added: Range<u32>) -> Vec<Vec<NodeId>> {
+        if added.is_empty() {
+            return Vec::new();
+        }
+        let image = self.metadata().image;
+        Placement::new(&image, Some(topic.id)).within(self.partition_limits()).partitions(added.len(), topic.replication_factor)
+    }
+
+    /// The most partitions that each node can open, as far as the nodes have reported it.
+    fn partition_limits(&self) -> BTreeMap<NodeId, usize> {
+        let config = self.broker.config();
+        let reported = self.broker.reports().into_iter().filter_map(|(node, report)| Some((node, report.partitions_max?)));
+        reported.chain([(config.node_id, config.limits.partitions)]).collect()
+    }
+
+    /// Checks that all nodes can open new replicas. Keep the result until the metadata lists them.
+    pub(super) fn plan_replicas(&self, assignments: &[Vec<NodeId>]) -> Result<PlannedPartitions<'_>, Error> {
+        self.broker.partitions().plan_partitions(assignments, &self.partition_limits())
     }
 
     /// Adding partitions needs `alter`. Every other change, also an empty one, needs `alter_configs`.
@@ -172,7 +195,7 @@ impl Gateway {
     async fn delete(&self, topic: &Topic) -> Result<Result<(), CommandRejection>, Error> {
         match self.broker.propose(Command::DeleteTopic { id: topic.id }).await? {
             Ok(version) => {
-                self.broker.partitions().wait_for_version(version).await;
+                self.broker.spread(version).await;
                 Ok(Ok(()))
             }
             Err(rejection) => Ok(Err(rejection)),
@@ -274,11 +297,6 @@ fn check_new(new: &NewTopic, partitions: u32, replication_factor: u16, image: &M
     new.config.iter().try_for_each(|(name, value)| check_config(name, value))
 }
 
-/// The replicas of the partitions that are added to a topic.
-fn assign(image: &MetadataImage, topic: &Topic, added: Range<u32>) -> Vec<Vec<NodeId>> {
-    if added.is_empty() { Vec::new() } else { Placement::new(image, Some(topic.id)).partitions(added.len(), topic.replication_factor) }
-}
-
 fn differences(wanted: &NewTopic, topic: &Topic, defaults: &BTreeMap<String, String>) -> Vec<Difference> {
     let mut differences = Vec::new();
     let mut compare = |pointer: String, wanted: String, actual: String| {
@@ -293,10 +311,10 @@ fn differences(wanted: &NewTopic, topic: &Topic, defaults: &BTreeMap<String, Str
         compare("/replication_factor".to_owned(), replication_factor.to_string(), topic.replication_factor.to_string());
     }
     for (name, value) in &wanted.config {
-        let default = topic_config::definition(name).map_or("", |definition| definition.default);
-        let actual = topic.overrides.get(name).or_else(|| defaults.get(name)).map_or(default, String::as_str);
+        let default = topic_config::definition(name).map(|definition| definition.default_with(topic.replication_factor));
+        let actual = topic.overrides.get(name).or_else(|| defaults.get(name)).cloned().or(default);
         // Known names have no character that a pointer escapes.
-        compare(format!("/config/{name}"), value.clone(), actual.to_owned());
+        compare(format!("/config/{name}"), value.clone(), actual.unwrap_or_default());
     }
     differences
 }

@@ -97,6 +97,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
         partition_epoch: 0,
         eligible: Vec::new(),
         moving: None,
+        evidence: Default::default(),
         replicas: vec![node],
         in_sync: vec![node],
         leader: Some(node),
@@ -111,6 +112,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
         overrides: BTreeMap::new(),
         config: TopicConfig::default(),
         created_at: Timestamp::from_millis(0),
+        growth: crate::Growth::default(),
     };
     Arc::new(MetadataImage { topics: BTreeMap::from([(name, Arc::new(topic))]), ..MetadataImage::default() })
 }

@@ -45,6 +45,15 @@ fn secret(image: &MetadataImage) -> Result<ClusterSecret, Error> {
     image.secret.ok_or(Error::LeaderUnavailable)
 }
 
+/// The topic within which an `Idempotency-Key` names a request.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct KeyScope {
+    pub(crate) topic: TopicId,
+    /// The number of partitions over which the records are spread, unless that is the topic's first number. A partition can then tell
+    /// with which number it has got a key.
+    pub(crate) partitions: Option<u32>,
+}
+
 /// The stamp of piece `piece` of a request with an `Idempotency-Key`. `content` is the [`ContentHash`] of the piece.
 ///
 /// # Errors
@@ -52,14 +61,16 @@ fn secret(image: &MetadataImage) -> Result<ClusterSecret, Error> {
 pub(crate) fn stamp_of_key(
     image: &MetadataImage,
     principal: &Principal,
-    topic: TopicId,
+    scope: KeyScope,
     key: &str,
     piece: u64,
     content: i32,
 ) -> Result<ProducerStamp, Error> {
-    let topic = topic.get();
-    let fields = [principal.name().as_bytes(), topic.as_bytes(), key.as_bytes(), &piece.to_be_bytes()];
-    Ok(ProducerStamp { id: secret(image)?.derive_id(IDEMPOTENCY_KEY_IDS, &fields), epoch: 0, sequence: content })
+    let topic = scope.topic.get();
+    let partitions = scope.partitions.unwrap_or(0).to_be_bytes();
+    let fields = [principal.name().as_bytes(), topic.as_bytes(), key.as_bytes(), &piece.to_be_bytes(), &partitions];
+    let fields = if scope.partitions.is_some() { &fields[..] } else { &fields[..4] };
+    Ok(ProducerStamp { id: secret(image)?.derive_id(IDEMPOTENCY_KEY_IDS, fields), epoch: 0, sequence: content })
 }
 
 /// The stamp of records that a producer sends under a name.
@@ -98,8 +109,8 @@ mod tests {
         (0..).zip(&mut bytes).for_each(|(n, byte)| *byte = n);
         let secret = ClusterSecret::new(bytes);
         let image = MetadataImage { secret: Some(secret), ..MetadataImage::default() };
-        let id_of_key =
-            |piece| stamp_of_key(&image, &Principal::ANONYMOUS, TopicId::new(uuid::Uuid::from_u128(7)), "k", piece, 0).unwrap().id;
+        let scope = KeyScope { topic: TopicId::new(uuid::Uuid::from_u128(7)), partitions: None };
+        let id_of_key = |piece| stamp_of_key(&image, &Principal::ANONYMOUS, scope, "k", piece, 0).unwrap().id;
         let ids = [3_528_772_265_397_908_704, 6_597_072_189_154_371_190, 5_676_814_576_746_476_022];
         assert_eq!([secret.id_of_name("meter-7"), id_of_key(0), id_of_key(1)], ids);
         let content = |fields: &[&[u8]]| {

@@ -17,7 +17,7 @@ use tidegate_storage::producer_state::PlannedState;
 use tidegate_types::{Offset, ProducerId, ProducerStamp};
 
 pub use self::identity::ContentHash;
-pub(crate) use self::identity::{partition_of_stamp, stamp_of_key, stamp_of_name};
+pub(crate) use self::identity::{KeyScope, partition_of_stamp, stamp_of_key, stamp_of_name};
 pub(crate) use self::memory_budget::{MemoryBudget, MemoryShare};
 pub use self::producer_ids::ProducerIdentity;
 pub(crate) use self::producer_ids::{ProducerIds, check_assigned};

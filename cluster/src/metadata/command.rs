@@ -3,16 +3,20 @@
 //! The proposer chooses ids, times and random values and puts them into the command, so that all nodes that apply it have the same state.
 //! Commands are stored and sent as a version byte and JSON. Variants and fields are never renamed and never get another meaning.
 
+mod result;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
 use uuid::Uuid;
 
+pub use self::result::{CommandRejection, CommandResult};
+use super::evidence::LogTip;
 use super::node::NodeProcess;
 use super::secret::ClusterSecret;
-use super::version::{self, ACCOUNTS, FIRST, NODES};
-use crate::security::{AccountChange, AccountRejection};
+use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES};
+use crate::security::AccountChange;
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +85,9 @@ pub enum Command {
         /// The replicas of each new partition.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         added: Vec<Vec<NodeId>>,
+        /// When they are added. Absent before cluster version 5.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        added_at: Option<Timestamp>,
         /// Configs to set.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         set: BTreeMap<String, String>,
@@ -211,6 +218,33 @@ pub enum Command {
     },
     /// Changes users, tokens, ACLs or quotas.
     Accounts(Box<AccountChange>),
+    /// Tells where the logs of a node end, in partitions without a leader.
+    ReportLogs {
+        /// The node.
+        node_id: NodeId,
+        /// The [`since`](super::node::Node::since) under which it is online.
+        since: u64,
+        /// The logs.
+        logs: Vec<LogReport>,
+    },
+    /// Gives up the damaged replicas of a node, so that it can copy them anew. Each partition begins a new epoch, unless it has another
+    /// one by now or no other replica is in sync.
+    DiscardReplicas {
+        /// The node.
+        node_id: NodeId,
+        /// The partitions, each with its leader epoch.
+        partitions: Vec<(PartitionId, LeaderEpoch)>,
+    },
+    /// Elects the leaders of partitions again, uncleanly: their followers may remove acknowledged records that the leader lacks.
+    AcceptLoss {
+        /// The partitions, each with the epoch of its leader.
+        partitions: Vec<(PartitionId, LeaderEpoch)>,
+    },
+    /// Goes on with the replicas of one node after the majority of the voters was lost. All other nodes are fenced.
+    RecoverFrom {
+        /// The node.
+        node_id: NodeId,
+    },
 }
 
 impl Command {
@@ -240,6 +274,7 @@ impl Command {
             | Self::Reassign { .. }
             | Self::CancelReassignment { .. } => NODES,
             Self::Accounts(_) => ACCOUNTS,
+            Self::ReportLogs { .. } | Self::DiscardReplicas { .. } | Self::AcceptLoss { .. } | Self::RecoverFrom { .. } => EVIDENCE,
         }
     }
 }
@@ -261,6 +296,21 @@ pub struct InSyncChange {
     /// that was fenced meanwhile does not join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joining: Vec<(NodeId, u64)>,
+    /// Confirms the in-sync replicas: all have the log with which the leader began. Only cluster version 5 has this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floor: Option<LogTip>,
+}
+
+/// The log of one replica.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogReport {
+    /// The partition.
+    pub partition: PartitionId,
+    /// The epoch of its last leader. The replica follows that leader no more.
+    pub leader_epoch: LeaderEpoch,
+    /// Where the log ends; `None` if it cannot be opened.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub tip: Option<LogTip>,
 }
 
 /// An election that an operator can ask for.
@@ -271,113 +321,6 @@ pub enum RequestedElection {
     Preferred,
     /// A partition without a leader gets one that may lack acknowledged records.
     Unclean,
-}
-
-/// The result of a command.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-#[must_use = "a command may be refused"]
-pub enum CommandResult {
-    /// The command was applied.
-    Done {
-        /// The index of its entry, which is the first metadata version with the change.
-        version: u64,
-    },
-    /// The command was rejected. Nothing was changed.
-    Refused(CommandRejection),
-}
-
-/// Why a command was rejected.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
-#[serde(rename_all = "snake_case")]
-pub enum CommandRejection {
-    /// The cluster already has an id.
-    #[error("the cluster exists already")]
-    ClusterExists,
-    /// The cluster has no id yet.
-    #[error("the cluster does not exist yet")]
-    ClusterNotFound,
-    /// The cluster already has configs. Only [`Command::AlterClusterConfig`] changes them.
-    #[error("the cluster has its configs already")]
-    ClusterConfigExists,
-    /// Another topic has the name or the id.
-    #[error("the topic exists already")]
-    TopicExists,
-    /// There is no such topic.
-    #[error("there is no such topic")]
-    TopicNotFound,
-    /// The number of partitions differs from what the proposer has seen.
-    #[error("the topic has {actual} partitions by now")]
-    PartitionsChanged {
-        /// The current number of partitions.
-        actual: u32,
-    },
-    /// The next producer id differs from what the proposer has seen.
-    #[error("the next producer id is {next} by now")]
-    ProducerIdsClaimed {
-        /// The next id.
-        next: i64,
-    },
-    /// The binding of the name differs from what the proposer has seen.
-    #[error("the producer has changed")]
-    ProducerChanged,
-    /// The maximum number of names is bound.
-    #[error("no more producers can be bound")]
-    TooManyProducers,
-    /// A replica is assigned to a node that is not registered.
-    #[error("node {node_id} is not registered")]
-    UnknownNode {
-        /// That node.
-        node_id: NodeId,
-    },
-    /// A partition has no replica or two replicas on one node, or there are no partitions.
-    #[error("the assignment of replicas is not possible")]
-    BadAssignment,
-    /// The node was fenced, unfenced or registered again since the proposer has seen it.
-    #[error("the state of the node has changed")]
-    NodeChanged,
-    /// The node has replicas.
-    #[error("node {node_id} has replicas of {partitions} partitions; move them to other nodes first")]
-    NodeHasReplicas {
-        /// The node.
-        node_id: NodeId,
-        /// The number of its replicas.
-        partitions: usize,
-    },
-    /// A node does not support the cluster version.
-    #[error("node {node_id} does not support cluster version {version}")]
-    VersionNotSupported {
-        /// The node.
-        node_id: NodeId,
-        /// The version.
-        version: u8,
-    },
-    /// The command needs a higher cluster version.
-    #[error("this needs cluster version {needed}; run `tidegate cluster upgrade finalize` first")]
-    VersionTooLow {
-        /// That version.
-        needed: u8,
-    },
-    /// A partition is being moved.
-    #[error("reassignment {id} is moving a partition of the request")]
-    ReassignmentInProgress {
-        /// The id of that reassignment.
-        id: u64,
-    },
-    /// There is no such reassignment.
-    #[error("there is no such reassignment")]
-    ReassignmentNotFound,
-    /// Only new replicas of a partition have all its records.
-    #[error("only the new replicas of {topic}-{partition} have all its records; start one of its former replicas first")]
-    CancelLosesRecords {
-        /// The topic.
-        topic: TopicName,
-        /// The partition.
-        partition: PartitionIndex,
-    },
-    /// A change of the accounts was refused.
-    #[error(transparent)]
-    Accounts(#[from] AccountRejection),
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! The rules that give a partition its in-sync replicas and its leader. They follow KIP-966.
 //!
-//! The in-sync replicas and the eligible replicas have all acknowledged records. Only they are elected, unless the election is unclean.
+//! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the election is unclean.
+//! From cluster version 5 on, an eligible replica that has restarted is elected only by [evidence](super::evidence).
 //!
 //! | election | when | leader |
 //! |---|---|---|
@@ -8,7 +9,7 @@
 //! | shutdown | the leader stops or is drained | the first other replica that is in sync |
 //! | reassignment | a move has removed the leader | the first new replica |
 //! | preferred | on request, or at an interval | the first replica, if it is in sync |
-//! | unclean | none of the above, on request or by config | the first replica that is online |
+//! | unclean | none of the above, on request or by config | the online replica with the longest log |
 //!
 //! A drained node is elected only if no other node can be.
 
@@ -17,6 +18,7 @@ use std::collections::BTreeMap;
 use tidegate_types::{LeaderEpoch, NodeId, TopicConfig, TopicPartition};
 
 use super::command::RequestedElection;
+use super::evidence::{Doubt, Evidence, Floor, LogTip, Verdict};
 use super::image::{Node, NodeState, PartitionState};
 
 /// A decision of the controller, for metrics and the log.
@@ -72,6 +74,8 @@ impl ElectionKind {
 pub(super) struct Rules<'a> {
     pub(super) nodes: &'a BTreeMap<NodeId, Node>,
     pub(super) config: &'a TopicConfig,
+    /// Whether the cluster version has elections by evidence.
+    pub(super) has_evidence: bool,
 }
 
 impl Rules<'_> {
@@ -85,8 +89,11 @@ impl Rules<'_> {
             partition_epoch: 0,
             eligible: Vec::new(),
             moving: None,
+            evidence: Evidence::default(),
         };
         self.settle(&mut partition, None);
+
+        partition.evidence.is_unconfirmed &= !partition.eligible.is_empty();
         PartitionState { leader_epoch: LeaderEpoch::ZERO, ..partition }
     }
 
@@ -100,31 +107,87 @@ impl Rules<'_> {
             NodeState::Stopping => has_successor || Some(node) != leader,
         });
         finish_move(partition);
+        if self.has_evidence {
+            self.tidy_evidence(partition);
+        }
+
         let elected = self.choose(partition, requested);
         match elected {
-            Some((leader, kind)) => elect(partition, leader, kind),
+            Some((leader, kind)) => self.elect(partition, leader, kind),
             None => partition.leader = partition.leader.filter(|leader| partition.in_sync.contains(leader)),
         }
-        if partition.in_sync.len() >= partition.in_sync_min(self.config) {
+        if self.has_evidence {
+            self.tidy_evidence(partition);
+        } else if partition.in_sync.len() >= partition.in_sync_min(self.config) {
             // The high watermark moves again, beyond what the other replicas have.
             partition.eligible.clear();
         }
         elected.map(|(_, kind)| kind)
     }
 
+    /// Makes a replica the leader, in a new epoch.
+    pub(super) fn elect(&self, partition: &mut PartitionState, leader: NodeId, kind: ElectionKind) {
+        join_in_sync(partition, leader);
+        partition.leader = Some(leader);
+        partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.get().saturating_add(1));
+        partition.evidence.is_unconfirmed = self.has_evidence;
+
+        if kind == ElectionKind::Unclean {
+            partition.eligible.clear();
+            partition.evidence.floor = None;
+            partition.evidence.unclean_epoch = Some(partition.leader_epoch).filter(|_| self.has_evidence);
+        }
+    }
+
+    /// Takes the word of the leader that its in-sync replicas have `tip`. If they are enough, the high watermark moves without the others.
+    pub(super) fn confirm(&self, partition: &mut PartitionState, tip: LogTip) {
+        if self.has_evidence && partition.in_sync.len() >= partition.in_sync_min(self.config) {
+            partition.eligible.clear();
+            partition.evidence.is_unconfirmed = false;
+            partition.evidence.floor = Some(Floor { leader_epoch: partition.leader_epoch, tip });
+        }
+    }
+
+    /// Notes that a replica may lack acknowledged records. It leaves the in-sync replicas.
+    pub(super) fn distrust(&self, partition: &mut PartitionState, node: NodeId, doubt: Doubt) {
+        if self.has_evidence {
+            leave_in_sync(partition, |replica| replica == node);
+            partition.evidence.doubt(node, doubt);
+            return;
+        }
+
+        // Before cluster version 5, a replica is eligible or not. The last one stays eligible unless records on its disk are gone.
+        let is_last = partition.in_sync.iter().chain(&partition.eligible).all(|complete| *complete == node);
+        let stays = partition.replicas == [node] || doubt == Doubt::Restarted || (is_last && doubt == Doubt::Unsure);
+        if !stays {
+            partition.in_sync.retain(|replica| *replica != node);
+            partition.eligible.retain(|replica| *replica != node);
+        }
+    }
+
+    /// Removes the evidence that no longer applies.
+    fn tidy_evidence(&self, partition: &mut PartitionState) {
+        let lacking = partition.in_sync_min(self.config).saturating_sub(partition.in_sync.len());
+        let PartitionState { evidence, eligible, replicas, leader, .. } = partition;
+        let may_join = |node: &&NodeId| self.is_online(**node) && evidence.doubts.get(node) != Some(&Doubt::Lost);
+        evidence.is_short = leader.is_some() && eligible.iter().filter(may_join).count() < lacking;
+
+        evidence.doubts.retain(|node, _| eligible.contains(node));
+        evidence.reports.retain(|node, _| leader.is_none() && replicas.contains(node) && self.is_online(*node));
+        evidence.is_unconfirmed = replicas.len() > 1 && (evidence.is_unconfirmed || !eligible.is_empty());
+    }
+
     /// The new leader, if there is to be one.
     fn choose(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<(NodeId, ElectionKind)> {
-        let complete = if partition.in_sync.is_empty() { &partition.eligible } else { &partition.in_sync };
-        let best = self.first_online(partition, complete);
+        let best = self.first_online(partition, &partition.in_sync);
         let Some(leader) = partition.leader.filter(|leader| partition.in_sync.contains(leader)) else {
             let kind = match partition.leader {
                 Some(former) if !partition.replicas.contains(&former) => ElectionKind::Reassignment,
                 Some(former) if self.state(former) == NodeState::Stopping => ElectionKind::Shutdown,
                 _ => ElectionKind::Offline,
             };
-            let may_lose = self.config.unclean_election || requested == Some(RequestedElection::Unclean);
-            let unclean = || self.first_online(partition, &partition.replicas).filter(|_| may_lose);
-            return best.map(|node| (node, kind)).or_else(|| Some((unclean()?, ElectionKind::Unclean)));
+            let elected = best.map(|node| (node, kind)).or_else(|| self.choose_eligible(partition, kind));
+            return elected.or_else(|| Some((self.choose_unclean(partition, requested)?, ElectionKind::Unclean)));
         };
         let best = best.filter(|best| *best != leader && self.is_available(*best))?;
         if !self.is_available(leader) {
@@ -132,6 +195,51 @@ impl Rules<'_> {
         }
         (requested == Some(RequestedElection::Preferred) && partition.replicas.first() == Some(&best))
             .then_some((best, ElectionKind::Preferred))
+    }
+
+    /// The new leader of a partition without in-sync replicas. `kind` is the cause if that replica has all records.
+    fn choose_eligible(&self, partition: &PartitionState, kind: ElectionKind) -> Option<(NodeId, ElectionKind)> {
+        let doubts = &partition.evidence.doubts;
+        let trusted: Vec<_> = partition.eligible.iter().copied().filter(|node| !doubts.contains_key(node)).collect();
+        if let Some(node) = self.first_online(partition, &trusted) {
+            return Some((node, kind));
+        }
+
+        // An operator has recovered the cluster from this replica.
+        if let [last] = partition.eligible[..]
+            && partition.evidence.unclean_epoch > Some(partition.leader_epoch)
+            && self.is_online(last)
+            && doubts.get(&last) != Some(&Doubt::Lost)
+        {
+            return Some((last, ElectionKind::Unclean));
+        }
+
+        // The only replica has nothing to be compared with.
+        if let [only] = partition.replicas[..] {
+            match doubts.get(&only).filter(|_| self.is_online(only))? {
+                Doubt::Restarted => return Some((only, kind)),
+                Doubt::Unsure => return Some((only, ElectionKind::Unclean)),
+                Doubt::Lost => {}
+            }
+        }
+
+        let (node, kind) = match partition.evidence.verdict(&partition.replicas, &partition.eligible) {
+            Verdict::Complete(node) => (node, kind),
+            Verdict::Best(node) => (node, ElectionKind::Unclean),
+            Verdict::Awaits(_) | Verdict::Gone => return None,
+        };
+        Some((node, kind))
+    }
+
+    /// The leader that an operator or the topic's config asks for, although it may lack records.
+    fn choose_unclean(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<NodeId> {
+        let reports = &partition.evidence.reports;
+        let have_reported =
+            !self.has_evidence || partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
+        let may_lose = requested == Some(RequestedElection::Unclean) || (self.config.unclean_election && have_reported);
+
+        let longest = partition.evidence.longest(&partition.replicas);
+        longest.or_else(|| self.first_online(partition, &partition.replicas)).filter(|_| may_lose)
     }
 
     /// The first replica among `candidates` that is online. Drained nodes come last.
@@ -151,15 +259,6 @@ impl Rules<'_> {
     fn is_available(&self, node: NodeId) -> bool {
         self.nodes.get(&node).is_some_and(Node::is_available)
     }
-}
-
-fn elect(partition: &mut PartitionState, leader: NodeId, kind: ElectionKind) {
-    if kind == ElectionKind::Unclean {
-        partition.eligible.clear();
-    }
-    join_in_sync(partition, leader);
-    partition.leader = Some(leader);
-    partition.leader_epoch = LeaderEpoch::new(partition.leader_epoch.get().saturating_add(1));
 }
 
 /// Ends the move of a partition if all its new replicas are in sync.
@@ -184,25 +283,7 @@ pub(super) fn join_in_sync(partition: &mut PartitionState, node: NodeId) {
     partition.eligible.retain(|eligible| *eligible != node);
 }
 
-/// Takes replicas out of the in-sync replicas. They stay eligible unless [`Rules::settle`] finds enough in-sync replicas.
+/// Takes replicas out of the in-sync replicas. They stay eligible until the high watermark may move without them.
 pub(super) fn leave_in_sync(partition: &mut PartitionState, is_leaving: impl Fn(NodeId) -> bool) {
     partition.eligible.extend(partition.in_sync.extract_if(.., |node| is_leaving(*node)));
-}
-
-/// Why a replica may lack acknowledged records.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Doubt {
-    /// Records that were on its disk are gone.
-    Lost,
-    /// Its unsynced records may be gone, or its log cannot be opened. If no other replica is known to be complete, it is the best one.
-    Unsure,
-}
-
-/// Makes a replica neither in sync nor eligible. The only replica of a partition stays eligible, because there is no better one.
-pub(super) fn disqualify(partition: &mut PartitionState, node: NodeId, doubt: Doubt) {
-    let is_last = partition.in_sync.iter().chain(&partition.eligible).all(|complete| *complete == node);
-    if partition.replicas != [node] && !(is_last && doubt == Doubt::Unsure) {
-        partition.in_sync.retain(|replica| *replica != node);
-        partition.eligible.retain(|replica| *replica != node);
-    }
 }

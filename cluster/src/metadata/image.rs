@@ -1,6 +1,6 @@
 //! The metadata that brokers read: an immutable image, which each change replaces.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +8,8 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::cluster_config::ControllerConfig;
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, cluster_config};
 
+use super::evidence::Evidence;
+pub use super::growth::Growth;
 pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub use super::secret::ClusterSecret;
@@ -39,6 +41,8 @@ pub struct MetadataImage {
     pub controller_config: ControllerConfig,
     /// The reassignments in progress and the latest that have ended, by id.
     pub reassignments: BTreeMap<u64, Reassignment>,
+    /// The latest topics that were deleted, the oldest first. A node that was down removes their directories.
+    pub deleted_topics: VecDeque<TopicId>,
     /// Nodes by id.
     pub nodes: BTreeMap<NodeId, Node>,
     /// Topics by name.
@@ -89,6 +93,20 @@ impl MetadataImage {
     /// The replication factor of a topic that is created without one: the smaller of 3 and the number of brokers.
     pub fn default_replication_factor(&self) -> u16 {
         u16::try_from(self.brokers().count()).unwrap_or(u16::MAX).clamp(1, 3)
+    }
+
+    /// The partitions whose replicas are in fewer racks than they could be. A broker without a rack is a rack of its own.
+    pub fn partitions_lacking_racks(&self) -> impl Iterator<Item = (&Topic, PartitionIndex)> {
+        let rack_of = |node: &NodeId| self.nodes.get(node).and_then(|node| node.rack.as_deref()).ok_or(*node);
+        let racks: BTreeSet<_> = self.brokers().filter(|node| !node.is_drained).map(|node| rack_of(&node.node_id)).collect();
+        let lacks_racks =
+            move |replicas: &[NodeId]| replicas.iter().map(rack_of).collect::<BTreeSet<_>>().len() < replicas.len().min(racks.len());
+        self.partitions().filter(move |(.., state)| lacks_racks(&state.replicas)).map(|(topic, index, _)| (topic, index))
+    }
+
+    /// Whether the cluster version has elections by evidence and the standing of nodes.
+    pub fn has_evidence(&self) -> bool {
+        self.cluster_version >= super::version::EVIDENCE
     }
 
     /// The highest cluster version that the programs of all nodes support.
@@ -143,6 +161,8 @@ pub struct Topic {
     pub config: TopicConfig,
     /// The time of its creation.
     pub created_at: Timestamp,
+    /// Its earlier numbers of partitions.
+    pub growth: Growth,
 }
 
 impl Topic {
@@ -176,11 +196,13 @@ pub struct PartitionState {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch. It rises with each change that the controller makes.
     pub partition_epoch: u32,
-    /// The eligible leader replicas (KIP-966): they left the in-sync replicas while there were too few of those. The high watermark does
-    /// not move in that time, so they have all acknowledged records too.
+    /// The eligible leader replicas (KIP-966): the high watermark has not moved since they left the in-sync replicas. So they had all
+    /// acknowledged records too.
     pub eligible: Vec<NodeId>,
     /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
     pub moving: Option<Box<PartitionMove>>,
+    /// What is known about the logs of the replicas.
+    pub evidence: Evidence,
 }
 
 impl PartitionState {

@@ -13,6 +13,7 @@ use openraft::{
 use tidegate_storage::kv::{KvStore, LogRecord};
 
 use super::codec::{self, CodecError};
+use super::contacts::Contacts;
 use super::raft::{EntryRecord, LogIdRecord, TypeConfig, VoteRecord};
 
 /// The maximum size of one read for replication, in bytes. openraft asks for up to 300 entries, and each may create a large topic.
@@ -53,6 +54,7 @@ where
 #[derive(Clone)]
 pub(super) struct LogStore {
     kv: Arc<KvStore>,
+    pub(super) contacts: Arc<Contacts>,
 }
 
 impl fmt::Debug for LogStore {
@@ -63,7 +65,7 @@ impl fmt::Debug for LogStore {
 
 impl LogStore {
     pub(super) fn new(kv: Arc<KvStore>) -> Self {
-        Self { kv }
+        Self { kv, contacts: Arc::default() }
     }
 
     async fn read(&self, start: u64, end: u64, bytes_max: usize) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
@@ -119,17 +121,20 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote<u64>) -> Result<(), StorageError<u64>> {
         let vote = codec::encode(&VoteRecord::from(*vote));
-        let saved = blocking(&self.kv, move |kv| kv.save_vote(&vote)).await;
+        let saved = self.contacts.timed(blocking(&self.kv, move |kv| kv.save_vote(&vote))).await;
         saved.map_err(|failure| failure.on(ErrorSubject::Vote, ErrorVerb::Write))
     }
 
+    /// A former leader does not continue its term, because its store may be an older copy. It would then write other entries under ids
+    /// that its followers already have.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = blocking(&self.kv, |kv| -> Result<_, Failure> {
             let Some(vote) = kv.vote()? else {
                 return Ok(None);
             };
-            let vote: VoteRecord = codec::decode("the vote", &vote)?;
-            Ok(Some(vote.into()))
+            let mut vote = Vote::from(codec::decode::<VoteRecord>("the vote", &vote)?);
+            vote.committed &= vote.leader_id.node_id != kv.node_id().get();
+            Ok(Some(vote))
         });
         vote.await.map_err(|failure| failure.on(ErrorSubject::Vote, ErrorVerb::Read))
     }
@@ -151,7 +156,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I::IntoIter: OptionalSend,
     {
         let records: Vec<_> = entries.into_iter().map(encode_entry).collect();
-        match blocking(&self.kv, move |kv| kv.append_entries(&records)).await {
+        match self.contacts.timed(blocking(&self.kv, move |kv| kv.append_entries(&records))).await {
             Ok(()) => {
                 callback.log_io_completed(Ok(()));
                 Ok(())
@@ -175,11 +180,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 }
 
-fn encode_entry(entry: Entry<TypeConfig>) -> LogRecord {
+pub(super) fn encode_entry(entry: Entry<TypeConfig>) -> LogRecord {
     LogRecord { index: entry.log_id.index, value: codec::encode(&EntryRecord::from(entry)) }
 }
 
-fn decode_entry(record: &LogRecord) -> Result<Entry<TypeConfig>, Failure> {
+pub(super) fn decode_entry(record: &LogRecord) -> Result<Entry<TypeConfig>, Failure> {
     let entry = Entry::from(codec::decode::<EntryRecord>("a log entry", &record.value)?);
     if entry.log_id.index != record.index {
         let reason = format!("it says it is entry {} and stands at {}", entry.log_id.index, record.index);

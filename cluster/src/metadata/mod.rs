@@ -13,8 +13,10 @@
 //! | [`command`] | changes of the metadata: the entries of Raft's log |
 //! | [`state`] | applying a command: the controller's state machine |
 //! | [`election`] | the in-sync replicas and the leader of a partition |
+//! | [`evidence`] | what is known about the logs of replicas that have restarted |
 //! | [`placement`] | the nodes for new replicas |
 //! | [`image`], [`node`] | the metadata that brokers read |
+//! | `growth` | the earlier numbers of a topic's partitions |
 //! | [`version`] | cluster versions |
 //! | [`rebuild`] | restoring lost metadata from the partition directories |
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
@@ -26,7 +28,10 @@
 
 mod codec;
 pub mod command;
+mod contacts;
 pub mod election;
+pub mod evidence;
+mod growth;
 pub mod image;
 mod log_store;
 mod network;
@@ -38,6 +43,7 @@ mod raft;
 pub mod rebuild;
 mod records;
 pub mod secret;
+pub mod sole_voter;
 pub mod state;
 mod state_machine;
 pub mod version;

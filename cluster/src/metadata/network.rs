@@ -6,7 +6,6 @@
 use std::fmt;
 use std::future::Future;
 use std::io::Cursor;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -17,10 +16,12 @@ use openraft::raft::{
     AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, SnapshotResponse, VoteRequest,
     VoteResponse,
 };
-use openraft::{Entry, LogId, OptionalSend, Raft, Snapshot, Vote};
+use openraft::{Entry, LogId, OptionalSend, Raft, Snapshot, SnapshotMeta, Vote};
 use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
+use tokio::time::Instant;
 
+use super::contacts::Contacts;
 use super::raft::{EntryRecord, LogIdRecord, Member, SnapshotRecord, TypeConfig, VoteRecord};
 use crate::peer::Transport;
 use crate::peer::client::{CallError, PeerClient};
@@ -113,9 +114,7 @@ pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
     /// The timeout of a request for a vote, including the connection.
     pub(super) vote_timeout: Duration,
-    /// Set while this node is a leader that no majority answers. It then sends no entries, so that the others elect a new leader also if
-    /// its messages still reach them.
-    pub(super) is_muted: Arc<AtomicBool>,
+    pub(super) contacts: Arc<Contacts>,
 }
 
 impl Network {
@@ -130,7 +129,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = MemberClient;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> MemberClient {
-        MemberClient { peer: self.client(target, node), vote_timeout: self.vote_timeout, is_muted: Arc::clone(&self.is_muted) }
+        MemberClient { peer: self.client(target, node), vote_timeout: self.vote_timeout, contacts: Arc::clone(&self.contacts) }
     }
 }
 
@@ -139,7 +138,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 pub(super) struct MemberClient {
     peer: PeerClient,
     vote_timeout: Duration,
-    is_muted: Arc<AtomicBool>,
+    contacts: Arc<Contacts>,
 }
 
 impl MemberClient {
@@ -157,6 +156,12 @@ impl MemberClient {
             position = end;
         }
     }
+}
+
+/// Asks a voter for its vote. Returns whether it has granted and stored it.
+pub(super) async fn ask_for_vote(voter: &PeerClient, vote: Vote<u64>, last: Option<LogId<u64>>, timeout: Duration) -> bool {
+    let call = VoteCall { vote: vote.into(), last: last.map(LogIdRecord::from) };
+    voter.call_json::<VoteReply>(Kind::RaftVote, &call, timeout).await.is_ok_and(|reply| reply.granted)
 }
 
 type RpcError<E> = RPCError<u64, Member, E>;
@@ -180,7 +185,7 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<u64>, RpcError<RaftError<u64>>> {
-        if self.is_muted.load(Ordering::Relaxed) {
+        if self.contacts.is_muted() {
             return Err(Unreachable::new(&std::io::Error::other("no majority answers this leader")).into());
         }
         let call = AppendCall {
@@ -189,7 +194,12 @@ impl RaftNetwork<TypeConfig> for MemberClient {
             commit: rpc.leader_commit.map(LogIdRecord::from),
             entries: rpc.entries.into_iter().map(EntryRecord::from).collect(),
         };
+        let sent_at = Instant::now();
         let reply = self.peer.call_json(Kind::RaftAppend, &call, option.hard_ttl()).await.map_err(|error| rpc_error(&error))?;
+        if !matches!(reply, AppendReply::HigherVote { .. }) {
+            self.contacts.note_accepted(self.peer.to.node_id.get(), sent_at);
+        }
+
         Ok(match reply {
             AppendReply::Success => AppendEntriesResponse::Success,
             AppendReply::PartialSuccess { matching } => AppendEntriesResponse::PartialSuccess(matching.map(LogId::from)),
@@ -239,31 +249,69 @@ impl RaftNetwork<TypeConfig> for MemberClient {
 ///
 /// The store of a leader is not compared with the membership: a node that is behind may know an earlier store of the same node. A node
 /// without its store never becomes a leader, because it calls no election and gets no vote.
-pub(super) async fn answer(raft: &Raft<TypeConfig>, inbox: &SnapshotInbox, request: &PeerRequest) -> Result<Bytes, PeerError> {
+pub(super) async fn answer(
+    raft: &Raft<TypeConfig>,
+    contacts: &Contacts,
+    inbox: &SnapshotInbox,
+    request: &PeerRequest,
+) -> Result<Bytes, PeerError> {
     match request.kind {
         Kind::RaftVote => {
             let call: VoteCall = parse(&request.body)?;
             check_candidate(raft, request.from, call.last)?;
             let rpc = VoteRequest { vote: call.vote.into(), last_log_id: call.last.map(LogId::from) };
             let response = raft.vote(rpc).await.map_err(stopped)?;
-            metrics::counter!("tidegate_raft_votes_granted_total").increment(response.vote_granted.into());
+            // A candidate asks twice for the same vote.
+            let is_new = response.vote_granted && contacts.hear(response.vote) != response.vote;
+            metrics::counter!("tidegate_raft_votes_granted_total").increment(is_new.into());
             let last = response.last_log_id.map(LogIdRecord::from);
             Ok(json(&VoteReply { vote: response.vote.into(), granted: response.vote_granted, last }))
         }
         Kind::RaftAppend => {
-            let response = raft.append_entries(append_request(parse(&request.body)?)).await.map_err(stopped)?;
+            let rpc = append_request(parse(&request.body)?);
+            let ids = rpc.prev_log_id.into_iter().chain(rpc.entries.iter().map(|entry| entry.log_id));
+            hear_leader(raft, contacts, rpc.vote, ids)?;
+            let response = raft.append_entries(rpc).await.map_err(stopped)?;
             Ok(json(&append_reply(&response)))
         }
         Kind::RaftSnapshot => {
             let (call, part): (SnapshotCall, _) =
                 message::unframe(&request.body).map_err(|error| PeerError::Malformed(error.to_string()))?;
+            hear_leader(raft, contacts, call.vote.into(), SnapshotMeta::from(call.snapshot.clone()).last_log_id)?;
             let Some(data) = inbox.add(&call, &part)? else { return Ok(Bytes::new()) };
             let snapshot = Snapshot { meta: call.snapshot.into(), snapshot: Box::new(Cursor::new(data)) };
             let response = raft.install_full_snapshot(call.vote.into(), snapshot).await.map_err(stopped)?;
             Ok(json(&SnapshotReply { vote: response.vote.into() }))
         }
+        Kind::RaftPulse => Ok(json(&hear_leader(raft, contacts, parse::<VoteRecord>(&request.body)?.into(), None)?)),
         _ => Err(PeerError::UnknownKind),
     }
+}
+
+/// Notes the call of a leader, with the ids of entries that it has. Returns whether this node knows of no later leader.
+///
+/// # Errors
+/// [`PeerError::Stopped`] if the leader has replaced an entry that this node has applied. Only a majority that has lost entries elects such
+/// a leader. openraft does not expect that, and this node may have the last copy of those entries.
+fn hear_leader(
+    raft: &Raft<TypeConfig>,
+    contacts: &Contacts,
+    vote: Vote<u64>,
+    ids: impl IntoIterator<Item = LogId<u64>>,
+) -> Result<bool, PeerError> {
+    if vote < raft.server_metrics().borrow().vote {
+        return Ok(false);
+    }
+
+    let applied = raft.data_metrics().borrow().last_applied;
+    let replaces = |id: LogId<u64>| applied.is_some_and(|applied| id.index <= applied.index && id.leader_id > applied.leader_id);
+    if ids.into_iter().any(replaces) && contacts.note_fork() {
+        tracing::error!("the controller lacks metadata that this node has applied; this node keeps it, and serves no requests");
+    }
+    if contacts.is_forked() {
+        return Err(stopped("its metadata differs from that of the controller"));
+    }
+    Ok(contacts.hear(vote) <= vote)
 }
 
 /// Refuses a member that has another store than the membership says, unless its log is longer: it may then have been replaced. Other

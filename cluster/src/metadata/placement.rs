@@ -1,7 +1,7 @@
-//! Chooses the nodes for new replicas. The result depends only on the metadata.
+//! Chooses the nodes for new replicas. The result depends only on the metadata, and on the limits of the nodes.
 //!
 //! The first criterion that tells two brokers apart decides:
-//! 1. Brokers that are online and not drained come first.
+//! 1. Brokers that can open another partition come first, and among them those that are online and not drained.
 //! 2. The replicas of a partition are in as many racks as possible. A broker without a rack is a rack of its own.
 //! 3. The leaders and the replicas of the topic are spread evenly.
 //! 4. The partitions of one leader have different second replicas, so that its failure loads several nodes.
@@ -33,18 +33,25 @@ struct Broker<'a> {
 #[derive(Debug)]
 pub struct Placement<'a> {
     brokers: BTreeMap<NodeId, Broker<'a>>,
+    limits: BTreeMap<NodeId, usize>,
 }
 
 impl<'a> Placement<'a> {
     /// Begins with the replicas of the cluster. `topic` is `None` for a new topic.
     pub fn new(image: &'a MetadataImage, topic: Option<TopicId>) -> Self {
         let broker = |node| Broker { node, of_topic: Load::default(), of_cluster: Load::default(), seconds: BTreeMap::new() };
-        let mut placement = Self { brokers: image.brokers().map(|node| (node.node_id, broker(node))).collect() };
+        let mut placement = Self { brokers: image.brokers().map(|node| (node.node_id, broker(node))).collect(), limits: BTreeMap::new() };
         for (of, _, partition) in image.partitions() {
             let replicas = partition.moving.as_ref().map_or(&partition.replicas, |moving| &moving.target);
             (0..replicas.len()).for_each(|place| placement.count(replicas, place, Some(of.id) == topic));
         }
         placement
+    }
+
+    /// Sets the most partitions that each node can open. Other nodes have no limit.
+    #[must_use]
+    pub fn within(self, limits: BTreeMap<NodeId, usize>) -> Self {
+        Self { limits, ..self }
     }
 
     /// The replicas of `count` new partitions. A partition gets fewer than `replication_factor` if there are fewer brokers.
@@ -75,7 +82,8 @@ impl<'a> Placement<'a> {
                     [topic.replicas - topic.leaders, seconds, topic.leaders, cluster.replicas]
                 }
             };
-            (!broker.node.is_available(), in_rack, load)
+            let is_full = self.limits.get(&broker.node.node_id).is_some_and(|most| cluster.replicas >= *most);
+            (is_full, !broker.node.is_available(), in_rack, load)
         };
         let others = self.brokers.values().filter(|broker| !replicas.contains(&broker.node.node_id));
         others.min_by_key(cost).map(|broker| broker.node.node_id)

@@ -1,6 +1,7 @@
 //! The trait [`MetadataQuorum`]: how a broker reads and changes the cluster's metadata. [`RaftQuorum`] implements it.
 
 mod elections;
+mod pre_votes;
 mod raft_config;
 mod raft_quorum;
 mod status;
@@ -24,8 +25,8 @@ pub trait MetadataQuorum: Send + Sync + fmt::Debug {
     /// this node. Dropping the future does not cancel the command.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>>;
 
-    /// Waits until this node, which must lead the quorum, shows all changes that were answered before the call. Returns the index of the
-    /// last one.
+    /// Waits until this node shows all changes that were answered before the call. Returns the index of the last one. It writes nothing.
+    /// Before cluster version 5, it may fail on other nodes than the leader.
     fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>>;
 
     /// The metadata on this node, now and after each change.

@@ -2,14 +2,15 @@
 //!
 //! Each key of `storage::kv` has one record. A snapshot contains all of them. New fields get a default; fields are never renamed.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicConfig, TopicId, TopicName, topic_config};
 use uuid::Uuid;
 
+use super::evidence::Evidence;
 use super::image::{
-    ClusterSecret, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
+    ClusterSecret, Growth, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
 };
 use super::version;
 use crate::security::accounts::AccountRecord;
@@ -29,6 +30,8 @@ pub(super) struct ClusterRecord {
     pub(super) version: u8,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) reassignments: BTreeMap<u64, Reassignment>,
+    #[serde(default, skip_serializing_if = "VecDeque::is_empty")]
+    pub(super) deleted_topics: VecDeque<TopicId>,
 }
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
@@ -81,6 +84,8 @@ pub(super) struct TopicRecord {
     partitions: Vec<PartitionRecord>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     overrides: BTreeMap<String, String>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    growth: Growth,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +101,8 @@ struct PartitionRecord {
     eligible: Vec<NodeId>,
     #[serde(default, skip_serializing_if = "is_default")]
     moving: Option<Box<PartitionMove>>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    evidence: Evidence,
 }
 
 /// A snapshot.
@@ -134,6 +141,7 @@ pub(super) fn cluster_record(image: &MetadataImage) -> Option<ClusterRecord> {
         config: image.config.clone(),
         version: image.cluster_version,
         reassignments: image.reassignments.clone(),
+        deleted_topics: image.deleted_topics.clone(),
     })
 }
 
@@ -162,6 +170,7 @@ impl From<&Topic> for TopicRecord {
             replication_factor: topic.replication_factor,
             partitions: topic.partitions.iter().map(PartitionRecord::from).collect(),
             overrides: topic.overrides.clone(),
+            growth: topic.growth.clone(),
         }
     }
 }
@@ -177,21 +186,22 @@ impl TopicRecord {
             config: typed(defaults, &self.overrides),
             overrides: self.overrides,
             created_at: self.created_at,
+            growth: self.growth,
         }
     }
 }
 
 impl From<&PartitionState> for PartitionRecord {
     fn from(partition: &PartitionState) -> Self {
-        let PartitionState { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving } = partition.clone();
-        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving }
+        let PartitionState { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } = partition.clone();
+        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence }
     }
 }
 
 impl From<PartitionRecord> for PartitionState {
     fn from(record: PartitionRecord) -> Self {
-        let PartitionRecord { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving } = record;
-        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving }
+        let PartitionRecord { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } = record;
+        Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence }
     }
 }
 

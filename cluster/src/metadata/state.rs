@@ -13,13 +13,16 @@ use std::sync::Arc;
 
 use tidegate_storage::kv::MetadataKey;
 use tidegate_types::cluster_config::ControllerConfig;
-use tidegate_types::{ClusterId, LeaderEpoch, NodeId, TopicId, TopicName, cluster_config};
+use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicName, cluster_config};
 
 use super::command::{Command, CommandRejection, CommandResult};
 use super::election::Effect;
-use super::image::{ClusterSecret, MetadataImage, Node, NodeState, PartitionState, Producer, Topic};
+use super::image::{ClusterSecret, Growth, MetadataImage, Node, NodeState, PartitionState, Producer, Topic};
 use super::records::{self, ClusterRecord, ProducerRecord};
 use crate::security::AccountChange;
+
+/// Deleted topics that are remembered.
+const DELETED_TOPICS_MAX: usize = 1_000;
 
 /// The metadata after the entries that were applied so far.
 ///
@@ -35,6 +38,12 @@ pub struct MetadataState {
 struct Changes {
     keys: BTreeSet<MetadataKey>,
     effects: Vec<Effect>,
+}
+
+impl Changes {
+    fn add(&mut self, key: MetadataKey) {
+        self.keys.insert(key);
+    }
 }
 
 /// The result of a command, and the records that it has changed.
@@ -66,68 +75,73 @@ impl MetadataState {
     }
 
     fn try_apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Result<(), CommandRejection> {
-        let key = match command {
-            Command::InitCluster { cluster_id, secret, version } => self.init_cluster(*cluster_id, *secret, *version)?,
-            Command::FinalizeVersion { version } => self.finalize_version(*version)?,
-            Command::SeedClusterConfig { config } => self.seed_cluster_config(config)?,
+        match command {
+            Command::InitCluster { cluster_id, secret, version } => changes.add(self.init_cluster(*cluster_id, *secret, *version)?),
+            Command::FinalizeVersion { version } => changes.add(self.finalize_version(*version)?),
+            Command::SeedClusterConfig { config } => changes.add(self.seed_cluster_config(config)?),
             Command::AlterClusterConfig { set, unset } => {
-                let key = self.alter_cluster_config(set, unset)?;
+                changes.add(self.alter_cluster_config(set, unset)?);
                 self.settle_all(changes, |_, _, _| {});
-                key
             }
             Command::RegisterNode { node_id, client_address, peer_address, rack, directory_id, process } => {
-                let (client_address, peer_address, rack) = (client_address.clone(), peer_address.clone(), rack.clone());
-                let (node_id, directory_id, process, state) = (*node_id, *directory_id, process.clone(), NodeState::Online);
-                let (broker_epoch, since, is_drained) = (index, 0, false);
-                let node =
-                    Node { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained };
-                return self.register_node(node, changes);
+                let node = Node {
+                    node_id: *node_id,
+                    client_address: client_address.clone(),
+                    peer_address: peer_address.clone(),
+                    rack: rack.clone(),
+                    directory_id: *directory_id,
+                    broker_epoch: index,
+                    process: process.clone(),
+                    state: NodeState::Online,
+                    since: 0,
+                    is_drained: false,
+                };
+                self.register_node(node, changes)?;
             }
-            Command::UnfenceNode { node_id, since, lost, failed } => {
-                return self.unfence_node(index, (*node_id, *since), lost, failed, changes);
-            }
-            Command::FenceNode { node_id, since } => return self.fence_node(index, *node_id, *since, changes),
-            Command::StopNode { node_id, broker_epoch } => return self.stop_node(*node_id, *broker_epoch, changes),
-            Command::DrainNode { node_id, drained } => return self.drain_node(*node_id, *drained, changes),
-            Command::UnregisterNode { node_id } => self.unregister_node(*node_id)?,
-            Command::RaiseLeaderEpochs { leader, above } => {
-                changes.keys.extend(self.raise_leader_epochs(*leader, *above));
-                return Ok(());
-            }
+            Command::UnfenceNode { node_id, since, lost, failed } => self.unfence_node(index, (*node_id, *since), lost, failed, changes)?,
+            Command::FenceNode { node_id, since } => self.fence_node(index, *node_id, *since, changes)?,
+            Command::StopNode { node_id, broker_epoch } => self.stop_node(*node_id, *broker_epoch, changes)?,
+            Command::DrainNode { node_id, drained } => self.drain_node(*node_id, *drained, changes)?,
+            Command::UnregisterNode { node_id } => changes.add(self.unregister_node(*node_id)?),
+            Command::RecoverFrom { node_id } => self.recover_from(index, *node_id, changes),
+            Command::RaiseLeaderEpochs { leader, above } => changes.keys.extend(self.raise_leader_epochs(*leader, *above)),
             Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides } => {
                 let (config, overrides) = (records::typed(&self.image.topic_defaults, overrides), overrides.clone());
                 let (id, name, created_at, replication_factor) = (*id, name.clone(), *created_at, *replication_factor);
                 let partitions = self.new_partitions(assignments, &config)?;
-                self.create_topic(Topic { id, name, partitions, replication_factor, overrides, config, created_at })?
+                let growth = Growth::default();
+                changes.add(self.create_topic(Topic {
+                    id,
+                    name,
+                    partitions,
+                    replication_factor,
+                    overrides,
+                    config,
+                    created_at,
+                    growth,
+                })?);
             }
-            Command::AlterTopic { id, partition_count, added, set, unset } => {
-                self.alter_topic(*id, *partition_count, added, (set, unset))?;
-                self.settle_topic(*id, changes, |_, _| None);
-                MetadataKey::Topic(*id)
+            Command::AlterTopic { id, partition_count, added, added_at, set, unset } => {
+                self.alter_topic(*id, *partition_count, (added, *added_at), (set, unset))?;
+                self.settle_topic(*id, changes, |_, _, _| None);
+                changes.add(MetadataKey::Topic(*id));
             }
-            Command::DeleteTopic { id } => self.delete_topic(*id)?,
-            Command::AlterInSync { changes: wanted } => {
-                self.alter_in_sync(wanted, changes);
-                return Ok(());
-            }
-            Command::Resign { partitions } => {
-                self.resign(partitions, changes);
-                return Ok(());
-            }
-            Command::ElectLeaders { kind, partitions } => {
-                self.elect_leaders(*kind, partitions.as_deref(), changes);
-                return Ok(());
-            }
+            Command::DeleteTopic { id } => self.delete_topic(*id, changes)?,
+            Command::AlterInSync { changes: wanted } => self.alter_in_sync(wanted, changes),
+            Command::Resign { partitions } => self.resign(partitions, changes),
+            Command::ReportLogs { node_id, since, logs } => self.report_logs(*node_id, *since, logs, changes),
+            Command::DiscardReplicas { node_id, partitions } => self.discard_replicas(*node_id, partitions, changes),
+            Command::AcceptLoss { partitions } => self.accept_loss(partitions, changes),
+            Command::ElectLeaders { kind, partitions } => self.elect_leaders(*kind, partitions.as_deref(), changes),
             Command::Reassign { moves, throttle } => self.reassign(index, moves, *throttle, changes)?,
             Command::CancelReassignment { id } => self.cancel_reassignment(*id, changes)?,
-            Command::ClaimProducerIds { first, count } => self.claim_producer_ids(*first, *count)?,
+            Command::ClaimProducerIds { first, count } => changes.add(self.claim_producer_ids(*first, *count)?),
             Command::BindProducer { name, producer_id, epoch } => {
-                self.bind_producer(name, Producer { producer_id: *producer_id, epoch: *epoch })?
+                changes.add(self.bind_producer(name, Producer { producer_id: *producer_id, epoch: *epoch })?);
             }
-            Command::UnbindProducer { name, retired_epoch } => return self.unbind_producer(name, *retired_epoch, changes),
-            Command::Accounts(change) => return self.change_accounts(change, changes),
-        };
-        changes.keys.insert(key);
+            Command::UnbindProducer { name, retired_epoch } => self.unbind_producer(name, *retired_epoch, changes)?,
+            Command::Accounts(change) => self.change_accounts(change, changes)?,
+        }
         Ok(())
     }
 
@@ -210,7 +224,7 @@ impl MetadataState {
         &mut self,
         id: TopicId,
         partition_count: u32,
-        added: &[Vec<NodeId>],
+        (added, added_at): (&[Vec<NodeId>], Option<Timestamp>),
         (set, unset): (&BTreeMap<String, String>, &BTreeSet<String>),
     ) -> Result<(), CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
@@ -221,15 +235,26 @@ impl MetadataState {
                 return Err(CommandRejection::PartitionsChanged { actual: topic.partition_count() });
             }
             topic.partitions.extend(self.new_partitions(added, &topic.config)?);
+            if let Some(now) = added_at {
+                topic.growth.note(partition_count, now, topic.config.key_window_ms);
+            }
         }
         self.put_topic(Arc::new(topic));
         Ok(())
     }
 
-    fn delete_topic(&mut self, id: TopicId) -> Result<MetadataKey, CommandRejection> {
+    fn delete_topic(&mut self, id: TopicId, changes: &mut Changes) -> Result<(), CommandRejection> {
         let name = self.names.remove(&id).ok_or(CommandRejection::TopicNotFound)?;
-        self.image_mut().topics.remove(&name);
-        Ok(MetadataKey::Topic(id))
+        let image = self.image_mut();
+        image.topics.remove(&name);
+        changes.add(MetadataKey::Topic(id));
+
+        if image.has_evidence() {
+            image.deleted_topics.drain(..image.deleted_topics.len().saturating_sub(DELETED_TOPICS_MAX - 1));
+            image.deleted_topics.push_back(id);
+            changes.add(MetadataKey::Cluster);
+        }
+        Ok(())
     }
 
     fn claim_producer_ids(&mut self, first: i64, count: u32) -> Result<MetadataKey, CommandRejection> {
@@ -282,6 +307,7 @@ impl MetadataState {
         image.producers.retired_epoch = cluster.retired_epoch;
         image.cluster_version = cluster.version;
         image.reassignments = cluster.reassignments.clone();
+        image.deleted_topics = cluster.deleted_topics.clone();
         self.configure(cluster.config.clone());
     }
 

@@ -9,6 +9,7 @@
 //! | 2 | several nodes: fencing, elections, in-sync replicas, reassignments |
 //! | 3 | the journal, which raises the format version of each data directory |
 //! | 4 | accounts: users, tokens, ACLs, quotas |
+//! | 5 | elections by evidence; a node serves only while the voters confirm it |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must reach the same state.
 
@@ -24,6 +25,8 @@ pub const NODES: u8 = 2;
 pub const JOURNAL: u8 = 3;
 /// The first version with accounts.
 pub const ACCOUNTS: u8 = 4;
+/// The first version that trusts no single node.
+pub const EVIDENCE: u8 = 5;
 
 /// A range of versions, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +39,7 @@ pub struct Versions {
 
 impl Versions {
     /// The cluster versions of this program. A new cluster gets the highest one.
-    pub const SUPPORTED: Self = Self { min: FIRST, max: ACCOUNTS };
+    pub const SUPPORTED: Self = Self { min: FIRST, max: EVIDENCE };
 
     /// Whether the range has this version.
     pub fn contains(self, version: u8) -> bool {

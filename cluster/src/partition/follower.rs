@@ -7,7 +7,11 @@
 //!
 //! The truncation removes records that an earlier leader wrote and did not replicate. Each fetch reports the ends of this log, so the
 //! leader can move its high watermark. Small appends of all partitions share a sync of the journal.
+//!
+//! Records below the high watermark were acknowledged. A follower keeps them, whatever its leader says, unless an unclean election has
+//! given them up.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::{Arc, PoisonError, Weak};
 use std::time::Duration;
@@ -19,12 +23,16 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{BatchError, LeaderEpoch, NodeId, Offset, SequencedBatch, TopicId};
 use tokio_util::task::AbortOnDropHandle;
 
+use super::continuity::lacks_records;
+use super::kept_records::count_truncation;
 use super::mailbox::{Message, SyncedAppend};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::{Partition, PartitionOffsets};
 use crate::error::Error;
+use crate::faults::FaultKind;
+use crate::metadata::evidence::LogTip;
 use crate::peer::link::{Interrupted, Link, Received};
-use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse};
+use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse, Trouble};
 
 /// The first pause after a failed call.
 const BACKOFF_MIN: Duration = Duration::from_millis(20);
@@ -41,6 +49,10 @@ enum FollowError {
     NotLeading,
     #[error("a batch from the leader is damaged: {0}")]
     Batch(#[from] BatchError),
+    #[error("a batch from the leader has the epoch {0}, which has not begun")]
+    Epoch(i32),
+    #[error("the leader lacks the acknowledged records from offset {from} up to {high_watermark}, which this replica keeps")]
+    Diverged { from: Offset, high_watermark: Offset },
     #[error(transparent)]
     Log(#[from] Error),
     #[error("the partition is closed")]
@@ -80,6 +92,7 @@ impl Partition {
             }))
         });
         *current = Some((assignment.role, task));
+        self.reporter.clear(FaultKind::ReplicaDiverged);
     }
 }
 
@@ -98,9 +111,12 @@ impl Follower {
     /// Copies the leader's log until the partition is closed. The caller aborts the task when the role changes.
     async fn run(self) {
         let mut backoff = BACKOFF_MIN;
+        let mut trouble = None;
         loop {
-            let Err(error) = self.copy(&mut backoff).await;
+            let Err(error) = self.copy(&mut backoff, trouble).await;
             tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
+            trouble = self.report(&error);
+
             // After one lost message the leader can still hand over.
             if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
                 // The next attempt finds out whether the partition is closed.
@@ -108,7 +124,7 @@ impl Follower {
             }
             tokio::time::sleep(match error {
                 FollowError::Closed => return,
-                FollowError::Log(_) => BACKOFF_MAX,
+                FollowError::Log(_) | FollowError::Diverged { .. } => BACKOFF_MAX,
                 _ => backoff,
             })
             .await;
@@ -116,61 +132,173 @@ impl Follower {
         }
     }
 
+    /// Raises the fault that an error shows. Returns what the leader has to be told.
+    fn report(&self, error: &FollowError) -> Option<Trouble> {
+        let partition = self.partition().ok()?;
+        match error {
+            FollowError::Batch(_) | FollowError::Epoch(_) => return Some(Trouble::BadBatch),
+            FollowError::Log(Error::Storage(error)) if matches!(**error, tidegate_storage::Error::OutOfSequence { .. }) => {
+                return Some(Trouble::BadBatch);
+            }
+            FollowError::Log(error) => partition.note_damage(error),
+            FollowError::Diverged { .. } if partition.reporter.raise(FaultKind::ReplicaDiverged, error.to_string()) => {
+                tracing::error!(partition = %partition.id(), leader = %self.leader, "{error}");
+            }
+            FollowError::Diverged { .. } | FollowError::Call(_) | FollowError::NotLeading | FollowError::Closed => {}
+        }
+        None
+    }
+
     /// Returns when an error occurs.
-    async fn copy(&self, backoff: &mut Duration) -> Result<Infallible, FollowError> {
+    async fn copy(&self, backoff: &mut Duration, mut trouble: Option<Trouble>) -> Result<Infallible, FollowError> {
         self.truncate().await?;
+        self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
         self.tell(Message::Interrupted(None)).await?;
+
         let mut known = KnownOffsets::default();
+        let mut lacks_producers = self.partition()?.is_out_of_sync();
         loop {
-            self.fetch(&mut known).await?;
+            // The next report may make this replica join the in-sync replicas.
+            if lacks_producers && self.partition()?.marks().log_end.get() >= known.high_watermark {
+                self.copy_producers().await?;
+                lacks_producers = false;
+            }
+
+            let is_full = self.partition()?.reporter.is_disk_full();
+            let has_skipped = self.fetch(&mut known, if is_full { Some(Trouble::DiskFull) } else { trouble.take() }).await?;
+            lacks_producers |= has_skipped;
             *backoff = BACKOFF_MIN;
+            if is_full {
+                tokio::time::sleep(BACKOFF_MAX).await;
+            }
         }
     }
 
     /// Removes the records that the leader does not have.
     async fn truncate(&self) -> Result<(), FollowError> {
-        let mut epoch = self.with_log(None, |log| Ok(log.last_epoch())).await?.unwrap_or(self.epoch);
+        let last_epoch = self.with_log(None, |log| Ok(log.last_epoch())).await?;
+        let kept_below = self.partition()?.kept_below(last_epoch);
+
+        let mut epoch = last_epoch.unwrap_or(self.epoch);
         loop {
-            let ReplicaResponse::EpochEnd { epoch: found, end } = self.call(ReplicaCall::EpochEnd { epoch }).await?.response else {
-                return Err(FollowError::NotLeading);
+            let (found, end) = self.epoch_end(epoch).await?;
+            let id = self.partition()?.id().clone();
+            let truncate = move |log: &mut PartitionLog| {
+                let from = log.truncation_point((found, end));
+                if from < kept_below {
+                    return Ok(Err(FollowError::Diverged { from, high_watermark: kept_below }));
+                }
+
+                let before = log.log_end();
+                let earlier = log.truncate_to_epoch_end((found, end))?;
+                count_truncation(&id, before, log.log_end());
+                Ok(Ok(earlier))
             };
-            match self.with_log(None, move |log| log.truncate_to_epoch_end((found, end))).await? {
+            match self.with_log(None, truncate).await?? {
                 Some(earlier) => epoch = earlier,
                 None => return Ok(()),
             }
         }
     }
 
-    /// Copies the next batches.
-    async fn fetch(&self, known: &mut KnownOffsets) -> Result<(), FollowError> {
+    /// Takes the idempotency keys and producers of the batches that the leader has deleted or compacted.
+    async fn copy_producers(&self) -> Result<(), FollowError> {
+        if !self.partition()?.context.metadata.borrow().image.has_evidence() {
+            return Ok(());
+        }
+
+        let Received { response, batches: state, memory: _memory } = self.call(ReplicaCall::Producers).await?;
+        let is_taken = match response {
+            ReplicaResponse::Producers => state.is_empty() || self.with_log(None, move |log| log.import_producers(&state)).await?,
+            _ => false,
+        };
+        if is_taken { Ok(()) } else { Err(FollowError::NotLeading) }
+    }
+
+    /// Copies the next batches. Returns whether the log has skipped offsets.
+    async fn fetch(&self, known: &mut KnownOffsets, trouble: Option<Trouble>) -> Result<bool, FollowError> {
         let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.marks();
         // The log may have the records of a later epoch, which this leader must not count.
         if role.epoch() != Some(self.epoch) {
             return Err(FollowError::NotLeading);
         }
-        let received = self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known }).await?;
-        match received.response {
-            ReplicaResponse::Batches { log_start, high_watermark } => {
-                let bytes = received.batches.len();
-                if bytes > 0 {
-                    self.append(received.batches).await?;
-                    metrics::counter!("tidegate_replication_bytes_total").increment(bytes as u64);
-                }
-                drop(received.memory);
-                *known = KnownOffsets { log_start: log_start.get(), high_watermark: high_watermark.get() };
-                self.follow_offsets(log_start, high_watermark).await?;
-                let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
-                pause.await;
-                Ok(())
+
+        let received = self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known, trouble }).await?;
+        let (log_start, high_watermark, age_ms) = match received.response {
+            ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),
+            ReplicaResponse::Trimmed { log_start } => return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await,
+            ReplicaResponse::EpochEnd { .. } | ReplicaResponse::Producers | ReplicaResponse::NotLeading | ReplicaResponse::Failed => {
+                return Err(FollowError::NotLeading);
             }
-            ReplicaResponse::Trimmed { log_start } => self.with_log(None, move |log| log.begin_at(log_start)).await,
-            ReplicaResponse::EpochEnd { .. } | ReplicaResponse::NotLeading | ReplicaResponse::Failed => Err(FollowError::NotLeading),
+        };
+        let bytes = received.batches.len();
+        let batches = self.parse(received.batches)?;
+        let is_sure = self.partition()?.gets_all_tombstones(high_watermark);
+        let has_gaps = lacks_records(batches.iter().map(|batch| &batch.header), log_end, high_watermark);
+        if has_gaps && !is_sure {
+            tracing::warn!(partition = %self.partition()?.id(), "the replica may have missed tombstones, and is copied anew");
+            metrics::counter!("tidegate_replicas_discarded_total").increment(1);
+            return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;
+        }
+
+        if bytes > 0 {
+            let batches = if has_gaps { self.with_epoch_ends(batches, log_end).await? } else { batches };
+            self.append(batches, age_ms).await?;
+            metrics::counter!("tidegate_replication_bytes_total").increment(bytes as u64);
+        }
+        drop(received.memory);
+        *known = KnownOffsets { log_start: log_start.get(), high_watermark: high_watermark.get() };
+        self.follow_offsets(log_start, high_watermark).await?;
+
+        let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
+        pause.await;
+        Ok(has_gaps)
+    }
+
+    /// Adds an empty batch at each end of an epoch that compaction has removed. Otherwise the gap would count for the next epoch, and this
+    /// replica would later tell a follower that its epoch has ended earlier.
+    async fn with_epoch_ends(&self, batches: Vec<SequencedBatch>, mut end: Offset) -> Result<Vec<SequencedBatch>, FollowError> {
+        let mut last_epoch = LogTip::below(end, &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
+        let mut all = Vec::with_capacity(batches.len());
+        for batch in batches {
+            // The last epoch to end at an offset is asked for first. The earliest one has the records before that offset.
+            let mut ends = BTreeMap::new();
+            let mut later = batch.header.leader_epoch;
+            while batch.header.first_offset() > end && later > last_epoch {
+                let (epoch, epoch_end) = self.epoch_end(LeaderEpoch::new(later - 1)).await?;
+                if epoch_end <= end || epoch_end > batch.header.first_offset() || epoch.get() >= later {
+                    break;
+                }
+                ends.insert(epoch_end.saturating_sub(1), epoch);
+                later = epoch.get();
+            }
+
+            all.extend(ends.into_iter().filter_map(|(last, epoch)| SequencedBatch::without_records(last, last, epoch, None)));
+            end = batch.header.last_offset().checked_add(1).unwrap_or(Offset::MAX);
+            last_epoch = batch.header.leader_epoch;
+            all.push(batch);
+        }
+        Ok(all)
+    }
+
+    async fn epoch_end(&self, epoch: LeaderEpoch) -> Result<(LeaderEpoch, Offset), FollowError> {
+        match self.call(ReplicaCall::EpochEnd { epoch }).await?.response {
+            ReplicaResponse::EpochEnd { epoch, end } => Ok((epoch, end)),
+            _ => Err(FollowError::NotLeading),
         }
     }
 
-    async fn append(&self, stored: Bytes) -> Result<(), FollowError> {
+    fn parse(&self, stored: Bytes) -> Result<Vec<SequencedBatch>, FollowError> {
         let batches = StoredBatches::new(stored).map(|batch| batch.and_then(|batch| SequencedBatch::from_stored(&batch)));
         let batches = batches.collect::<Result<Vec<_>, BatchError>>()?;
+        // No CRC covers the epoch.
+        match batches.iter().map(|batch| batch.header.leader_epoch).find(|epoch| *epoch > self.epoch.get()) {
+            Some(epoch) => Err(FollowError::Epoch(epoch)),
+            None => Ok(batches),
+        }
+    }
+
+    async fn append(&self, batches: Vec<SequencedBatch>, age_ms: u64) -> Result<(), FollowError> {
         let syncs = self.partition()?.config.borrow().durability == Durability::Fsync;
         let synced = batches.first().zip(batches.last()).filter(|_| syncs).map(|(first, last)| SyncedAppend {
             first: first.header.first_offset(),
@@ -178,7 +306,7 @@ impl Follower {
             bytes: batches.iter().map(|batch| batch.len() as u64).sum(),
             epoch: LeaderEpoch::new(last.header.leader_epoch),
         });
-        self.with_log(synced, move |log| log.append_replicated(&batches)).await
+        self.with_log(synced, move |log| log.append_aged(&batches, age_ms)).await
     }
 
     /// Takes the leader's high watermark, and removes the records that the leader has removed.

@@ -32,8 +32,8 @@ impl HandOver {
         self.next = Some(self.next.take().filter(|next| next.role.is_later_than(assignment.role)).unwrap_or(assignment));
     }
 
-    /// The assignment, if its time has come. `is_fenced` gets the current leader. If that is this node, it gets `None`, and answers for
-    /// this node and for the followers that it waits for.
+    /// The assignment, if its time has come. `is_fenced` gets the current leader. If that is this node, it gets `None`, and answers
+    /// whether its followers cannot acknowledge any more.
     pub(super) fn take(
         &mut self,
         offsets: &PartitionOffsets,
@@ -105,6 +105,7 @@ mod tests {
                 repairs: 0,
                 is_matched: true,
                 is_abandoned: false,
+                is_short: false,
                 followers: None,
             };
             let mut hand_over = HandOver { interrupted: role.epoch().filter(|_| is_interrupted), ..HandOver::default() };

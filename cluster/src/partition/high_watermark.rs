@@ -11,8 +11,8 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
-use super::in_sync::{FollowerMarks, InSync, Proposal, Review};
-use super::role::{Assignment, OnlineNode, RoleChange};
+use super::in_sync::{FollowerMarks, InSync, LeaderMarks, Proposal, Review};
+use super::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 
 /// The offsets of one partition, and the role of this node's copy.
@@ -33,15 +33,27 @@ pub(crate) struct PartitionOffsets {
     pub(crate) is_matched: bool,
     /// Whether this leader is replaced while its disk stalls. It cannot hand over, and it cannot take its next role yet.
     pub(crate) is_abandoned: bool,
+    /// Whether this node leads, and [`Assignment::is_short`] holds.
+    pub(crate) is_short: bool,
     /// `None` unless this node leads the partition and has followers.
     pub(crate) followers: Option<FollowerMarks>,
 }
 
 impl PartitionOffsets {
     /// Whether the role is in effect. A new leader first waits for its followers, until all records can be read that an earlier leader
-    /// has acknowledged.
+    /// has acknowledged. If it has too few of them, it serves the records below the high watermark that it knows.
     pub(crate) fn is_ready(&self) -> bool {
+        self.is_complete() || self.is_short
+    }
+
+    /// As [`PartitionOffsets::is_ready`], but a leader with too few followers goes on waiting.
+    pub(crate) fn is_complete(&self) -> bool {
         !matches!(self.role, RoleChange::Leading { .. }) || self.high_watermark >= self.role_start
+    }
+
+    /// Whether this node leads the partition, and no other node has a replica.
+    pub(crate) fn is_sole_replica(&self) -> bool {
+        self.followers.is_none() && self.role.refusal().is_none()
     }
 
     /// Whether this replica has the records that the leader of `epoch` has below `end`.
@@ -82,6 +94,7 @@ impl HighWatermark {
             repairs: 0,
             is_matched: false,
             is_abandoned: false,
+            is_short: false,
             followers: None,
         };
         let mut high_watermark = Self { durability, offsets, followers: InSync::default() };
@@ -118,12 +131,13 @@ impl HighWatermark {
     /// Takes the replicas that the metadata has for the current role.
     pub(super) fn set_replicas(&mut self, assignment: &Assignment) {
         self.followers.assign(assignment);
+        self.offsets.is_short = assignment.is_short && assignment.role.refusal().is_none();
         self.update();
     }
 
     /// Takes the ends that a follower has reported.
-    pub(super) fn set_replica(&mut self, follower: OnlineNode, ends: LogEnds, log_start: u64) {
-        self.followers.report(follower, ends, log_start);
+    pub(super) fn set_replica(&mut self, follower: OnlineNode, report: FollowerReport) {
+        self.followers.report(follower, report);
         self.update();
     }
 
@@ -132,18 +146,37 @@ impl HighWatermark {
         self.followers.shortage()
     }
 
+    /// Whether the high watermark stands still until the metadata changes.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.followers.is_blocked()
+    }
+
+    /// Whether the leader has enough in-sync replicas, and has yet to confirm them.
+    pub(super) fn awaits_confirmation(&self) -> bool {
+        self.is_blocked() && self.shortage().is_none()
+    }
+
+    /// Takes the high watermark that the replica had before its start.
+    pub(super) fn restore(&mut self, high_watermark: Offset) {
+        self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark);
+    }
+
     /// The followers that the high watermark waits for.
     pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
         self.followers.awaited()
     }
 
     /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.
-    pub(super) fn review(&mut self, review: Review<'_>) -> (Option<Proposal>, Option<Instant>) {
+    pub(super) fn review(&mut self, review: Review<'_>, has_appends: bool) -> (Option<Proposal>, Option<Instant>) {
         let PartitionOffsets { high_watermark, log_end, role, role_start, .. } = self.offsets;
         if role.refusal().is_some() {
             return (None, None);
         }
-        self.followers.review(review, self.durability, high_watermark.max(role_start.min(log_end)), log_end)
+        self.followers.review(
+            review,
+            self.durability,
+            LeaderMarks { high_watermark, role_start: role_start.min(log_end), log_end, has_appends },
+        )
     }
 
     /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated its log. Its
@@ -161,6 +194,7 @@ impl HighWatermark {
         let is_leading = matches!(self.offsets.role, RoleChange::Leading { .. });
         PartitionOffsets {
             followers: self.followers.marks(self.durability, self.offsets.role_start).filter(|_| is_leading),
+            is_short: is_leading && self.offsets.is_short,
             ..self.offsets
         }
     }
@@ -229,7 +263,7 @@ mod tests {
         replicated.begin(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(1) }, &[two, three]));
         replicated.advance(offset(9), offset(9));
         let mut after = |follower, ends| {
-            replicated.set_replica((follower, 1), ends, 0);
+            replicated.set_replica((follower, 1), FollowerReport { ends, log_start: 0, is_full: false });
             replicated.get().get()
         };
         assert_eq!([after(two, ends(9, 7)), after(four, ends(9, 9)), after(three, ends(9, 8)), after(two, ends(99, 99))], [5, 5, 7, 8]);

@@ -2,6 +2,9 @@
 //!
 //! The leader proposes a change, and the controller makes it. Until the metadata shows a new partition epoch, the high watermark waits for
 //! both the leaving and the joining followers: the controller may elect either.
+//!
+//! After an election, and after the controller has taken a replica out, the leader confirms the others before it acknowledges anything.
+//! So the metadata knows which replicas were in sync when the partition last took writes.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -11,8 +14,9 @@ use tidegate_types::{NodeId, Offset};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
-use super::role::{Assignment, OnlineNode};
+use super::role::{Assignment, FollowerReport, OnlineNode};
 use crate::metadata::command::{InSyncChange, PartitionId};
+use crate::metadata::evidence::LogTip;
 use crate::metadata::image::VersionedImage;
 use crate::peer::replication::LogEnds;
 
@@ -32,6 +36,19 @@ pub(super) struct Proposal {
     partition_epoch: u32,
     leaving: Vec<NodeId>,
     joining: Vec<OnlineNode>,
+    /// With a confirmation: the end of the leader's log at its election, which all replicas that stay have reached.
+    pub(super) confirmed: Option<Offset>,
+}
+
+/// The offsets of the leader's log.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LeaderMarks {
+    pub(super) high_watermark: Offset,
+    /// The end of the log when the epoch began.
+    pub(super) role_start: Offset,
+    pub(super) log_end: Offset,
+    /// Whether appends wait to be written.
+    pub(super) has_appends: bool,
 }
 
 /// What a leader knows about all its followers.
@@ -54,6 +71,8 @@ struct Follower {
     reported: Option<(LogEnds, u64)>,
     /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark that cannot move.
     is_stuck: bool,
+    /// Whether its disk has no space for records.
+    is_full: bool,
     /// It has deleted the records before this offset.
     log_start: u64,
     /// A start and an end of the leader's log that it has not both reached, and since when.
@@ -79,6 +98,7 @@ pub(super) struct InSync {
     followers: BTreeMap<NodeId, Follower>,
     in_sync_min: usize,
     partition_epoch: u32,
+    is_unconfirmed: bool,
     /// Whether a proposal was made in this partition epoch.
     has_proposed: bool,
     /// The start of the leader's log.
@@ -95,13 +115,15 @@ impl InSync {
         };
         self.followers = assignment.followers.iter().map(follower).collect();
         (self.in_sync_min, self.partition_epoch) = (assignment.in_sync_min, assignment.partition_epoch);
+        self.is_unconfirmed = assignment.is_unconfirmed;
     }
 
     /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
-    pub(super) fn report(&mut self, (node, online_since): OnlineNode, ends: LogEnds, log_start: u64) {
+    pub(super) fn report(&mut self, (node, online_since): OnlineNode, FollowerReport { ends, log_start, is_full }: FollowerReport) {
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.is_stuck &= follower.reported == Some((ends, online_since)) && log_start <= follower.log_start;
             (follower.reported, follower.log_start) = (Some((ends, online_since)), log_start);
+            follower.is_full = is_full;
         }
     }
 
@@ -132,74 +154,91 @@ impl InSync {
         (in_sync < self.in_sync_min).then_some((in_sync, self.in_sync_min))
     }
 
-    /// The offset below which the leader and all followers that may be elected have the records; `None` if too few are in sync.
-    pub(super) fn replicated(&self, own: LogEnds, durability: Durability) -> Option<Offset> {
-        let ends = self.electable().map(|(_, follower)| follower.end(durability));
-        self.shortage().is_none().then(|| ends.fold(counted(own, durability), Offset::min))
+    /// Whether the high watermark stands still until the metadata changes.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.is_unconfirmed || self.shortage().is_some()
     }
 
-    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the leader's log. A
-    /// follower joins if its node is online and it has reached `complete`, below which all acknowledged records are.
+    /// The offset below which the leader and all followers that may be elected have the records; `None` if it must not be used.
+    pub(super) fn replicated(&self, own: LogEnds, durability: Durability) -> Option<Offset> {
+        let ends = self.electable().map(|(_, follower)| follower.end(durability));
+        (!self.is_blocked()).then(|| ends.fold(counted(own, durability), Offset::min))
+    }
+
+    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the leader's log. With a
+    /// full disk it leaves at once, if enough others stay. A follower joins if its node is online and it has all acknowledged records.
     ///
     /// Also returns when to ask again, unless something happens before.
-    pub(super) fn review(
-        &mut self,
-        review: Review<'_>,
-        durability: Durability,
-        complete: Offset,
-        log_end: Offset,
-    ) -> (Option<Proposal>, Option<Instant>) {
+    pub(super) fn review(&mut self, review: Review<'_>, durability: Durability, own: LeaderMarks) -> (Option<Proposal>, Option<Instant>) {
         if self.followers.is_empty() || self.has_proposed {
             return (None, None);
         }
-        let (now, published) = ((review.now)(), review.metadata.borrow());
-        let (mut leaving, mut joining, mut next) = (Vec::new(), Vec::new(), None::<Instant>);
+        let now = (review.now)();
+        let published = review.metadata.borrow();
+        let complete = own.high_watermark.max(own.role_start);
+        let mut staying = 1 + self.followers.values().filter(|follower| follower.is_in_sync).count();
+
+        let mut proposal = Proposal { partition_epoch: self.partition_epoch, leaving: Vec::new(), joining: Vec::new(), confirmed: None };
+        let mut next = None::<Instant>;
+        let mut have_floor = true;
         for (node, follower) in &mut self.followers {
             let end = follower.end(durability);
             let lacks = |((log_start, log_end), _): &((u64, Offset), Instant)| follower.log_start < *log_start || end < *log_end;
-            let behind = follower.behind.filter(lacks).or(Some(((self.log_start, log_end), now)).filter(lacks));
+            let behind = follower.behind.filter(lacks).or(Some(((self.log_start, own.log_end), now)).filter(lacks));
             follower.behind = behind.filter(|_| follower.is_in_sync);
-            match follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max) {
-                Some(deadline) if deadline <= now => {
-                    follower.is_stuck = true;
-                    leaving.push(*node);
-                }
-                deadline => next = next.into_iter().chain(deadline).min(),
-            }
+
+            let deadline = follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max);
+            let lags = deadline.is_some_and(|deadline| deadline <= now);
             let online = follower.reported.map(|(_, since)| since).filter(|since| published.image.online_since(*node) == Some(*since));
-            if let Some(since) = online.filter(|_| !follower.is_in_sync && !follower.is_stuck && end >= complete) {
+            if lags || (follower.is_in_sync && follower.is_full && staying > self.in_sync_min) {
+                follower.is_stuck = lags;
+                proposal.leaving.push(*node);
+                staying -= 1;
+            } else if follower.is_in_sync {
+                next = next.into_iter().chain(deadline).min();
+                have_floor &= follower.reported.is_some() && end >= own.role_start;
+            } else if let Some(since) = online.filter(|_| !follower.is_stuck && !follower.is_full && end >= complete) {
                 follower.is_joining = true;
-                joining.push((*node, since));
+                proposal.joining.push((*node, since));
             }
         }
-        self.has_proposed = !(leaving.is_empty() && joining.is_empty());
-        if self.has_proposed { (Some(Proposal { partition_epoch: self.partition_epoch, leaving, joining }), None) } else { (None, next) }
+
+        // An idle partition confirms nothing, so that the replicas that are away stay eligible.
+        let in_sync = staying + proposal.joining.len();
+        let is_change = !(proposal.leaving.is_empty() && proposal.joining.is_empty());
+        let has_records = own.has_appends || own.high_watermark < own.log_end;
+        let is_whole = in_sync > self.followers.len();
+        let is_due = (self.is_unconfirmed || is_change) && (has_records || is_whole);
+        let confirms = published.image.has_evidence() && have_floor && in_sync >= self.in_sync_min && is_due;
+        proposal.confirmed = confirms.then_some(own.role_start);
+
+        self.has_proposed = is_change || confirms;
+        if self.has_proposed { (Some(proposal), None) } else { (None, next) }
     }
 }
 
 /// The proposals of a node's partitions that wait for the controller: at most one for each partition.
 #[derive(Debug, Default)]
 pub(crate) struct Proposals {
-    waiting: Mutex<BTreeMap<PartitionId, Proposal>>,
+    waiting: Mutex<BTreeMap<PartitionId, InSyncChange>>,
     added: Notify,
 }
 
 impl Proposals {
-    pub(super) fn add(&self, partition: PartitionId, proposal: Option<Proposal>) {
-        if let Some(proposal) = proposal {
-            self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, proposal);
-            self.added.notify_one();
-        }
+    /// `floor` is the tip of the log at [`Proposal::confirmed`].
+    pub(super) fn add(&self, partition: PartitionId, proposal: Proposal, floor: Option<LogTip>) {
+        let Proposal { partition_epoch, leaving, joining, .. } = proposal;
+        let change = InSyncChange { partition, partition_epoch, leaving, joining, floor };
+        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, change);
+        self.added.notify_one();
     }
 
     /// Waits for proposals, and takes as many as one command can have.
     pub(crate) async fn take(&self) -> Vec<InSyncChange> {
-        let change =
-            |(partition, Proposal { partition_epoch, leaving, joining })| InSyncChange { partition, partition_epoch, leaving, joining };
         loop {
             let changes: Vec<_> = {
                 let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-                std::iter::from_fn(|| waiting.pop_first()).take(CHANGES_MAX).map(change).collect()
+                std::iter::from_fn(|| waiting.pop_first()).take(CHANGES_MAX).map(|(_, change)| change).collect()
             };
             if !changes.is_empty() {
                 return changes;

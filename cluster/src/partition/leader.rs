@@ -30,6 +30,8 @@ use crate::metadata::image::BoundEpochs;
 pub(super) struct LeaderContext<'a> {
     pub(super) config: &'a TopicConfig,
     pub(super) bound_epochs: &'a BoundEpochs,
+    /// The number of the topic's partitions.
+    pub(super) partition_count: u32,
     /// Whether the log takes writes.
     pub(super) is_writable: bool,
     /// The time for records of `LogAppendTime` topics.
@@ -83,6 +85,16 @@ impl Leader {
         self.high_watermark.awaited()
     }
 
+    /// Whether no append can be acknowledged until the metadata changes.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.high_watermark.is_blocked()
+    }
+
+    /// Takes the high watermark that the replica had before its start.
+    pub(super) fn restore(&mut self, high_watermark: Offset) {
+        self.high_watermark.restore(high_watermark);
+    }
+
     pub(super) fn set_durability(&mut self, durability: Durability) {
         self.high_watermark.set_durability(durability);
     }
@@ -114,8 +126,8 @@ impl Leader {
     /// Takes the progress of another replica, unless it comes from another epoch.
     pub(super) fn note_progress(&mut self, progress: ReplicaProgress) {
         match (self.offsets().role, progress) {
-            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, ends, log_start }) if of == epoch => {
-                self.high_watermark.set_replica(follower, ends, log_start);
+            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, report }) if of == epoch => {
+                self.high_watermark.set_replica(follower, report);
             }
             (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, log_start, high_watermark }) if of == epoch => {
                 self.high_watermark.set_leaders(log_start, high_watermark);
@@ -126,7 +138,7 @@ impl Leader {
 
     /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.
     pub(super) fn review_in_sync(&mut self, review: Review<'_>) -> (Option<Proposal>, Option<Instant>) {
-        self.high_watermark.review(review)
+        self.high_watermark.review(review, !self.queue.is_empty())
     }
 
     /// Decides the appends of the queue until one write is full. Appends that need no write are answered. The rest of the queue, if any,
@@ -140,7 +152,9 @@ impl Leader {
         let epoch = role.epoch().unwrap_or(LeaderEpoch::ZERO);
         let mut write = WriteBatch::new(log.log_end(), epoch, context.config, context.now);
         let mut state = log.producers().plan();
-        while let Some(append) = self.queue.pop_front_if(|next| write.has_room(next)) {
+        // Records could not be acknowledged yet. In the queue they can still go to the next leader.
+        let is_waiting = self.high_watermark.awaits_confirmation();
+        while let Some(append) = self.queue.pop_front_if(|next| !is_waiting && write.has_room(next)) {
             self.decide(append, &mut write, &mut state, context);
         }
         if write.is_empty() && !log.is_writable() {
@@ -161,6 +175,9 @@ impl Leader {
             return append.reply.send(Err(Error::NotEnoughReplicas { in_sync, needed }));
         }
         let (first, last, origin) = match decision {
+            Decision::Write if append.known_partitions.is_some_and(|known| known < context.partition_count) => {
+                return append.reply.send(Err(Error::PartitionsAdded));
+            }
             Decision::Write => return self.write(append, None, write, state, context),
             Decision::Resume { first, written } => return self.write(append, Some((first, written)), write, state, context),
             Decision::Hold(gap) => return self.held.hold(append, gap, context.instant),

@@ -14,7 +14,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use tidegate_storage::{LogConfig, PartitionLog};
+use tidegate_storage::{LogConfig, LogReader, PartitionLog};
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
 use tokio::sync::{Notify, mpsc, oneshot, watch};
@@ -33,6 +33,7 @@ use super::role::Assignment;
 use crate::error::Error;
 use crate::faults::Reporter;
 use crate::idempotence::MemoryShare;
+use crate::metadata::evidence::LogTip;
 use crate::metadata::image::NodeState;
 
 pub(super) struct LogTask {
@@ -41,6 +42,7 @@ pub(super) struct LogTask {
     context: PartitionContext,
     config: watch::Receiver<TopicConfig>,
     log: LogState,
+    reader: LogReader,
     /// Notified when a sync has ended that has run beside the log.
     synced: Arc<Notify>,
     jobs: VecDeque<LogJob>,
@@ -65,7 +67,12 @@ impl LogTask {
         reporter: Reporter,
         tasks: DirectoryTasks,
     ) -> Self {
-        let leader = Leader::new(assignment, config.borrow().durability, &log);
+        let mut leader = Leader::new(assignment, config.borrow().durability, &log);
+        // Programs before cluster version 5 save the log's end in its place when they stop.
+        if context.metadata.borrow().image.has_evidence() {
+            leader.restore(log.saved_high_watermark());
+        }
+
         let memory = MemoryShare::new(Arc::clone(&context.memory), log.producers(), Instant::now());
         Self {
             faults: DiskFaults::new(reporter, context.mending_backoff),
@@ -74,6 +81,7 @@ impl LogTask {
             topic: assignment.topic,
             context,
             config,
+            reader: log.reader(),
             log: LogState::Idle(Box::new(log)),
             synced: Arc::default(),
             jobs: VecDeque::new(),
@@ -99,8 +107,7 @@ impl LogTask {
             if !is_busy && !self.closing.is_empty() {
                 break;
             }
-            let (proposal, review_at) = self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
-            self.context.proposals.add((self.topic, self.id.partition), proposal);
+            let review_at = self.review_in_sync();
             let wake_at = match &self.log {
                 LogState::Idle(log) => [self.next_wake_up(log), review_at, self.hand_over.deadline()].into_iter().flatten().min(),
                 LogState::Busy(_) => self.stall_at(),
@@ -128,9 +135,18 @@ impl LogTask {
         refuse(&mut inbox);
     }
 
+    /// Proposes a change of the in-sync replicas, if one is needed. Returns when to look again.
+    fn review_in_sync(&mut self) -> Option<Instant> {
+        let (proposal, review_at) = self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
+        if let Some(proposal) = proposal {
+            let floor = proposal.confirmed.map(|end| LogTip::below(end, &self.reader.epochs()));
+            self.context.proposals.add((self.topic, self.id.partition), proposal, floor);
+        }
+        review_at
+    }
+
     fn is_sole_replica(&self) -> bool {
-        let offsets = self.offsets.borrow();
-        offsets.followers.is_none() && offsets.role.refusal().is_none()
+        self.offsets.borrow().is_sole_replica()
     }
 
     /// When the running job counts as stalled. A log without other replicas has no such limit.
@@ -204,6 +220,7 @@ impl LogTask {
         let context = LeaderContext {
             config: &config,
             bound_epochs: image.producers.bound_epochs(),
+            partition_count: image.topic(self.id.topic.as_str()).map_or(0, |topic| topic.partition_count()),
             is_writable: log.is_writable(),
             now: now.wall,
             instant,
@@ -231,7 +248,9 @@ impl LogTask {
         let is_node_fenced = |node| self.context.metadata.borrow().image.nodes.get(&node).is_none_or(|it| it.state == NodeState::Fenced);
         let is_fenced = |leader: Option<NodeId>| match leader {
             Some(leader) => is_node_fenced(leader),
-            None => is_node_fenced(self.context.links.node().node_id) || self.leader.awaited().any(is_node_fenced),
+            None => {
+                self.leader.is_blocked() || is_node_fenced(self.context.links.node().node_id) || self.leader.awaited().any(is_node_fenced)
+            }
         };
         if let Some(assignment) = self.hand_over.take(&self.leader.offsets(), is_fenced, now) {
             self.leader.assign(&assignment);
@@ -306,7 +325,7 @@ impl LogTask {
         offsets.is_abandoned = self.faults.is_stalled() && self.hand_over.refusal(&offsets).is_some();
         // Also if no offset has changed: the start of the log may have.
         let before = self.offsets.send_replace(offsets);
-        if (before.role, before.is_ready()) != (offsets.role, offsets.is_ready()) {
+        if (before.role, before.is_ready(), before.is_complete()) != (offsets.role, offsets.is_ready(), offsets.is_complete()) {
             self.context.role_changes.send_modify(|changes| *changes += 1);
         }
         self.leader.release();

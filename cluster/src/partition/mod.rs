@@ -14,6 +14,7 @@
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
 //! | [`role`], [`hand_over`], [`follower`], [`replica_server`] | leading or following, and copying the leader's log |
 //! | [`in_sync`] | the followers that the leader waits for |
+//! | [`kept_records`], [`continuity`], [`damage`] | replicas that have to be copied again |
 //! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`sync_pacing`] | how often the journal is synced |
@@ -21,13 +22,16 @@
 
 mod compaction;
 mod context;
+mod continuity;
 mod counts;
+mod damage;
 mod directory_tasks;
 mod disk_faults;
 mod follower;
 mod hand_over;
 mod high_watermark;
 mod in_sync;
+mod kept_records;
 mod leader;
 mod log_state;
 mod log_task;
@@ -39,6 +43,7 @@ mod sync_pacing;
 mod trim;
 mod write_batch;
 
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use tidegate_storage::producer_state::SharedIdempotencyKeys;
@@ -49,6 +54,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::compaction::CompactionFailure;
 pub(crate) use self::context::PartitionContext;
+use self::continuity::Continuity;
 pub(crate) use self::counts::Counts;
 use self::directory_tasks::DirectoryTasks;
 pub(crate) use self::hand_over::HAND_OVER_MAX;
@@ -76,8 +82,12 @@ pub(crate) struct Partition {
     reader: LogReader,
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
+    /// Each append that is decided or written from now on is checked against at least this number of the topic's partitions.
+    checked_partitions: AtomicU32,
     context: PartitionContext,
     tasks: DirectoryTasks,
+    reporter: Reporter,
+    continuity: Mutex<Continuity>,
     /// The latest role, and the task that copies the leader's log if another node leads the partition.
     follower: Mutex<Option<(RoleChange, Option<AbortOnDropHandle<()>>)>>,
 }
@@ -90,6 +100,8 @@ pub(crate) struct AppendSlot {
     place: mpsc::OwnedPermit<Message>,
     /// Takes the append if the leadership ends before it is written.
     pub(crate) redirect: Option<Box<dyn Redirect>>,
+    /// As [`Append::known_partitions`].
+    pub(crate) known_partitions: Option<u32>,
 }
 
 /// The room in the mailbox for messages that are not appends. Few can arrive at once, because trims and compactions take turns on a node.
@@ -110,7 +122,7 @@ impl Partition {
         let (reader, compactor, keys) = (log.reader(), log.compactor(), log.producers().keys().clone());
         let (config, tasks) = (watch::Sender::new(config), DirectoryTasks::new());
         let context = PartitionContext { counts: context.counts.of_topic(&id.topic), ..context };
-        let task = LogTask::new(id.clone(), assignment, log, config.subscribe(), context.clone(), reporter, tasks.clone());
+        let task = LogTask::new(id.clone(), assignment, log, config.subscribe(), context.clone(), reporter.clone(), tasks.clone());
         let offsets = task.offsets();
         tokio::spawn(task.run(inbox));
         let partition = Arc::new(Self {
@@ -123,8 +135,11 @@ impl Partition {
             reader,
             compactor,
             keys,
+            checked_partitions: AtomicU32::new(0),
             context,
             tasks,
+            reporter,
+            continuity: Mutex::default(),
             follower: Mutex::default(),
         });
         partition.follow(assignment);
@@ -191,7 +206,7 @@ impl Partition {
             mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: "the partition's mailbox" },
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
         })?;
-        Ok(AppendSlot { admitted, place, redirect: None })
+        Ok(AppendSlot { admitted, place, redirect: None, known_partitions: None })
     }
 
     /// Looks for an earlier copy of a request with these stamps. The lookup waits in the same queue as appends. So it also finds a copy
@@ -207,6 +222,24 @@ impl Partition {
         slot.place.send(Message::Append(Append::lookup(stamps, reply)));
         // The partition was closed before the lookup was answered.
         result.await.unwrap_or(Err(Error::WriteTimeout))
+    }
+
+    /// The one of the ids of idempotency keys that the partition has. The node's metadata must give the topic at least `partition_count`
+    /// partitions. If the result is `None`, it stays so: see [`Error::PartitionsAdded`].
+    ///
+    /// # Errors
+    /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not safe yet.
+    pub(crate) async fn find_key(&self, ids: &[i64], partition_count: u32) -> Result<Option<i64>, Error> {
+        if self.checked_partitions.load(Ordering::Acquire) < partition_count {
+            // A write that was decided before the change may be in progress.
+            self.with_log(|_| ()).await?;
+            self.checked_partitions.fetch_max(partition_count, Ordering::Release);
+        }
+
+        match ids.iter().find_map(|id| self.keys.find(*id)) {
+            Some(key) if key.offset >= self.marks().high_watermark => Err(Error::LeaderUnavailable),
+            found => Ok(found.map(|key| key.id)),
+        }
     }
 
     /// Runs `job` with the log, on a disk thread, before the next write. Once the job is queued, it runs also if the caller stops
@@ -251,7 +284,11 @@ impl AppendSlot {
     /// Queues an append of `bytes`. From here on it runs to its end, also if the caller stops waiting.
     pub(crate) fn send(self, payload: Payload, bytes: usize, acks: Acks) -> PendingAppend {
         let (reply, result) = AppendReply::new(acks, self.admitted);
-        self.place.send(Message::Append(Append { redirect: self.redirect, ..Append::new(payload, bytes, reply) }));
+        self.place.send(Message::Append(Append {
+            redirect: self.redirect,
+            known_partitions: self.known_partitions,
+            ..Append::new(payload, bytes, reply)
+        }));
         PendingAppend::new(result)
     }
 }

@@ -62,6 +62,10 @@ pub(crate) struct Assignment {
     /// The high watermark moves only if this number of replicas is in sync, the leader included.
     pub(crate) in_sync_min: usize,
     pub(crate) partition_epoch: u32,
+    /// Whether the high watermark stands still until the leader has confirmed its in-sync replicas.
+    pub(crate) is_unconfirmed: bool,
+    /// As [`crate::metadata::evidence::Evidence::is_short`].
+    pub(crate) is_short: bool,
 }
 
 impl Assignment {
@@ -82,6 +86,8 @@ impl Assignment {
             followers: others(&state.replicas),
             in_sync_min,
             partition_epoch,
+            is_unconfirmed: state.evidence.is_unconfirmed,
+            is_short: state.evidence.is_short,
         })
     }
 }
@@ -89,10 +95,20 @@ impl Assignment {
 /// What a partition has heard of another replica.
 #[derive(Debug, Clone, Copy)]
 pub(super) enum ReplicaProgress {
-    /// A follower has reported the ends of its log to the leader of `epoch`. It has deleted the records before `log_start`.
-    Follower { epoch: LeaderEpoch, follower: OnlineNode, ends: LogEnds, log_start: u64 },
+    /// A follower has reported its log to the leader of `epoch`.
+    Follower { epoch: LeaderEpoch, follower: OnlineNode, report: FollowerReport },
     /// The leader of `epoch` has told a follower its offsets.
     Leader { epoch: LeaderEpoch, log_start: Offset, high_watermark: Offset },
+}
+
+/// What a follower says of its log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct FollowerReport {
+    pub(super) ends: LogEnds,
+    /// It has deleted the records before this offset.
+    pub(super) log_start: u64,
+    /// Whether its disk has no space for records.
+    pub(super) is_full: bool,
 }
 
 /// A node, and the index of the metadata entry that has put it online.
@@ -108,6 +124,15 @@ impl Assignment {
     /// A partition whose other replicas are all in sync.
     pub(crate) fn all_in_sync(role: RoleChange, others: &[NodeId]) -> Self {
         let (in_sync, followers) = (others.to_vec(), others.to_vec());
-        Self { topic: TopicId::new(uuid::Uuid::nil()), role, in_sync, followers, in_sync_min: 1, partition_epoch: 0 }
+        Self {
+            topic: TopicId::new(uuid::Uuid::nil()),
+            role,
+            in_sync,
+            followers,
+            in_sync_min: 1,
+            partition_epoch: 0,
+            is_unconfirmed: false,
+            is_short: false,
+        }
     }
 }

@@ -63,10 +63,15 @@ impl PartitionRegistry {
 
     async fn compact(&self, candidate: &Candidate) {
         // The topic may have been altered or deleted while other logs were compacted.
-        let topic = self.metadata.borrow().image.topic(candidate.topic.name.as_str()).cloned();
+        let image = Arc::clone(&self.metadata.borrow().image);
+        let topic = image.topic(candidate.topic.name.as_str());
         let Some(topic) = topic.filter(|topic| topic.id == candidate.topic.id && topic.config.cleanup_policy.compact) else { return };
+        // A replica that is catching up relies on this (`partition/continuity.rs`).
+        let keeps_tombstones = topic
+            .partition(candidate.partition.id().partition)
+            .is_some_and(|state| state.replicas.iter().any(|node| !state.in_sync.contains(node) && image.online_since(*node).is_some()));
         let run = CompactionRun {
-            policy: CompactionPolicy::from(&topic.config),
+            policy: CompactionPolicy { keeps_tombstones, ..CompactionPolicy::from(&topic.config) },
             high_watermark: candidate.partition.marks().high_watermark,
             now: self.context.clock.moment(),
             map_bytes: self.config.compaction_memory,
@@ -93,6 +98,9 @@ impl PartitionRegistry {
             Err(CompactionFailure { error, is_transient: false }) => {
                 tracing::error!(%partition, %error, "not compacted any more until the node is restarted");
                 self.faults.reporter(topic.id, partition.clone()).raise(FaultKind::CompactionFailed, error.to_string());
+                if !candidate.partition.marks().is_sole_replica() {
+                    candidate.partition.note_damage(&error.into());
+                }
             }
         }
     }

@@ -1,14 +1,14 @@
 //! The health of this node: the faults of its partitions, and the free space on its disk.
 
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use tidegate_storage::io::DiskSpace;
-use tidegate_types::{LeaderEpoch, TopicId};
+use tidegate_types::LeaderEpoch;
 
 use super::lag::ReplicaLag;
 use super::registry::PartitionRegistry;
-use crate::faults::{Availability, FaultKind, Health};
+use crate::faults::{Availability, Fault, FaultKind};
 use crate::metadata::command::PartitionId;
 use crate::metadata::image::{NodeState, PartitionState};
 use crate::partition::RoleChange;
@@ -17,28 +17,36 @@ use crate::partition::RoleChange;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 impl PartitionRegistry {
-    /// The faults of the node or, with `topic`, those that concern one topic. A full disk concerns all topics.
-    pub(crate) fn health(&self, topic: Option<TopicId>) -> Health {
+    /// The faults of this node, and those that the metadata shows.
+    pub(crate) fn list_faults(&self) -> Vec<Fault> {
         // The last write may have found the disk full after the last measurement.
-        self.faults.set_disk_full(self.store.why_full());
+        self.faults.set(FaultKind::DiskFull, self.store.why_full());
         let image = Arc::clone(&self.metadata.borrow().image);
-        self.faults.set_leaderless(&image);
-        self.faults.health(&image, topic)
+        self.faults.set_shown_by(&image);
+        self.faults.list(&image, self.config.node_id)
+    }
+
+    /// The space of the disk at the last measurement.
+    pub(crate) fn disk_space(&self) -> Option<DiskSpace> {
+        *self.disk_space.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The partitions that this node should lead and cannot, with the epochs that should end. A partition with a fault keeps its leader
     /// unless another replica is in sync.
     pub(crate) fn resignations(&self) -> Vec<(PartitionId, LeaderEpoch)> {
+        let is_full = self.store.why_full().is_some();
         let mut resignations = Vec::new();
         for (id, open) in self.topics.load().iter() {
             for (index, slot) in &open.slots {
                 let Some(state) = open.topic.partition(*index).filter(|state| state.leader == Some(self.config.node_id)) else { continue };
                 let resigned = RoleChange::Following { leader: None, epoch: state.leader_epoch };
                 let has_resigned = slot.partition().is_some_and(|partition| partition.marks().role == resigned);
-                // A stalled log has all records, which the others must be enough to replace.
+                let has_fault = |kind| self.faults.has(kind, *id, *index);
+                // A stalled or full log has all records, which the others must be enough to replace.
                 let is_spared =
-                    state.in_sync.len() > state.in_sync_min(&open.topic.config) && self.faults.has(FaultKind::DiskStalled, *id, *index);
-                if has_resigned || is_spared || (state.in_sync.len() > 1 && self.faults.availability(*id, *index) != Availability::Online) {
+                    state.in_sync.len() > state.in_sync_min(&open.topic.config) && (is_full || has_fault(FaultKind::DiskStalled));
+                let is_broken = || self.faults.availability(*id, *index) != Availability::Online || has_fault(FaultKind::ReplicaDamaged);
+                if has_resigned || is_spared || (state.in_sync.len() > 1 && is_broken()) {
                     resignations.push(((*id, *index), state.leader_epoch));
                 }
             }
@@ -72,12 +80,13 @@ impl PartitionRegistry {
         let (store, directory) = (Arc::clone(&self.store), self.store.root().display().to_string());
         let measured = tokio::task::spawn_blocking(move || store.check_room()).await;
         if let Ok(Ok(space)) = measured {
+            *self.disk_space.lock().unwrap_or_else(PoisonError::into_inner) = Some(space);
             metrics::gauge!("tidegate_disk_free_bytes", "directory" => directory.clone()).set(space.free as f64);
             metrics::gauge!("tidegate_disk_total_bytes", "directory" => directory).set(space.total as f64);
         } else {
             tracing::debug!(directory, ?measured, "the free disk space could not be measured");
         }
-        self.faults.set_disk_full(self.store.why_full());
+        self.faults.set(FaultKind::DiskFull, self.store.why_full());
         self.set_health_metrics();
         measured.ok()?.ok()
     }
@@ -89,7 +98,7 @@ impl PartitionRegistry {
         metrics::gauge!("tidegate_journal_accepting").set(f64::from(u8::from(journal.is_accepting)));
         metrics::gauge!("tidegate_journal_used_bytes").set(journal.used_bytes as f64);
         let image = Arc::clone(&self.metadata.borrow().image);
-        self.faults.set_leaderless(&image);
+        self.faults.set_shown_by(&image);
         for (availability, partitions) in self.faults.count(&image) {
             metrics::gauge!("tidegate_partitions", "state" => availability.as_str()).set(partitions as f64);
         }

@@ -9,6 +9,7 @@
 //! | `journal` | syncing the segments whose records are in the journal |
 //! | [`roles`], `replication` | which node leads each partition, and the requests of followers |
 //! | `retention`, `compaction` | removing old records |
+//! | `reports`, `mending` | the ends of logs without a leader; damaged replicas |
 //! | `health` | faults and free disk space, for operators |
 //! | `capacity` | the limit on the number of partitions |
 
@@ -18,13 +19,16 @@ mod compaction;
 mod health;
 mod journal;
 mod lag;
+mod mending;
 mod reconcile;
 pub(crate) mod registry;
 mod replication;
+mod reports;
 mod retention;
 pub mod roles;
 mod session;
 mod startup;
 
+pub(crate) use self::capacity::PlannedPartitions;
 pub(crate) use self::registry::PartitionRegistry;
 pub use self::roles::RoleChanges;

@@ -13,6 +13,7 @@ use tidegate_types::{PartitionIndex, TopicPartition};
 use super::registry::{OpenTopic, OpenTopics, PartitionRegistry, Slot};
 use crate::error::Error;
 use crate::faults::FaultKind;
+use crate::metadata::command::PartitionId;
 use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::{Assignment, Partition, RoleChange};
 
@@ -123,7 +124,11 @@ impl PartitionRegistry {
                 if reporter.raise(FaultKind::PartitionOffline, error.to_string()) {
                     tracing::error!(partition = %id, %error, "the partition stays closed; the node will try again");
                 }
-                Slot::Failed(error.into())
+                let error = Error::from(error);
+                if error.is_damage() && !assignment.followers.is_empty() {
+                    reporter.raise(FaultKind::ReplicaDamaged, error.to_string());
+                }
+                Slot::Failed(error)
             }
             Err(error) => {
                 let error = Error::Internal(format!("opening {id} was cut off: {error}"));
@@ -144,23 +149,36 @@ impl PartitionRegistry {
 
     /// Tries once to open each partition that could not be opened, one after the other.
     pub(crate) async fn reopen_failed(&self) {
-        for (id, index) in self.failed() {
-            // The topic may have been deleted since the last attempt.
+        for id in self.failed() {
             let _changing = self.changing.lock().await;
-            let topics = self.topics.load_full();
-            let Some(known) = topics.get(&id).filter(|known| matches!(known.slots.get(&index), Some(Slot::Failed(_)))) else { continue };
-            let Some(assignment) = self.assignment(&known.topic, index) else { continue };
-            let slot = self.open_partition(&known.topic, index, assignment).await;
-            if slot.partition().is_some() {
-                tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
-            }
-            let keyless_records = AtomicU32::new(known.keyless_records.load(Ordering::Relaxed));
-            let mut slots = known.slots.clone();
-            slots.insert(index, slot);
-            let mut after = OpenTopics::clone(&topics);
-            after.insert(id, Arc::new(OpenTopic { topic: Arc::clone(&known.topic), slots, keyless_records }));
-            self.topics.store(Arc::new(after));
+            self.reopen(id).await;
         }
+    }
+
+    /// Tries to open a partition, unless it is open or was deleted. The caller holds `changing`.
+    pub(super) async fn reopen(&self, (id, index): PartitionId) {
+        let topics = self.topics.load_full();
+        let Some(known) = topics.get(&id).filter(|known| matches!(known.slots.get(&index), Some(Slot::Failed(_)))) else { return };
+        let Some(assignment) = self.assignment(&known.topic, index) else { return };
+
+        let slot = self.open_partition(&known.topic, index, assignment).await;
+        if slot.partition().is_some() {
+            tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
+        }
+        self.replace_slot((id, index), slot);
+    }
+
+    /// The caller holds `changing`.
+    pub(super) fn replace_slot(&self, (id, index): PartitionId, slot: Slot) {
+        let mut topics = OpenTopics::clone(&self.topics.load());
+        let Some(known) = topics.get_mut(&id) else { return };
+
+        let keyless_records = AtomicU32::new(known.keyless_records.load(Ordering::Relaxed));
+        let mut slots = known.slots.clone();
+        slots.insert(index, slot);
+        *known = Arc::new(OpenTopic { topic: Arc::clone(&known.topic), slots, keyless_records });
+        self.topics.store(Arc::new(topics));
+        self.context.role_changes.send_modify(|changes| *changes += 1);
     }
 
     /// Closes partitions that were deleted or moved to other nodes, and removes them.
@@ -171,10 +189,7 @@ impl PartitionRegistry {
             let _ = partition.close().await;
         }
         for id in &ids {
-            let reporter = self.faults.reporter(topic.id, id.clone());
-            [FaultKind::PartitionOffline, FaultKind::PartitionReadOnly, FaultKind::CompactionFailed]
-                .into_iter()
-                .for_each(|kind| reporter.clear(kind));
+            self.faults.reporter(topic.id, id.clone()).clear_all();
         }
         self.remove_logs(ids).await;
     }

@@ -2,15 +2,16 @@
 //!
 //! Readers look partitions up in a map that is replaced as a whole. Only one task at a time changes the map.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::num::NonZeroU32;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use tidegate_storage::io::DiskSpace;
 use tidegate_storage::{DiskPool, Store};
-use tidegate_types::{Clock, PartitionIndex, TopicId};
+use tidegate_types::{Clock, LeaderEpoch, NodeId, PartitionIndex, TopicId};
 use tokio::sync::{Mutex, Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -84,15 +85,20 @@ pub(crate) struct PartitionRegistry {
     pub(super) version: watch::Sender<u64>,
     /// Partitions that the node's start has still to open.
     pub(super) unopened: AtomicUsize,
-    /// Partitions that are being created and that the metadata may not list yet.
-    pub(super) planned: AtomicUsize,
+    /// The replicas of each node that this node is creating, and that the metadata may not list yet.
+    pub(super) planned: std::sync::Mutex<BTreeMap<NodeId, usize>>,
     /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing files loads the
     /// disk.
     pub(super) trims: Arc<Semaphore>,
     /// The sessions of the nodes that follow partitions of this node.
     pub(super) sessions: Sessions,
+    /// The leader epoch in which each damaged replica was closed, until it is set aside.
+    pub(super) closed_in: std::sync::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
     /// Partitions whose logs have lost records, until the controller is told.
     pub(super) lost: std::sync::Mutex<Vec<PartitionId>>,
+    /// Whether the files of damaged replicas may be on the disk.
+    pub(super) has_damaged_files: AtomicBool,
+    pub(super) disk_space: std::sync::Mutex<Option<DiskSpace>>,
     /// Ends the background tasks.
     pub(super) stopped: CancellationToken,
     pub(super) background: TaskTracker,
@@ -144,10 +150,13 @@ impl PartitionRegistry {
             changing: Mutex::new(()),
             version: watch::channel(0).0,
             unopened: AtomicUsize::new(0),
-            planned: AtomicUsize::new(0),
+            planned: std::sync::Mutex::default(),
             trims,
             sessions: Sessions::default(),
+            closed_in: std::sync::Mutex::default(),
             lost: std::sync::Mutex::default(),
+            has_damaged_files: AtomicBool::new(true),
+            disk_space: std::sync::Mutex::default(),
             stopped: CancellationToken::new(),
             background: TaskTracker::new(),
         }))
@@ -185,11 +194,14 @@ impl PartitionRegistry {
         &self.context.links
     }
 
-    /// The partition for the next record without a key.
+    /// The partition for the next record without a key. It has a leader, if any has.
     pub(crate) fn sticky(&self, topic: &Topic) -> PartitionIndex {
         let topics = self.topics.load();
         let count = topics.get(&topic.id).map_or(0, |open| open.keyless_records.fetch_add(1, Ordering::Relaxed));
-        PartitionIndex::new((count / STICKY_RECORDS) % topic.partition_count().max(1))
+        let partition_count = topic.partition_count().max(1);
+        let nth = |n: u32| PartitionIndex::new((count / STICKY_RECORDS + n) % partition_count);
+        let has_leader = |partition: &PartitionIndex| topic.partition(*partition).is_some_and(|state| state.leader.is_some());
+        (0..partition_count).map(nth).find(has_leader).unwrap_or(nth(0))
     }
 
     /// Waits until the open partitions are those of metadata `version` or a later one.

@@ -55,8 +55,12 @@ impl PartitionRegistry {
 
     async fn respond(&self, ready: &Ready) -> (ReplicaResponse, Option<BodyPart>) {
         match (ready.response, ready.request.call, self.find(&ready.request)) {
-            (None, ReplicaCall::Fetch { ends, .. }, Some(partition)) => {
-                partition.read_for_follower(ready.request.leader_epoch, ends.log_end).await.unwrap_or((ReplicaResponse::Failed, None))
+            (None, ReplicaCall::Fetch { ends, trouble, .. }, Some(partition)) => partition
+                .read_for_follower(ready.request.leader_epoch, ends.log_end, trouble)
+                .await
+                .unwrap_or((ReplicaResponse::Failed, None)),
+            (None, ReplicaCall::Producers, Some(partition)) => {
+                partition.producers_for_follower(ready.request.leader_epoch).await.unwrap_or((ReplicaResponse::Failed, None))
             }
             (response, ..) => (response.unwrap_or(ReplicaResponse::NotLeading), None),
         }

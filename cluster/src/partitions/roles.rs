@@ -29,6 +29,11 @@ impl PartitionRegistry {
         RoleChanges { registry: Arc::clone(self), topic: topic.clone(), reported: BTreeMap::new(), changes }
     }
 
+    /// Changes when the metadata was applied to the partitions, and when one of them has begun a role.
+    pub(crate) fn any_role_change(&self) -> watch::Receiver<u64> {
+        self.context.role_changes.subscribe()
+    }
+
     fn offsets_of(&self, topic: &TopicName) -> BTreeMap<(TopicId, PartitionIndex), PartitionOffsets> {
         let topics = self.topics.load();
         let slots = topics.iter().filter(|(_, open)| open.topic.name == *topic);
@@ -47,7 +52,7 @@ impl RoleChanges {
                 self.reported.remove(&removed);
                 return (removed.1, RoleChange::Removed);
             }
-            let is_new = |(key, now): &(_, PartitionOffsets)| now.is_ready() && self.reported.get(key) != Some(&now.role);
+            let is_new = |(key, now): &(_, PartitionOffsets)| now.is_complete() && self.reported.get(key) != Some(&now.role);
             if let Some((key, now)) = current.into_iter().find(is_new) {
                 self.reported.insert(key, now.role);
                 return (key.1, now.role);

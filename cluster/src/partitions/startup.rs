@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use futures_util::stream;
 use tidegate_storage::{LogKey, PreviousShutdown};
-use tidegate_types::{Offset, PartitionIndex, TopicPartition};
+use tidegate_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 
 use super::registry::{PartitionRegistry, Slot};
@@ -47,6 +47,7 @@ impl PartitionRegistry {
         self.spawn(Self::run_compaction);
         self.spawn(Self::watch_health);
         self.spawn(Self::retry_failed);
+        self.spawn(Self::run_scans);
         Ok(())
     }
 
@@ -63,13 +64,14 @@ impl PartitionRegistry {
     async fn remove_obsolete(&self, stored: &MetadataImage, current: &MetadataImage) -> Result<(), Error> {
         let obsolete = |name: &String| {
             let (topic, index) = name.rsplit_once('-')?;
-            let (now, partition) = (current.topic(topic), PartitionIndex::new(index.parse().ok()?));
-            let moved = now.filter(|now| now.partition(partition).is_some() && self.assignment(now, partition).is_none());
-            let deleted = stored.topic(topic).filter(|before| now.is_none_or(|now| now.id != before.id));
-            let id = TopicPartition { topic: moved.or(deleted)?.name.clone(), partition };
+            let id = TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(index.parse().ok()?) };
             // The directory may belong to another topic of the same name.
             let owner = self.store.topic_of(&id)?;
-            moved.into_iter().chain(deleted).any(|topic| topic.id == owner).then_some(id)
+            let is_obsolete = match current.topic(topic).filter(|now| now.id == owner) {
+                Some(now) => now.partition(id.partition).is_some() && self.assignment(now, id.partition).is_none(),
+                None => current.deleted_topics.contains(&owner) || stored.topic(topic).is_some_and(|before| before.id == owner),
+            };
+            is_obsolete.then_some(id)
         };
         let ids: Vec<_> = self.store.partition_directories()?.iter().filter_map(obsolete).collect();
         if !ids.is_empty() {
@@ -164,7 +166,8 @@ impl PartitionRegistry {
         self.background.wait().await;
         let (synced, is_clean) = self.close_all().await;
         let store = &self.store;
-        let saved = store.write_recovery_points(&synced).and_then(|()| store.write_high_watermarks(&synced));
+        let high_watermarks = self.current_offsets().high_watermarks;
+        let saved = store.write_recovery_points(&synced).and_then(|()| store.write_high_watermarks(&high_watermarks));
         let saved = saved.and_then(|()| match self.metadata.borrow().image.nodes.get(&self.config.node_id) {
             Some(node) if is_clean => store.note_clean_stop(node.broker_epoch),
             _ => Ok(()),

@@ -79,7 +79,12 @@ impl PeerClient {
         let address = PeerAddress { node_id: self.to.node_id, address, is_for_client };
         let request = PeerRequest { kind, from: self.from, to: self.to, body }.encode();
         let response = tokio::time::timeout(timeout, self.transport.call(&address, request)).await;
-        Ok(PeerResponse::decode(&response.map_err(|_| CallError::Timeout { after: timeout })??)?)
+        let response = PeerResponse::decode(&response.map_err(|_| CallError::Timeout { after: timeout })??)?;
+
+        if response.from.node_id != self.to.node_id {
+            self.transport.disconnect(&address);
+        }
+        Ok(response)
     }
 }
 

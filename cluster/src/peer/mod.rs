@@ -54,6 +54,9 @@ pub enum CallFailure {
 pub trait Transport: Send + Sync + fmt::Debug {
     /// Makes one call.
     fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>>;
+
+    /// Drops the connections to an address at which another node has answered. The next call resolves its name again.
+    fn disconnect(&self, _from: &PeerAddress) {}
 }
 
 /// The transport of a node without peers. Every call fails.

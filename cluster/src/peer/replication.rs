@@ -64,7 +64,27 @@ pub(crate) enum ReplicaCall {
     /// Asks where the records of an epoch end in the leader's log.
     EpochEnd { epoch: LeaderEpoch },
     /// Asks for the batches from `log_end` on, and reports how much of the follower's log is synced.
-    Fetch { ends: LogEnds, known: KnownOffsets },
+    Fetch {
+        ends: LogEnds,
+        known: KnownOffsets,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        trouble: Option<Trouble>,
+    },
+    /// Asks for the leader's idempotency keys and producers. Only cluster version 5 has this.
+    Producers,
+}
+
+/// Why a follower has not stored the last batches. Earlier programs ignore it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Trouble {
+    /// Its disk has no space. The leader answers at once, without batches.
+    DiskFull,
+    /// They were damaged. The leader verifies the next ones before it sends them.
+    BadBatch,
+    /// A cause that only newer versions know.
+    #[serde(other)]
+    Unknown,
 }
 
 /// The offsets that the leader has last told the follower. A fetch is also answered when they have moved.
@@ -101,7 +121,12 @@ pub(crate) enum ReplicaResponse {
         log_start: Offset,
         #[serde(deserialize_with = "offset")]
         high_watermark: Offset,
+        /// The time since the last append to their segment, in ms. It is 0 for batches that are not acknowledged yet.
+        #[serde(default, skip_serializing_if = "is_zero")]
+        age_ms: u64,
     },
+    /// The state of the producers follows, or nothing if the leader's batches tell all of it.
+    Producers,
     /// The leader no longer has the requested records.
     Trimmed {
         #[serde(deserialize_with = "offset")]
@@ -111,6 +136,10 @@ pub(crate) enum ReplicaResponse {
     NotLeading,
     /// The leader cannot use its log.
     Failed,
+}
+
+const fn is_zero(value: &u64) -> bool {
+    *value == 0
 }
 
 fn offset<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Offset, D::Error> {
@@ -131,7 +160,7 @@ mod tests {
             topic: TopicId::new(Uuid::from_u128(1)),
             partition: PartitionIndex::new(2),
             leader_epoch: LeaderEpoch::new(3),
-            call: ReplicaCall::Fetch { ends, known: KnownOffsets::default() },
+            call: ReplicaCall::Fetch { ends, known: KnownOffsets::default(), trouble: None },
         };
         let json = r#"{"topic":"00000000-0000-0000-0000-000000000001","partition":2,"leader_epoch":3,"call":{"fetch":{"ends":{"log_end":7,"synced_end":5},"known":{"log_start":0,"high_watermark":0}}}}"#;
         assert_eq!(serde_json::to_string(&request).unwrap(), json);

@@ -8,14 +8,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::admission::Admission;
 use crate::error::Error;
-use crate::forward::Log;
+use crate::forward::{Leaders, Log};
 use crate::metadata::image::VersionedImage;
+use crate::standing::Standing;
 
 /// The parts of the node that reads use.
 #[derive(Debug)]
 pub(crate) struct FetchContext {
     /// Counts the bytes that are read into memory.
     pub(crate) in_flight: Admission,
+    pub(crate) leaders: Arc<Leaders>,
+    pub(crate) standing: Arc<Standing>,
     /// Cancelled when the node begins to stop.
     pub(crate) draining: CancellationToken,
     pub(crate) clock: Arc<dyn Clock>,

@@ -5,9 +5,8 @@ use tidegate_types::Offset;
 use super::fetched::{Fetched, ReadBound};
 use super::position::StartPosition;
 use super::read::Batches;
-use crate::admission::Admission;
 use crate::error::Error;
-use crate::forward::Log;
+use crate::forward::{Leaders, Log};
 use crate::partition::PartitionOffsets;
 
 /// The next offset to read in a partition.
@@ -39,12 +38,12 @@ impl Cursor {
         &self,
         bound: ReadBound,
         max_bytes: usize,
-        in_flight: &Admission,
+        leaders: &Leaders,
     ) -> Result<Option<Fetched<T>>, Error> {
         let offsets = self.partition.marks();
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
         let before = self.without_batches(offsets);
-        let found = self.partition.read(self.next, bound.end(offsets), max_bytes, in_flight).await?;
+        let found = self.partition.read(self.next, bound.end(offsets), max_bytes, leaders).await?;
         Ok(found.map(|(batches, next_offset)| Fetched { batches, next_offset, ..before }))
     }
 

@@ -30,13 +30,15 @@ pub struct LogHandle {
     partition: Log,
     context: Arc<FetchContext>,
     version: LogVersion,
+    /// The epoch of the last leader, if the log was opened without one.
+    opened_after: Option<LeaderEpoch>,
 }
 
 impl LogHandle {
-    pub(crate) fn new(topic: TopicId, partition: Log, context: Arc<FetchContext>) -> Self {
+    pub(crate) fn new(topic: TopicId, partition: Log, opened_after: Option<LeaderEpoch>, context: Arc<FetchContext>) -> Self {
         let (epoch, repairs) = partition.generation().unwrap_or((partition.epoch(), u32::MAX));
         let version = LogVersion { topic, partition: partition.id().partition, epoch, repairs };
-        Self { partition, context, version }
+        Self { partition, context, version, opened_after }
     }
 
     /// The partition.
@@ -47,6 +49,23 @@ impl LogHandle {
     /// The version of the log.
     pub fn version(&self) -> LogVersion {
         self.version
+    }
+
+    /// Whether a leader has described the log. Until then it seems empty, and no position can be looked up in it.
+    pub fn is_known(&self) -> bool {
+        self.opened_after.is_none_or(|epoch| self.partition.epoch() > epoch)
+    }
+
+    /// Whether the partition has no leader. The log reports a change when it has one again.
+    pub fn is_offline(&self) -> bool {
+        self.partition.is_offline_in(&self.context.metadata.borrow().image)
+    }
+
+    /// Waits until the partition has no leader.
+    pub async fn until_offline(&self) {
+        if self.context.metadata.clone().wait_for(|now| self.partition.is_offline_in(&now.image)).await.is_err() {
+            std::future::pending().await
+        }
     }
 
     /// The position of a reader at `next_offset`.
@@ -98,7 +117,7 @@ impl LogHandle {
     /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or the disk's.
     pub async fn read(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
         let end = self.readable()?.end;
-        let found = self.partition.read::<Bytes>(from, end, max_bytes, &self.context.in_flight).await;
+        let found = self.partition.read::<Bytes>(from, end, max_bytes, &self.context.leaders).await;
         // Without batches, compaction has removed all records up to the end.
         let to_end = |(batches, next): (Bytes, Offset)| if batches.is_empty() { (batches, end.max(from)) } else { (batches, next) };
         Ok(found.map_err(|error| self.explain(error))?.map(to_end))

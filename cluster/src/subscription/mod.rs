@@ -198,6 +198,7 @@ impl Subscription {
                 biased;
                 () = self.context.draining.cancelled() => {}
                 change = self.changes.next() => self.note(change)?,
+                () = self.context.standing.until_lost_is(true) => return Err(FetchError { partition: None, error: Error::Unconfirmed }),
                 () = sleep_until(deadline) => {}
             }
         }
@@ -255,7 +256,7 @@ impl Subscription {
         let (mut found, mut left, mut turn) = (Vec::new(), max_bytes, self.turn);
         for _ in 0..self.readable.len() {
             let Some(index) = self.readable.range(turn..).next().or(self.readable.first()).copied().filter(|_| left > 0) else { break };
-            match self.cursors[index].read::<T>(self.bound, left, &self.context.in_flight).await {
+            match self.cursors[index].read::<T>(self.bound, left, &self.context.leaders).await {
                 // Only deleted records are left below the bound. The partition is read again when it changes.
                 Ok(Some(fetched)) if fetched.batches.length() == 0 => self.set_available(index, 0),
                 Ok(Some(fetched)) => {

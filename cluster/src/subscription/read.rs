@@ -25,6 +25,9 @@ pub(crate) trait Batches: Default + Send + 'static {
     /// Takes batches that have come from another node; `None` if they have to be in files.
     fn of_memory(batches: Bytes) -> Option<Self>;
 
+    /// The bytes of batches in memory.
+    fn in_memory(&self) -> Option<&Bytes>;
+
     /// Length in bytes.
     fn length(&self) -> usize;
 
@@ -65,6 +68,10 @@ impl Batches for Bytes {
         Some(batches)
     }
 
+    fn in_memory(&self) -> Option<&Bytes> {
+        Some(self)
+    }
+
     fn length(&self) -> usize {
         self.len()
     }
@@ -95,6 +102,10 @@ impl Batches for FileRanges {
     }
 
     fn of_memory(_batches: Bytes) -> Option<Self> {
+        None
+    }
+
+    fn in_memory(&self) -> Option<&Bytes> {
         None
     }
 

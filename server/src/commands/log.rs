@@ -11,6 +11,7 @@ use tidegate_storage::io::{Io, RealIo};
 mod dump;
 mod findings;
 mod metadata;
+mod quorum;
 mod repair;
 mod verify;
 
@@ -46,7 +47,7 @@ pub(crate) enum LogCommand {
     },
     /// Repair the files of a stopped node; without --yes only show what would be done
     #[command(
-        after_help = "Nothing is deleted: removed data is kept in a directory TOPIC-PARTITION.repair-TIME beside the log.\nA log that the node cannot open is cut at the first damage. A log that it can open is not changed,\nbecause consumers can read the records behind the damage.\n\nExamples:\n  tidegate log repair tidegate-data            # shows what it would do\n  tidegate log repair tidegate-data --yes\n  tidegate log repair tidegate-data/orders-0 --cut --yes\n  tidegate log repair --metadata tidegate-data"
+        after_help = "Nothing is deleted: removed data is kept in a directory TOPIC-PARTITION.repair-TIME beside the log.\nA log that the node cannot open is cut at the first damage. A log that it can open is not changed,\nbecause consumers can read the records behind the damage.\n\nExamples:\n  tidegate log repair tidegate-data            # shows what it would do\n  tidegate log repair tidegate-data --yes\n  tidegate log repair tidegate-data/orders-0 --cut --yes\n  tidegate log repair --metadata tidegate-data\n  tidegate log repair --quorum tidegate-data"
     )]
     Repair {
         /// A data directory, or a partition's directory in it
@@ -58,6 +59,9 @@ pub(crate) enum LogCommand {
         /// Rebuild a lost metadata/ from the partitions: topics with their ids and records, but without their configs
         #[arg(long, conflicts_with = "cut")]
         metadata: bool,
+        /// Make the node the only voter of its cluster, after the majority of the voters was lost for good
+        #[arg(long, conflicts_with_all = ["cut", "metadata"])]
+        quorum: bool,
         /// Make the change
         #[arg(long)]
         yes: bool,
@@ -75,6 +79,7 @@ pub(super) fn run(command: &LogCommand, session: &Session) -> Result<(), Failure
         }
         LogCommand::Verify { path } => verify::run(path, warn_if_held(path, output), output).and_then(|()| check_metadata(path)),
         LogCommand::Repair { path, metadata: true, yes, .. } => metadata::run(path, *yes, session),
+        LogCommand::Repair { path, quorum: true, yes, .. } => quorum::run(path, *yes, session),
         LogCommand::Repair { path, cut, yes, .. } => repair::run(path, *cut, *yes, output).and_then(|()| check_metadata(path)),
     }
 }

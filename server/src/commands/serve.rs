@@ -52,7 +52,7 @@ async fn serve(config: &Config, output: &Output) -> Result<(), Failure> {
     }
     let name = tokio::select! {
         stop = signals.next() => stop.name(),
-        reason = node.until_refused() => {
+        reason = node.until_ended() => {
             node.stop().await;
             return Err(Failure::Local(reason));
         }

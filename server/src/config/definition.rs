@@ -166,6 +166,8 @@ pub const DEFINITIONS: &[Definition] = &[
     define("log.level", Kind::LogFilter, "info", "Minimum level of log lines."),
     define("log.min.free.bytes", int(0, 1024 * GIB), "67108864", "Minimum free disk space in bytes, at most a sixteenth of the disk. Below it, records are refused with 503 storage-full, so that trimming, retention and topic deletion have the space that they need."),
     define("log.retention.check.interval.ms", int(1, DAY_MS), "300000", "Time between two checks of all partitions for segments that retention has to delete, in ms."),
+    define("log.scan.backoff.ms", int(1, 365 * DAY_MS), "3600000", "Time before each scan of all logs for damage, in ms."),
+    define("log.scan.bytes.per.second", int(0, i64::MAX), "4194304", "Bytes that the scan for damage reads per second; 0 turns the scan off."),
     define("node.id", int(0, i32::MAX as i64), "1", "The node's id, unique in its cluster."),
     define("num.recovery.threads.per.data.dir", int(1, 256), "2", "Number of logs that are checked in parallel when the node starts."),
     define("peer.routes", Kind::List, "", "Addresses at which this node calls other nodes instead of their own, as id@host:port; for proxies and tunnels."),

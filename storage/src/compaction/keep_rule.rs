@@ -11,6 +11,7 @@ pub(crate) struct KeepRule {
     pub(crate) latest: KeyMap,
     /// All records from this offset on stay.
     pub(crate) end: Offset,
+    /// Tombstones with an earlier horizon are removed.
     pub(crate) now: Timestamp,
 }
 

@@ -229,7 +229,8 @@ fn map_keys(
 ) -> Result<Option<KeepRule>, Error> {
     let end = segments[dirty.end].base;
     let latest = KeyMap::new(round.map_bytes, end.since(first_dirty), &round.seed);
-    let mut rule = KeepRule { latest, end, now: round.now.wall };
+    let now = if round.policy.keeps_tombstones { Timestamp::from_millis(0) } else { round.now.wall };
+    let mut rule = KeepRule { latest, end, now };
     for segment in &segments[dirty] {
         let walk = each_batch(segment, &*segment.open()?, pace, &mut |batch| {
             let header = &batch.header;

@@ -1,8 +1,8 @@
 //! Changes one bit in each region of each kind of file. The change must be detected or harmless. Readers never get a wrong record.
 //!
-//! Some data has no checksum: Kafka's text files (`log-start-offset-checkpoint`, `cleaner-offset-checkpoint`,
-//! `recovery-point-offset-checkpoint`, `leader-epoch-checkpoint`) and the leader epoch of a batch. After a change there the log may start
-//! elsewhere or have another epoch, but all records that it returns are right.
+//! Some data has no checksum: Kafka's text files (`cleaner-offset-checkpoint`, `recovery-point-offset-checkpoint`,
+//! `leader-epoch-checkpoint`) and the leader epoch of a batch. After a change there the log may have another epoch, but all records that it
+//! returns are right.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -138,8 +138,6 @@ enum Effect {
     Refused,
     /// Readers get an error.
     ReadError,
-    /// The log starts at another offset.
-    OtherStart,
     /// Records have another leader epoch.
     OtherEpoch,
     /// A batch has another offset between those of its neighbours. This is possible only in a file that compaction has not installed yet:
@@ -228,13 +226,7 @@ fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Re
         ensure!(!findings.is_empty(), "a read failed with {error}, but verify finds nothing");
         return Ok(Effect::ReadError);
     }
-    if start != partition.model.start {
-        let is_noted = path.ends_with("log-start-offset-checkpoint");
-        ensure!(is_noted && found.iter().all(|found| found.offset >= start), "the log starts at {start}, and nothing was reported");
-        partition.model.start = start;
-        partition.model.check_all(&found)?;
-        return Ok(Effect::OtherStart);
-    }
+    ensure!(start == partition.model.start, "the log starts at {start}, and nothing was reported");
     ensure!(end == partition.model.end, "the log ends at {end}, and nothing was reported");
     match check::log(&disk, &partition, &mut SplitMix(byte)) {
         Ok(()) => Ok(Effect::Harmless),

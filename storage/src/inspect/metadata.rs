@@ -21,6 +21,7 @@ use crate::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, 
 use crate::directory_check::{has_metadata, is_partition};
 use crate::directory_identity::{DirectoryIdentity, FIRST_FORMAT, lock_root, read_identity, write_identity};
 use crate::io::{Io, Lock, read_small};
+use crate::kv::KvStore;
 use crate::leader_epochs::LeaderEpochs;
 use crate::partition_metadata::{METADATA, parse_topic_id, partition_of, write_topic_id};
 
@@ -53,6 +54,19 @@ pub struct LostMetadata {
     /// Partitions whose topic id is unknown.
     unsigned: Vec<(PathBuf, TopicId)>,
     _lock: Box<dyn Lock>,
+}
+
+/// Opens the metadata of a stopped node. The lock keeps the node from starting.
+///
+/// # Errors
+/// [`Error::Directory`] if there is none, or if a node uses the directory; otherwise as [`KvStore::open`].
+pub fn open_metadata(io: &dyn Io, root: &Path) -> Result<(KvStore, Box<dyn Lock>), Error> {
+    let identity = read_identity(io, root)?.filter(|_| has_metadata(io, root));
+    let reason = "it is no data directory with a metadata/".to_owned();
+    let identity = identity.ok_or_else(|| Error::Directory { path: root.to_owned(), reason })?;
+
+    let lock = lock_root(io, root)?;
+    Ok((KvStore::open(&root.join("metadata"), identity.node_id, Uuid::new_v4())?, lock))
 }
 
 impl LostMetadata {

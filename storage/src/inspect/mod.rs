@@ -34,7 +34,7 @@ pub use data_directory::{CheckResult, Report, verify, verify_all};
 pub use dump::{DumpEntry, dump, is_small_file, show};
 pub use finding::{Finding, Kind, Severity, Summary};
 pub use journal::only_in_journal;
-pub use metadata::{FoundTopic, LostMetadata};
+pub use metadata::{FoundTopic, LostMetadata, open_metadata};
 pub use repair::Repair;
 pub use repair_plan::{DataLoss, RepairAction, RepairPlan};
 pub use segment_paths::segments;

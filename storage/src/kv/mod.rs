@@ -73,6 +73,16 @@ impl KvStore {
         self.store_id
     }
 
+    /// Gives the store another id. Nodes that know the former one take it for another store.
+    ///
+    /// # Errors
+    /// [`Error::Kv`].
+    pub fn set_store_id(&mut self, store_id: Uuid) -> Result<(), Error> {
+        self.with_db(|db| write_identity(db, &self.path, self.node_id, store_id))?;
+        self.store_id = store_id;
+        Ok(())
+    }
+
     /// The node that has created the store.
     pub fn node_id(&self) -> NodeId {
         self.node_id
@@ -187,6 +197,10 @@ fn create_identity(db: &DB, path: &Path, node_id: NodeId, store_id: Uuid) -> Res
     }
     iterator.status().map_err(|error| kv_error(path, &error))?;
     drop(iterator);
+    write_identity(db, path, node_id, store_id)
+}
+
+fn write_identity(db: &DB, path: &Path, node_id: NodeId, store_id: Uuid) -> Result<(), Error> {
     let mut batch = WriteBatch::default();
     let identity = [&[FORMAT_VERSION][..], store_id.as_bytes(), &node_id.get().to_be_bytes()].concat();
     batch.put(KeyKind::Identity.only(), identity);

@@ -36,6 +36,26 @@ impl PartitionLog {
         self.producers.keep_bytes(most);
     }
 
+    /// The state of the producers, for a follower that cannot get it from the batches. The format is that of the `.idempotency` file.
+    pub fn export_producers(&self) -> Vec<u8> {
+        state_file::encode(&self.producers)
+    }
+
+    /// Adds what the leader's [`PartitionLog::export_producers`] has about the offsets of this log, and saves the state. Returns false if
+    /// the bytes are damaged.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::sync`].
+    pub fn import_producers(&mut self, bytes: &[u8]) -> Result<bool, Error> {
+        let Some(leaders) = state_file::decode(bytes, self.config.keys, self.now) else { return Ok(false) };
+        if self.producers.adopt(&leaders, self.log_end) {
+            self.sync()?;
+            self.producer_files.saved.take_if(|saved| *saved == self.log_end);
+            self.save_producers();
+        }
+        Ok(true)
+    }
+
     pub(super) fn note_producers(&mut self, batches: &[SequencedBatch]) {
         for batch in batches {
             self.producers.note(&batch.header, HistoryCoverage::Whole);

@@ -8,7 +8,7 @@
 //! Compaction removes batches from the leader's log, so offsets may be missing between two batches. An empty batch fills each such gap.
 //! Therefore the active segment never has gaps, and a gap there is damage: no CRC covers offsets.
 
-use tidegate_types::{BatchHeader, LeaderEpoch, Offset, SequencedBatch};
+use tidegate_types::{BatchHeader, LeaderEpoch, Offset, SequencedBatch, Timestamp};
 
 use super::PartitionLog;
 use crate::Error;
@@ -25,14 +25,19 @@ impl PartitionLog {
         self.epochs.end_of(epoch, self.log_end)
     }
 
+    /// The offset from which [`PartitionLog::truncate_to_epoch_end`] removes the records for this answer of the leader.
+    pub fn truncation_point(&self, (epoch, leader_end): (LeaderEpoch, Offset)) -> Offset {
+        self.epoch_end(epoch).map_or(self.log_end, |(_, own_end)| own_end.min(leader_end))
+    }
+
     /// Truncates a follower's log by the leader's answer to [`PartitionLog::epoch_end`]. Returns the next epoch to ask the leader for;
     /// `None` if both logs are the same up to this log's end.
     ///
     /// # Errors
     /// As [`PartitionLog::truncate_to`].
     pub fn truncate_to_epoch_end(&mut self, (epoch, leader_end): (LeaderEpoch, Offset)) -> Result<Option<LeaderEpoch>, Error> {
-        let Some((own_epoch, own_end)) = self.epoch_end(epoch) else { return Ok(None) };
-        self.truncate_to(own_end.min(leader_end))?;
+        let Some((own_epoch, _)) = self.epoch_end(epoch) else { return Ok(None) };
+        self.truncate_to(self.truncation_point((epoch, leader_end)))?;
         // Not always `own_epoch`: the truncation may have removed all its records.
         Ok(if own_epoch == epoch { None } else { self.last_epoch() })
     }
@@ -68,6 +73,18 @@ impl PartitionLog {
             rest = later;
         }
         Ok(())
+    }
+
+    /// As [`PartitionLog::append_replicated`], for batches that the leader got `age_ms` ago. Retention counts from then.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::append_replicated`].
+    pub fn append_aged(&mut self, batches: &[SequencedBatch], age_ms: u64) -> Result<(), Error> {
+        let now = self.now.wall;
+        self.now.wall = Timestamp::from_millis(now.millis().saturating_sub_unsigned(age_ms).max(0));
+        let appended = self.append_replicated(batches);
+        self.now.wall = now;
+        appended
     }
 
     /// Checks the order of the batches and puts an empty batch into each gap.

@@ -182,6 +182,19 @@ impl IdempotencyKeys {
         self.ring.push_back(packed);
     }
 
+    /// Adds entries of any age.
+    pub(super) fn insert_all(&mut self, mut keys: Vec<IdempotencyEntry>) {
+        if keys.is_empty() {
+            return;
+        }
+        keys.extend(self.ring.drain(..).filter_map(IdempotencyEntry::unpack));
+        keys.sort_by_key(|key| (key.arrival, key.offset));
+
+        self.places.clear();
+        keys.into_iter().for_each(|key| self.push(key));
+        self.advance(self.now);
+    }
+
     /// How long keys are remembered now, in ms: the whole window, unless there were too many keys.
     pub fn held_ms(&self) -> i64 {
         self.let_go.map_or(self.rules.window_ms, |let_go| self.rules.window_ms.min(self.now.saturating_sub(let_go).max(0)))

@@ -22,6 +22,8 @@ pub struct Account {
     pub(super) history: History,
     /// How often each reader has joined, or has got records on a new connection.
     pub(super) starts: BTreeMap<&'static str, u64>,
+    /// The number of answers whose age was checked.
+    pub(super) checked_answers: u64,
     /// The counts of the producer and its proxies.
     pub(super) network: String,
     /// `None` if the logs could not be read.
@@ -60,7 +62,7 @@ impl Account {
             let again = reads().fold(all, |rest, reads| rest.saturating_sub(reads.next()));
             writeln!(f, "| {reader} | {all} | {again} | {} |", self.starts.get(reader).map_or("-".to_owned(), u64::to_string))?;
         }
-        writeln!(f, "\n{}", self.network)
+        writeln!(f, "\nThe age of {} answers was checked.\n{}", self.checked_answers, self.network)
     }
 }
 

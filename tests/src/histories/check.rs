@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Value, json};
 
 /// The kinds of anomalies, and their meanings.
-pub(super) const KINDS: [(&str, &str); 11] = [
+pub(super) const KINDS: [(&str, &str); 12] = [
     ("inconsistent-offsets", "two values were at one offset"),
     ("lost-write", "a value was acknowledged or read, and the log goes on without it"),
     ("unseen", "the log ends before a value that was acknowledged or read, or a reader never gets to the end"),
@@ -19,6 +19,7 @@ pub(super) const KINDS: [(&str, &str); 11] = [
     ("refused-write", "a value is in the log although its request had no effect"),
     ("unknown-record", "nobody has sent this value to this partition"),
     ("wrong-answer", "a redirect, a gap, or an error that no fault explains"),
+    ("stale-answer", "an offset, a commit, an accepted key or \"healthy\" was out of date by more than the session timeout"),
 ];
 
 /// What the writer of a value was told.
@@ -55,6 +56,7 @@ pub(super) struct History {
     pub(super) reads: BTreeMap<(&'static str, usize), Reads>,
     /// Answers that a client must never get.
     pub(super) wrong_answers: Vec<String>,
+    pub(super) stale_answers: Vec<String>,
 }
 
 /// The kind of an anomaly, and its details.
@@ -64,6 +66,7 @@ impl History {
     /// `logs` has the values of each partition from offset 0.
     pub(super) fn anomalies(&self, logs: &[Vec<u64>]) -> Vec<Anomaly> {
         let (mut found, mut places) = (Vec::from_iter(self.wrong_answers.iter().map(|it| ("wrong-answer", it.clone()))), BTreeMap::new());
+        found.extend(self.stale_answers.iter().map(|details| ("stale-answer", details.clone())));
         for (partition, log) in logs.iter().enumerate() {
             for (offset, value) in log.iter().enumerate() {
                 let place = || format!("{value} is at {partition}/{offset}");
@@ -171,6 +174,7 @@ mod tests {
             (&[10, 11], Unknown, &[(0, 10), (0, 10), (1, 11)], 0, &["nonmonotonic-poll"]),
             (&[10, 13, 11], Acknowledged(2), &[], 0, &["nonmonotonic-send"]),
             (&[10], Unknown, &[], 0, &["wrong-answer"]),
+            (&[10], Unknown, &[], 0, &["stale-answer"]),
         ] {
             let writes = [(10, Acknowledged(0)), (11, outcome), (13, if log.contains(&13) { Acknowledged(1) } else { Unknown })];
             let reads = Reads { records: records.to_vec(), joins: [join].into() };
@@ -178,6 +182,7 @@ mod tests {
                 writes: writes.map(|(value, outcome)| (value, Write { writer: "writer", partition: 0, outcome })).into(),
                 reads: (!records.is_empty()).then_some((("reader", 0), reads)).into_iter().collect(),
                 wrong_answers: Vec::from_iter((kinds == ["wrong-answer"]).then(|| "307".to_owned())),
+                stale_answers: Vec::from_iter((kinds == ["stale-answer"]).then(|| "healthy".to_owned())),
             };
             assert_eq!(Vec::from_iter(history.anomalies(&[log.to_vec()]).iter().map(|(kind, _)| *kind)), kinds, "{log:?} {records:?}");
             shown.extend(kinds.iter().copied());

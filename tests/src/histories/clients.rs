@@ -31,7 +31,8 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// What the clients share.
 #[derive(Debug)]
 pub(super) struct Clients {
-    at: Addresses,
+    pub(super) at: Addresses,
+    pub(super) node_count: u8,
     history: Mutex<History>,
     /// For each partition, when its writer with keys was acknowledged.
     acknowledged: Mutex<[Vec<Instant>; PARTITIONS]>,
@@ -44,9 +45,9 @@ pub(super) struct Clients {
 }
 
 impl Clients {
-    pub(super) fn new(at: Addresses) -> Arc<Self> {
+    pub(super) fn new(at: Addresses, node_count: u8) -> Arc<Self> {
         let (history, acknowledged, avoided, starts) = Default::default();
-        Arc::new(Self { at, history, acknowledged, avoided, is_writing: true.into(), is_reading: true.into(), starts })
+        Arc::new(Self { at, node_count, history, acknowledged, avoided, is_writing: true.into(), is_reading: true.into(), starts })
     }
 
     /// Starts all clients. Returns the threads of the writers.
@@ -86,7 +87,10 @@ impl Clients {
         sleep(PAUSE);
         let address = self.at.client(node);
         let mut stream = TcpStream::connect_timeout(&address, TIMEOUT).map_err(|_| false)?;
-        stream.set_read_timeout(Some(TIMEOUT)).and_then(|()| stream.write_all(&request.bytes(address))).map_err(|_| true)?;
+        stream
+            .set_read_timeout(Some(TIMEOUT))
+            .and_then(|()| stream.write_all(&self.at.signed(request.clone()).bytes(address)))
+            .map_err(|_| true)?;
         let answer = read_answer(&mut stream, false).map_err(|_| true)?;
         if (300..503).contains(&answer.status) && !allowed.contains(&answer.status) {
             self.history().wrong_answers.push(format!("node {node}: {} {}", answer.status, answer.text()));
@@ -118,7 +122,7 @@ impl Clients {
             let (value, request) = self.new_write("with keys", partition);
             let request = request.header("idempotency-key", value.to_string());
             while self.is_writing.load(Ordering::Relaxed) {
-                let node = Some(any_node(random)).filter(|node| *node != self.avoided.load(Ordering::Relaxed));
+                let node = Some(self.any_node(random)).filter(|node| *node != self.avoided.load(Ordering::Relaxed));
                 if let Some(offset) = node.and_then(|node| offset_of(&self.send(node, &request, &[]).ok()?)) {
                     self.told(value, Outcome::Acknowledged(offset));
                     self.acknowledged()[partition].push(Instant::now());
@@ -132,7 +136,7 @@ impl Clients {
     fn write_once(&self, random: &mut Random, partition: usize) {
         while self.is_writing.load(Ordering::Relaxed) {
             let (value, request) = self.new_write("once", partition);
-            let outcome = match self.send(any_node(random), &request, &[]) {
+            let outcome = match self.send(self.any_node(random), &request, &[]) {
                 Ok(answer) if answer.status == 503 => Outcome::Refused,
                 Ok(answer) => offset_of(&answer).map_or(Outcome::Unknown, Outcome::Acknowledged),
                 Err(true) => Outcome::Unknown,
@@ -157,7 +161,7 @@ impl Clients {
         let mut next = 0;
         while self.is_reading.load(Ordering::Relaxed) {
             let request = Request::get(&format!("/v1/topics/{TOPIC}/partitions/{partition}/records?offset={next}&max_wait_ms=200"));
-            if let Some(page) = self.send(any_node(random), &request, &[]).ok().filter(|answer| answer.status == 200) {
+            if let Some(page) = self.send(self.any_node(random), &request, &[]).ok().filter(|answer| answer.status == 200) {
                 self.take("fetch", &page.json());
                 next = page.json()["next_offset"].as_u64().unwrap_or(next);
             }
@@ -167,10 +171,10 @@ impl Clients {
     /// Lets a live reader connect to one node after the other. It gets the address and its number of frames.
     fn roam(&self, reader: &'static str, random: &mut Random, mut read: impl FnMut(SocketAddr, u64) -> anyhow::Result<()>) {
         let records = || self.history().reads.iter().filter(|(of, _)| of.0 == reader).map(|(_, reads)| reads.records.len()).sum::<usize>();
-        let mut node = any_node(random);
+        let mut node = self.any_node(random);
         while self.is_reading.load(Ordering::Relaxed) {
             sleep(PAUSE);
-            node = (node + u8::from(random.coin())) % 3 + 1;
+            node = (node + u8::from(random.coin())) % self.node_count + 1;
             let before = records();
             // An error means that the node is gone or not ready.
             _ = read(self.at.client(node), random.below(FRAMES));
@@ -182,14 +186,15 @@ impl Clients {
 
     /// Follows the topic with Server-Sent Events, and resumes as a browser does.
     fn follow(&self, random: &mut Random, _: usize) {
-        let mut headers = String::new();
+        let credential = self.at.authorization.map(|value| format!("authorization: {value}\r\n")).unwrap_or_default();
+        let mut headers = credential.clone();
         self.roam("stream", random, |address, frames| {
             let mut stream = Stream::open(address, &format!("/v1/topics/{TOPIC}/stream?at=earliest"), &headers)?;
             for _ in 0..frames {
                 let Ok(frame) = stream.frame() else { break };
                 self.take("stream", &frame);
                 if !stream.id.is_empty() {
-                    headers = format!("last-event-id: {}\r\n", stream.id);
+                    headers = format!("{credential}last-event-id: {}\r\n", stream.id);
                 }
             }
             Ok(())
@@ -201,7 +206,11 @@ impl Clients {
         let mut from = json!({"at": "earliest"});
         self.roam("socket", random, |address, frames| {
             let mut socket = Socket::open(address, false)?;
-            socket.send(&json!({"op": "hello", "subs": [{"sub": 1, "topic": TOPIC, "from": from}]}))?;
+            let mut hello = json!({"op": "hello", "subs": [{"sub": 1, "topic": TOPIC, "from": from}]});
+            if let Some(value) = self.at.authorization {
+                hello["token"] = value.trim_start_matches("Bearer ").into();
+            }
+            socket.send(&hello)?;
             for _ in 0..frames {
                 let Ok(frame) = socket.frame() else { break };
                 self.take("socket", &frame);
@@ -236,7 +245,7 @@ impl Clients {
             } else {
                 Request::json(&format!("{member}/poll"), json!({"cursor": cursor, "max_wait_ms": 200}).to_string())
             };
-            match self.send(any_node(random), &request, &[404, 409]) {
+            match self.send(self.any_node(random), &request, &[404, 409]) {
                 Ok(answer) if answer.status < 300 => {
                     if cursor.is_null() {
                         self.note_join();
@@ -249,12 +258,18 @@ impl Clients {
             }
         }
     }
-}
 
-fn any_node(random: &mut Random) -> u8 {
-    u8::try_from(random.below(3)).unwrap_or(0) + 1
+    pub(super) fn any_node(&self, random: &mut Random) -> u8 {
+        u8::try_from(random.below(self.node_count.into())).unwrap_or(0) + 1
+    }
 }
 
 fn offset_of(answer: &Answer) -> Option<u64> {
     (answer.status == 200).then(|| answer.json()["results"][0]["offset"].as_u64())?
+}
+
+/// The time of day in UTC, as the nodes log it.
+pub(super) fn time_of_day() -> String {
+    let ms = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
+    format!("{:02}:{:02}:{:02}.{:03}", ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000)
 }

@@ -1,16 +1,18 @@
 //! The faults: how each begins, how long it lasts, and how it ends.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use super::clients::{Clients, TOPIC};
-use crate::disk::{self, Disk, Held};
+use super::clients::{Clients, TOPIC, time_of_day};
+use super::witness::{TABLE, Witness};
+use crate::disk::{self, ChangedSyncs, Disk, Held};
 use crate::nodes::{Network, Nodes};
 use crate::proxy::Random;
 
@@ -51,6 +53,20 @@ pub enum Event {
     PowerCut,
     /// After a power cut, the node stays down until the others have taken over its partitions.
     PowerCutOneDown,
+    /// The node returns with an older copy of its data directory.
+    Restore,
+    /// All nodes are killed, and this one returns with an older copy. The third starts last.
+    RestoreAll,
+    /// The node is killed, and one bit in one of its files changes. It is replaced if it then refuses to start.
+    WrongByte,
+    /// Another file takes the free space of the node's disk.
+    FullDisk,
+    /// Each sync on each node takes a tenth of the usual time of a fault.
+    SlowSyncs,
+    /// The node is down until the others have removed a key and its tombstone.
+    LongAbsence,
+    /// The node and the next one are restarted, and for a while each is reached at the address of the other.
+    ExchangedAddresses,
     /// A second fault begins during a first one. The seed chooses both.
     Combined,
 }
@@ -59,20 +75,21 @@ use Event::*;
 
 impl Event {
     #[rustfmt::skip] // A list.
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 26] = [
         Kill, Pause, Restart, Wipe, CutOff, CutOutgoing, CutIncoming, Mute, CutLink, CutAll, Latency, StalledDisk, SlowDisk, Move,
-        RollingRestart, KillAll, PowerCut, PowerCutOneDown, Combined,
+        RollingRestart, KillAll, PowerCut, PowerCutOneDown, Restore, RestoreAll, WrongByte, FullDisk, SlowSyncs, LongAbsence,
+        ExchangedAddresses, Combined,
     ];
     /// The faults of [`Self::Combined`]. Each first one goes with each second one, on any two nodes.
     const FIRST: [Self; 8] = [Move, Move, Latency, CutOff, CutOutgoing, CutIncoming, Mute, CutLink];
     const SECOND: [Self; 7] = [Kill, Pause, Restart, CutOff, StalledDisk, KillAll, PowerCut];
 
     pub(super) fn needs_images(self) -> bool {
-        matches!(self, StalledDisk | SlowDisk | PowerCut | PowerCutOneDown)
+        matches!(self, StalledDisk | SlowDisk | PowerCut | PowerCutOneDown | FullDisk)
     }
 
     pub(super) fn needs_links(self) -> bool {
-        matches!(self, CutOff | CutOutgoing | CutIncoming | Mute | CutLink | CutAll | Latency | Combined)
+        matches!(self, CutOff | CutOutgoing | CutIncoming | Mute | CutLink | CutAll | Latency | ExchangedAddresses | Combined)
     }
 }
 
@@ -84,11 +101,13 @@ pub(super) struct Scene {
     /// Empty if the nodes are not on images.
     pub(super) disks: Vec<Disk>,
     pub(super) clients: Arc<Clients>,
+    pub(super) witness: Arc<Witness>,
     pub(super) random: Random,
     /// The usual duration of the faults that the cluster need not overcome while they last.
     pub(super) hold: Duration,
     /// The times and steps so far.
     pub(super) journal: Vec<String>,
+    pub(super) events_done: u64,
     /// The latest reassignment.
     pub(super) moving: String,
 }
@@ -99,34 +118,52 @@ impl Scene {
         self.begin(event, victim)?;
         match event {
             Kill | Pause | Restart | Wipe | CutOff | Mute | PowerCutOneDown => {
+                self.witness.set_outage(Some(victim));
                 self.shows(victim, "fenced").and_then(|()| self.progress())?;
+                self.witness.set_outage(None);
             }
             CutOutgoing | CutIncoming | CutLink | Latency => sleep(self.hold),
             StalledDisk => sleep(self.hold * 2),
-            CutAll => sleep(self.hold / 3),
-            SlowDisk | Move | RollingRestart | KillAll | PowerCut | Combined => {}
+            CutAll | ExchangedAddresses => sleep(self.hold / 3),
+            LongAbsence => self.remove_a_key(self.next(victim))?,
+            FullDisk => self.progress().map(|()| sleep(self.hold / 3)).and_then(|()| self.progress())?,
+            SlowDisk | Move | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs | Combined => {}
         }
         self.end(event, victim)?;
+        for node in self.nodes.take_ended()? {
+            ensure!(event == FullDisk && node == victim, "node {node} has ended");
+            self.note("the node has ended, and is started again");
+            self.nodes.start(node)?;
+        }
+
         self.shows(victim, "online")?;
         self.nodes.healthy()?;
+        self.nodes.same_metadata()?;
+        self.same_tables()?;
         self.progress()
+    }
+
+    /// The node after this one. The first follows the last.
+    fn next(&self, node: u8) -> u8 {
+        node % self.clients.node_count + 1
     }
 
     fn begin(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
         self.note(&format!("{event:?} of node {victim} begins"));
-        let others = [victim % 3 + 1, (victim + 1) % 3 + 1];
+        let all = self.nodes.ids();
+        let others = Vec::from_iter(std::iter::successors(Some(victim), |node| Some(self.next(*node))).take(all.len()).skip(1));
         let nodes = &mut self.nodes;
         match event {
-            Kill => nodes.kill(victim),
+            Kill | LongAbsence => nodes.kill(victim),
             Pause => nodes.signal(victim, Signal::STOP),
             Restart => nodes.signal(victim, Signal::TERM).and_then(|()| nodes.ended(victim)).map(|_| ()),
             Wipe => nodes.wipe(victim),
             CutOff => nodes.cut_off(victim),
-            CutOutgoing => nodes.network(|network| network.blocked.extend(others.map(|other| [victim, other]))),
-            CutIncoming => nodes.network(|network| network.blocked.extend(others.map(|other| [other, victim]))),
-            Mute => nodes.network(|network| network.muted.extend(others.map(|other| [victim, other]))),
+            CutOutgoing => nodes.network(|network| network.blocked.extend(others.iter().copied().map(|other| [victim, other]))),
+            CutIncoming => nodes.network(|network| network.blocked.extend(others.iter().copied().map(|other| [other, victim]))),
+            Mute => nodes.network(|network| network.muted.extend(others.iter().copied().map(|other| [victim, other]))),
             CutLink => nodes.network(|network| network.cut(victim, others[0])),
-            CutAll => (1..=3).try_for_each(|node| nodes.cut_off(node)),
+            CutAll => all.iter().try_for_each(|node| nodes.cut_off(*node)),
             Latency => {
                 let latency = self.random.duration(Duration::from_millis(20), Duration::from_millis(250));
                 nodes.network(|network| network.latency = latency).map(|()| self.note(&format!("the latency is {latency:.0?}")))
@@ -134,16 +171,26 @@ impl Scene {
             StalledDisk => self.disks[usize::from(victim) - 1].stall().map(|stall| self.stall = Some(stall)),
             SlowDisk => self.stutter(victim),
             Move => {
-                self.reassign(|_| others.to_vec()).and_then(|()| self.moved()).and_then(|()| self.progress())?;
-                self.reassign(|n| vec![n + 1, (n + 1) % 3 + 1, (n + 2) % 3 + 1])
+                self.reassign(|_| others.iter().copied().take(3).collect()).and_then(|()| self.moved()).and_then(|()| self.progress())?;
+                self.reassign(|n| all.iter().copied().cycle().skip(n.into()).take(3).collect())
             }
-            RollingRestart => [victim, others[0], others[1]].into_iter().try_for_each(|node| {
+            RollingRestart => [victim].into_iter().chain(others).try_for_each(|node| {
                 self.clients.avoided.store(node, Ordering::Relaxed);
                 self.begin(Restart, node).and_then(|()| self.nodes.start_all()).map(|_| ())
             }),
-            KillAll => (1..=3).try_for_each(|node| nodes.kill(node)).and_then(|()| (1..=3).try_for_each(|node| nodes.start(node))),
-            PowerCut => disk::cut_power(nodes, &mut self.disks).and_then(|()| (1..=3).try_for_each(|node| nodes.start(node))),
+            KillAll => all.iter().try_for_each(|node| nodes.kill(*node)).and_then(|()| all.iter().try_for_each(|node| nodes.start(*node))),
+            PowerCut => disk::cut_power(nodes, &mut self.disks).and_then(|()| all.iter().try_for_each(|node| nodes.start(*node))),
             PowerCutOneDown => disk::cut_power(nodes, &mut self.disks).and_then(|()| others.iter().try_for_each(|it| nodes.start(*it))),
+            Restore | RestoreAll => self.go_back(victim, event == RestoreAll),
+            WrongByte => self.change_a_byte(victim),
+            FullDisk => self.disks[usize::from(victim) - 1].fill(32 << 20).map(|filler| self.stall = Some(filler)),
+            SlowSyncs => self.slow_down(victim),
+            ExchangedAddresses => {
+                let pair = [victim, others[0]];
+                pair.iter().try_for_each(|node| nodes.kill(*node))?;
+                nodes.network(|network| network.exchanged = Some(pair))?;
+                pair.iter().try_for_each(|node| nodes.start(*node))
+            }
             Combined => self.combine(victim),
         }
     }
@@ -151,16 +198,18 @@ impl Scene {
     fn end(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
         self.note(&format!("{event:?} of node {victim} ends"));
         match event {
-            Kill | Restart | PowerCutOneDown => self.nodes.start(victim)?,
+            Kill | Restart | PowerCutOneDown | LongAbsence => self.nodes.start(victim)?,
             Pause => self.nodes.signal(victim, Signal::CONT)?,
             Wipe => {
                 self.nodes.start(victim)?;
-                self.must(victim % 3 + 1, "POST", &format!("/v1/nodes/{victim}/replace"), &json!({}))?;
+                self.must(self.next(victim), "POST", &format!("/v1/nodes/{victim}/replace"), &json!({}))?;
             }
-            CutOff | CutOutgoing | CutIncoming | Mute | CutLink | CutAll | Latency => self.nodes.network(|it| *it = Network::default())?,
-            StalledDisk => self.stall = None,
+            CutOff | CutOutgoing | CutIncoming | Mute | CutLink | CutAll | Latency | ExchangedAddresses => {
+                self.nodes.network(|it| *it = Network::default())?
+            }
+            StalledDisk | FullDisk => self.stall = None,
             Move => self.moved()?,
-            SlowDisk | RollingRestart | KillAll | PowerCut | Combined => {}
+            SlowDisk | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs | Combined => {}
         }
         Ok(())
     }
@@ -168,7 +217,7 @@ impl Scene {
     fn combine(&mut self, victim: u8) -> anyhow::Result<()> {
         let seconds = Vec::from_iter(Event::SECOND.into_iter().filter(|event| !event.needs_images() || !self.disks.is_empty()));
         let (first, second) = (Event::FIRST[self.random.within(0..Event::FIRST.len())], seconds[self.random.within(0..seconds.len())]);
-        let other = u8::try_from(self.random.below(3))? + 1;
+        let other = self.clients.any_node(&mut self.random);
         self.begin(first, victim)?;
         // A move of small partitions is over soon.
         sleep(self.random.duration(Duration::ZERO, if first == Move { Duration::from_millis(30) } else { self.hold }));
@@ -176,6 +225,94 @@ impl Scene {
         sleep(self.hold / 3);
         self.end(second, other)?;
         self.end(first, victim)
+    }
+
+    fn go_back(&mut self, victim: u8, kills_all: bool) -> anyhow::Result<()> {
+        self.nodes.snapshot(victim)?;
+        self.nodes.healthy()?;
+        self.must(
+            victim,
+            "PATCH",
+            &format!("/v1/topics/{TOPIC}"),
+            &json!({"config": {"retention.ms": (self.journal.len() + (1 << 30)).to_string()}}),
+        )?;
+        self.nodes.same_metadata()?;
+        self.progress()?;
+
+        if kills_all { self.nodes.kill_all() } else { self.nodes.kill(victim) }?;
+        self.nodes.restore(victim)?;
+        self.nodes.start(victim)?;
+        if kills_all {
+            self.nodes.start(self.next(victim))?;
+            sleep(self.hold / 3);
+        }
+        self.nodes.start_all().map(|_| ())
+    }
+
+    fn change_a_byte(&mut self, victim: u8) -> anyhow::Result<()> {
+        self.nodes.kill(victim)?;
+        let changed = disk::change_a_bit(&self.nodes.data(victim), &mut self.random)?;
+        self.note(&format!("a bit has changed in {changed}"));
+        self.nodes.start(victim)?;
+
+        if self.nodes.refuses_to_start(victim)? {
+            self.note("the node has refused to start");
+            std::fs::remove_dir_all(self.nodes.data(victim))?;
+            self.end(Wipe, victim)?;
+        }
+        Ok(())
+    }
+
+    /// The metadata changes and records are acknowledged, although slowly.
+    fn slow_down(&mut self, victim: u8) -> anyhow::Result<()> {
+        let _slow: Vec<_> =
+            self.nodes.ids().into_iter().filter_map(|node| ChangedSyncs::slow(self.nodes.pid(node), self.hold / 10)).collect();
+        self.must(victim, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
+        sleep(self.hold);
+        Ok(())
+    }
+
+    /// Writes a tombstone for the key that [`Scene::same_tables`] has left, and waits until compaction has removed both.
+    fn remove_a_key(&self, node: u8) -> anyhow::Result<()> {
+        let key = self.doomed_key();
+        self.must(node, "POST", &format!("/v1/topics/{TABLE}/records"), &json!({"records": [{"key": key, "tombstone": true}]}))?;
+        self.nodes.until("the tombstone is removed", || self.table(node).filter(|table| !table.contains_key(&key)))?;
+        Ok(())
+    }
+
+    /// A key that no earlier event has used.
+    fn doomed_key(&self) -> String {
+        format!("doomed-{}", self.events_done)
+    }
+
+    /// The latest value of each key in a node's replica. That of a tombstone is `null`.
+    fn table(&self, node: u8) -> Option<BTreeMap<String, Value>> {
+        let mut table = BTreeMap::new();
+        let mut from = "at=earliest".to_owned();
+        loop {
+            let page = self.nodes.at.look(node, &format!("/v1/topics/{TABLE}/partitions/0/records?{from}"))?;
+            for record in page["records"].as_array()? {
+                table.insert(record["key"].as_str()?.to_owned(), record["value"].clone());
+            }
+            if page["caught_up"] == true {
+                return Some(table);
+            }
+            from = format!("offset={}", page["next_offset"]);
+        }
+    }
+
+    /// Leaves a key for the next event, and checks that all replicas of the compacted topic have the same keys.
+    pub(super) fn same_tables(&mut self) -> anyhow::Result<()> {
+        self.events_done += 1;
+        self.must(1, "POST", &format!("/v1/topics/{TABLE}/records"), &json!({"records": [{"key": self.doomed_key(), "value": 1}]}))?;
+
+        let is_ours = |(key, value): &(String, Value)| key.starts_with("doomed") && !value.is_null();
+        let ours = |node: u8| {
+            self.nodes.until("the table is read", || self.table(node)).map(|all| Vec::from_iter(all.into_iter().filter(is_ours)))
+        };
+        let tables = self.nodes.ids().into_iter().map(ours).collect::<anyhow::Result<Vec<_>>>()?;
+        ensure!(tables.iter().all(|table| *table == tables[0]), "the replicas of the compacted topic differ: {tables:?}");
+        Ok(())
     }
 
     fn stutter(&mut self, victim: u8) -> anyhow::Result<()> {
@@ -200,7 +337,7 @@ impl Scene {
 
     /// Waits until another node shows the state of this one.
     fn shows(&self, node: u8, state: &str) -> anyhow::Result<()> {
-        self.nodes.shows(node % 3 + 1, "/v1/cluster", |cluster| cluster["nodes"][usize::from(node) - 1]["state"] == state).map(|_| ())
+        self.nodes.shows(self.next(node), "/v1/cluster", |cluster| cluster["nodes"][usize::from(node) - 1]["state"] == state).map(|_| ())
     }
 
     pub(super) fn must(&self, node: u8, method: &str, target: &str, body: &Value) -> anyhow::Result<Value> {
@@ -215,10 +352,9 @@ impl Scene {
         self.nodes.until("each partition takes records", || has_progress().then_some(()))
     }
 
-    /// Prints a step with the time of day in UTC, as the nodes log it.
+    /// Prints a step with its time.
     pub(super) fn note(&mut self, step: &str) {
-        let ms = std::time::UNIX_EPOCH.elapsed().unwrap_or_default().as_millis();
-        let line = format!("{:02}:{:02}:{:02}.{:03} {step}", ms / 3_600_000 % 24, ms / 60_000 % 60, ms / 1_000 % 60, ms % 1_000);
+        let line = format!("{} {step}", time_of_day());
         eprintln!("{line}");
         self.journal.push(line);
     }

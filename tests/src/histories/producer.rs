@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use anyhow::ensure;
-use tidegate_client::{Client, NewRecord, Producer};
+use anyhow::{Context, ensure};
+use tidegate_client::{Client, NewRecord, Producer, RequestHeaders};
 use tokio::runtime::Runtime;
 use tokio::task::JoinHandle;
 
@@ -23,7 +23,7 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(600);
 
 #[derive(Debug)]
 pub(super) struct Proxied {
-    producer: Producer,
+    producer: Option<Producer>,
     sending: Option<JoinHandle<()>>,
     proxies: Vec<Proxy>,
     runtime: Runtime,
@@ -33,22 +33,30 @@ impl Proxied {
     /// Starts the proxies. The nodes advertise them from their next start on, so the producer learns no other address.
     pub(super) fn new(nodes: &mut Nodes, seed: u64) -> anyhow::Result<Self> {
         let (runtime, mut proxies) = (tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?, Vec::new());
-        for node in 1..=3 {
+        for node in nodes.ids() {
             let proxy = runtime.block_on(Proxy::start(nodes.at.client(node), seed.wrapping_add(node.into())))?;
             proxy.set_faults(Faults { late_answers: 2, ..Faults::every(10, LATE) });
             nodes.set(node, "advertised.listeners", &format!("CLIENT://{}", proxy.address()));
             proxies.push(proxy);
         }
-        let producer = runtime.block_on(async {
-            let client = Client::builder(&proxies[0].url()).server(&proxies[1].url()).server(&proxies[2].url()).build()?;
-            let producer = client.producer().idempotent(true).max_in_flight(5).request_timeout(TIMEOUT);
-            producer.delivery_timeout(DELIVERY_TIMEOUT).max_block(DELIVERY_TIMEOUT).retry_backoff(PAUSE).build()
-        })?;
-        Ok(Self { producer, sending: None, proxies, runtime })
+        Ok(Self { producer: None, sending: None, proxies, runtime })
     }
 
-    pub(super) fn start(&mut self, clients: &Arc<Clients>) {
-        self.sending = Some(self.runtime.spawn(send(self.producer.clone(), Arc::clone(clients))));
+    pub(super) fn start(&mut self, clients: &Arc<Clients>) -> anyhow::Result<()> {
+        let mut builder = self.proxies[1..].iter().fold(Client::builder(&self.proxies[0].url()), |all, proxy| all.server(&proxy.url()));
+        if let Some(value) = clients.at.authorization {
+            let mut headers = RequestHeaders::default();
+            headers.set("authorization", value)?;
+            builder = builder.headers(headers);
+        }
+        let producer = self.runtime.block_on(async {
+            let producer = builder.build()?.producer().idempotent(true).max_in_flight(5).request_timeout(TIMEOUT);
+            producer.delivery_timeout(DELIVERY_TIMEOUT).max_block(DELIVERY_TIMEOUT).retry_backoff(PAUSE).build()
+        })?;
+
+        self.sending = Some(self.runtime.spawn(send(producer.clone(), Arc::clone(clients))));
+        self.producer = Some(producer);
+        Ok(())
     }
 
     /// Whether the producer has stopped, and each record has its result.
@@ -61,7 +69,8 @@ impl Proxied {
     /// # Errors
     /// Requests have gone past the proxies.
     pub(super) fn counts(&self) -> anyhow::Result<String> {
-        let (metrics, answers) = (self.producer.metrics(), self.proxies.iter().map(|proxy| proxy.counts().answers).sum::<u64>());
+        let metrics = self.producer.as_ref().context("the producer has not started")?.metrics();
+        let answers: u64 = self.proxies.iter().map(|proxy| proxy.counts().answers).sum();
         ensure!(answers >= metrics.batches, "{} batches were acknowledged, but the proxies have passed {answers} answers", metrics.batches);
         let proxies: String = (1..).zip(&self.proxies).map(|(node, proxy)| format!("\nproxy {node}: {}", proxy.counts())).collect();
         Ok(format!("producer: batches={} requests={} retries={}{proxies}", metrics.batches, metrics.requests, metrics.retries))

@@ -13,6 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep_until};
 
+use super::addresses::Addresses;
 use crate::ports::Listener;
 
 /// The largest number of reads that are on their way in one direction of a connection.
@@ -27,6 +28,8 @@ pub struct Network {
     pub muted: BTreeSet<[u8; 2]>,
     /// The time that each byte takes.
     pub latency: Duration,
+    /// A new connection to one of these nodes reaches the other, as if they had exchanged their addresses.
+    pub exchanged: Option<[u8; 2]>,
 }
 
 #[derive(Debug)]
@@ -41,7 +44,7 @@ pub(super) struct Links {
 #[derive(Debug)]
 struct Relay {
     address: SocketAddr,
-    target: SocketAddr,
+    nodes: Addresses,
     accepting: Option<JoinHandle<()>>,
 }
 
@@ -58,9 +61,9 @@ impl Links {
         Ok(Self { runtime, network: watch::Sender::default(), relays: BTreeMap::new(), running: BTreeSet::new() })
     }
 
-    /// Relays the connections to `address`, which the first of `ends` opens to the second, to `target`.
-    pub(super) fn add(&mut self, ends: [u8; 2], address: SocketAddr, target: SocketAddr) {
-        self.relays.insert(ends, Relay { address, target, accepting: None });
+    /// Relays the connections to `address`, which the first of `ends` opens to the second.
+    pub(super) fn add(&mut self, ends: [u8; 2], address: SocketAddr, nodes: Addresses) {
+        self.relays.insert(ends, Relay { address, nodes, accepting: None });
     }
 
     pub(super) fn change(&mut self, change: impl FnOnce(&mut Network)) -> io::Result<()> {
@@ -76,7 +79,8 @@ impl Links {
     /// Opens and closes the ports. A dead node refuses connections, unless a cut holds the refusal back.
     fn listen(&mut self) -> io::Result<()> {
         for (ends, relay) in &mut self.relays {
-            let (gate, target) = (Gate { ends: *ends, network: self.network.subscribe() }, relay.target);
+            let gate = Gate { ends: *ends, network: self.network.subscribe() };
+            let nodes = relay.nodes;
             let is_cut = [*ends, [ends[1], ends[0]]].iter().any(|way| gate.network.borrow().holds(*ends, *way));
             let listens = is_cut || self.running.contains(&ends[1]);
             if let Some(accepting) = relay.accepting.take_if(|_| !listens) {
@@ -86,7 +90,7 @@ impl Links {
                 let listener = self.runtime.block_on(Listener::bind(relay.address))?;
                 relay.accepting = Some(self.runtime.spawn(async move {
                     while let Ok(stream) = listener.accept().await {
-                        tokio::spawn(gate.clone().relay(stream, target));
+                        tokio::spawn(gate.clone().relay(stream, nodes));
                     }
                 }));
             }
@@ -101,15 +105,23 @@ impl Network {
         self.blocked.extend([[one, other], [other, one]]);
     }
 
+    fn reached(&self, called: u8) -> u8 {
+        match self.exchanged {
+            Some([one, other] | [other, one]) if one == called => other,
+            _ => called,
+        }
+    }
+
     fn holds(&self, ends: [u8; 2], way: [u8; 2]) -> bool {
         self.blocked.contains(&ends) || self.muted.contains(&way)
     }
 }
 
 impl Gate {
-    async fn relay(mut self, caller: TcpStream, target: SocketAddr) -> io::Result<()> {
+    async fn relay(mut self, caller: TcpStream, nodes: Addresses) -> io::Result<()> {
         let (there, back) = (self.ends, [self.ends[1], self.ends[0]]);
         self.until_open(there).await;
+        let target = nodes.peer(self.network.borrow().reached(self.ends[1]));
         let called = TcpStream::connect(target).await?;
         caller.set_nodelay(true).and(called.set_nodelay(true))?;
         let ((from_caller, to_caller), (from_called, to_called)) = (caller.into_split(), called.into_split());

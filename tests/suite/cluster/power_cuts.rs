@@ -10,6 +10,7 @@ use tidegate_cluster::peer::message::{Kind, NodeIdentity, PeerRequest, PeerRespo
 use tidegate_cluster::peer::{PeerAddress, Transport};
 use tidegate_tests::disk::{self, Disk};
 use tidegate_tests::failover::load::{self, Load};
+use tidegate_tests::http::metric;
 use tidegate_tests::nodes::{Nodes, SECRET};
 use tidegate_tests::process::binary;
 use tidegate_types::NodeId;
@@ -22,7 +23,7 @@ fn cut_power(nodes: &mut Nodes, disks: &mut [Disk]) {
 
 /// A node creates its journal after it has started.
 pub(super) fn until_journal_accepts(nodes: &Nodes, node: u8) {
-    let accepts = || nodes.at.call(node, "GET", "/metrics", &Value::Null).ok().filter(|found| found.text().contains("journal_accepting 1"));
+    let accepts = || metric(nodes.at.client(node), "tidegate_journal_accepting").ok().filter(|value| *value > 0.0);
     nodes.until("the journal accepts appends", accepts).unwrap();
 }
 

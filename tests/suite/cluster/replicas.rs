@@ -6,7 +6,7 @@ use tidegate_tests::failover::load;
 use tidegate_tests::http::metric;
 use tidegate_tests::nodes::Nodes;
 
-use super::{call, must, write};
+use super::{call, must, shift, write};
 
 fn value_of(nodes: &Nodes, node: u8, series: &str) -> f64 {
     metric(nodes.at.client(node), series).unwrap()
@@ -60,11 +60,9 @@ fn readiness_and_lag_follow_the_replicas() {
 
     // The follower reaches the controller again, but not the leader of its partition.
     let other = (1..=3).find(|node| ![follower, controller].contains(node)).unwrap();
-    let moves = json!({"partitions": [{"topic": "t", "partition": 0, "replicas": [other, controller, follower]}]});
     nodes.network(|network| *network = Default::default()).unwrap();
+    shift(&nodes, "t", &[&[other, controller, follower]]);
     nodes.shows(follower, "/readyz?in_sync", |_| true).unwrap();
-    must(&nodes, controller, "POST", "/v1/reassignments", &moves);
-    must(&nodes, controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
     must(&nodes, controller, "PATCH", "/v1/cluster/config", &json!({"config": {"replica.lag.time.max.ms": "500"}}));
     nodes.network(|network| network.cut(follower, other)).unwrap();
     write(&nodes, other, "t", &json!(3));

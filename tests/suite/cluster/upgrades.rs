@@ -23,11 +23,11 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     copy_directory(&fixture("data-directory-1"), &nodes.data(1));
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 4"), "{plan}");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 5"), "{plan}");
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
-    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 4; there is nothing to finalize"));
+    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 5; there is nothing to finalize"));
     nodes.healthy().unwrap();
     must(&nodes, 2, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "prices", "partition": 0, "replicas": [2]}]}));
     nodes.shows(2, "/v1/topics/prices", |topic| topic["partitions"][0]["leader"] == 2).unwrap();
@@ -88,7 +88,7 @@ fn a_directory_with_accounts_is_opened() {
     assert_eq!(["/v1/topics/orders", "/v1/topics/other"].map(status), [200, 403]);
 }
 
-/// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way.
+/// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way. Then it is upgraded for good.
 #[test]
 #[ignore = "needs the previous build: make test-outside"]
 fn the_previous_program_works_beside_this_one() {
@@ -97,7 +97,7 @@ fn the_previous_program_works_beside_this_one() {
     let current = std::mem::replace(&mut nodes.program, previous.clone());
     nodes.start_all().unwrap();
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
-    for program in [current, previous] {
+    for program in [current.clone(), previous, current] {
         nodes.program = program;
         for node in 1..=3 {
             nodes.signal(node, Signal::TERM).unwrap();
@@ -106,6 +106,11 @@ fn the_previous_program_works_beside_this_one() {
             load.progresses(&nodes).unwrap();
         }
     }
+
+    assert_eq!(command(&nodes, 1, "cluster upgrade finalize").0, 0);
+    load.progresses(&nodes).unwrap();
+    nodes.kill_all().unwrap();
+    nodes.start_all().unwrap();
     load.check(&nodes, 1).unwrap();
     nodes.same_metadata().unwrap();
 }

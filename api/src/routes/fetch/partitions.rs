@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use axum::response::Response;
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::{FetchLimits, Fetched, StartPosition};
+use tidegate_cluster::{FetchLimits, Fetched, Gateway, StartPosition};
 use tidegate_types::{Limits, Offset, TopicPartition};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -25,6 +25,9 @@ use crate::state::ApiState;
 
 /// Partitions that a request can name.
 pub(in crate::routes) const PARTITIONS_MAX: usize = 10_000;
+
+/// The longest wait of a request that has left out a partition. The next request may find that it has a leader again.
+const OFFLINE_WAIT: Duration = Duration::from_secs(1);
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(fetch_partitions))
@@ -126,7 +129,8 @@ struct Rest {
 /// Fetch records of several partitions
 ///
 /// Returns records of up to 10,000 partitions, in order in each partition. With `max_wait_ms`, the request waits until one of them has new
-/// records. The request changes nothing, so it can be repeated. If one partition cannot be read, the response is an error that names it.
+/// records. The request changes nothing, so it can be repeated. A partition without a leader keeps its `next_offset` while the
+/// others go on, and `caught_up` is false. If a partition cannot be read for another reason, the response is an error that names it.
 #[utoipa::path(
     post, path = "/v1/fetch", operation_id = "fetchPartitions", tag = "records",
     request_body(content = FetchPartitions, content_type = "application/json"),
@@ -135,24 +139,45 @@ struct Rest {
 async fn fetch_partitions(state: ApiState, _: Query<NoParameters>, body: Json<FetchPartitions>) -> Result<Response, ApiError> {
     let Json { value: request, ignored, permit: _ } = body;
     let reset = parse_reset(request.offset_reset.as_deref()).ok_or_else(|| ApiError::invalid("/offset_reset", "offset-reset", RESETS))?;
-    let from = request.starts()?;
-    let (fetch_limits, page_limits) = request.into_limits(state.limits())?;
+    let mut from = request.starts()?;
+    let (mut fetch_limits, page_limits) = request.into_limits(state.limits())?;
     let order: Vec<_> = from.iter().map(|(partition, _)| partition.clone()).collect();
     let gateway = state.gateway()?;
+    let offline = take_offline(gateway, &mut from);
+    if !offline.is_empty() {
+        fetch_limits.max_wait = fetch_limits.max_wait.min(OFFLINE_WAIT);
+    }
+
     let fetched = gateway.fetch_partitions(from, reset, fetch_limits).await.map_err(|failed| match failed.partition {
         Some(at) => ApiError::from(failed.error).with("topic", at.topic.as_str()).with("partition", at.partition.get()),
         None => failed.error.into(),
     })?;
     let poll_after_ms = poll_after_ms(gateway);
     let rest = move |read: &[(Fetched, Offset)]| {
-        let next: HashMap<_, _> = read.iter().map(|(fetched, next)| (&fetched.partition, *next)).collect();
+        let mut next: HashMap<_, _> = read.iter().map(|(fetched, next)| (&fetched.partition, *next)).collect();
+        next.extend(offline.iter().map(|(partition, next)| (partition, *next)));
         Rest {
             partitions: order.iter().filter_map(|partition| Some(PartitionPosition::new(partition, *next.get(partition)?))).collect(),
-            caught_up: read.iter().all(|(fetched, next)| *next >= fetched.high_watermark),
+            caught_up: offline.is_empty() && read.iter().all(|(fetched, next)| *next >= fetched.high_watermark),
             poll_after_ms,
         }
     };
     page::respond(gateway, fetched, page_limits, ignored, rest).await
+}
+
+/// Takes out the partitions that have an offset and no leader, unless no other one would be left.
+fn take_offline(gateway: &Gateway, from: &mut Vec<(TopicPartition, StartPosition)>) -> HashMap<TopicPartition, Offset> {
+    let kept_offset = |(partition, start): &(TopicPartition, StartPosition)| match start {
+        StartPosition::Offset(offset) if gateway.is_offline(partition) => Some((partition.clone(), Offset::new(*offset)?)),
+        _ => None,
+    };
+    let offline: HashMap<_, _> = from.iter().filter_map(kept_offset).collect();
+    if offline.is_empty() || offline.len() == from.len() {
+        return HashMap::new();
+    }
+
+    from.retain(|(partition, _)| !offline.contains_key(partition));
+    offline
 }
 
 impl FetchPartitions {

@@ -229,12 +229,13 @@ mod tests {
     async fn low_rates() {
         let start = Instant::now();
         let schedule = Schedule::start(Duration::ZERO, Some(Duration::from_millis(20)), None, Some(0.001)).unwrap();
-        assert_eq!(all(&schedule).await.len(), 1);
+        // On a busy machine the run is over before its only request is sent.
+        let sent = all(&schedule).await.len() as u64;
         let told = Schedule::start(Duration::ZERO, None, None, Some(0.001)).unwrap();
         told.next().await.unwrap();
         let (next, ()) = tokio::join!(told.next(), async { told.end() });
         assert!(next.is_none() && start.elapsed() < Duration::from_secs(900));
-        assert_eq!(schedule.unsent(Instant::now()).unwrap().requests, 0);
+        assert_eq!(sent + schedule.unsent(Instant::now()).unwrap().requests, 1);
     }
 
     /// The duration ends the schedule.

@@ -38,6 +38,7 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
                 id,
                 partition_count: 2,
                 added: vec![vec![node(1)]],
+                added_at: None,
                 set: BTreeMap::from([text("segment.bytes", "1048576")]),
                 unset: BTreeSet::from(["retention.ms".to_owned()]),
             },

@@ -4,55 +4,55 @@
 //! majority answers. Safety does not depend on them: openraft still counts the votes.
 //!
 //! ```text
-//!   voter    no message of the leader ──> pre-vote ── a majority agrees ──> election
+//!   voter    no message of the leader ──> pre-vote ── a majority agrees ──> votes are stored ──> election
 //!   leader   no answer of a majority ──> no controller, sends no entries ── a majority answers again ──> sends entries
 //! ```
 //!
 //! A voter that is cut off gets no majority in its pre-vote. Its term stays, so its return does not end the term of the leader.
+//!
+//! A voter that has restarted may be an older copy of itself. So an election that needs its vote first hears all voters, and waits some
+//! seconds for those that are still starting.
+//!
+//! No timer waits for a disk. While the disks delay a leader's heartbeats or their answers, it sends pulses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::error::Fatal;
 use openraft::{LogId, Membership, Raft, RaftMetrics, ServerState, Vote};
-use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
 use uuid::Uuid;
 
+use super::pre_votes::{PreVote, PreVoteCall, PreVoteReply, PreVotes, is_majority};
 use super::raft_config::RaftTimeouts;
+use crate::metadata::contacts::Heard;
+use crate::metadata::image::{Node, NodeState, VersionedImage};
 use crate::metadata::network::{self, Network};
-use crate::metadata::raft::{LogIdRecord, Member, TypeConfig};
+use crate::metadata::raft::{LogIdRecord, Member, TypeConfig, VoteRecord};
+use crate::peer::client::PeerClient;
 use crate::peer::message::{Kind, PeerError, PeerRequest, json, parse};
 
 type Metrics = RaftMetrics<u64, Member>;
-
-#[derive(Serialize, Deserialize)]
-struct PreVoteCall {
-    #[serde(default)]
-    last: Option<LogIdRecord>,
-}
-
-#[derive(Serialize, Deserialize)]
-struct PreVoteReply {
-    granted: bool,
-}
 
 /// The timers of one node.
 pub(super) struct Elections {
     raft: Raft<TypeConfig>,
     network: Network,
     timings: RaftTimeouts,
+    published: watch::Receiver<VersionedImage>,
     /// The active controller.
     leader: watch::Sender<Option<NodeId>>,
     /// Until then this node sends nothing as a leader.
     aside_until: watch::Sender<Instant>,
+    started_at: Instant,
+    has_known_leader: AtomicBool,
 }
 
 /// What the timers remember.
@@ -61,13 +61,24 @@ struct Timers {
     /// When this node has started, has last led, or has last asked for a pre-vote.
     waits_since: Instant,
     draw: u8,
+    /// The elections that this node has called since it last knew a leader.
+    attempts: u32,
     /// Until then a leader sends entries although no majority has answered.
     trial_until: Instant,
 }
 
 impl Elections {
-    pub(super) fn new(raft: Raft<TypeConfig>, network: Network, timings: RaftTimeouts) -> Self {
-        Self { raft, network, timings, leader: watch::Sender::new(None), aside_until: watch::Sender::new(Instant::now()) }
+    pub(super) fn new(raft: Raft<TypeConfig>, network: Network, timings: RaftTimeouts, published: watch::Receiver<VersionedImage>) -> Self {
+        Self {
+            raft,
+            network,
+            timings,
+            published,
+            leader: watch::Sender::new(None),
+            aside_until: watch::Sender::new(Instant::now()),
+            started_at: Instant::now(),
+            has_known_leader: AtomicBool::new(false),
+        }
     }
 
     /// Keeps this leader silent for long enough that the other voters elect one of them. If they do not, it leads again.
@@ -81,8 +92,16 @@ impl Elections {
 
     /// Runs until Raft stops.
     pub(super) async fn run(self: Arc<Self>) {
+        tokio::select! {
+            () = self.keep_time() => {}
+            () = self.send_pulses() => {}
+        }
+    }
+
+    async fn keep_time(&self) {
         let now = Instant::now();
-        let mut timers = Timers { next_heartbeat: now, waits_since: now, draw: draw(), trial_until: now + self.timings.demotion() };
+        let mut timers =
+            Timers { next_heartbeat: now, waits_since: now, draw: draw(), attempts: 0, trial_until: now + self.timings.demotion() };
         let (mut all_changes, mut role_changes) = (self.raft.metrics(), self.raft.server_metrics());
         loop {
             role_changes.mark_unchanged();
@@ -110,36 +129,42 @@ impl Elections {
         let metrics = changes.borrow().clone();
         self.publish(None, &metrics);
         if let Err(error @ (Fatal::StorageError(_) | Fatal::Panicked)) = &metrics.running_state {
-            tracing::error!(%error, "the metadata store has failed; the node must be restarted");
+            tracing::error!(%error, "the metadata store has failed");
         }
     }
 
     /// Returns when to look again.
     async fn lead(&self, metrics: &Metrics, timers: &mut Timers) -> Instant {
         let (now, membership) = (Instant::now(), metrics.membership_config.membership());
-        if now < *self.aside_until.borrow() {
-            self.network.is_muted.store(true, Ordering::Relaxed);
+        let contacts = &self.network.contacts;
+        let writes = contacts.writes();
+        let is_stalled = writes.running_since.is_some_and(|start| now > start + self.timings.stall(writes.last));
+        if is_stalled || now < *self.aside_until.borrow() {
+            contacts.set_muted(true);
             self.publish(None, metrics);
             return now + self.timings.heartbeat;
         }
-        let is_answered = is_majority(membership, &BTreeSet::from([metrics.id]))
-            || metrics.millis_since_quorum_ack.is_some_and(|ms| Duration::from_millis(ms) <= self.timings.demotion());
+
+        let mut accepting = contacts.accepting(self.timings.demotion());
+        accepting.insert(metrics.id);
+        let is_answered = is_majority(membership, &accepting);
         // A new leader knows all committed entries only when an entry of its own term is applied.
         let is_current = metrics.last_applied.is_some_and(|applied| applied.leader_id == metrics.vote.leader_id);
         self.publish((is_answered && is_current).then_some(self.network.me.node_id), metrics);
         timers.waits_since = now;
+        timers.attempts = 0;
         if now < timers.next_heartbeat {
             return timers.next_heartbeat;
         }
         if !is_answered && now >= timers.trial_until {
-            self.network.is_muted.store(true, Ordering::Relaxed);
-            if !self.ask_voters(membership, |_| true).await {
+            contacts.set_muted(true);
+            if !self.ask_voters(membership, async |voter| self.pre_vote(&voter).await.is_some()).await {
                 timers.next_heartbeat = Instant::now() + self.timings.heartbeat;
                 return timers.next_heartbeat;
             }
             timers.trial_until = Instant::now() + self.timings.demotion();
         }
-        self.network.is_muted.store(false, Ordering::Relaxed);
+        contacts.set_muted(false);
         if membership.nodes().any(|(id, _)| *id != metrics.id) {
             // An error means that Raft has stopped, which the metrics show next.
             let _ = self.raft.trigger().heartbeat().await;
@@ -148,48 +173,147 @@ impl Elections {
         timers.next_heartbeat
     }
 
+    /// While this node leads, sends pulses to the members that have missed a heartbeat.
+    async fn send_pulses(&self) {
+        let contacts = &self.network.contacts;
+        let pulse = async |member: PeerClient, vote: VoteRecord| {
+            let id = member.to.node_id.get();
+            let sent_at = Instant::now();
+            if let Ok(true) = member.call_json(Kind::RaftPulse, &vote, self.timings.election).await {
+                contacts.note_accepted(id, sent_at);
+            }
+            id
+        };
+
+        let mut ticks = interval(self.timings.heartbeat);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut calls = FuturesUnordered::new();
+        let mut called = BTreeSet::new();
+        loop {
+            tokio::select! {
+                Some(id) = calls.next() => {
+                    called.remove(&id);
+                }
+                _ = ticks.tick() => {
+                    let metrics = self.raft.server_metrics().borrow().clone();
+                    if metrics.state != ServerState::Leader || contacts.is_muted() {
+                        continue;
+                    }
+
+                    let recent = contacts.accepting(self.timings.heartbeat * 3 / 2);
+                    let silent = metrics.membership_config.nodes().filter(|(id, _)| **id != metrics.id && !recent.contains(id));
+                    for (id, member) in silent.filter(|(id, _)| called.insert(**id)) {
+                        calls.push(pulse(self.network.client(*id, member), metrics.vote.into()));
+                    }
+                }
+            }
+        }
+    }
+
     /// Returns when to look again; `None` if Raft has stopped.
     async fn follow(&self, metrics: &Metrics, timers: &mut Timers) -> Option<Instant> {
-        let (vote, heard_at) = self.last_vote().await.ok()?;
-        let (now, me, membership) = (Instant::now(), self.network.me, metrics.membership_config.membership());
-        let leader = Some(vote.leader_id.node_id).filter(|leader| vote.committed && *leader != metrics.id);
-        let is_heard = heard_at.is_some_and(|at| now < at + self.timings.election);
-        self.publish(leader.filter(|_| is_heard).map(NodeId::new), metrics);
-        self.network.is_muted.store(false, Ordering::Relaxed);
-        timers.trial_until = now + self.timings.demotion();
+        let contacts = &self.network.contacts;
+        let membership = metrics.membership_config.membership();
+        let heard = contacts.heard();
+        let now = Instant::now();
         let next_look = now + self.timings.heartbeat;
+
+        let leader = Some(heard.vote.leader_id.node_id).filter(|leader| heard.vote.committed && *leader != metrics.id);
+        let current_leader = leader.filter(|_| now < heard.at + self.timings.election);
+        self.publish(current_leader.map(NodeId::new), metrics);
+        contacts.set_muted(false);
+        timers.trial_until = now + self.timings.demotion();
+        if current_leader.is_some() {
+            timers.attempts = 0;
+        }
+
         // A node that has replaced another finds the other as a voter in old entries.
-        let is_me = |id: u64| id == metrics.id && membership.get_node(&id).is_some_and(|member| member.store_id == me.store_id);
+        let store_id = self.network.me.store_id;
+        let is_me = |id: u64| id == metrics.id && membership.get_node(&id).is_some_and(|member| member.store_id == store_id);
         let Some(rank) = membership.voter_ids().filter(|id| Some(*id) != leader).position(is_me) else { return Some(next_look) };
-        let due = heard_at.map_or(timers.waits_since, |at| at.max(timers.waits_since)) + self.timings.election_after(rank, timers.draw);
+
+        let slack = self.timings.slack(contacts.writes().last, timers.attempts);
+        let may_be_electing = leader.is_none() || timers.attempts > 0;
+        let wait = self.timings.election_after(rank, timers.draw) + if may_be_electing { slack } else { Duration::ZERO };
+        let due = heard.at.max(timers.waits_since) + wait;
         if now < due {
             return Some(due.min(next_look));
         }
-        if self.ask_voters(membership, |reply| reply.granted).await && self.last_vote().await.ok()? == (vote, heard_at) {
-            metrics::counter!("tidegate_raft_elections_total").increment(1);
-            self.raft.trigger().elect().await.ok()?;
+
+        if self.may_campaign(membership).await && self.campaign(membership, heard, slack).await.ok()? {
+            timers.attempts = timers.attempts.saturating_add(1);
         }
-        (timers.waits_since, timers.draw) = (Instant::now(), draw());
+        timers.waits_since = Instant::now();
+        timers.draw = draw();
         Some(next_look)
     }
 
-    /// This node's vote, and when it was last given or confirmed by the leader.
-    async fn last_vote(&self) -> Result<(Vote<u64>, Option<Instant>), PeerError> {
-        self.raft.with_raft_state(|state| (*state.vote_ref(), state.vote_last_modified())).await.map_err(network::stopped)
+    /// Holds the pre-vote.
+    async fn may_campaign(&self, membership: &Membership<u64, Member>) -> bool {
+        let me = self.network.me.node_id.get();
+        let ask = |id: u64| {
+            let voter = self.network.client(id, membership.get_node(&id)?);
+            Some(async move { (id, self.pre_vote(&voter).await) })
+        };
+        let mut replies: FuturesUnordered<_> = membership.voter_ids().filter(|id| *id != me).filter_map(ask).collect();
+
+        let mut votes = PreVotes::new(me, self.restarted_ms());
+        while !is_majority(membership, &votes.trusted()) {
+            let Some((id, reply)) = replies.next().await else {
+                return is_majority(membership, &votes.after_all_replies(self.timings.start_grace()));
+            };
+            votes.add(
+                id,
+                reply.map(|reply| PreVote {
+                    agrees: self.counts(NodeId::new(id), &reply),
+                    is_ahead: reply.last.map(LogId::from) > self.last_entry(),
+                    restarted_ms: reply.restarted_ms,
+                }),
+            );
+        }
+        true
+    }
+
+    fn restarted_ms(&self) -> Option<u64> {
+        (!self.has_known_leader.load(Ordering::Relaxed)).then(|| u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// Calls an election, unless this node has heard of another leader or candidate since `heard`. Returns whether it has.
+    ///
+    /// openraft waits only briefly for a vote, and a slow disk takes longer to store one. So the voters are first asked without openraft.
+    /// They then grant its request for the same vote without a write.
+    async fn campaign(&self, membership: &Membership<u64, Member>, heard: Heard, slack: Duration) -> Result<bool, Fatal<u64>> {
+        let contacts = &self.network.contacts;
+        let state = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term);
+        // A node that waits for its own disk leaves the election to another one.
+        let Ok(term) = timeout(self.timings.vote_call, state).await else { return Ok(false) };
+        if contacts.heard() != heard {
+            return Ok(false);
+        }
+
+        let vote = Vote::new(term? + 1, self.network.me.node_id.get());
+        let last = self.last_entry();
+        // Also after a refusal the election follows: it is how openraft learns of a later term.
+        self.ask_voters(membership, async |voter| network::ask_for_vote(&voter, vote, last, self.timings.vote_call + slack).await).await;
+        if contacts.heard() != heard {
+            return Ok(false);
+        }
+
+        metrics::counter!("tidegate_raft_elections_total").increment(1);
+        self.raft.trigger().elect().await?;
+        Ok(true)
     }
 
     fn last_entry(&self) -> Option<LogId<u64>> {
         self.raft.data_metrics().borrow().last_log
     }
 
-    /// Sends a pre-vote to all voters. Returns whether the replies that count, and this node, are a majority.
-    async fn ask_voters(&self, membership: &Membership<u64, Member>, counts: fn(&PreVoteReply) -> bool) -> bool {
-        let (me, call) = (self.network.me.node_id.get(), &PreVoteCall { last: self.last_entry().map(LogIdRecord::from) });
-        let ask = |id: u64| async move {
-            let client = self.network.client(id, membership.get_node(&id)?);
-            client.call_json(Kind::RaftPreVote, call, self.timings.vote_call).await.ok().filter(counts).map(|_| id)
-        };
-        let mut replies: FuturesUnordered<_> = membership.voter_ids().filter(|id| *id != me).map(ask).collect();
+    /// Asks all other voters. Returns as soon as those that agree, and this node, are a majority. Returns false if they are none.
+    async fn ask_voters<F: Future<Output = bool>>(&self, membership: &Membership<u64, Member>, agrees: impl Fn(PeerClient) -> F) -> bool {
+        let me = self.network.me.node_id.get();
+        let ask = |id: u64| Some(agrees(self.network.client(id, membership.get_node(&id)?)).map(move |agrees| agrees.then_some(id)));
+        let mut replies: FuturesUnordered<_> = membership.voter_ids().filter(|id| *id != me).filter_map(ask).collect();
+
         let mut agreeing = BTreeSet::from([me]);
         while !is_majority(membership, &agreeing) {
             let Some(reply) = replies.next().await else { return false };
@@ -198,17 +322,34 @@ impl Elections {
         true
     }
 
+    async fn pre_vote(&self, voter: &PeerClient) -> Option<PreVoteReply> {
+        let call = PreVoteCall { last: self.last_entry().map(LogIdRecord::from) };
+        voter.call_json(Kind::RaftPreVote, &call, self.timings.vote_call).await.ok()
+    }
+
+    /// Whether a voter agrees, and its store is not known to be from the past. Such a store has forgotten entries that it has acknowledged.
+    fn counts(&self, voter: NodeId, reply: &PreVoteReply) -> bool {
+        // A node goes online only after it has applied its registration.
+        let has_gone_online = |node: &&Node| node.since > node.broker_epoch && node.state == NodeState::Online;
+        let registered_at = self.published.borrow().image.nodes.get(&voter).filter(has_gone_online).map(|node| node.broker_epoch);
+        reply.granted && reply.last.is_none_or(|last| Some(LogId::from(last).index) >= registered_at)
+    }
+
     /// Answers a pre-vote: it is granted if this node has no leader, and no entry that the caller lacks.
-    pub(super) async fn answer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
+    pub(super) fn answer(&self, request: &PeerRequest) -> Result<Bytes, PeerError> {
         let call: PreVoteCall = parse(&request.body)?;
         network::check_candidate(&self.raft, request.from, call.last)?;
-        let (vote, heard_at) = self.last_vote().await?;
-        let has_leader = vote.committed
-            && (heard_at.is_some_and(|at| at.elapsed() <= self.timings.lease()) || *self.leader.borrow() == Some(self.network.me.node_id));
-        Ok(json(&PreVoteReply { granted: !has_leader && call.last.map(LogId::from) >= self.last_entry() }))
+        self.raft.metrics().borrow().running_state.clone().map_err(network::stopped)?;
+
+        let is_leader = *self.leader.borrow() == Some(self.network.me.node_id);
+        let has_leader = is_leader || self.network.contacts.heard().at.elapsed() <= self.timings.lease();
+        let last = self.last_entry();
+        let granted = !has_leader && call.last.map(LogId::from) >= last;
+        Ok(json(&PreVoteReply { granted, last: last.map(LogIdRecord::from), restarted_ms: self.restarted_ms() }))
     }
 
     fn publish(&self, leader: Option<NodeId>, metrics: &Metrics) {
+        self.has_known_leader.fetch_or(leader.is_some(), Ordering::Relaxed);
         let is_new = self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
         if is_new && metrics.membership_config.membership().nodes().count() > 1 && metrics.running_state.is_ok() {
             match leader {
@@ -223,11 +364,6 @@ impl Elections {
         metrics::gauge!("tidegate_raft_apply_lag").set(metrics.last_log_index.unwrap_or(0).saturating_sub(applied) as f64);
         metrics::gauge!("tidegate_cluster_active_controller").set(u8::from(leader == Some(self.network.me.node_id)));
     }
-}
-
-/// Whether `nodes` are a majority of the voters and, while the voters are being changed, of the new voters too.
-fn is_majority(membership: &Membership<u64, Member>, nodes: &BTreeSet<u64>) -> bool {
-    membership.get_joint_config().iter().all(|voters| 2 * voters.intersection(nodes).count() > voters.len())
 }
 
 fn draw() -> u8 {

@@ -49,6 +49,11 @@ impl RaftTimeouts {
         self.election - self.heartbeat / 2
     }
 
+    /// How long a voter that has restarted waits for voters that do not answer, before it takes part in an election without them.
+    pub(super) fn start_grace(&self) -> Duration {
+        self.election * 8
+    }
+
     /// The time without a message of the leader after which a voter calls an election. `rank` counts the other voters with lower ids,
     /// without the leader. `draw` is random. The ranges of two ranks do not overlap.
     pub(super) fn election_after(&self, rank: usize, draw: u8) -> Duration {
@@ -59,6 +64,18 @@ impl RaftTimeouts {
     /// The time without an answer of a majority after which a leader is no controller any more.
     pub(super) fn demotion(&self) -> Duration {
         2 * self.lease()
+    }
+
+    /// The time that an election may take besides the network: each of its steps waits for a disk, which this node knows by its
+    /// `last_write`. It grows with the number of `attempts` that have elected nobody.
+    pub(super) fn slack(&self, last_write: Duration, attempts: u32) -> Duration {
+        let backoff = self.election * ((1 << attempts.clamp(1, 4)) / 2 - 1);
+        (4 * last_write + backoff).min(32 * self.election)
+    }
+
+    /// The duration of one write after which the disk of a leader counts as stalled. The leader then lets the others elect one of them.
+    pub(super) fn stall(&self, last_write: Duration) -> Duration {
+        8 * self.election + self.slack(last_write, 0)
     }
 
     pub(super) fn validate(&self) -> Result<(), QuorumError> {
@@ -164,6 +181,15 @@ mod tests {
         let range = |rank| [0, u8::MAX].map(|draw| timeouts.election_after(rank, draw).as_millis());
         assert_eq!([range(0), range(1), range(2)], [[600, 750], [800, 950], [1_000, 1_150]]);
         assert!(timeouts.lease() < timeouts.election_after(0, 0));
+    }
+
+    /// Elections wait longer on a slow disk and after each failure, up to a limit.
+    #[test]
+    fn timers_back_off() {
+        let timeouts = RaftTimeouts::default();
+        let slack = |write_ms, attempts| timeouts.slack(Duration::from_millis(write_ms), attempts).as_millis();
+        assert_eq!([0, 1, 2, 3, 4, u32::MAX].map(|attempts| slack(0, attempts)), [0, 0, 600, 1_800, 4_200, 4_200]);
+        assert_eq!([1, 1_500, 60_000].map(|write_ms| slack(write_ms, 0)), [4, 6_000, 19_200]);
     }
 
     /// With openraft's feature `single-term-leader`, two votes of the same term cannot be compared, and a tie has no winner.

@@ -31,7 +31,7 @@ use crate::metadata::raft::{Member, TypeConfig};
 use crate::metadata::state_machine::StateMachine;
 use crate::metadata::version::Versions;
 use crate::peer::Transport;
-use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest};
+use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json};
 
 /// A member of the quorum. Its node id and store id are those of its store.
 pub struct RaftQuorum {
@@ -76,11 +76,12 @@ impl RaftQuorum {
         let state_machine = StateMachine::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let published = state_machine.watch();
         let image_at_start = Arc::clone(&published.borrow().image);
-        let network = Network { me, transport, vote_timeout: config.timings.vote_call, is_muted: Arc::default() };
+        let log = LogStore::new(Arc::clone(kv));
+        let network = Network { me, transport, vote_timeout: config.timings.vote_call, contacts: Arc::clone(&log.contacts) };
         let raft_config = Arc::new(config.to_openraft()?);
-        let raft = Box::pin(Raft::new(me.node_id.get(), raft_config, network.clone(), LogStore::new(Arc::clone(kv)), state_machine));
+        let raft = Box::pin(Raft::new(me.node_id.get(), raft_config, network.clone(), log, state_machine));
         let raft = raft.await.map_err(|error| QuorumError::Start(error.to_string()))?;
-        let elections = Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone()));
+        let elections = Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone(), published.clone()));
         let _timers = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&elections).run()));
         let (kv, config, snapshot_inbox) = (Arc::clone(kv), config.clone(), SnapshotInbox::default());
         let quorum = Self { me, raft, kv, network, published, image_at_start, config, elections, snapshot_inbox, _timers };
@@ -107,9 +108,10 @@ impl RaftQuorum {
             return Err(PeerError::NotMe);
         }
         match request.kind {
-            Kind::RaftPreVote => self.elections.answer(request).await,
+            Kind::RaftPreVote => self.elections.answer(request),
+            Kind::Barrier => Ok(json(&self.read_barrier().await)),
             Kind::Propose => self.answer_proposal(request).await,
-            _ => Box::pin(network::answer(&self.raft, &self.snapshot_inbox, request)).await,
+            _ => Box::pin(network::answer(&self.raft, &self.network.contacts, &self.snapshot_inbox, request)).await,
         }
     }
 
@@ -121,6 +123,22 @@ impl RaftQuorum {
     /// The active controller, as [`QuorumMetrics::leader`], now and after each change.
     pub(crate) fn leaders(&self) -> watch::Receiver<Option<NodeId>> {
         self.elections.leaders()
+    }
+
+    /// Whether the controller lacks entries that this node has applied.
+    pub(crate) fn is_forked(&self) -> bool {
+        self.network.contacts.is_forked()
+    }
+
+    /// Waits until the store has failed. Returns the cause. Only a new start of the node helps then.
+    pub async fn until_failed(&self) -> String {
+        let mut changes = self.raft.metrics();
+        // An error means that the last metrics are there.
+        let _ = changes.wait_for(|metrics| metrics.running_state.is_err()).await;
+        match self.metrics().failure {
+            Some(cause) => cause,
+            None => std::future::pending().await,
+        }
     }
 
     /// Lets the other voters elect another leader than this node.
@@ -198,7 +216,7 @@ impl RaftQuorum {
             Ok(true) = tokio::time::timeout(patience, leads) => {}
             _ = tokio::time::timeout(patience, has_stopped) => return Err(self.why_not_leading()),
         }
-        tokio::time::timeout(patience, self.barrier()).await.map_err(|_| QuorumError::Timeout)??;
+        tokio::time::timeout(patience, self.read_barrier()).await.map_err(|_| QuorumError::Timeout)??;
         Ok(())
     }
 
@@ -222,7 +240,7 @@ impl MetadataQuorum for RaftQuorum {
     }
 
     fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>> {
-        Box::pin(self.read_barrier())
+        Box::pin(self.catch_up())
     }
 
     fn watch(&self) -> watch::Receiver<VersionedImage> {

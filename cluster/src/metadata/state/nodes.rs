@@ -3,14 +3,18 @@
 use std::collections::BTreeSet;
 
 use tidegate_storage::kv::MetadataKey;
-use tidegate_types::NodeId;
 use tidegate_types::topic_config::Durability;
+use tidegate_types::{LeaderEpoch, NodeId};
 
 use super::{Changes, MetadataState};
 use crate::metadata::command::{CommandRejection, PartitionId};
-use crate::metadata::election::{Doubt, Effect, disqualify};
+use crate::metadata::election::Effect;
+use crate::metadata::evidence::{Doubt, Evidence};
 use crate::metadata::image::{Node, NodeState};
 use crate::metadata::version;
+
+/// A recovery raises each leader epoch by this much, because clients may have seen epochs that the remaining node has not.
+const RECOVERY_EPOCHS: i32 = 10_000;
 
 impl MetadataState {
     /// Registers a process of a node, and fences the previous one. The node stays eligible for its partitions unless it can have lost
@@ -38,12 +42,13 @@ impl MetadataState {
         let is_drained = previous.is_some_and(|previous| previous.is_drained);
         self.put_node(Node { state: NodeState::Fenced, since: node.broker_epoch, is_drained, ..node });
         changes.keys.insert(MetadataKey::Node(node_id));
-        self.settle_all(changes, |config, _, partition| {
-            if is_emptied {
-                disqualify(partition, node_id, Doubt::Lost);
-            } else if may_lack_unsynced && config.durability == Durability::Replicated {
-                disqualify(partition, node_id, Doubt::Unsure);
-            }
+        self.settle_all(changes, |rules, _, partition| {
+            let doubt = match rules.config.durability {
+                _ if is_emptied => Doubt::Lost,
+                Durability::Replicated if may_lack_unsynced => Doubt::Unsure,
+                Durability::Fsync | Durability::Replicated => Doubt::Restarted,
+            };
+            rules.distrust(partition, node_id, doubt);
         });
         Ok(())
     }
@@ -59,13 +64,18 @@ impl MetadataState {
         let node = self.node_if(node_id, |node| node.state == NodeState::Fenced && node.since == since, changes)?;
         (node.state, node.since) = (NodeState::Online, index);
         let (lost, failed) = (BTreeSet::from_iter(lost), BTreeSet::from_iter(failed));
-        self.settle_all(changes, |config, id, partition| {
-            // With `durability=replicated`, each replica may lose records in a power cut, and one of them has to lead again.
-            if lost.contains(&id) && config.durability == Durability::Fsync {
-                disqualify(partition, node_id, Doubt::Lost);
-            } else if lost.contains(&id) || failed.contains(&id) {
-                disqualify(partition, node_id, Doubt::Unsure);
-            }
+        self.settle_all(changes, |rules, id, partition| {
+            let may_have_lost_power = !rules.has_evidence || partition.evidence.doubts.get(&node_id) == Some(&Doubt::Unsure);
+            let doubt = match rules.config.durability {
+                // Each replica may lose records in a power cut, and one of them has to lead again.
+                Durability::Replicated if lost.contains(&id) && may_have_lost_power => Doubt::Unsure,
+                _ if lost.contains(&id) => Doubt::Lost,
+                _ if !failed.contains(&id) => return,
+                // Its report will say that the log cannot be opened.
+                _ if rules.has_evidence => Doubt::Restarted,
+                _ => Doubt::Unsure,
+            };
+            rules.distrust(partition, node_id, doubt);
         });
         Ok(())
     }
@@ -89,6 +99,26 @@ impl MetadataState {
         self.node_if(node_id, |_| true, changes)?.is_drained = drained;
         self.settle_all(changes, |_, _, _| {});
         Ok(())
+    }
+
+    /// Fences all nodes. `node_id` will lead each partition of which it has a replica, whatever that lacks.
+    pub(super) fn recover_from(&mut self, index: u64, node_id: NodeId, changes: &mut Changes) {
+        for node in self.image_mut().nodes.values_mut() {
+            node.state = NodeState::Fenced;
+            node.since = index;
+            changes.keys.insert(MetadataKey::Node(node.node_id));
+        }
+
+        self.settle_all(changes, |_, _, partition| {
+            let last_epoch = partition.leader_epoch.get().saturating_add(RECOVERY_EPOCHS);
+            partition.leader_epoch = LeaderEpoch::new(last_epoch);
+            if partition.replicas.contains(&node_id) {
+                partition.in_sync.clear();
+                partition.eligible = vec![node_id];
+                partition.evidence = Evidence::default();
+            }
+            partition.evidence.unclean_epoch = Some(LeaderEpoch::new(last_epoch.saturating_add(1)));
+        });
     }
 
     pub(super) fn unregister_node(&mut self, node_id: NodeId) -> Result<MetadataKey, CommandRejection> {

@@ -7,8 +7,9 @@ use tidegate_storage::kv::MetadataKey;
 use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicConfig, TopicId, TopicPartition};
 
 use super::{Changes, MetadataState};
-use crate::metadata::command::{CommandRejection, InSyncChange, PartitionId, RequestedElection};
-use crate::metadata::election::{Doubt, Effect, Rules, disqualify, join_in_sync, leave_in_sync, set_replicas};
+use crate::metadata::command::{CommandRejection, InSyncChange, LogReport, PartitionId, RequestedElection};
+use crate::metadata::election::{Effect, ElectionKind, Rules, join_in_sync, leave_in_sync, set_replicas};
+use crate::metadata::evidence::Doubt;
 use crate::metadata::image::{PartitionMove, PartitionState, Reassignment, Topic};
 use crate::metadata::version;
 
@@ -25,8 +26,12 @@ impl MetadataState {
         if assignments.is_empty() {
             return Err(CommandRejection::BadAssignment);
         }
-        let rules = Rules { nodes: &self.image.nodes, config };
+        let rules = self.rules(config);
         assignments.iter().map(|replicas| self.check_replicas(replicas).map(|()| rules.new_partition(replicas))).collect()
+    }
+
+    fn rules<'a>(&'a self, config: &'a TopicConfig) -> Rules<'a> {
+        Rules { nodes: &self.image.nodes, config, has_evidence: self.image.has_evidence() }
     }
 
     fn check_replicas(&self, replicas: &[NodeId]) -> Result<(), CommandRejection> {
@@ -42,7 +47,7 @@ impl MetadataState {
     pub(super) fn alter_in_sync(&mut self, wanted: &[InSyncChange], changes: &mut Changes) {
         let image = Arc::clone(&self.image);
         for (id, wanted) in by_topic(wanted.iter().map(|change| (change.partition, change))) {
-            self.settle_topic(id, changes, |index, partition| {
+            self.settle_topic(id, changes, |rules, index, partition| {
                 let change = wanted.get(&index).filter(|change| change.partition_epoch == partition.partition_epoch)?;
                 let leader = partition.leader?;
                 // Also if nothing else changes: the leader waits for a new epoch, and a delayed copy of the command must have no effect.
@@ -51,6 +56,7 @@ impl MetadataState {
                 for (node, _) in change.joining.iter().filter(|(node, since)| image.online_since(*node) == Some(*since)) {
                     join_in_sync(partition, *node);
                 }
+                change.floor.into_iter().for_each(|tip| rules.confirm(partition, tip));
                 None
             });
         }
@@ -59,9 +65,50 @@ impl MetadataState {
     /// A leader that resigns is elected again only if no other replica is known to be complete. It then has a new epoch.
     pub(super) fn resign(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
-            self.settle_topic(id, changes, |index, partition| {
+            self.settle_topic(id, changes, |rules, index, partition| {
                 let leader = partition.leader.take_if(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
-                disqualify(partition, leader, Doubt::Unsure);
+                rules.distrust(partition, leader, Doubt::Unsure);
+                None
+            });
+        }
+    }
+
+    /// Takes the reports of a node that is still online under `since`. A report is skipped if its partition has had a leader since.
+    pub(super) fn report_logs(&mut self, node_id: NodeId, since: u64, logs: &[LogReport], changes: &mut Changes) {
+        if self.image.online_since(node_id) != Some(since) {
+            return;
+        }
+
+        for (id, logs) in by_topic(logs.iter().map(|log| (log.partition, log))) {
+            self.settle_topic(id, changes, |_, index, partition| {
+                let log = logs.get(&index).filter(|log| log.leader_epoch == partition.leader_epoch)?;
+                partition.evidence.reports.insert(node_id, log.tip);
+                None
+            });
+        }
+    }
+
+    /// The new epoch ends all calls of the damaged replica, so no leader counts on what it has reported before.
+    pub(super) fn discard_replicas(&mut self, node_id: NodeId, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
+        for (id, epochs) in by_topic(partitions.iter().copied()) {
+            self.settle_topic(id, changes, |rules, index, partition| {
+                let has_other = partition.in_sync.iter().any(|node| *node != node_id);
+                let leader = partition.leader.filter(|_| has_other && epochs.get(&index) == Some(&partition.leader_epoch))?;
+
+                rules.distrust(partition, node_id, Doubt::Lost);
+                if leader != node_id {
+                    rules.elect(partition, leader, ElectionKind::Offline);
+                }
+                None
+            });
+        }
+    }
+
+    pub(super) fn accept_loss(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
+        for (id, epochs) in by_topic(partitions.iter().copied()) {
+            self.settle_topic(id, changes, |rules, index, partition| {
+                let leader = partition.leader.filter(|_| epochs.get(&index) == Some(&partition.leader_epoch))?;
+                rules.elect(partition, leader, ElectionKind::Unclean);
                 None
             });
         }
@@ -70,7 +117,9 @@ impl MetadataState {
     pub(super) fn elect_leaders(&mut self, kind: RequestedElection, partitions: Option<&[PartitionId]>, changes: &mut Changes) {
         let wanted = partitions.map(BTreeSet::from_iter);
         for id in self.topic_ids() {
-            self.settle_topic(id, changes, |index, _| wanted.as_ref().is_none_or(|wanted| wanted.contains(&(id, index))).then_some(kind));
+            self.settle_topic(id, changes, |_, index, _| {
+                wanted.as_ref().is_none_or(|wanted| wanted.contains(&(id, index))).then_some(kind)
+            });
         }
     }
 
@@ -80,7 +129,7 @@ impl MetadataState {
         moves: &[(PartitionId, Vec<NodeId>)],
         throttle: Option<u64>,
         changes: &mut Changes,
-    ) -> Result<MetadataKey, CommandRejection> {
+    ) -> Result<(), CommandRejection> {
         for ((id, index), target) in moves {
             let partition = self.topic(*id).and_then(|topic| topic.partition(*index)).ok_or(CommandRejection::TopicNotFound)?;
             if let Some(moving) = &partition.moving {
@@ -91,7 +140,7 @@ impl MetadataState {
         let mut partition_count = 0;
         for (id, targets) in by_topic(moves.iter().map(|(partition, target)| (*partition, target))) {
             partition_count += targets.len();
-            self.settle_topic(id, changes, |index, partition| {
+            self.settle_topic(id, changes, |_, index, partition| {
                 let (origin, target) = (partition.replicas.clone(), Vec::clone(targets.get(&index)?));
                 partition.replicas.extend(target.iter().filter(|node| !origin.contains(node)));
                 partition.moving = Some(Box::new(PartitionMove { reassignment, origin, target }));
@@ -104,10 +153,11 @@ impl MetadataState {
         let forgotten: Vec<_> =
             reassignments.keys().rev().filter(|id| !running.contains(id)).skip(ENDED_REASSIGNMENTS_MAX).copied().collect();
         reassignments.retain(|id, _| !forgotten.contains(id));
-        Ok(MetadataKey::Cluster)
+        changes.add(MetadataKey::Cluster);
+        Ok(())
     }
 
-    pub(super) fn cancel_reassignment(&mut self, id: u64, changes: &mut Changes) -> Result<MetadataKey, CommandRejection> {
+    pub(super) fn cancel_reassignment(&mut self, id: u64, changes: &mut Changes) -> Result<(), CommandRejection> {
         let is_moved = |partition: &PartitionState| partition.moving.as_ref().is_some_and(|moving| moving.reassignment == id);
         let mut is_running = false;
         for (topic, index, partition) in self.image.partitions().filter(|(.., partition)| is_moved(partition)) {
@@ -123,14 +173,15 @@ impl MetadataState {
                 set_replicas(partition, moving.origin);
             }
         });
-        Ok(MetadataKey::Cluster)
+        changes.add(MetadataKey::Cluster);
+        Ok(())
     }
 
     /// Calls `edit` for each partition of the cluster, and then applies the rules to it.
-    pub(super) fn settle_all(&mut self, changes: &mut Changes, mut edit: impl FnMut(&TopicConfig, PartitionId, &mut PartitionState)) {
-        for topic in self.image.topics.values().cloned().collect::<Vec<_>>() {
-            self.settle_topic(topic.id, changes, |index, partition| {
-                edit(&topic.config, (topic.id, index), partition);
+    pub(super) fn settle_all(&mut self, changes: &mut Changes, mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState)) {
+        for id in self.topic_ids() {
+            self.settle_topic(id, changes, |rules, index, partition| {
+                edit(rules, (id, index), partition);
                 None
             });
         }
@@ -142,14 +193,17 @@ impl MetadataState {
         &mut self,
         id: TopicId,
         changes: &mut Changes,
-        mut edit: impl FnMut(PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
+        mut edit: impl FnMut(&Rules<'_>, PartitionIndex, &mut PartitionState) -> Option<RequestedElection>,
     ) {
         let Some(before) = self.topic(id).filter(|_| self.image.cluster_version >= version::NODES) else { return };
-        let rules = Rules { nodes: &self.image.nodes, config: &before.config };
+        let rules = self.rules(&before.config);
         let mut partitions = before.partitions.clone();
         for ((index, partition), before_edit) in (0..).map(PartitionIndex::new).zip(&mut partitions).zip(&before.partitions) {
-            let requested = edit(index, partition);
-            if let (Some(kind), Some(leader)) = (rules.settle(partition, requested), partition.leader) {
+            let requested = edit(&rules, index, partition);
+            let is_accepted_loss =
+                partition.evidence.unclean_epoch == Some(partition.leader_epoch) && partition.leader_epoch != before_edit.leader_epoch;
+            let kind = rules.settle(partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
+            if let (Some(kind), Some(leader)) = (kind, partition.leader) {
                 changes.effects.push(Effect::Elected {
                     partition: TopicPartition { topic: before.name.clone(), partition: index },
                     leader,
@@ -164,9 +218,16 @@ impl MetadataState {
         if partitions != before.partitions {
             let fewest = partitions.iter().map(|partition| partition.settled_replicas().len()).min().unwrap_or(1);
             let replication_factor = u16::try_from(fewest).unwrap_or(u16::MAX);
-            let Topic { name, overrides, config, created_at, .. } = &**before;
-            let (name, overrides, config, created_at) = (name.clone(), overrides.clone(), config.clone(), *created_at);
-            self.put_topic(Arc::new(Topic { id, name, partitions, replication_factor, overrides, config, created_at }));
+            self.put_topic(Arc::new(Topic {
+                id,
+                name: before.name.clone(),
+                partitions,
+                replication_factor,
+                overrides: before.overrides.clone(),
+                config: before.config.clone(),
+                created_at: before.created_at,
+                growth: before.growth.clone(),
+            }));
             changes.keys.insert(MetadataKey::Topic(id));
         }
     }

@@ -1,4 +1,5 @@
 mod controller;
+mod evidence;
 mod model;
 mod placement;
 
@@ -50,6 +51,7 @@ fn alter(id: u8, partition_count: u32, added: &[&[u64]], set: &[(&str, &str)], u
         id: topic_id(id),
         partition_count,
         added: added.iter().map(|replicas| replicas.iter().copied().map(node).collect()).collect(),
+        added_at: None,
         set: set.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         unset: unset.iter().map(|name| (*name).to_owned()).collect(),
     }
@@ -89,6 +91,7 @@ fn a_topic_is_made_as_told() {
         partition_epoch: 0,
         eligible: Vec::new(),
         moving: None,
+        evidence: Default::default(),
         replicas: vec![node(2), node(1)],
         in_sync: vec![node(2), node(1)],
         leader: Some(node(2)),
@@ -309,6 +312,7 @@ fn any_command() -> impl Strategy<Value = Command> {
                 id: topic_id(id),
                 partition_count,
                 added: nodes(ids),
+                added_at: Some(Timestamp::from_millis(value)),
                 set: BTreeMap::from([(set.to_owned(), value.to_string())]),
                 unset: BTreeSet::from([unset.to_owned()]),
             }

@@ -16,6 +16,10 @@ fn ends(end: u64) -> LogEnds {
     LogEnds { log_end: Offset::new(end + 1).unwrap(), synced_end: Offset::new(end).unwrap() }
 }
 
+fn with_room(ends: LogEnds, log_start: u64) -> FollowerReport {
+    FollowerReport { ends, log_start, is_full: false }
+}
+
 fn assignment(in_sync: &[NodeId], partition_epoch: u32) -> Assignment {
     let all = Assignment::all_in_sync(RoleChange::Leading { epoch: LeaderEpoch::ZERO }, &[TWO, THREE]);
     Assignment { in_sync: in_sync.to_vec(), in_sync_min: 2, partition_epoch, ..all }
@@ -43,7 +47,13 @@ fn review(followers: &mut InSync, now: fn() -> Instant, complete: u64, log_end: 
     };
     let image = MetadataImage { nodes: [TWO, THREE].map(|id| (id, node(id))).into(), ..MetadataImage::default() };
     let metadata = &watch::channel(VersionedImage { version: 9, image: Arc::new(image) }).1;
-    let (proposal, _) = followers.review(Review { now, metadata }, Durability::Fsync, ends(complete).synced_end, ends(log_end).synced_end);
+    let own = LeaderMarks {
+        has_appends: false,
+        high_watermark: ends(complete).synced_end,
+        role_start: Offset::ZERO,
+        log_end: ends(log_end).synced_end,
+    };
+    let (proposal, _) = followers.review(Review { now, metadata }, Durability::Fsync, own);
     proposal.map(|proposal| (proposal.leaving, proposal.joining))
 }
 
@@ -61,8 +71,8 @@ fn replicated(followers: &InSync) -> Option<u64> {
 fn lagging_followers_leave() {
     let mut followers = leader_of(&[TWO, THREE]);
     assert_eq!(review(&mut followers, Instant::now, 0, 10), None);
-    followers.report((TWO, SINCE), ends(10), 0);
-    followers.report((THREE, SINCE), ends(9), 0);
+    followers.report((TWO, SINCE), with_room(ends(10), 0));
+    followers.report((THREE, SINCE), with_room(ends(9), 0));
     assert_eq!(review(&mut followers, much_later, 9, 20), Some((vec![THREE], vec![])));
     assert_eq!((review(&mut followers, much_later, 9, 20), replicated(&followers)), (None, Some(9)));
     followers.assign(&assignment(&[TWO], 1));
@@ -75,12 +85,12 @@ fn lagging_followers_leave() {
 #[test]
 fn followers_join_when_they_have_caught_up() {
     let mut followers = leader_of(&[TWO]);
-    followers.report((TWO, SINCE), ends(50), 0);
+    followers.report((TWO, SINCE), with_room(ends(50), 0));
     for (since, end) in [(SINCE, 9), (SINCE - 1, 10)] {
-        followers.report((THREE, since), ends(end), 0);
+        followers.report((THREE, since), with_room(ends(end), 0));
         assert_eq!((review(&mut followers, Instant::now, 10, 50), replicated(&followers)), (None, Some(50)));
     }
-    followers.report((THREE, SINCE), ends(10), 0);
+    followers.report((THREE, SINCE), with_room(ends(10), 0));
     assert_eq!(review(&mut followers, Instant::now, 10, 50), Some((vec![], vec![(THREE, SINCE)])));
     followers.assign(&assignment(&[TWO], 0));
     assert_eq!(replicated(&followers), Some(10), "the controller may have added it");
@@ -93,12 +103,12 @@ fn followers_join_when_they_have_caught_up() {
 fn stuck_followers_stay_out() {
     let mut followers = leader_of(&[TWO]);
     followers.log_start = 4;
-    followers.report((TWO, SINCE), ends(10), 0);
+    followers.report((TWO, SINCE), with_room(ends(10), 0));
     assert_eq!(review(&mut followers, Instant::now, 10, 10), None);
     assert_eq!(review(&mut followers, much_later, 10, 10), Some((vec![TWO], vec![])));
     followers.assign(&assignment(&[], 1));
-    followers.report((TWO, SINCE), ends(10), 0);
+    followers.report((TWO, SINCE), with_room(ends(10), 0));
     assert_eq!(review(&mut followers, much_later, 10, 10), None);
-    followers.report((TWO, SINCE), ends(10), 4);
+    followers.report((TWO, SINCE), with_room(ends(10), 4));
     assert_eq!(review(&mut followers, much_later, 10, 10), Some((vec![], vec![(TWO, SINCE)])));
 }

@@ -70,6 +70,7 @@ impl Fixture {
             let context = LeaderContext {
                 config: &self.config,
                 bound_epochs: &self.bound_epochs,
+                partition_count: 2,
                 is_writable: true,
                 now: NOW,
                 instant: self.instant,
@@ -127,6 +128,19 @@ fn records(count: usize, value_bytes: usize) -> RecordSet {
 
 fn at(offset: u64) -> Option<Answer> {
     Some(Ok((offset, offset)))
+}
+
+/// The topic has two partitions. A gateway that knows one gets the receipt of an earlier copy, and writes nothing new.
+#[test]
+fn appends_from_before_added_partitions_are_refused() {
+    let mut fixture = Fixture::new(TopicConfig::default());
+    for (known, answer) in [(1, Some(Err(ErrorCode::LeaderUnavailable))), (2, at(0)), (1, at(0))] {
+        let payload = Payload::Records { set: records(1, 10), producer: Some(numbered(1, 0)) };
+        let (reply, result) = AppendReply::new(Acks::All, Vec::new());
+        fixture.leader.push(Append { known_partitions: Some(known), ..Append::new(payload, 100, reply) });
+        fixture.write();
+        assert_eq!(Pending(result).answer(), answer);
+    }
 }
 
 proptest! {

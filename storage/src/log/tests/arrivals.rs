@@ -124,3 +124,16 @@ fn a_wrong_clock_makes_no_record_older() {
         drop(log);
     }
 }
+
+/// A follower takes the age of the batches that it copies. Its later appends arrive at its own time.
+#[test]
+fn copies_keep_their_age() {
+    let (_, mut log) = written(&config());
+    log.roll().unwrap();
+    let offset = log.log_end();
+    log.append_aged(&[batch(offset, 1, 60)], 15_000).unwrap();
+    assert_eq!(log.reader().last_arrival(offset).map(Timestamp::millis), Some((LATER - 15_000).cast_signed()));
+
+    log.append(&[batch(log.log_end(), 1, 60)]).unwrap();
+    assert_eq!(log.reader().last_arrival(log.log_end()).map(Timestamp::millis), Some(LATER.cast_signed()));
+}

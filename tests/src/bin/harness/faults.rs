@@ -3,8 +3,8 @@
 //! Arguments: any of `kill`, `pause`, `partition`, `scale`, `leaders` and `records`; by default all. Environment variables: `ROUNDS` for
 //! each fault and kind of node, `TOPICS` with 10 partitions each for `scale`.
 //!
-//! `records` takes `MINUTES`, `SEED`, `EVENTS` (names with commas between them; by default all), and `ROUNDS` to end earlier. With `KEEP=1`
-//! it also keeps the history and the logs of a run without anomalies.
+//! `records` takes `MINUTES`, `SEED`, `EVENTS` (names with commas between them; by default all), `NODES`, and `ROUNDS` to end earlier.
+//! With `ACCOUNTS=1` the cluster needs credentials. With `KEEP=1` it also keeps the history and the logs of a run without anomalies.
 
 use std::time::{Duration, Instant};
 
@@ -65,6 +65,8 @@ fn records() -> anyhow::Result<()> {
         rounds: setting("ROUNDS", usize::MAX)?,
         duration: Duration::from_secs(60 * setting("MINUTES", 60_u64)?),
         seed: setting("SEED", u64::try_from(std::time::UNIX_EPOCH.elapsed()?.as_micros())?)?,
+        nodes: setting("NODES", 3)?,
+        has_accounts: setting("ACCOUNTS", 0_u8)? > 0,
         keeps_files: setting("KEEP", 0_u8)? > 0,
         ..Plan::once(&events)
     };

@@ -116,7 +116,7 @@ async fn the_last_replica_standing_is_not_trusted_after_a_loss() {
         cluster.restart(A).await;
         assert_eq!((cluster.partition(A, FIRST).marks().log_end, cluster.state().leader), (Offset::ZERO, None), "{durability}");
         let faults = Vec::from_iter(cluster.brokers[A].health().faults.into_iter().map(|fault| (fault.kind, fault.detail)));
-        assert_eq!(faults, [(crate::FaultKind::NoLeader, "nodes with all records: 2".to_owned())]);
+        assert_eq!(faults, [(crate::FaultKind::NoLeader, "it waits for node 2".to_owned())]);
         assert_eq!(cluster.converged().await, ["m1", "m2"]);
         assert_eq!(cluster.state().leader, Some(id(B)));
         cluster.stop().await;

@@ -4,6 +4,7 @@
 use super::super::*;
 use super::cluster::{Cluster, FIRST};
 use super::world::{A, B, C, id};
+use crate::metadata::command::RequestedElection;
 
 /// With two replicas, one of them can go on alone.
 const ALONE: (&str, &str) = ("min.insync.replicas", "1");
@@ -18,6 +19,8 @@ async fn a_restarted_follower_keeps_acknowledged_records() {
     cluster.restart(B).await;
     cluster.until_called(B, A, 1).await;
     cluster.crash(A).await;
+    assert_eq!(cluster.state().leader, None, "a restarted replica needs a witness");
+    cluster.shared.decide(Command::ElectLeaders { kind: RequestedElection::Unclean, partitions: None });
     assert_eq!(cluster.state().leader, Some(id(B)));
     cluster.restart(A).await;
     assert_eq!(cluster.converged().await, ["m1", "m2"]);
@@ -34,6 +37,7 @@ async fn a_returning_leader_removes_what_was_not_replicated() {
     cluster.crash(A).await;
     cluster.crash(B).await;
     cluster.restart(B).await;
+    cluster.shared.decide(Command::ElectLeaders { kind: RequestedElection::Unclean, partitions: None });
     assert_eq!(cluster.write(B, "m3").await, Ok(1));
     cluster.restart(A).await;
     assert_eq!(cluster.converged().await, ["m1", "m3"]);

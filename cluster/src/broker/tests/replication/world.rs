@@ -127,7 +127,10 @@ impl MetadataQuorum for Member {
     }
 
     fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>> {
-        Box::pin(std::future::ready(Ok(self.shared.state.lock().unwrap().0)))
+        Box::pin(async move {
+            self.shared.isolated.subscribe().wait_for(|nodes| !nodes.contains(&self.node)).await.unwrap();
+            Ok(self.shared.state.lock().unwrap().0)
+        })
     }
 
     fn watch(&self) -> watch::Receiver<VersionedImage> {

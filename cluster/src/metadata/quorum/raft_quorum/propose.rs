@@ -37,6 +37,19 @@ impl RaftQuorum {
         timeout(self.config.timings.propose, written).await.map_err(|_| QuorumError::Timeout)?
     }
 
+    /// Gets the index of the last committed entry from the leader, and waits until this node has applied it.
+    pub(super) async fn catch_up(&self) -> Result<u64, QuorumError> {
+        let ask = |leader| async move {
+            if leader == self.me.node_id { self.read_barrier().await } else { self.pass_on(leader, Kind::Barrier, &()).await }
+        };
+        let caught_up = async {
+            let index = self.on_leader(ask).await?;
+            self.published.clone().wait_for(|published| published.version >= index).await.map_err(stopped)?;
+            Ok(index)
+        };
+        timeout(self.config.timings.propose, caught_up).await.map_err(|_| QuorumError::Timeout)?
+    }
+
     /// Runs `call` with the leader's id. Repeats it while it returns [`QuorumError::NotLeader`], for half of the time of a command.
     pub(crate) async fn on_leader<T, F>(&self, call: impl Fn(NodeId) -> F) -> Result<T, QuorumError>
     where

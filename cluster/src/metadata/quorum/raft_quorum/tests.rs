@@ -127,7 +127,8 @@ async fn the_membership_learns_a_new_address() {
     let last = quorum.metrics().last_log_index;
     quorum.shutdown().await;
     let quorum = start_alone(&directory, RaftConfig { peer_address: Some("h:1".to_owned()), ..founding(1) }).await;
-    assert_eq!(quorum.metrics().last_log_index, last, "an address that stays is not written again");
+    // Each start begins a term, with a blank entry.
+    assert_eq!(quorum.metrics().last_log_index, last.map(|last| last + 1), "an address that stays is not written again");
     quorum.shutdown().await;
 }
 

@@ -20,7 +20,7 @@ pub(super) enum Start {
     Emptied,
 }
 
-/// A cluster of version 2, and the commands that its nodes would propose.
+/// A cluster, of version 2 unless another is given, and the commands that its nodes would propose.
 #[derive(Debug, Clone)]
 pub(super) struct Cluster {
     pub(super) state: MetadataState,
@@ -33,8 +33,12 @@ pub(super) const FIRST: PartitionId = (TopicId::new(Uuid::from_u128(1)), Partiti
 impl Cluster {
     /// Online nodes with the ids 1, 2, … and these racks.
     pub(super) fn in_racks(racks: &[Option<String>]) -> Self {
+        Self::of_version(2, racks)
+    }
+
+    pub(super) fn of_version(version: u8, racks: &[Option<String>]) -> Self {
         let mut cluster = Self { state: MetadataState::default(), index: 0, effects: Vec::new() };
-        cluster.must(&Command::InitCluster { cluster_id: ClusterId::new(Uuid::nil()), secret: ClusterSecret::new([1; 32]), version: 2 });
+        cluster.must(&Command::InitCluster { cluster_id: ClusterId::new(Uuid::nil()), secret: ClusterSecret::new([1; 32]), version });
         for (id, rack) in (1..).zip(racks) {
             let mut command = cluster.registration(id, Start::Emptied);
             if let Command::RegisterNode { rack: own, .. } = &mut command {
@@ -106,7 +110,13 @@ impl Cluster {
     pub(super) fn in_sync_change(&self, leaving: &[u64], joining: &[u64]) -> Command {
         let (leaving, joining) = (nodes(leaving), joining.iter().map(|id| (node(*id), self.node(*id).since)).collect());
         Command::AlterInSync {
-            changes: vec![InSyncChange { partition: FIRST, partition_epoch: self.partition().partition_epoch, leaving, joining }],
+            changes: vec![InSyncChange {
+                partition: FIRST,
+                partition_epoch: self.partition().partition_epoch,
+                leaving,
+                joining,
+                floor: None,
+            }],
         }
     }
 
@@ -155,7 +165,7 @@ impl Cluster {
     }
 
     /// The leader, the in-sync and the eligible replicas, and the election of the last command.
-    fn shows(&self) -> String {
+    pub(super) fn shows(&self) -> String {
         let (partition, ids) = (self.partition(), |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<String>());
         let kind =
             self.effects.iter().find_map(|effect| if let Effect::Elected { kind, .. } = effect { Some(kind.as_str()) } else { None });

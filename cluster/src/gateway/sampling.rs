@@ -1,0 +1,112 @@
+//! Takes the samples of all rates. Each node samples all groups, and asks a coordinator for its offsets only after its log has changed.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use futures_util::future::join_all;
+use tidegate_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+
+use super::Gateway;
+use super::group_lag::STATS_TIMEOUT;
+use crate::forward::{PartitionRef, Patience};
+use crate::groups::{CursorPosition, GroupCall, GroupReply};
+use crate::rates::{GroupReading, Reading, SAMPLE_INTERVAL, TopicReaders};
+
+/// The offsets of one coordinator, by topic and group.
+type Offsets = BTreeMap<TopicName, BTreeMap<GroupId, Vec<(PartitionIndex, CursorPosition)>>>;
+
+/// What the last sample has learned of one coordinator.
+#[derive(Debug, Default)]
+struct Known {
+    /// The epoch and the high watermark of its log.
+    log: Option<(LeaderEpoch, Offset)>,
+    /// Whether `offsets` has all changes of that log. A coordinator applies a change a little later, so the log must have rested.
+    is_current: bool,
+    offsets: Option<Offsets>,
+}
+
+impl Gateway {
+    /// Takes a sample of all rates every [`SAMPLE_INTERVAL`], until the node stops. One task of a node calls this.
+    pub async fn sample_rates(self) {
+        let mut ticks = interval(SAMPLE_INTERVAL);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let sample = async {
+            let mut known = HashMap::new();
+            loop {
+                ticks.tick().await;
+                known = self.ask_coordinators(known).await;
+                let reading = self.read_counters(&known).await;
+                self.broker.rates().add(reading);
+            }
+        };
+        tokio::select! {
+            () = self.until_draining() => {}
+            () = sample => {}
+        }
+    }
+
+    async fn ask_coordinators(&self, mut before: HashMap<PartitionRef, Known>) -> HashMap<PartitionRef, Known> {
+        let coordinators = self.coordinators();
+        let logs = self.broker.logs().describe(coordinators.iter().map(PartitionRef::name).collect(), Patience::None).await;
+        let deadline = Instant::now() + STATS_TIMEOUT;
+
+        let calls = coordinators.into_iter().map(|coordinator| {
+            let known = before.remove(&coordinator).unwrap_or_default();
+            let log = logs.of(&coordinator.topic, coordinator.partition).ok().map(|log| (log.epoch, log.high_watermark));
+            let has_rested = log.is_some() && log == known.log;
+            async move {
+                if has_rested && known.is_current {
+                    return (coordinator, known);
+                }
+                let offsets = match timeout_at(deadline, self.ask_once(&coordinator, GroupCall::Offsets)).await {
+                    Ok(Ok(GroupReply::Offsets(offsets))) => Some(by_topic(offsets)),
+                    _ => None,
+                };
+                (coordinator, Known { log, is_current: has_rested && offsets.is_some(), offsets })
+            }
+        });
+        join_all(calls.collect::<Vec<_>>()).await.into_iter().collect()
+    }
+
+    async fn read_counters(&self, known: &HashMap<PartitionRef, Known>) -> Reading {
+        let offsets = || known.values().filter_map(|known| known.offsets.as_ref());
+        let names: BTreeSet<_> = offsets().flat_map(BTreeMap::keys).collect();
+        let topics: Vec<_> = names.into_iter().filter_map(|name| self.topic(name.as_str()).ok()).collect();
+        let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
+
+        let mut groups = BTreeMap::<_, GroupReading>::new();
+        let mut readers = BTreeMap::<_, TopicReaders>::new();
+        for topic in topics {
+            let states: Vec<_> = topic.partition_names().map(|partition| logs.get(&partition).ok()).collect();
+            for (group, positions) in offsets().filter_map(|offsets| offsets.get(&topic.name)).flatten() {
+                let sums = groups.entry(group.clone()).or_default();
+                let lag_before = sums.lag;
+                for (partition, at) in positions {
+                    let Some(Some(log)) = states.get(partition.get() as usize) else { continue };
+                    let next = log.resume_at(at.next_offset, at.leader_epoch);
+                    sums.add(next, log.high_watermark, log.unread(next));
+                }
+
+                let readers = readers.entry(topic.id).or_default();
+                *readers = TopicReaders { groups: readers.groups + 1, lag: readers.lag.max(sums.lag - lag_before) };
+            }
+        }
+
+        let traffic = self.topic_stats().into_iter().map(|it| (it.id, [it.records_in, it.bytes_in, it.records_out, it.bytes_out]));
+        Reading {
+            at: self.broker.fetch_context().clock.moment(),
+            topics: traffic.collect(),
+            groups,
+            has_all_groups: offsets().count() == known.len(),
+            readers: readers.into(),
+        }
+    }
+}
+
+fn by_topic(offsets: Vec<(GroupId, TopicPartition, CursorPosition)>) -> Offsets {
+    let mut topics = Offsets::new();
+    for (group, TopicPartition { topic, partition }, at) in offsets {
+        topics.entry(topic).or_default().entry(group).or_default().push((partition, at));
+    }
+    topics
+}

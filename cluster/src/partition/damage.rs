@@ -1,0 +1,55 @@
+//! Finds damage in a replica's log: when it is read, and in a scan of what nobody reads.
+//!
+//! A damaged replica raises a fault. The node then gives up its leadership and copies it anew (`partitions/mending.rs`).
+
+use bytes::Bytes;
+use tidegate_types::Offset;
+
+use super::Partition;
+use crate::admission::Admission;
+use crate::error::Error;
+use crate::faults::FaultKind;
+use crate::subscription::{Batches, find, read};
+
+impl Partition {
+    /// As [`read`]. If another replica can stand in, batches in memory are verified first.
+    ///
+    /// # Errors
+    /// As [`read`]. [`Error::is_damage`] tells whether another replica has to be asked.
+    pub(crate) async fn read<T: Batches>(
+        &self,
+        from: Offset,
+        to: Offset,
+        max_bytes: usize,
+        in_flight: &Admission,
+    ) -> Result<Option<(T, Offset)>, Error> {
+        let found = read::<T>(&self.reader, from, to, max_bytes, in_flight).await;
+        if self.marks().is_sole_replica() { found } else { self.verified(found) }
+    }
+
+    /// Reads and verifies up to `max_bytes` from `from` on, also above the high watermark. `None` if `from` has been deleted.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub(crate) async fn verify(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
+        self.verified(find(&self.reader, from, self.marks().log_end, max_bytes).await)
+    }
+
+    fn verified<T: Batches>(&self, found: Result<Option<(T, Offset)>, Error>) -> Result<Option<(T, Offset)>, Error> {
+        let verified = found.and_then(|found| {
+            if let Some(batches) = found.as_ref().and_then(|(batches, _)| batches.in_memory()) {
+                self.reader.verify(batches)?;
+            }
+            Ok(found)
+        });
+        verified.inspect_err(|error| self.note_damage(error))
+    }
+
+    /// Marks the replica as damaged if the error says so. The files of a closed partition may have been removed on purpose.
+    pub(crate) fn note_damage(&self, error: &Error) {
+        let is_open = self.offsets.has_changed().is_ok();
+        if is_open && error.is_damage() && self.reporter.raise(FaultKind::ReplicaDamaged, error.to_string()) {
+            tracing::error!(partition = %self.id, %error, "the replica is damaged");
+        }
+    }
+}

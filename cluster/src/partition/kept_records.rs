@@ -1,0 +1,49 @@
+//! Which of its records a follower keeps: those that were acknowledged, unless it may have missed their tombstones.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
+use tokio::time::Instant;
+
+use super::Partition;
+
+impl Partition {
+    /// The offset below which no leader can take records from this replica, whose last epoch is `last_epoch`.
+    pub(super) fn kept_below(&self, last_epoch: Option<LeaderEpoch>) -> Offset {
+        let image = Arc::clone(&self.context.metadata.borrow().image);
+        let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
+        let is_given_up = state.is_some_and(|state| state.evidence.unclean_epoch > last_epoch);
+        if image.has_evidence() && !is_given_up { self.marks().high_watermark } else { Offset::ZERO }
+    }
+
+    pub(super) fn is_out_of_sync(&self) -> bool {
+        let image = &self.context.metadata.borrow().image;
+        let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
+        state.is_some_and(|state| !state.in_sync.contains(&self.context.links.node().node_id))
+    }
+
+    /// Whether the leader still has each tombstone that this replica lacks.
+    pub(super) fn gets_all_tombstones(&self, leaders_high_watermark: Offset) -> bool {
+        let online_since = self.context.metadata.borrow().image.online_since(self.context.links.node().node_id);
+        let log_end = self.marks().log_end;
+        let is_empty = log_end <= self.reader.log_start();
+        let now = Instant::now();
+
+        let mut continuity = self.continuity.lock().unwrap_or_else(PoisonError::into_inner);
+        let is_sure = is_empty || log_end >= leaders_high_watermark || continuity.is_sure(online_since, now);
+        if is_sure {
+            let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
+            continuity.renew(online_since, (is_empty || log_end >= leaders_high_watermark).then_some(retention), now);
+        }
+        is_sure
+    }
+}
+
+pub(super) fn count_truncation(partition: &TopicPartition, before: Offset, after: Offset) {
+    if after < before {
+        tracing::info!(%partition, from = %after, to = %before, "removed records that the leader does not have");
+        metrics::counter!("tidegate_log_truncations_total").increment(1);
+        metrics::counter!("tidegate_log_truncated_records_total").increment(before.since(after));
+    }
+}

@@ -1,0 +1,48 @@
+//! What this node tells the controller about its logs of partitions without a leader.
+
+use super::registry::PartitionRegistry;
+use crate::faults::FaultKind;
+use crate::metadata::command::LogReport;
+use crate::metadata::evidence::LogTip;
+use crate::metadata::image::MetadataImage;
+use crate::partition::RoleChange;
+
+/// The most reports in one command.
+const REPORTS_MAX: usize = 2_000;
+
+impl PartitionRegistry {
+    /// As [`PartitionRegistry::missing_reports`], after a look at the last batch of each log. The list of epochs has no checksum.
+    pub(crate) async fn verified_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
+        for LogReport { partition: (topic, index), tip, .. } in self.missing_reports(image) {
+            if let Some(partition) = self.replica(topic, index).filter(|_| tip.is_some_and(|tip| tip.end > 0)) {
+                // Damage raises a fault.
+                let _ = partition.verify(partition.marks().log_end.saturating_sub(1), 1).await;
+            }
+        }
+        self.missing_reports(image)
+    }
+
+    /// The reports that `image` lacks or has wrong. A log counts only when it follows no leader any more, because it cannot grow then.
+    fn missing_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
+        let me = self.config.node_id;
+        let topics = self.topics.load();
+        let leaderless = image.partitions().filter(|(.., state)| state.leader.is_none());
+
+        let reports = leaderless.filter_map(|(topic, index, state)| {
+            let leader_epoch = state.leader_epoch;
+            let tip = match topics.get(&topic.id)?.slots.get(&index)?.partition() {
+                Some(partition) => {
+                    let marks =
+                        Some(partition.marks()).filter(|now| now.role == RoleChange::Following { leader: None, epoch: leader_epoch })?;
+                    Some(LogTip::below(marks.log_end, &partition.reader().epochs()))
+                }
+                None => None,
+            };
+            // No log has records of an epoch that has not begun, unless its files are wrong.
+            let tip = tip.filter(|tip| tip.epoch <= Some(leader_epoch));
+            let tip = tip.filter(|_| state.eligible.len() <= 1 || !self.faults.has(FaultKind::ReplicaDamaged, topic.id, index));
+            (state.evidence.reports.get(&me) != Some(&tip)).then_some(LogReport { partition: (topic.id, index), leader_epoch, tip })
+        });
+        reports.take(REPORTS_MAX).collect()
+    }
+}

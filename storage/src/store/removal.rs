@@ -1,0 +1,61 @@
+//! Takes the directories of partitions out of use: it renames them first, and removes them afterwards.
+
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+use tidegate_types::TopicPartition;
+use uuid::Uuid;
+
+use super::Store;
+use crate::Error;
+use crate::segment_files::{DELETED_DIRECTORY, remove_set_aside};
+
+/// The suffix of a damaged replica that is being copied anew.
+const DAMAGED: &str = "damaged";
+
+impl Store {
+    /// Removes the directory of a partition. It is renamed first, so it is no longer used even if removing takes long or fails. Blocks
+    /// until it is removed.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn remove_log(&self, tp: &TopicPartition) -> Result<(), Error> {
+        let retired = self.set_aside(&self.root.join(tp.to_string()), DELETED_DIRECTORY);
+        unless_missing(retired.and_then(|retired| self.io.remove_dir_all(&retired).map_err(Error::io("remove", &retired))))
+    }
+
+    /// Forgets a closed log and renames its directory, so that [`Store::open_log`] begins an empty one.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn set_aside_damaged(&self, tp: &TopicPartition) -> Result<(), Error> {
+        self.forget(std::slice::from_ref(tp))?;
+        unless_missing(self.set_aside(&self.root.join(tp.to_string()), DAMAGED).map(|_| ()))
+    }
+
+    /// Removes all that [`Store::set_aside_damaged`] has kept.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn remove_damaged(&self) -> Result<(), Error> {
+        remove_set_aside(self.io.as_ref(), &self.root, DAMAGED)
+    }
+
+    /// Renames a directory, and returns the new path.
+    pub(super) fn set_aside(&self, directory: &Path, suffix: &str) -> Result<PathBuf, Error> {
+        let name = directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        // A long topic name is shortened so that the name fits.
+        let suffix = format!(".{}-{suffix}", Uuid::new_v4().simple());
+        let aside = self.root.join(format!("{}{suffix}", &name[..name.len().min(255 - suffix.len())]));
+        self.io.rename(directory, &aside).map_err(Error::io("rename", directory))?;
+        self.io.sync_dir(&self.root).map_err(Error::io("sync directory", &self.root))?;
+        Ok(aside)
+    }
+}
+
+fn unless_missing(result: Result<(), Error>) -> Result<(), Error> {
+    match result {
+        Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
+}
