@@ -2,7 +2,8 @@
 //! that metadata does not fence it (`docs/decisions/standing.md`).
 //!
 //! ```text
-//!   confirmed ── the confirmation runs out ──> in doubt: requests wait ── no new one comes ──> lost: requests fail, streams end
+//!   confirmed ── the confirmation runs out ──> in doubt: requests wait
+//!             ── no new one comes ──> lost: requests fail, streams end
 //! ```
 
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -141,7 +141,8 @@ fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut 
         let index = step % events.len();
         let chosen = scene.random.within(index..events.len());
         events.swap(index, chosen);
-        let (event, victim) = (events[index], scene.clients.any_node(&mut scene.random));
+        let event = events[index];
+        let victim = scene.clients.any_node(&mut scene.random);
         scene.clients.avoided.store(victim, Ordering::Relaxed);
         let controller = scene.nodes.healthy()?;
         scene.must(controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;

@@ -27,7 +27,8 @@ fn topic(name: &str, id: u128) -> Arc<Topic> {
 fn the_worst_comes_first_and_the_rest_is_counted() {
     let clock = Arc::new(ManualClock::at(Timestamp::from_millis(5)));
     let faults = Faults::new(Arc::clone(&clock) as Arc<dyn Clock>);
-    let (a, gone) = (topic("a", 1), topic("gone", 2));
+    let a = topic("a", 1);
+    let gone = topic("gone", 2);
     let image = MetadataImage { topics: BTreeMap::from([(a.name.clone(), Arc::clone(&a))]), ..MetadataImage::default() };
     let reporter =
         |topic: &Topic, n| faults.reporter(topic.id, TopicPartition { topic: topic.name.clone(), partition: PartitionIndex::new(n) });

@@ -1,7 +1,8 @@
 //! Copies damaged replicas anew, and scans the logs for damage.
 //!
 //! ```text
-//!   damaged ─> another replica leads ─> closed ─> given up in the metadata ─> set aside ─> copied ─> in sync: the old files are removed
+//!   damaged ─> another replica leads ─> closed ─> given up in the metadata
+//!           ─> set aside ─> copied ─> in sync: the old files are removed
 //! ```
 //!
 //! The old files stay until the copy is complete, because the other replicas may be damaged in other places.

@@ -1,8 +1,7 @@
 //! Changes one bit in each region of each kind of file. The change must be detected or harmless. Readers never get a wrong record.
 //!
-//! Some data has no checksum: Kafka's text files (`cleaner-offset-checkpoint`, `recovery-point-offset-checkpoint`,
-//! `leader-epoch-checkpoint`) and the leader epoch of a batch. After a change there the log may have another epoch, but all records that it
-//! returns are right.
+//! Some data has no checksum: `recovery-point-offset-checkpoint`, `leader-epoch-checkpoint` and the leader epoch of a batch. After a change
+//! there the log may have another epoch, but all records that it returns are right.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

@@ -62,7 +62,8 @@ impl Addresses {
 
     /// Sends JSON, or no body for `Value::Null`.
     pub fn call_within(self, timeout: Duration, node: u8, method: &str, target: &str, body: &Value) -> std::io::Result<Answer> {
-        let (address, mut request) = (self.client(node), self.signed(Request::new(method, target)));
+        let address = self.client(node);
+        let mut request = self.signed(Request::new(method, target));
         if !body.is_null() {
             request = request.header("content-type", "application/json").body(body.to_string());
         }
