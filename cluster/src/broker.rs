@@ -159,6 +159,9 @@ impl Broker {
         };
         let broker = Self { inner: Arc::new(inner) };
         broker.register().await?;
+        if let Some(controller) = &broker.inner.controller {
+            controller.begin_stamps();
+        }
         // Before any partition is opened, because topics inherit configs from the cluster.
         broker.seed_cluster_config().await?;
         broker.inner.partitions.start(&broker.inner.quorum.image_at_start()).await?;

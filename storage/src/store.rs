@@ -193,14 +193,11 @@ impl Store {
         self.settle_before_opening(key, &directory)?;
         let identity_path = directory.join(METADATA);
         let known = read_small(self.io.as_ref(), &identity_path).map_err(Error::io("read", &identity_path))?;
-        let mut readable_there = Offset::ZERO;
         match known.map(|bytes| parse_topic_id(&bytes)) {
             Some(Some(found)) if found == topic => {}
             Some(Some(found)) => {
-                // The recovery point of the other topic does not apply to this one. If the other topic was not deleted, the file is
-                // damaged, and its records can no longer be read.
-                readable_there = self.high_watermarks.get(tp);
-                self.forget(std::slice::from_ref(tp))?;
+                // The high watermark stays. If the other topic was not deleted, the file is damaged, and its records count as lost.
+                self.retain_log_notes(|other| other != tp)?;
                 // The directory is kept: damage in this small file must not delete a log.
                 let aside = self.set_aside(&directory, "stray")?;
                 tracing::error!(directory = %aside.display(), topic_id = %found, "it says that it is another topic's; it was moved out of the way");
@@ -228,7 +225,7 @@ impl Store {
         let (mut log, mut report) = recovery::open(&self.disk, &directory, LogConfig::from(config), unsynced_bytes_max, checkpoints, now)?;
         log.set_key(key);
         self.log_ends.insert(tp, log.ends());
-        report.lost_records = self.high_watermarks.get(tp).max(readable_there).since(report.log_end);
+        report.lost_records = self.high_watermarks.get(tp).since(report.log_end);
         if report.lost_records > 0 {
             tracing::error!(partition = %tp, log_end = %report.log_end, records = report.lost_records, "records that were readable are lost");
         }
@@ -319,10 +316,15 @@ impl Store {
     /// # Errors
     /// [`Error::Io`].
     pub fn retain_notes(&self, is_known: impl Fn(&TopicPartition) -> bool) -> Result<(), Error> {
+        self.retain_log_notes(&is_known)?;
+        self.high_watermarks.retain(is_known)
+    }
+
+    /// As [`Store::retain_notes`], but keeps the high watermarks.
+    fn retain_log_notes(&self, is_known: impl Fn(&TopicPartition) -> bool) -> Result<(), Error> {
         self.disk.journal.void(|_, directory| directory.and_then(partition_of).is_some_and(|tp| !is_known(&tp)))?;
         self.log_ends.retain(&is_known);
         self.recovery_points.retain(&is_known)?;
-        self.high_watermarks.retain(&is_known)?;
         self.log_starts.retain(&is_known)?;
         self.first_dirty.retain(is_known)
     }

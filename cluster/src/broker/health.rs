@@ -59,7 +59,7 @@ impl Broker {
             faults.set(FaultKind::MetadataDiffers, controller.why_metadata_differs());
 
             let is_alone = self.metadata().image.nodes.len() <= 1;
-            faults.set(FaultKind::NoController, (!is_alone && !controller.is_answered()).then(|| "no controller answers it".to_owned()));
+            faults.set(FaultKind::NoController, (!is_alone && !controller.is_answered()).then(|| controller.why_unanswered()));
             let silent = controller.silent();
             faults.set(FaultKind::NodeSilent, (!silent.is_empty()).then(|| format!("it gets no answer from {}", name_nodes(&silent))));
 

@@ -64,7 +64,10 @@ impl Broker {
 
     /// Puts the node online after its logs are opened, and starts the tasks that keep it so.
     pub(super) async fn go_online(&self) -> Result<(), Error> {
-        self.unfence(self.partitions().take_lost()).await?;
+        let lost = self.partitions().unreported_losses().clone().unwrap_or_default();
+        self.unfence(lost).await?;
+        *self.partitions().unreported_losses() = None;
+
         while self.report_logs().await? {}
         self.partitions().wait_for_roles(self.metadata().version).await;
         let _ = timeout(DOUBT_MAX, self.standing().until_lost_is(false)).await;
@@ -103,7 +106,7 @@ impl Broker {
             }
             self.wait_for_links().await;
             tracing::warn!("the controller has fenced this node; it goes online again");
-            if let Err(error) = self.unfence(self.partitions().take_lost()).await {
+            if let Err(error) = self.unfence(Vec::new()).await {
                 return tracing::error!(%error, "the node stays fenced");
             }
             sleep(RETRY_PAUSE).await;

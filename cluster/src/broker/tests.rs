@@ -26,6 +26,7 @@ mod compact;
 mod durability;
 mod health;
 mod journal;
+mod losses;
 mod produce;
 mod ranges;
 mod replication;
@@ -124,27 +125,31 @@ impl Node {
 
     /// Starts with the clocks of an earlier node.
     async fn start_by(clock: Arc<TestClock>, disk: Faulty, metadata: tempfile::TempDir, change: impl FnOnce(&mut BrokerConfig)) -> Self {
+        let (mut parts, quorum) = Self::parts(&clock, &disk, metadata.path()).await;
+        change(&mut parts.config);
+        let broker = Broker::start(parts).await.unwrap();
+        let gateway = Gateway::new(&broker, Principal::ANONYMOUS);
+        Self { clock, broker, gateway, quorum, disk, metadata }
+    }
+
+    async fn parts(clock: &Arc<TestClock>, disk: &Faulty, metadata: &Path) -> (BrokerParts, Arc<RaftQuorum>) {
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let node_id = NodeId::new(1);
         let store = Store::open(io, Path::new("/data"), node_id, Uuid::from_u128(1)).unwrap();
-        let kv = KvStore::open(metadata.path(), node_id, Uuid::from_u128(2)).unwrap();
+        let kv = KvStore::open(metadata, node_id, Uuid::from_u128(2)).unwrap();
         let first_start = Bootstrap::Found { cluster_id: ClusterId::new(Uuid::from_u128(3)), secret: ClusterSecret::new([1; 32]) };
         let raft =
             RaftConfig { peer_address: None, first_start, timings: RaftTimeouts::default(), compaction: RaftSnapshotPolicy::default() };
         let quorum = Arc::new(RaftQuorum::start(raft, Arc::new(kv), Arc::new(NoPeers)).await.unwrap());
-        let mut config = config();
-        change(&mut config);
         let parts = BrokerParts {
-            config,
+            config: config(),
             store: Arc::new(store),
             quorum: Arc::clone(&quorum) as Arc<dyn MetadataQuorum>,
             controller: None,
             peers: Arc::new(NoPeers),
-            clock: Arc::clone(&clock) as Arc<dyn Clock>,
+            clock: Arc::clone(clock) as Arc<dyn Clock>,
         };
-        let broker = Broker::start(parts).await.unwrap();
-        let gateway = Gateway::new(&broker, Principal::ANONYMOUS);
-        Self { clock, broker, gateway, quorum, disk, metadata }
+        (parts, quorum)
     }
 
     /// Cuts the power of the logs' disk and starts again.

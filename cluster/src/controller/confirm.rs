@@ -14,7 +14,7 @@ use super::Controller;
 use super::confirmations::{Answer, Confirmations};
 use super::messages::{ConfirmCall, ConfirmReply};
 use crate::metadata::image::{MetadataImage, NodeState, VersionedImage};
-use crate::metadata::quorum::{MetadataQuorum as _, QuorumMembership};
+use crate::metadata::quorum::{MetadataQuorum as _, QuorumMembership, StampPace};
 use crate::metadata::state::MetadataState;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{Kind, NodeIdentity};
@@ -24,6 +24,13 @@ use crate::standing::{DOUBT_MAX, Lease};
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change waits until the other nodes have it.
 const SPREAD_WAIT: Duration = Duration::from_millis(500);
+
+/// The last version of the metadata that was hashed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Hashed {
+    version: u64,
+    hash: Option<String>,
+}
 
 /// A question, and what has come of it.
 struct Asked {
@@ -118,6 +125,9 @@ impl Controller {
             Err(CallError::Refused { .. }) => None,
             Err(_) => return,
         };
+        if let Some(stamp) = reply.as_ref().and_then(|reply| reply.stamp) {
+            self.quorum.stamps().note(member.store_id, stamp);
+        }
 
         let own = self.hash.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let hashes_differ =
@@ -141,7 +151,7 @@ impl Controller {
 
         let version = self.metadata().version;
         let hashed = self.hash.lock().unwrap_or_else(PoisonError::into_inner);
-        ConfirmReply { version, hash: hashed.hash.clone().filter(|_| hashed.version == version) }
+        ConfirmReply { version, hash: hashed.hash.clone().filter(|_| hashed.version == version), stamp: self.quorum.stamps().own() }
     }
 
     /// Hashes each version of the metadata that has lasted for a heartbeat interval. The time for that grows with the metadata.
@@ -155,11 +165,38 @@ impl Controller {
                 let VersionedImage { version, image } = published;
                 let hash = move || image.secret.map(|secret| secret.hash_of_snapshot(&MetadataState::snapshot_of(&image)));
                 let hash = tokio::task::spawn_blocking(hash).await.ok().flatten();
-                *self.hash.lock().unwrap_or_else(PoisonError::into_inner) = ConfirmReply { version, hash };
+                *self.hash.lock().unwrap_or_else(PoisonError::into_inner) = Hashed { version, hash };
             }
             if metadata.changed().await.is_err() {
                 return;
             }
+        }
+    }
+
+    /// Renews the stamps from now on, while this node is a voter. Its process must be registered, so that its store is not old.
+    pub(crate) fn begin_stamps(self: &Arc<Self>) {
+        self.spawn(Arc::clone(self).keep_stamps());
+    }
+
+    async fn keep_stamps(self: Arc<Self>) {
+        let me = self.identity().node_id;
+        let mut pace = StampPace::default();
+        let mut has_failed = false;
+        loop {
+            let image = self.metadata().image;
+            let membership = self.quorum.membership();
+            let is_needed = image.has_evidence() && membership.voters.len() > 1 && membership.voters.contains(&me);
+
+            let start = Instant::now();
+            if let Some(node) = image.nodes.get(&me).filter(|_| is_needed) {
+                let stores = membership.members.values().map(|member| member.store_id).collect();
+                let failure = self.quorum.stamps().renew(node.broker_epoch, &stores).await.err();
+                if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
+                    tracing::warn!(%error, "the stamp of the metadata store was not saved; the node tries again");
+                }
+                has_failed = failure.is_some();
+            }
+            sleep(pace.pause_after(start.elapsed(), image.controller_config.heartbeat_interval)).await;
         }
     }
 

@@ -122,7 +122,7 @@ impl Controller {
             tracing::info!(%cluster_id, "all founders have empty data directories: this node has founded the cluster");
             return Ok(None);
         }
-        Ok(status_after(&me, addresses.keys().zip(&replies)))
+        Ok(status_after(&me, self.quorum.why_no_election().as_deref(), addresses.keys().zip(&replies)))
     }
 
     /// The addresses of all other nodes that this node knows of, with the nodes that are expected there.
@@ -161,7 +161,11 @@ impl Controller {
 }
 
 /// The status of a node after the replies to its calls to join; `None` if it is accepted.
-fn status_after<'a>(me: &Introduction, replies: impl Iterator<Item = (&'a String, &'a Asked)>) -> Option<MemberStatus> {
+fn status_after<'a>(
+    me: &Introduction,
+    why_no_election: Option<&str>,
+    replies: impl Iterator<Item = (&'a String, &'a Asked)>,
+) -> Option<MemberStatus> {
     let (mut refusal, mut advice, mut others, mut rejected) = (None, None, Vec::new(), Vec::new());
     for (address, asked) in replies {
         match asked {
@@ -181,7 +185,7 @@ fn status_after<'a>(me: &Introduction, replies: impl Iterator<Item = (&'a String
     let situation = if me.is_empty {
         "a new cluster needs all nodes of controller.quorum.voters, and an existing one needs a controller"
     } else {
-        "there is no controller without a majority of the voters with their metadata stores"
+        why_no_election.unwrap_or("there is no controller without a majority of the voters with their metadata stores")
     };
     let waiting = || advice.unwrap_or_else(|| [vec![situation.to_owned()], rejected, others].concat().join("; "));
     Some(refusal.map_or_else(|| MemberStatus::Waiting(waiting()), MemberStatus::Refused))

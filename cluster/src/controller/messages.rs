@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ClusterId, NodeId};
 
+use crate::metadata::quorum::Stamp;
 use crate::metadata::version::Versions;
 use crate::peer::message::NodeIdentity;
 use crate::reports::NodeReport;
@@ -64,6 +65,9 @@ pub(super) struct ConfirmReply {
     /// The hash of that version, if the node has computed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) hash: Option<String>,
+    /// The last stamp that the node has saved in its store.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) stamp: Option<Stamp>,
 }
 
 /// An operator's change of the members.

@@ -4,7 +4,7 @@
 //! | module | runs on | subject |
 //! |---|---|---|
 //! | `member` | each node | founding or joining a cluster, heartbeats |
-//! | `confirm`, `confirmations` | each node | its standing, and the nodes that it cannot reach |
+//! | `confirm`, `confirmations` | each node | its standing, its stamps, and the nodes that it cannot reach |
 //! | `duties` | the controller | fencing, voters, preferred leaders, replicas of internal topics |
 //! | `members` | the controller | joins, and an operator's changes of the members |
 //! | `sessions`, `voters` | | the decisions of `duties`, without I/O |
@@ -32,9 +32,10 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
+use self::confirm::Hashed;
 use self::confirmations::Confirmations;
 pub use self::messages::MemberChange;
-use self::messages::{ConfirmReply, Heartbeat, Introduction};
+use self::messages::{Heartbeat, Introduction};
 use self::sessions::Sessions;
 use self::suspects::Suspects;
 pub use self::suspects::WatchedTransport;
@@ -90,8 +91,7 @@ pub struct Controller {
     answered_at: Mutex<Option<Instant>>,
     standing: Arc<Standing>,
     confirmations: Mutex<Confirmations>,
-    /// The last version of the metadata that was hashed.
-    hash: Mutex<ConfirmReply>,
+    hash: Mutex<Hashed>,
     /// The report of this node; `None` until its broker has started.
     own_report: watch::Sender<Option<NodeReport>>,
     /// The latest report of each node, and when it has arrived here.
@@ -179,6 +179,11 @@ impl Controller {
 
     fn has_started(&self) -> bool {
         self.own_report.borrow().is_some()
+    }
+
+    /// Why no controller answers this node.
+    pub(crate) fn why_unanswered(&self) -> String {
+        self.quorum.why_no_election().unwrap_or_else(|| "no controller answers it".to_owned())
     }
 
     /// The members that do not answer this node, although they were online.

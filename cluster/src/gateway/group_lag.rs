@@ -5,12 +5,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName};
+use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName, TopicPartition};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Gateway, Work};
 use crate::forward::{LogStates, PartitionRef, Patience};
-use crate::groups::{GroupCall, GroupReply};
+use crate::groups::{GroupCall, GroupReply, OffsetsByTopic};
 use crate::metadata::image::Topic;
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
 
@@ -75,18 +75,36 @@ impl Gateway {
 
     /// The positions of the groups of these coordinators, as far as they answer before `deadline`.
     pub(super) async fn group_positions(&self, coordinators: Vec<PartitionRef>, deadline: Instant) -> GroupPositions {
-        let calls = coordinators.iter().map(|coordinator| timeout_at(deadline, self.ask_once(coordinator, GroupCall::Offsets)));
-        let replies = join_all(calls.collect::<Vec<_>>()).await.into_iter().flatten().flatten();
-        let answers: Vec<_> =
-            replies.filter_map(|reply| if let GroupReply::Offsets(offsets) = reply { Some(offsets) } else { None }).collect();
-        let wanted: BTreeSet<_> = answers.iter().flatten().map(|(_, partition, _)| partition.clone()).collect();
-        let logs = self.broker.logs().describe(wanted.into_iter().collect(), Patience::None).await;
-        let (is_complete, mut positions) = (answers.len() == coordinators.len(), BTreeMap::<_, Positions>::new());
-        for (group, partition, at) in answers.into_iter().flatten() {
-            let next_offset = logs.resume_at(&partition.topic, partition.partition, at.next_offset, at.leader_epoch);
-            positions.entry((group, partition.topic)).or_default().push((partition.partition, next_offset));
+        let calls: Vec<_> = coordinators.iter().map(|coordinator| self.ask_offsets(coordinator, deadline)).collect();
+        let answers: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+        let of_topics = || answers.iter().flat_map(|offsets| offsets.topics().map(move |topic| (topic, offsets)));
+
+        let mut wanted = BTreeSet::new();
+        for (topic, offsets) in of_topics() {
+            let partitions: BTreeSet<_> = offsets.groups(topic).flat_map(|(_, all)| all).map(|(partition, _)| partition).collect();
+            wanted.extend(partitions.into_iter().map(|partition| TopicPartition { topic: topic.clone(), partition }));
         }
-        GroupPositions { positions, logs, is_complete }
+        let logs = self.broker.logs().describe(wanted.into_iter().collect(), Patience::None).await;
+
+        let mut positions = BTreeMap::new();
+        for (topic, offsets) in of_topics() {
+            for (group, committed) in offsets.groups(topic) {
+                let resumed =
+                    committed.map(|(partition, at)| (partition, logs.resume_at(topic, partition, at.next_offset, at.leader_epoch)));
+                positions.insert((group.clone(), topic.clone()), resumed.collect());
+            }
+        }
+        GroupPositions { positions, logs, is_complete: answers.len() == coordinators.len() }
+    }
+
+    /// The committed offsets of a coordinator, if it answers before `deadline`.
+    pub(super) async fn ask_offsets(&self, coordinator: &PartitionRef, deadline: Instant) -> Option<OffsetsByTopic> {
+        let call = if self.broker.metadata().image.has_evidence() { GroupCall::OffsetsByTopic } else { GroupCall::Offsets };
+        match timeout_at(deadline, self.ask_once(coordinator, call)).await.ok()?.ok()? {
+            GroupReply::OffsetsByTopic(offsets) => Some(offsets),
+            GroupReply::Offsets(list) => Some(OffsetsByTopic::from_list(list)),
+            _ => None,
+        }
     }
 
     /// The age of the first record from `next_offset` on, by its timestamp. `None` if there is none, or it cannot be read.

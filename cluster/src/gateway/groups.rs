@@ -149,7 +149,13 @@ impl Gateway {
     }
 
     async fn ask_member(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<MemberState, Error> {
-        if let GroupReply::Member(state) = self.ask(coordinator, call).await? { Ok(*state) } else { Err(unexpected()) }
+        // A node that is cut off would otherwise wait for the coordinator until the end of a long poll.
+        let reply = tokio::select! {
+            biased;
+            reply = self.ask(coordinator, call) => reply?,
+            () = self.until_unconfirmed() => return Err(Error::Unconfirmed),
+        };
+        if let GroupReply::Member(state) = reply { Ok(*state) } else { Err(unexpected()) }
     }
 
     /// What a cursor tells the coordinator.

@@ -3,17 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use futures_util::future::join_all;
-use tidegate_types::{GroupId, LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
-use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+use tidegate_types::{LeaderEpoch, Offset};
+use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::Gateway;
 use super::group_lag::STATS_TIMEOUT;
 use crate::forward::{PartitionRef, Patience};
-use crate::groups::{CursorPosition, GroupCall, GroupReply};
+use crate::groups::OffsetsByTopic;
 use crate::rates::{GroupReading, Reading, SAMPLE_INTERVAL, TopicReaders};
-
-/// The offsets of one coordinator, by topic and group.
-type Offsets = BTreeMap<TopicName, BTreeMap<GroupId, Vec<(PartitionIndex, CursorPosition)>>>;
 
 /// What the last sample has learned of one coordinator.
 #[derive(Debug, Default)]
@@ -22,7 +19,7 @@ struct Known {
     log: Option<(LeaderEpoch, Offset)>,
     /// Whether `offsets` has all changes of that log. A coordinator applies a change a little later, so the log must have rested.
     is_current: bool,
-    offsets: Option<Offsets>,
+    offsets: Option<OffsetsByTopic>,
 }
 
 impl Gateway {
@@ -58,10 +55,7 @@ impl Gateway {
                 if has_rested && known.is_current {
                     return (coordinator, known);
                 }
-                let offsets = match timeout_at(deadline, self.ask_once(&coordinator, GroupCall::Offsets)).await {
-                    Ok(Ok(GroupReply::Offsets(offsets))) => Some(by_topic(offsets)),
-                    _ => None,
-                };
+                let offsets = self.ask_offsets(&coordinator, deadline).await;
                 (coordinator, Known { log, is_current: has_rested && offsets.is_some(), offsets })
             }
         });
@@ -70,7 +64,7 @@ impl Gateway {
 
     async fn read_counters(&self, known: &HashMap<PartitionRef, Known>) -> Reading {
         let offsets = || known.values().filter_map(|known| known.offsets.as_ref());
-        let names: BTreeSet<_> = offsets().flat_map(BTreeMap::keys).collect();
+        let names: BTreeSet<_> = offsets().flat_map(OffsetsByTopic::topics).collect();
         let topics: Vec<_> = names.into_iter().filter_map(|name| self.topic(name.as_str()).ok()).collect();
         let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
 
@@ -78,7 +72,7 @@ impl Gateway {
         let mut readers = BTreeMap::<_, TopicReaders>::new();
         for topic in topics {
             let states: Vec<_> = topic.partition_names().map(|partition| logs.get(&partition).ok()).collect();
-            for (group, positions) in offsets().filter_map(|offsets| offsets.get(&topic.name)).flatten() {
+            for (group, positions) in offsets().flat_map(|offsets| offsets.groups(&topic.name)) {
                 let sums = groups.entry(group.clone()).or_default();
                 let lag_before = sums.lag;
                 for (partition, at) in positions {
@@ -101,12 +95,4 @@ impl Gateway {
             readers: readers.into(),
         }
     }
-}
-
-fn by_topic(offsets: Vec<(GroupId, TopicPartition, CursorPosition)>) -> Offsets {
-    let mut topics = Offsets::new();
-    for (group, TopicPartition { topic, partition }, at) in offsets {
-        topics.entry(topic).or_default().entry(group).or_default().push((partition, at));
-    }
-    topics
 }

@@ -9,6 +9,7 @@ use super::cursor::CursorPosition;
 use super::log_record::GroupRecord;
 use super::member_state::Position;
 use super::membership::{MemberError, Presented};
+use super::offsets_by_topic::OffsetsByTopic;
 use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
 
 /// The state of a group.
@@ -129,14 +130,17 @@ impl Coordinator {
     }
 
     /// The committed offsets of all groups.
-    pub(crate) fn offsets(&self) -> Vec<(GroupId, TopicPartition, CursorPosition)> {
-        let of_group = |(id, group): (&GroupId, &Group)| {
-            let offset = |((topic, partition), offset): (&(TopicName, PartitionIndex), &CommittedOffset)| {
-                (id.clone(), TopicPartition { topic: topic.clone(), partition: *partition }, offset.into())
-            };
-            group.offsets.iter().map(offset).collect::<Vec<_>>()
-        };
-        self.groups.iter().flat_map(of_group).collect()
+    pub(crate) fn offsets(&self) -> OffsetsByTopic {
+        let mut offsets = OffsetsByTopic::default();
+        for (id, group) in &self.groups {
+            let committed: Vec<_> = group.offsets.iter().collect();
+            for of_topic in committed.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
+                let [((topic, _), _), ..] = of_topic else { continue };
+                let positions = of_topic.iter().map(|((_, partition), offset)| (*partition, CursorPosition::from(*offset)));
+                offsets.add(topic.clone(), id.clone(), positions);
+            }
+        }
+        offsets
     }
 
     /// Describes a group, if it exists.

@@ -11,6 +11,7 @@ use super::coordinator::{Coordinator, Step};
 use super::cursor::CursorPosition;
 use super::member_state::{MemberState, Position, Silence};
 use super::membership::{MemberError, Presented};
+use super::offsets_by_topic::OffsetsByTopic;
 use super::state::Subscription;
 use crate::error::Error;
 use crate::forward::LogStates;
@@ -70,7 +71,10 @@ pub(crate) enum GroupCall {
         group: GroupId,
     },
     List,
+    /// The committed offsets of all groups, before cluster version 5.
     Offsets,
+    /// The same in fewer bytes.
+    OffsetsByTopic,
 }
 
 /// The state that a member presents, and the positions that it acknowledges.
@@ -94,6 +98,7 @@ pub(crate) enum GroupReply {
     Described(Option<GroupDescription>),
     Listed(Vec<GroupSummary>),
     Offsets(Vec<(GroupId, TopicPartition, CursorPosition)>),
+    OffsetsByTopic(OffsetsByTopic),
     Done,
 }
 
@@ -138,7 +143,8 @@ impl Coordinator {
             GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
             GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
             GroupCall::List => GroupReply::Listed(self.list()),
-            GroupCall::Offsets => GroupReply::Offsets(self.offsets()),
+            GroupCall::Offsets => GroupReply::Offsets(self.offsets().into_list()),
+            GroupCall::OffsetsByTopic => GroupReply::OffsetsByTopic(self.offsets()),
         })
     }
 

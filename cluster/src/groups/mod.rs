@@ -25,6 +25,7 @@ mod log_record;
 mod member_state;
 mod membership;
 mod offsets;
+mod offsets_by_topic;
 mod state;
 mod task;
 
@@ -43,6 +44,7 @@ pub use self::cursor::GroupCursor;
 pub(crate) use self::member_state::{MemberState, OwnedPartition, Position, Silence};
 pub use self::membership::MemberError;
 pub(crate) use self::membership::{Presented, compile};
+pub(crate) use self::offsets_by_topic::OffsetsByTopic;
 pub use self::state::{CommittedOffset, Subscription as GroupSubscription};
 use self::task::CoordinatorHandle;
 use crate::error::Error;

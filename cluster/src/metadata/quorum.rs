@@ -2,8 +2,10 @@
 
 mod elections;
 mod pre_votes;
+mod pulses;
 mod raft_config;
 mod raft_quorum;
+mod stamps;
 mod status;
 
 use std::fmt;
@@ -17,6 +19,7 @@ use super::image::{MetadataImage, VersionedImage};
 
 pub use self::raft_config::{Bootstrap, RaftConfig, RaftSnapshotPolicy, RaftTimeouts};
 pub use self::raft_quorum::RaftQuorum;
+pub(crate) use self::stamps::{Stamp, StampPace};
 pub use self::status::{QuorumError, QuorumMember, QuorumMembership, QuorumMetrics, QuorumRole};
 
 /// The cluster's metadata: replicated, and changed by commands.

@@ -49,7 +49,7 @@ enum FollowError {
     NotLeading,
     #[error("a batch from the leader is damaged: {0}")]
     Batch(#[from] BatchError),
-    #[error("a batch from the leader has the epoch {0}, which has not begun")]
+    #[error("a batch from the leader has the epoch {0}, which had not begun at its offset")]
     Epoch(i32),
     #[error("the leader lacks the acknowledged records from offset {from} up to {high_watermark}, which this replica keeps")]
     Diverged { from: Offset, high_watermark: Offset },
@@ -233,7 +233,7 @@ impl Follower {
         };
         let bytes = received.batches.len();
         let batches = self.parse(received.batches)?;
-        let is_sure = self.partition()?.gets_all_tombstones(high_watermark);
+        let is_sure = self.partition()?.gets_all_tombstones(self.epoch, high_watermark);
         let has_gaps = lacks_records(batches.iter().map(|batch| &batch.header), log_end, high_watermark);
         if has_gaps && !is_sure {
             tracing::warn!(partition = %self.partition()?.id(), "the replica may have missed tombstones, and is copied anew");
@@ -242,6 +242,7 @@ impl Follower {
         }
 
         if bytes > 0 {
+            self.check_last_epoch(&batches, high_watermark).await?;
             let batches = if has_gaps { self.with_epoch_ends(batches, log_end).await? } else { batches };
             self.append(batches, age_ms).await?;
             metrics::counter!("tidegate_replication_bytes_total").increment(bytes as u64);
@@ -253,6 +254,20 @@ impl Follower {
         let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
         pause.await;
         Ok(has_gaps)
+    }
+
+    /// Asks the leader about an old batch that is the last one and begins an epoch. No CRC covers the epoch. If another batch has one that
+    /// is too high, the next batch shows that.
+    async fn check_last_epoch(&self, batches: &[SequencedBatch], high_watermark: Offset) -> Result<(), FollowError> {
+        let mut headers = batches.iter().rev().map(|batch| &batch.header);
+        let Some(last) = headers.next().filter(|last| last.last_offset() < high_watermark) else { return Ok(()) };
+        let own = LogTip::below(last.first_offset(), &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
+        if last.leader_epoch <= headers.next().map_or(own, |before| before.leader_epoch).max(0) {
+            return Ok(());
+        }
+
+        let (_, begins_at) = self.epoch_end(LeaderEpoch::new(last.leader_epoch - 1)).await?;
+        if begins_at > last.last_offset() { Err(FollowError::Epoch(last.leader_epoch)) } else { Ok(()) }
     }
 
     /// Adds an empty batch at each end of an epoch that compaction has removed. Otherwise the gap would count for the next epoch, and this

@@ -7,6 +7,7 @@ use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
 use tokio::time::Instant;
 
 use super::Partition;
+use super::continuity::Fetch;
 
 impl Partition {
     /// The offset below which no leader can take records from this replica, whose last epoch is `last_epoch`.
@@ -23,20 +24,18 @@ impl Partition {
         state.is_some_and(|state| !state.in_sync.contains(&self.context.links.node().node_id))
     }
 
-    /// Whether the leader still has each tombstone that this replica lacks.
-    pub(super) fn gets_all_tombstones(&self, leaders_high_watermark: Offset) -> bool {
-        let online_since = self.context.metadata.borrow().image.online_since(self.context.links.node().node_id);
+    /// Whether the leader of `epoch` still has each tombstone that this replica lacks.
+    pub(super) fn gets_all_tombstones(&self, epoch: LeaderEpoch, leaders_high_watermark: Offset) -> bool {
         let log_end = self.marks().log_end;
-        let is_empty = log_end <= self.reader.log_start();
-        let now = Instant::now();
-
-        let mut continuity = self.continuity.lock().unwrap_or_else(PoisonError::into_inner);
-        let is_sure = is_empty || log_end >= leaders_high_watermark || continuity.is_sure(online_since, now);
-        if is_sure {
-            let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
-            continuity.renew(online_since, (is_empty || log_end >= leaders_high_watermark).then_some(retention), now);
-        }
-        is_sure
+        let fetch = Fetch {
+            at: Instant::now(),
+            epoch,
+            online_since: self.context.metadata.borrow().image.online_since(self.context.links.node().node_id),
+            is_empty: log_end <= self.reader.log_start(),
+            has_all: log_end >= leaders_high_watermark,
+        };
+        let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
+        self.continuity.lock().unwrap_or_else(PoisonError::into_inner).note(fetch, retention)
     }
 }
 

@@ -31,11 +31,16 @@ impl PartitionRegistry {
     /// The current offsets of all open partitions.
     pub(crate) fn current_offsets(&self) -> SavedOffsets {
         let topics = self.topics.load();
+        // Until a loss is reported, only the saved high watermark shows it to the next start.
+        let has_reported_losses = self.unreported_losses().is_none();
+
         let mut current = SavedOffsets::default();
         for partition in topics.values().flat_map(|open| open.slots.values()).filter_map(Slot::partition) {
             let offsets = partition.marks();
             current.synced_ends.insert(partition.id().clone(), offsets.synced_end);
-            current.high_watermarks.insert(partition.id().clone(), offsets.high_watermark);
+            if has_reported_losses {
+                current.high_watermarks.insert(partition.id().clone(), offsets.high_watermark);
+            }
         }
         current
     }

@@ -3,8 +3,8 @@
 //! Opening a log reads it, and removing one deletes its files: both run on threads that may block.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, PoisonError};
 
 use futures_util::StreamExt as _;
 use futures_util::stream;
@@ -16,6 +16,13 @@ use crate::faults::FaultKind;
 use crate::metadata::command::PartitionId;
 use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::{Assignment, Partition, RoleChange};
+
+/// Whether a log is opened for the first time, or after a failure.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    Later,
+}
 
 impl PartitionRegistry {
     /// Reconciles the partitions with each new version of the metadata.
@@ -84,7 +91,7 @@ impl PartitionRegistry {
             }
         }
         let mut opening = stream::iter(new)
-            .map(|(index, assignment)| async move { (index, self.open_partition(topic, index, assignment).await) })
+            .map(|(index, assignment)| async move { (index, self.open_partition(topic, index, assignment, Attempt::First).await) })
             .buffer_unordered(self.config.recovery_threads.max(1));
         while let Some((index, slot)) = opening.next().await {
             let _ = self.unopened.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |unopened| unopened.checked_sub(1));
@@ -94,7 +101,7 @@ impl PartitionRegistry {
         OpenTopic { topic: Arc::clone(topic), slots, keyless_records: AtomicU32::new(keyless_records) }
     }
 
-    async fn open_partition(&self, topic: &Arc<Topic>, index: PartitionIndex, assignment: Assignment) -> Slot {
+    async fn open_partition(&self, topic: &Arc<Topic>, index: PartitionIndex, assignment: Assignment, attempt: Attempt) -> Slot {
         let id = TopicPartition { topic: topic.name.clone(), partition: index };
         let (store, opened, path) = (Arc::clone(&self.store), Arc::clone(topic), id.clone());
         let (role, clock) = (assignment.role, Arc::clone(&self.context.clock));
@@ -108,12 +115,20 @@ impl PartitionRegistry {
         };
         let result: Result<Result<_, tidegate_storage::Error>, _> = tokio::task::spawn_blocking(open).await;
         let reporter = self.faults.reporter(topic.id, id.clone());
+        let has_other_leader = matches!(role, RoleChange::Following { leader: Some(_), .. });
         match result {
+            // Only a start tells the controller of a loss. Without another leader, the controller would count on this log.
+            Ok(Ok((_, report))) if attempt == Attempt::Later && report.lost_records > 0 && !has_other_leader => {
+                let error =
+                    Error::Internal(format!("{} records of {id} are lost; restart the node, which then reports that", report.lost_records));
+                reporter.raise(FaultKind::PartitionOffline, error.to_string());
+                Slot::Failed(error)
+            }
             Ok(Ok((log, report))) => {
                 metrics::counter!("tidegate_recovery_cut_bytes_total").increment(report.cut_bytes);
                 metrics::counter!("tidegate_recovery_lost_records_total").increment(report.lost_records);
-                if report.lost_records > 0 {
-                    self.lost.lock().unwrap_or_else(PoisonError::into_inner).push((topic.id, index));
+                if let Some(lost) = self.unreported_losses().as_mut().filter(|_| report.lost_records > 0) {
+                    lost.push((topic.id, index));
                 }
                 tracing::debug!(partition = %id, ?report, "opened");
                 reporter.clear(FaultKind::PartitionOffline);
@@ -161,7 +176,7 @@ impl PartitionRegistry {
         let Some(known) = topics.get(&id).filter(|known| matches!(known.slots.get(&index), Some(Slot::Failed(_)))) else { return };
         let Some(assignment) = self.assignment(&known.topic, index) else { return };
 
-        let slot = self.open_partition(&known.topic, index, assignment).await;
+        let slot = self.open_partition(&known.topic, index, assignment, Attempt::Later).await;
         if slot.partition().is_some() {
             tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
         }

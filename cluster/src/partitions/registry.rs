@@ -94,8 +94,8 @@ pub(crate) struct PartitionRegistry {
     pub(super) sessions: Sessions,
     /// The leader epoch in which each damaged replica was closed, until it is set aside.
     pub(super) closed_in: std::sync::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
-    /// Partitions whose logs have lost records, until the controller is told.
-    pub(super) lost: std::sync::Mutex<Vec<PartitionId>>,
+    /// The partitions whose logs have lost records before the start. `None` once the controller knows of them.
+    lost: std::sync::Mutex<Option<Vec<PartitionId>>>,
     /// Whether the files of damaged replicas may be on the disk.
     pub(super) has_damaged_files: AtomicBool,
     pub(super) disk_space: std::sync::Mutex<Option<DiskSpace>>,
@@ -154,7 +154,7 @@ impl PartitionRegistry {
             trims,
             sessions: Sessions::default(),
             closed_in: std::sync::Mutex::default(),
-            lost: std::sync::Mutex::default(),
+            lost: std::sync::Mutex::new(Some(Vec::new())),
             has_damaged_files: AtomicBool::new(true),
             disk_space: std::sync::Mutex::default(),
             stopped: CancellationToken::new(),
@@ -229,9 +229,9 @@ impl PartitionRegistry {
         slots.filter(|(.., slot)| slot.error().is_some()).map(|(id, index, _)| (id, index)).collect()
     }
 
-    /// Takes the partitions whose logs were opened with fewer records than could be read before.
-    pub(crate) fn take_lost(&self) -> Vec<PartitionId> {
-        std::mem::take(&mut self.lost.lock().unwrap_or_else(std::sync::PoisonError::into_inner))
+    /// The partitions whose logs were opened with fewer records than could be read before. `None` after they are reported.
+    pub(crate) fn unreported_losses(&self) -> std::sync::MutexGuard<'_, Option<Vec<PartitionId>>> {
+        self.lost.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
     }
 
     /// The changes of in-sync replicas that wait for the controller.

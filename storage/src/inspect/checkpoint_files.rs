@@ -61,7 +61,11 @@ impl CheckpointFiles {
             if *name == HIGH_WATERMARK {
                 return Finding::note(Kind::OffsetCheckpoint, root.join(name), 0, "not a checkpoint of offsets; the node begins it anew");
             }
-            Finding::damage(Kind::OffsetCheckpoint, root.join(name), 0, "not a checkpoint of offsets; the node does not start with it")
+            let reason = match *name {
+                FIRST_DIRTY => "not a checkpoint of offsets; the node starts with it only if its entries can be read",
+                _ => "not a checkpoint of offsets; the node does not start with it",
+            };
+            Finding::damage(Kind::OffsetCheckpoint, root.join(name), 0, reason)
         };
         files.findings = damaged.iter().map(finding).collect();
         files.damaged = damaged;

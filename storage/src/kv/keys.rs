@@ -18,6 +18,7 @@
 //! | 11 snapshot data | – | opaque |
 //! | 12 metadata: producer | name (UTF-8, not empty) | opaque |
 //! | 13 metadata: account | name (opaque, not empty) | opaque |
+//! | 14 stamps | – | opaque |
 
 use tidegate_types::{NodeId, TopicId};
 use uuid::Uuid;
@@ -39,6 +40,7 @@ pub(super) enum KeyKind {
     SnapshotData = 11,
     MetadataProducer = 12,
     MetadataAccount = 13,
+    Stamps = 14,
 }
 
 impl KeyKind {
@@ -144,6 +146,7 @@ mod tests {
         assert_eq!(log_entry(258), [5, 0, 0, 0, 0, 0, 0, 1, 2]);
         assert_eq!(LOG_END, [6]);
         assert_eq!(KeyKind::Applied.only(), [6]);
+        assert_eq!(KeyKind::Stamps.only(), [14]);
         assert_eq!(MetadataKey::Cluster.encode(), [7]);
         assert_eq!(MetadataKey::Node(NodeId::new(3)).encode(), [8, 0, 0, 0, 0, 0, 0, 0, 3]);
         assert_eq!(MetadataKey::Topic(TopicId::new(Uuid::from_u128(5))).encode(), [9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]);

@@ -120,6 +120,24 @@ impl KvStore {
         self.get(&KeyKind::Vote.only())
     }
 
+    /// Saves the stamps that tell an older copy of a store from a current one, and waits for the disk.
+    ///
+    /// # Errors
+    /// [`Error::Kv`].
+    pub fn save_stamps(&self, stamps: &[u8]) -> Result<(), Error> {
+        let mut batch = WriteBatch::default();
+        batch.put(KeyKind::Stamps.only(), stamps);
+        self.write(batch, Sync::Wait)
+    }
+
+    /// The stamps.
+    ///
+    /// # Errors
+    /// [`Error::Kv`] or [`Error::Corrupt`].
+    pub fn stamps(&self) -> Result<Option<Vec<u8>>, Error> {
+        self.get(&KeyKind::Stamps.only())
+    }
+
     /// Saves the committed position, or removes it. It only makes the next start faster, so this does not wait for the disk.
     ///
     /// # Errors

@@ -89,6 +89,10 @@ impl Witness {
         let before = call(at, node, "GET", OFFSETS, &Value::Null)?["offsets"][0]["next_offset"].take();
         let commit = json!({"offsets": [{"topic": TABLE, "partition": 0, "next_offset": end, "expected_next_offset": before}]});
         call(at, node, "PUT", OFFSETS, &commit)?;
+
+        // The condition has held, so `before` was stored. Unlike an answer, it may not be out of date at all.
+        let acknowledged = self.facts().commits.values().next_back().copied();
+        self.judge(node, Some((before.as_u64() < acknowledged).then(|| format!("the stored commit {before} after {acknowledged:?}"))));
         self.facts().commits.insert(Instant::now(), end);
         Some(())
     }

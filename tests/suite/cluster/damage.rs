@@ -1,7 +1,9 @@
 //! One node returns with an older copy of its directory, with wrong bytes, or with a gap in its history. And the majority is lost.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::FileExt as _;
+use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -15,7 +17,46 @@ fn write_all(nodes: &Nodes, node: u8, numbers: std::ops::Range<u64>) {
     numbers.for_each(|n| write(nodes, node, "t", &json!(n)));
 }
 
-/// The restored node leads the partition and the quorum. It starts with one other node, while the third stays away at first.
+/// The stamps that a node has last saved, by store. They are read from the write-ahead log of its metadata store.
+fn saved_stamps(nodes: &Nodes, node: u8) -> Option<BTreeMap<String, u64>> {
+    let files = fs::read_dir(nodes.data(node).join("metadata")).ok()?.flatten().map(|entry| entry.path());
+    let bytes = fs::read(files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max()?).ok()?;
+
+    let text = String::from_utf8_lossy(&bytes);
+    let start = text[..text.rfind(r#""count":"#)?].rfind('\u{1}')? + 1;
+    let stamps: BTreeMap<String, Value> = serde_json::Deserializer::from_str(&text[start..]).into_iter().next()?.ok()?;
+    stamps.into_iter().map(|(store, stamp)| Some((store, stamp["count"].as_u64()?))).collect()
+}
+
+/// The logs of the leader are put back from a copy. It starts with one other node, while the third stays away at first.
+#[test]
+fn older_logs_of_one_node_lose_nothing() {
+    let mut nodes = Nodes::running(3).unwrap();
+    place(&nodes, "t", &[&[1, 2, 3]], &json!({}));
+    write_all(&nodes, 2, 0..3);
+    nodes.snapshot(1).unwrap();
+    nodes.healthy().unwrap();
+    write_all(&nodes, 2, 3..10);
+    nodes.same_metadata().unwrap();
+
+    nodes.kill_all().unwrap();
+    let store = nodes.data(1).join("metadata");
+    let current_store = nodes.data(1).with_extension("metadata");
+    fs::rename(&store, &current_store).unwrap();
+    nodes.restore(1).unwrap();
+    fs::remove_dir_all(&store).unwrap();
+    fs::rename(&current_store, &store).unwrap();
+
+    nodes.start(1).unwrap();
+    nodes.start(2).unwrap();
+    assert_eq!(values(&nodes, 1, "t"), (0..10).collect::<Vec<_>>());
+    nodes.start_all().unwrap();
+    shift(&nodes, "t", &[&[1, 2, 3]]);
+    assert_eq!(values(&nodes, 1, "t"), (0..10).collect::<Vec<_>>());
+}
+
+/// The restored node led the partition and the quorum. The second node went down after the copy, and the metadata had not changed
+/// in between. Only the third node has the later records, and it stays away at first.
 #[test]
 fn an_older_copy_of_one_node_loses_nothing() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -24,21 +65,55 @@ fn an_older_copy_of_one_node_loses_nothing() {
     place(&nodes, "t", &[&[restored, second, third]], &json!({}));
     write_all(&nodes, second, 0..3);
     nodes.snapshot(restored).unwrap();
-    nodes.healthy().unwrap();
-    write_all(&nodes, second, 3..10);
-    must(&nodes, second, "PUT", "/v1/topics/later", &json!({}));
+
+    let copied = nodes.until("there are stamps", || saved_stamps(&nodes, restored).filter(|stamps| stamps.len() == 3)).unwrap();
+    let is_later = |stamps: &BTreeMap<_, _>| copied.iter().all(|(store, count)| stamps.get(store) > Some(count));
+    nodes.until("the second node has later stamps", || saved_stamps(&nodes, second).filter(is_later)).unwrap();
+    nodes.kill(second).unwrap();
+    write_all(&nodes, third, 3..10);
+    must(&nodes, third, "PUT", "/v1/topics/later", &json!({"replication_factor": 1}));
 
     nodes.kill_all().unwrap();
     nodes.restore(restored).unwrap();
     nodes.start(restored).unwrap();
     nodes.start(second).unwrap();
-    assert_eq!(values(&nodes, restored, "t"), (0..10).collect::<Vec<_>>());
-    must(&nodes, restored, "GET", "/v1/topics/later", &Value::Null);
+    let why = format!("the metadata store of node {restored} is an older copy, so the election waits for node {third}");
+    for node in [restored, second] {
+        let says_why = || nodes.at.call(node, "GET", "/readyz", &Value::Null).ok().filter(|answer| answer.text().contains(&why));
+        nodes.until("the node names the copy", says_why).unwrap();
+    }
+
+    // Without the stamps, the election would begin 4.8 s after the start.
+    let named_at = Instant::now();
+    let has_waited = || {
+        assert_eq!(nodes.at.call(second, "GET", "/readyz", &Value::Null).unwrap().code(), "starting");
+        (named_at.elapsed() > Duration::from_secs(6)).then_some(())
+    };
+    nodes.until("the two have waited", has_waited).unwrap();
 
     nodes.start_all().unwrap();
     nodes.same_metadata().unwrap();
+    must(&nodes, restored, "GET", "/v1/topics/later", &Value::Null);
     shift(&nodes, "t", &[&[restored, second, third]]);
     assert_eq!(values(&nodes, restored, "t"), (0..10).collect::<Vec<_>>());
+}
+
+/// All nodes are put back from copies of different times, so the latest one knows that both others are old.
+#[test]
+fn older_copies_of_all_nodes_elect_a_controller() {
+    let mut nodes = Nodes::running(3).unwrap();
+    place(&nodes, "t", &[&[1, 2, 3]], &json!({}));
+    for node in 1..=3 {
+        write(&nodes, node, "t", &json!(node));
+        nodes.snapshot(node).unwrap();
+        nodes.kill(node).unwrap();
+        nodes.start_all().unwrap();
+    }
+
+    nodes.kill_all().unwrap();
+    (1..=3).for_each(|node| nodes.restore(node).unwrap());
+    nodes.start_all().unwrap();
+    assert_eq!(values(&nodes, 1, "t"), [1, 2, 3]);
 }
 
 /// The older copy and a node that has missed the same changes are a majority. The third node starts a moment after them.
@@ -71,9 +146,33 @@ fn a_wrong_epoch_wins_no_election() {
 
     nodes.kill_all().unwrap();
     fs::write(nodes.data(1).join("t-0/leader-epoch-checkpoint"), format!("0\n1\n{epoch} 0\n")).unwrap();
+    nodes.start(1).unwrap();
+    nodes.start(2).unwrap();
+    assert_eq!(fault(&nodes, 2, "replica-damaged")["node_id"], 1);
+
     nodes.start_all().unwrap();
     write_all(&nodes, 1, 3..4);
     assert_eq!(values(&nodes, 1, "t"), [0, 1, 2, 3]);
+}
+
+/// The last batch of the leader has a later epoch than it was written in. A new replica does not take it.
+#[test]
+fn a_wrong_epoch_is_not_copied() {
+    /// The position of the leader epoch in a batch.
+    const EPOCH_AT: u64 = 12;
+    let nodes = Nodes::running(3).unwrap();
+    place(&nodes, "t", &[&[1, 2]], &json!({}));
+    write_all(&nodes, 1, 0..1);
+    shift(&nodes, "t", &[&[2, 1]]);
+    shift(&nodes, "t", &[&[1, 2]]);
+
+    let epoch = must(&nodes, 1, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["leader_epoch"].as_u64().unwrap();
+    let segment = |node| nodes.data(node).join("t-0/00000000000000000000.log");
+    let file = fs::File::options().write(true).open(segment(1)).unwrap();
+    file.write_all_at(&u32::try_from(epoch).unwrap().to_be_bytes(), EPOCH_AT).unwrap();
+
+    shift(&nodes, "t", &[&[1, 2, 3]]);
+    assert_eq!(fs::read(segment(3)).unwrap()[..16], fs::read(segment(2)).unwrap()[..16]);
 }
 
 /// Node 3 stops at the end of an epoch. Compaction removes the records on both sides of that end, and node 4 copies the log and leads.
@@ -81,13 +180,16 @@ fn a_wrong_epoch_wins_no_election() {
 fn a_copy_of_a_compacted_log_knows_where_epochs_end() {
     let mut nodes = Nodes::new(4).unwrap();
     nodes.set_all("log.cleaner.backoff.ms", "100").start_all().unwrap();
-    let config = json!({"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0", "min.insync.replicas": "1"});
+    let config = json!({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "min.insync.replicas": "1"});
     place(&nodes, "t", &[&[3, 1]], &config);
     let send = |nodes: &Nodes| must(nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [{"key": "k", "value": 1}]}));
     (0..3).for_each(|_| _ = send(&nodes));
     nodes.signal(3, Signal::TERM).unwrap();
     nodes.ended(3).unwrap();
 
+    // Compaction keeps the last batch of a segment, so the border must be within one.
+    (0..3).for_each(|_| _ = send(&nodes));
+    must(&nodes, 1, "PATCH", "/v1/topics/t", &json!({"config": {"segment.ms": "100"}}));
     let is_compacted = || {
         send(&nodes);
         must(&nodes, 1, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null)["records"][0]["offset"]
@@ -100,7 +202,9 @@ fn a_copy_of_a_compacted_log_knows_where_epochs_end() {
     must(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null);
     nodes.shows(1, "/v1/topics/t", |topic| topic["partitions"][0]["leader"] == 4).unwrap();
     must(&nodes, 1, "POST", "/v1/nodes/1/undrain", &Value::Null);
+
     nodes.start_all().unwrap();
+    nodes.shows(1, "/v1/topics/t", |topic| topic["partitions"][0]["replicas"] == json!([4, 3])).unwrap();
 }
 
 /// The controller stays up, and finds that a follower has lost entries which it had acknowledged.
@@ -130,6 +234,8 @@ fn one_restarted_replica_waits_for_a_witness() {
     nodes.start(1).unwrap();
     nodes.start(3).unwrap();
     nodes.until("health names node 2", || (fault(&nodes, 3, "no-leader")["detail"] == "it waits for node 2").then_some(())).unwrap();
+    let refused = nodes.at.call(3, "POST", "/v1/topics/t/records?acks=leader&timeout_ms=2000", &json!({"records": [{"value": 3}]}));
+    assert_eq!(refused.unwrap().code(), "leader-unavailable");
 
     assert_eq!(command(&nodes, 3, "partition elect t 0 --unclean").0, 0);
     nodes.start_all().unwrap();

@@ -8,7 +8,7 @@ use tidegate_tests::disk::{ChangedSyncs, Disk};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::nodes::{Network, Nodes};
 
-use super::{call, command, fault, must, others, place, values, write};
+use super::{call, command, fault, must, others, place, shift, values, write};
 
 #[test]
 fn a_leader_with_a_full_disk_hands_over() {
@@ -116,6 +116,51 @@ fn the_last_of_two_replicas_serves_reads() {
     assert_eq!(call(&nodes, 1, "PUT", "/v1/topics/t", &json!({"config": {"min.insync.replicas": "1"}})).code(), "topic-differs");
 }
 
+/// The only replica left has restarted, and has forgotten that the last commit was acknowledged.
+#[test]
+fn the_last_of_two_coordinators_returns_no_older_commit() {
+    const OFFSETS: &str = "/v1/groups/g/offsets";
+    let mut nodes = Nodes::running(3).unwrap();
+    place(&nodes, "t", &[&[1]], &json!({}));
+    (0..2).for_each(|n| write(&nodes, 1, "t", &json!(n)));
+    let commit = |next: u64| must(&nodes, 1, "PUT", OFFSETS, &json!({"offsets": [{"topic": "t", "partition": 0, "next_offset": next}]}));
+    commit(1);
+    shift(&nodes, "__consumer_offsets", &[&[3_u8, 2][..]; 50]);
+    commit(2);
+
+    nodes.kill_all().unwrap();
+    nodes.start(1).unwrap();
+    nodes.start(2).unwrap();
+    nodes.shows(2, "/readyz", |_| true).unwrap();
+    nodes.shows(2, "/v1/cluster", |cluster| cluster["offline_partitions"] == 50).unwrap();
+    let partitions = Vec::from_iter((0..50).map(|partition| json!({"topic": "__consumer_offsets", "partition": partition})));
+    must(&nodes, 2, "POST", "/v1/leader-elections", &json!({"kind": "unclean", "partitions": partitions}));
+    fault(&nodes, 1, "not-enough-replicas");
+    let answer = nodes.at.call(1, "GET", OFFSETS, &Value::Null).unwrap();
+    assert!(answer.status == 503 || answer.json()["offsets"][0]["next_offset"] == 2, "{}", answer.text());
+}
+
+/// A heartbeat lists only the worst faults of its node.
+#[test]
+fn all_nodes_count_the_same_faults() {
+    const PARTITIONS: u64 = 120;
+    let mut nodes = Nodes::running(3).unwrap();
+    place(&nodes, "t", &[&[3_u8][..]; PARTITIONS as usize], &json!({}));
+    nodes.kill(3).unwrap();
+    for partition in 0..PARTITIONS {
+        std::fs::write(nodes.data(3).join(format!("t-{partition}/partition.metadata")), "damaged").unwrap();
+    }
+
+    nodes.start(3).unwrap();
+    let has_all = |cluster: &Value| {
+        let mut listed = cluster["health"]["faults"].as_array().into_iter().flatten();
+        cluster["health"]["fault_count"] == PARTITIONS && listed.all(|fault| fault["code"] == "partition-offline")
+    };
+    for node in 1..=3 {
+        nodes.shows(node, "/v1/cluster", has_all).unwrap();
+    }
+}
+
 /// Streams and members that begin before and during the outage get the other partition, and then the rest of both, each record once.
 #[test]
 fn live_readers_go_on_beside_an_offline_partition() {
@@ -131,6 +176,8 @@ fn live_readers_go_on_beside_an_offline_partition() {
     nodes.kill(3).unwrap();
     fault(&nodes, 1, "no-leader");
     let mut during = Stream::open(address, "/v1/topics/t/stream", "").unwrap();
+    // It shares the log with the stream before.
+    let mut second = Stream::open(address, "/v1/topics/t/stream", "").unwrap();
     let mut member = Socket::open(address, false).unwrap();
     member.send(&json!({"op": "hello"})).unwrap();
     member.send(&json!({"op": "join", "sub": 1, "group": "g", "member_id": "m", "topics": ["t"], "offset_reset": "earliest"})).unwrap();
@@ -138,14 +185,15 @@ fn live_readers_go_on_beside_an_offline_partition() {
     let at_end = nodes.at.call(1, "PUT", "/v1/groups/late/members/m", &json!({"topics": ["t"]})).unwrap();
     assert_eq!(at_end.code(), "leader-unavailable");
     send(&nodes, 0, "during");
-    assert_eq!(next_values(1, || before.frame()), ["during"]);
-    assert_eq!(next_values(1, || during.frame()), ["during"]);
+    for stream in [&mut before, &mut during, &mut second] {
+        assert_eq!(next_values(1, || stream.frame()), ["during"]);
+    }
     assert_eq!(next_values(1, || member.frame()), ["during"]);
 
     nodes.start_all().unwrap();
     send(&nodes, 1, "after");
     let mut resumed = Stream::open(address, "/v1/topics/t/stream", &format!("Last-Event-ID: {}\r\n", during.id)).unwrap();
-    for stream in [&mut before, &mut during, &mut resumed] {
+    for stream in [&mut before, &mut during, &mut second, &mut resumed] {
         assert_eq!(next_values(1, || stream.frame()), ["after"]);
     }
     assert_eq!(next_values(2, || member.frame()), ["old", "after"]);

@@ -26,10 +26,14 @@ fn a_node_that_is_cut_off_answers_nothing_from_the_past() {
     socket.send(&json!({"op": "hello"})).unwrap();
     let at = nodes.at;
     let poll = std::thread::spawn(move || at.call(isolated, "GET", &format!("{RECORDS}?offset=0&max_wait_ms=30000"), &Value::Null));
+    let member = must(&nodes, isolated, "PUT", "/v1/groups/g/members/m", &json!({"topics": ["t"]}));
+    let body = json!({"cursor": member["cursor"], "max_wait_ms": 30_000});
+    let group_poll = std::thread::spawn(move || at.call(isolated, "POST", "/v1/groups/g/members/m/poll", &body));
 
     nodes.cut_off(isolated).unwrap();
     assert_eq!(fault(&nodes, isolated, "node-unconfirmed")["node_id"], isolated);
     assert_eq!(poll.join().unwrap().unwrap().code(), "node-unconfirmed");
+    assert_eq!(group_poll.join().unwrap().unwrap().code(), "node-unconfirmed");
     let last_event = std::iter::from_fn(|| stream.frame().ok()).last().unwrap();
     assert!(last_event.to_string().contains("node-unconfirmed"), "{last_event}");
     assert_eq!(std::iter::from_fn(|| socket.frame().ok()).find(|frame| frame["op"] == "close").unwrap()["code"], 1013);

@@ -50,6 +50,19 @@ fn directories_of_cluster_version_2_are_opened() {
     nodes.same_metadata().unwrap();
 }
 
+/// The directories of three nodes of cluster version 5 are opened. Node 3 was killed before the last record, and is not elected.
+#[test]
+fn directories_of_cluster_version_5_are_opened() {
+    let mut nodes = Nodes::new(3).unwrap();
+    let routes = (1..=3).map(|node| format!("{node}@{}", nodes.at.peer(node))).collect::<Vec<_>>().join(",");
+    (1..=3).for_each(|node| copy_directory(&fixture(&format!("cluster-5/{node}")), &nodes.data(node)));
+    nodes.set_all("peer.routes", &routes).start_all().unwrap();
+
+    write(&nodes, 3, "orders", &json!("new"));
+    assert_eq!(values(&nodes, 3, "orders"), ["first", "second", "third", "new"]);
+    nodes.same_metadata().unwrap();
+}
+
 /// The journal is first used when the upgrade is finalized. Until then the directory keeps the format of the previous program.
 #[test]
 fn the_journal_waits_for_the_finalized_upgrade() {

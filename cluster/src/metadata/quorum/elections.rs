@@ -11,7 +11,7 @@
 //! A voter that is cut off gets no majority in its pre-vote. Its term stays, so its return does not end the term of the leader.
 //!
 //! A voter that has restarted may be an older copy of itself. So an election that needs its vote first hears all voters, and waits some
-//! seconds for those that are still starting.
+//! seconds for those that are still starting. If the copy is known to be old, it waits for them without a limit.
 //!
 //! No timer waits for a disk. While the disks delay a leader's heartbeats or their answers, it sends pulses.
 
@@ -27,17 +27,19 @@ use openraft::error::Fatal;
 use openraft::{LogId, Membership, Raft, RaftMetrics, ServerState, Vote};
 use tidegate_types::NodeId;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior, interval, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
 use super::pre_votes::{PreVote, PreVoteCall, PreVoteReply, PreVotes, is_majority};
+use super::pulses::send_pulses;
 use super::raft_config::RaftTimeouts;
+use super::stamps::StampKeeper;
 use crate::metadata::contacts::Heard;
 use crate::metadata::image::{Node, NodeState, VersionedImage};
 use crate::metadata::network::{self, Network};
-use crate::metadata::raft::{LogIdRecord, Member, TypeConfig, VoteRecord};
+use crate::metadata::raft::{LogIdRecord, Member, TypeConfig};
 use crate::peer::client::PeerClient;
-use crate::peer::message::{Kind, PeerError, PeerRequest, json, parse};
+use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
 
 type Metrics = RaftMetrics<u64, Member>;
 
@@ -53,6 +55,9 @@ pub(super) struct Elections {
     aside_until: watch::Sender<Instant>,
     started_at: Instant,
     has_known_leader: AtomicBool,
+    pub(super) stamps: StampKeeper,
+    /// As [`PreVotes::why_waiting`] at the last pre-vote that has failed.
+    pub(super) why_waiting: watch::Sender<Option<String>>,
 }
 
 /// What the timers remember.
@@ -68,7 +73,13 @@ struct Timers {
 }
 
 impl Elections {
-    pub(super) fn new(raft: Raft<TypeConfig>, network: Network, timings: RaftTimeouts, published: watch::Receiver<VersionedImage>) -> Self {
+    pub(super) fn new(
+        raft: Raft<TypeConfig>,
+        network: Network,
+        timings: RaftTimeouts,
+        published: watch::Receiver<VersionedImage>,
+        stamps: StampKeeper,
+    ) -> Self {
         Self {
             raft,
             network,
@@ -78,6 +89,8 @@ impl Elections {
             aside_until: watch::Sender::new(Instant::now()),
             started_at: Instant::now(),
             has_known_leader: AtomicBool::new(false),
+            stamps,
+            why_waiting: watch::Sender::new(None),
         }
     }
 
@@ -94,7 +107,7 @@ impl Elections {
     pub(super) async fn run(self: Arc<Self>) {
         tokio::select! {
             () = self.keep_time() => {}
-            () = self.send_pulses() => {}
+            () = send_pulses(&self.raft, &self.network, &self.timings) => {}
         }
     }
 
@@ -173,43 +186,6 @@ impl Elections {
         timers.next_heartbeat
     }
 
-    /// While this node leads, sends pulses to the members that have missed a heartbeat.
-    async fn send_pulses(&self) {
-        let contacts = &self.network.contacts;
-        let pulse = async |member: PeerClient, vote: VoteRecord| {
-            let id = member.to.node_id.get();
-            let sent_at = Instant::now();
-            if let Ok(true) = member.call_json(Kind::RaftPulse, &vote, self.timings.election).await {
-                contacts.note_accepted(id, sent_at);
-            }
-            id
-        };
-
-        let mut ticks = interval(self.timings.heartbeat);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut calls = FuturesUnordered::new();
-        let mut called = BTreeSet::new();
-        loop {
-            tokio::select! {
-                Some(id) = calls.next() => {
-                    called.remove(&id);
-                }
-                _ = ticks.tick() => {
-                    let metrics = self.raft.server_metrics().borrow().clone();
-                    if metrics.state != ServerState::Leader || contacts.is_muted() {
-                        continue;
-                    }
-
-                    let recent = contacts.accepting(self.timings.heartbeat * 3 / 2);
-                    let silent = metrics.membership_config.nodes().filter(|(id, _)| **id != metrics.id && !recent.contains(id));
-                    for (id, member) in silent.filter(|(id, _)| called.insert(**id)) {
-                        calls.push(pulse(self.network.client(*id, member), metrics.vote.into()));
-                    }
-                }
-            }
-        }
-    }
-
     /// Returns when to look again; `None` if Raft has stopped.
     async fn follow(&self, metrics: &Metrics, timers: &mut Timers) -> Option<Instant> {
         let contacts = &self.network.contacts;
@@ -250,28 +226,30 @@ impl Elections {
 
     /// Holds the pre-vote.
     async fn may_campaign(&self, membership: &Membership<u64, Member>) -> bool {
-        let me = self.network.me.node_id.get();
-        let ask = |id: u64| {
-            let voter = self.network.client(id, membership.get_node(&id)?);
-            Some(async move { (id, self.pre_vote(&voter).await) })
-        };
-        let mut replies: FuturesUnordered<_> = membership.voter_ids().filter(|id| *id != me).filter_map(ask).collect();
-
-        let mut votes = PreVotes::new(me, self.restarted_ms());
-        while !is_majority(membership, &votes.trusted()) {
-            let Some((id, reply)) = replies.next().await else {
-                return is_majority(membership, &votes.after_all_replies(self.timings.start_grace()));
-            };
-            votes.add(
-                id,
-                reply.map(|reply| PreVote {
-                    agrees: self.counts(NodeId::new(id), &reply),
-                    is_ahead: reply.last.map(LogId::from) > self.last_entry(),
-                    restarted_ms: reply.restarted_ms,
-                }),
-            );
+        let me = self.network.me;
+        let mut replies = self.call_voters(membership, async |voter| Some(self.weigh(voter.to, self.pre_vote(&voter).await?)));
+        let mut votes = PreVotes::default();
+        loop {
+            // The own stamp is read after each reply, which may know a later one than this node had before the call.
+            votes.add(me.node_id.get(), Some(self.weigh(me, self.reply(true))));
+            if is_majority(membership, &votes.trusted()) {
+                return true;
+            }
+            let Some((voter, vote)) = replies.next().await else { break };
+            votes.add(voter, vote);
         }
-        true
+
+        let may = is_majority(membership, &votes.after_all_replies(self.timings.start_grace()));
+        self.set_why_waiting(votes.why_waiting().filter(|_| !may));
+        may
+    }
+
+    fn set_why_waiting(&self, why: Option<String>) {
+        if self.why_waiting.send_replace(why.clone()) != why
+            && let Some(why) = why
+        {
+            tracing::warn!("{why}");
+        }
     }
 
     fn restarted_ms(&self) -> Option<u64> {
@@ -308,16 +286,23 @@ impl Elections {
         self.raft.data_metrics().borrow().last_log
     }
 
+    /// Calls all other voters at once. Yields the id of each with its result.
+    fn call_voters<F: Future>(
+        &self,
+        membership: &Membership<u64, Member>,
+        call: impl Fn(PeerClient) -> F,
+    ) -> FuturesUnordered<impl Future<Output = (u64, F::Output)>> {
+        let others = membership.voter_ids().filter(|id| *id != self.network.me.node_id.get());
+        others.filter_map(|id| Some(call(self.network.client(id, membership.get_node(&id)?)).map(move |result| (id, result)))).collect()
+    }
+
     /// Asks all other voters. Returns as soon as those that agree, and this node, are a majority. Returns false if they are none.
     async fn ask_voters<F: Future<Output = bool>>(&self, membership: &Membership<u64, Member>, agrees: impl Fn(PeerClient) -> F) -> bool {
-        let me = self.network.me.node_id.get();
-        let ask = |id: u64| Some(agrees(self.network.client(id, membership.get_node(&id)?)).map(move |agrees| agrees.then_some(id)));
-        let mut replies: FuturesUnordered<_> = membership.voter_ids().filter(|id| *id != me).filter_map(ask).collect();
-
-        let mut agreeing = BTreeSet::from([me]);
+        let mut replies = self.call_voters(membership, agrees);
+        let mut agreeing = BTreeSet::from([self.network.me.node_id.get()]);
         while !is_majority(membership, &agreeing) {
-            let Some(reply) = replies.next().await else { return false };
-            agreeing.extend(reply);
+            let Some((voter, agrees)) = replies.next().await else { return false };
+            agreeing.extend(agrees.then_some(voter));
         }
         true
     }
@@ -327,12 +312,20 @@ impl Elections {
         voter.call_json(Kind::RaftPreVote, &call, self.timings.vote_call).await.ok()
     }
 
-    /// Whether a voter agrees, and its store is not known to be from the past. Such a store has forgotten entries that it has acknowledged.
-    fn counts(&self, voter: NodeId, reply: &PreVoteReply) -> bool {
+    fn weigh(&self, voter: NodeIdentity, reply: PreVoteReply) -> PreVote {
         // A node goes online only after it has applied its registration.
         let has_gone_online = |node: &&Node| node.since > node.broker_epoch && node.state == NodeState::Online;
-        let registered_at = self.published.borrow().image.nodes.get(&voter).filter(has_gone_online).map(|node| node.broker_epoch);
-        reply.granted && reply.last.is_none_or(|last| Some(LogId::from(last).index) >= registered_at)
+        let registered_at = self.published.borrow().image.nodes.get(&voter.node_id).filter(has_gone_online).map(|node| node.broker_epoch);
+
+        let last = reply.last.map(LogId::from);
+        PreVote {
+            agrees: reply.granted,
+            is_ahead: last > self.last_entry(),
+            lacks_registration: last.is_some_and(|last| Some(last.index) < registered_at),
+            restarted_ms: reply.restarted_ms,
+            store_id: voter.store_id,
+            stamps: reply.stamps,
+        }
     }
 
     /// Answers a pre-vote: it is granted if this node has no leader, and no entry that the caller lacks.
@@ -343,13 +336,20 @@ impl Elections {
 
         let is_leader = *self.leader.borrow() == Some(self.network.me.node_id);
         let has_leader = is_leader || self.network.contacts.heard().at.elapsed() <= self.timings.lease();
-        let last = self.last_entry();
-        let granted = !has_leader && call.last.map(LogId::from) >= last;
-        Ok(json(&PreVoteReply { granted, last: last.map(LogIdRecord::from), restarted_ms: self.restarted_ms() }))
+        Ok(json(&self.reply(!has_leader && call.last.map(LogId::from) >= self.last_entry())))
+    }
+
+    fn reply(&self, granted: bool) -> PreVoteReply {
+        let last = self.last_entry().map(LogIdRecord::from);
+        PreVoteReply { granted, last, restarted_ms: self.restarted_ms(), stamps: self.stamps.known() }
     }
 
     fn publish(&self, leader: Option<NodeId>, metrics: &Metrics) {
-        self.has_known_leader.fetch_or(leader.is_some(), Ordering::Relaxed);
+        if leader.is_some() {
+            self.has_known_leader.store(true, Ordering::Relaxed);
+            self.set_why_waiting(None);
+        }
+
         let is_new = self.leader.send_if_modified(|known| std::mem::replace(known, leader) != leader);
         if is_new && metrics.membership_config.membership().nodes().count() > 1 && metrics.running_state.is_ok() {
             match leader {

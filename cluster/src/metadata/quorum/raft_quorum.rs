@@ -22,6 +22,7 @@ use tokio_util::task::AbortOnDropHandle;
 use super::MetadataQuorum;
 use super::elections::Elections;
 use super::raft_config::{Bootstrap, RaftConfig};
+use super::stamps::StampKeeper;
 use super::status::{QuorumError, QuorumMembership, QuorumMetrics, QuorumRole};
 use crate::metadata::command::{Command, CommandResult};
 use crate::metadata::image::{ClusterSecret, MetadataImage, VersionedImage};
@@ -76,12 +77,13 @@ impl RaftQuorum {
         let state_machine = StateMachine::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let published = state_machine.watch();
         let image_at_start = Arc::clone(&published.borrow().image);
+        let stamps = StampKeeper::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let log = LogStore::new(Arc::clone(kv));
         let network = Network { me, transport, vote_timeout: config.timings.vote_call, contacts: Arc::clone(&log.contacts) };
         let raft_config = Arc::new(config.to_openraft()?);
         let raft = Box::pin(Raft::new(me.node_id.get(), raft_config, network.clone(), log, state_machine));
         let raft = raft.await.map_err(|error| QuorumError::Start(error.to_string()))?;
-        let elections = Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone(), published.clone()));
+        let elections = Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone(), published.clone(), stamps));
         let _timers = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&elections).run()));
         let (kv, config, snapshot_inbox) = (Arc::clone(kv), config.clone(), SnapshotInbox::default());
         let quorum = Self { me, raft, kv, network, published, image_at_start, config, elections, snapshot_inbox, _timers };
@@ -123,6 +125,15 @@ impl RaftQuorum {
     /// The active controller, as [`QuorumMetrics::leader`], now and after each change.
     pub(crate) fn leaders(&self) -> watch::Receiver<Option<NodeId>> {
         self.elections.leaders()
+    }
+
+    pub(crate) fn stamps(&self) -> &StampKeeper {
+        &self.elections.stamps
+    }
+
+    /// Why an older copy of a store keeps the voters from an election, if it does.
+    pub(crate) fn why_no_election(&self) -> Option<String> {
+        self.elections.why_waiting.borrow().clone()
     }
 
     /// Whether the controller lacks entries that this node has applied.

@@ -246,6 +246,20 @@ fn a_last_copy_that_is_gone_waits_for_a_person() {
     }
 }
 
+/// The response to a discard is lost. Its second copy arrives when the replica is in sync again, and changes nothing.
+#[test]
+fn a_repeated_discard_changes_nothing() {
+    let mut cluster = cluster(&[1, 2, 3]);
+    let discard = Command::DiscardReplicas { node_id: node(2), partitions: vec![(FIRST, cluster.partition().leader_epoch)] };
+    assert_eq!(cluster.must(&discard).shows(), "1 [13] [2]");
+
+    let joining = vec![(node(2), cluster.node(2).since)];
+    let change =
+        InSyncChange { partition: FIRST, partition_epoch: cluster.partition().partition_epoch, leaving: Vec::new(), joining, floor: None };
+    assert_eq!(cluster.must(&Command::AlterInSync { changes: vec![change] }).shows(), "1 [123] []");
+    assert_eq!(cluster.must(&discard).shows(), "1 [123] []");
+}
+
 /// The node of a recovery leads, also if it has lost its power before.
 #[test]
 fn a_recovered_node_waits_for_no_other() {
