@@ -63,7 +63,7 @@ test-fast: setup ## Run the unit tests and the tidy rules (CRATE=cluster for the
 
 test-suite: setup-test ## Run tests of the whole system on a node without optimisation, which is built sooner (ARGS=cluster::joins)
 	@tests/cargo build --workspace --bin tidegate
-	@TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
+	@RUST_MIN_STACK=33554432 TIDEGATE=$(TEST_BIN)/tidegate tests/run --suite $(ARGS)
 
 test-outside: setup-test node ## Run what needs large downloads (ARGS="kafka previous-build generated-clients stream-clients identity-providers autobahn")
 	@tests/outside/run $(ARGS)

@@ -98,6 +98,22 @@ impl OffsetCheckpoint {
         self.replace(&mut offsets, changed)
     }
 
+    /// Gives each partition an entry of at least `least`. Writes nothing if all have one.
+    ///
+    /// # Errors
+    /// As [`OffsetCheckpoint::set`].
+    pub(crate) fn raise(&self, partitions: &[TopicPartition], least: Offset) -> Result<(), Error> {
+        let mut offsets = self.lock();
+        let lower: Vec<_> = partitions.iter().filter(|tp| offsets.get(tp).is_none_or(|offset| *offset < least)).collect();
+        if lower.is_empty() {
+            return Ok(());
+        }
+
+        let mut changed = offsets.clone();
+        changed.extend(lower.into_iter().map(|tp| (tp.clone(), least)));
+        self.replace(&mut offsets, changed)
+    }
+
     /// Lowers a partition's entry to `most` if it is larger.
     ///
     /// # Errors

@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A leader saves its epoch before it writes a record, so the file also has epochs without records. If the file is lost, the epochs are
-//! read from the batches.
+//! read from the batches. The file has no checksum, so replicas compare it with the batches before they rely on it.
 
 use std::path::Path;
 
@@ -88,6 +88,12 @@ impl LeaderEpochs {
     /// Each epoch with its first offset, in order.
     pub(crate) fn entries(&self) -> &[(LeaderEpoch, Offset)] {
         &self.0
+    }
+
+    /// Whether the list begins where the log does. Otherwise it is lost. The list of a compacted log may have been read from its remaining
+    /// batches, so it may begin later.
+    pub(crate) fn covers(&self, log_start: Offset, was_compacted: bool) -> bool {
+        self.0.first().is_some_and(|(_, start)| *start <= log_start || was_compacted)
     }
 
     /// The epoch of the leader that wrote `offset`; `None` if `offset` lies before the first epoch.

@@ -191,6 +191,8 @@ impl Store {
         let directory = self.root.join(tp.to_string());
         let key = LogKey { topic, partition: tp.partition };
         self.settle_before_opening(key, &directory)?;
+        self.note_lost_segments(tp, topic, &directory)?;
+
         let identity_path = directory.join(METADATA);
         let known = read_small(self.io.as_ref(), &identity_path).map_err(Error::io("read", &identity_path))?;
         match known.map(|bytes| parse_topic_id(&bytes)) {
@@ -230,6 +232,25 @@ impl Store {
             tracing::error!(partition = %tp, log_end = %report.log_end, records = report.lost_records, "records that were readable are lost");
         }
         Ok((log, report))
+    }
+
+    /// Saves that these logs exist. Call this before a new log takes records: a start then tells a lost directory from a new partition.
+    ///
+    /// # Errors
+    /// [`Error::Io`].
+    pub fn note_logs(&self, logs: &[TopicPartition]) -> Result<(), Error> {
+        self.high_watermarks.raise(logs, Offset::ZERO)
+    }
+
+    /// Counts one record as lost if a known log has no segments. It may have taken records since its high watermark was saved.
+    fn note_lost_segments(&self, tp: &TopicPartition, topic: TopicId, directory: &Path) -> Result<(), Error> {
+        let is_foreign = || self.topic_of(tp).is_some_and(|found| found != topic);
+        if self.high_watermarks.find(tp) != Some(Offset::ZERO) || (self.holds_segments(directory)? && !is_foreign()) {
+            return Ok(());
+        }
+
+        tracing::error!(partition = %tp, "the segments of the log are gone; the number of its records is not known");
+        self.high_watermarks.raise(std::slice::from_ref(tp), Offset::ZERO.checked_add(1).unwrap_or(Offset::MAX))
     }
 
     /// Removes all files of a partition except `partition.metadata`. Blocks until they are removed.

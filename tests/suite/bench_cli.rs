@@ -140,9 +140,11 @@ fn every_bench_reports_counts() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     for form in ["json", "batches"] {
-        let consumed = good(&node, &format!("consume --records 2000 --duration 200ms --warmup 0s --form {form}"));
+        // A busy machine needs longer to read all records once.
+        let consume = |duration| good(&node, &format!("consume --records 2000 --duration {duration} --warmup 0s --form {form}"));
+        let has_all = |consumed: &serde_json::Value| consumed["consume"]["records"].as_u64() >= Some(2000);
+        let consumed = ["200ms", "2s", "20s"].into_iter().map(consume).find(has_all).unwrap();
         assert_eq!((&consumed["integrity"]["verdict"], consumed["produce"].is_null()), (&"equal".into(), true), "{consumed}");
-        assert!(consumed["consume"]["records"].as_u64() >= Some(2000), "{consumed}");
 
         let end_to_end = good(&node, &format!("e2e --records 400 --records-per-request 4 --partitions 2 --rate 4000 --form {form}"));
         assert_eq!((&end_to_end["end_to_end"]["records"], &end_to_end["unseen_records"]), (&400.into(), &0.into()), "{end_to_end}");

@@ -6,6 +6,7 @@ mod dev;
 mod health;
 mod histories;
 mod joins;
+mod lost_files;
 mod members;
 mod partitions;
 mod power_cuts;

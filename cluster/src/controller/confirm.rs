@@ -11,7 +11,7 @@ use tidegate_types::NodeId;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::Controller;
-use super::confirmations::{Answer, Confirmations};
+use super::confirmations::{Answer, Confirmations, Hashed};
 use super::messages::{ConfirmCall, ConfirmReply};
 use crate::metadata::image::{MetadataImage, NodeState, VersionedImage};
 use crate::metadata::quorum::{MetadataQuorum as _, QuorumMembership, StampPace};
@@ -24,13 +24,6 @@ use crate::standing::{DOUBT_MAX, Lease};
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long a change waits until the other nodes have it.
 const SPREAD_WAIT: Duration = Duration::from_millis(500);
-
-/// The last version of the metadata that was hashed.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Hashed {
-    version: u64,
-    hash: Option<String>,
-}
 
 /// A question, and what has come of it.
 struct Asked {

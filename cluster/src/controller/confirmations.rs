@@ -12,6 +12,13 @@ use crate::standing::Lease;
 /// The answers of one member that are kept. Older ones have run out.
 const ANSWERS_MAX: usize = 32;
 
+/// The last version of the metadata that was hashed.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Hashed {
+    pub(super) version: u64,
+    pub(super) hash: Option<String>,
+}
+
 /// The version that a member had, some time after it was asked.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Answer {

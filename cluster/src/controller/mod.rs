@@ -32,8 +32,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-use self::confirm::Hashed;
-use self::confirmations::Confirmations;
+use self::confirmations::{Confirmations, Hashed};
 pub use self::messages::MemberChange;
 use self::messages::{Heartbeat, Introduction};
 use self::sessions::Sessions;

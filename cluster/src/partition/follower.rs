@@ -24,7 +24,7 @@ use tidegate_types::{BatchError, LeaderEpoch, NodeId, Offset, SequencedBatch, To
 use tokio_util::task::AbortOnDropHandle;
 
 use super::continuity::lacks_records;
-use super::kept_records::count_truncation;
+use super::kept_records::{LastEpochs, count_truncation};
 use super::mailbox::{Message, SyncedAppend};
 use super::role::{Assignment, ReplicaProgress, RoleChange};
 use super::{Partition, PartitionOffsets};
@@ -176,15 +176,23 @@ impl Follower {
 
     /// Removes the records that the leader does not have.
     async fn truncate(&self) -> Result<(), FollowError> {
-        let last_epoch = self.with_log(None, |log| Ok(log.last_epoch())).await?;
-        let kept_below = self.partition()?.kept_below(last_epoch);
+        let current = self.epoch;
+        let verified_epochs = move |log: &mut PartitionLog| {
+            log.verify_epochs_at(log.log_end())?;
+            Ok(LastEpochs::of(&log.reader().epochs(), log.log_end(), current))
+        };
+        let last = self.with_log(None, verified_epochs).await?;
+        let kept_below = self.partition()?.kept_below(last.begun);
 
-        let mut epoch = last_epoch.unwrap_or(self.epoch);
+        let mut epoch = last.written.or(last.begun).unwrap_or(current);
         loop {
             let (found, end) = self.epoch_end(epoch).await?;
             let id = self.partition()?.id().clone();
             let truncate = move |log: &mut PartitionLog| {
                 let from = log.truncation_point((found, end));
+                if from < log.log_end() {
+                    log.verify_epochs_at(from)?;
+                }
                 if from < kept_below {
                     return Ok(Err(FollowError::Diverged { from, high_watermark: kept_below }));
                 }

@@ -8,6 +8,23 @@ use tokio::time::Instant;
 
 use super::Partition;
 use super::continuity::Fetch;
+use crate::metadata::evidence::LogTip;
+
+/// The last epochs in a follower's list. No batch can confirm an epoch without records, so such an entry may be wrong.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct LastEpochs {
+    /// The epoch of the last record.
+    pub(super) written: Option<LeaderEpoch>,
+    /// The last epoch that is not later than the current one.
+    pub(super) begun: Option<LeaderEpoch>,
+}
+
+impl LastEpochs {
+    pub(super) fn of(listed: &[(LeaderEpoch, Offset)], log_end: Offset, current: LeaderEpoch) -> Self {
+        let begun = listed.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch <= current);
+        Self { written: LogTip::below(log_end, listed).epoch, begun }
+    }
+}
 
 impl Partition {
     /// The offset below which no leader can take records from this replica, whose last epoch is `last_epoch`.
@@ -44,5 +61,19 @@ pub(super) fn count_truncation(partition: &TopicPartition, before: Offset, after
         tracing::info!(%partition, from = %after, to = %before, "removed records that the leader does not have");
         metrics::counter!("tidegate_log_truncations_total").increment(1);
         metrics::counter!("tidegate_log_truncated_records_total").increment(before.since(after));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An epoch from the future would hide each unclean election from the follower.
+    #[test]
+    fn an_epoch_that_has_not_begun_does_not_count() {
+        let end = Offset::new(5).unwrap();
+        let listed = [(LeaderEpoch::new(2), Offset::ZERO), (LeaderEpoch::new(3), end), (LeaderEpoch::new(99), end)];
+        let expected = LastEpochs { written: Some(LeaderEpoch::new(2)), begun: Some(LeaderEpoch::new(3)) };
+        assert_eq!(LastEpochs::of(&listed, end, LeaderEpoch::new(6)), expected);
     }
 }

@@ -57,9 +57,11 @@ impl Partition {
             }
             // The log must know where this epoch begins, because the follower's last epoch ends there at the latest.
             log.begin_epoch(epoch)?;
-            Ok::<_, Error>(log.epoch_end(asked).map(|(epoch, end)| ReplicaResponse::EpochEnd { epoch, end }))
+            let Some((epoch, end)) = log.epoch_end(asked) else { return Ok(None) };
+            log.verify_epochs_at(end)?;
+            Ok::<_, Error>(Some(ReplicaResponse::EpochEnd { epoch, end }))
         });
-        Ok(found.await??.unwrap_or(ReplicaResponse::NotLeading))
+        Ok(found.await?.inspect_err(|error| self.note_damage(error))?.unwrap_or(ReplicaResponse::NotLeading))
     }
 
     /// `reported_in` is the partition epoch from before the follower's report. The leader ignores the report of a node that it does not

@@ -73,7 +73,7 @@ impl PartitionRegistry {
 
             let store = Arc::clone(&self.store);
             let partition = name.clone();
-            if let Err(error) = blocking(move || store.set_aside_damaged(&partition)).await {
+            if let Err(error) = blocking(move || store.set_aside_damaged(&partition, id.0)).await {
                 tracing::warn!(partition = %name, %error, "the damaged replica was not set aside; the node will try again");
                 continue;
             }

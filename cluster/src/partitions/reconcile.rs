@@ -16,6 +16,7 @@ use crate::faults::FaultKind;
 use crate::metadata::command::PartitionId;
 use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::{Assignment, Partition, RoleChange};
+use crate::subscription::blocking;
 
 /// Whether a log is opened for the first time, or after a failure.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -93,19 +94,40 @@ impl PartitionRegistry {
         let mut opening = stream::iter(new)
             .map(|(index, assignment)| async move { (index, self.open_partition(topic, index, assignment, Attempt::First).await) })
             .buffer_unordered(self.config.recovery_threads.max(1));
+        let mut opened = Vec::new();
         while let Some((index, slot)) = opening.next().await {
+            opened.extend(slot.partition().map(|partition| partition.id().clone()));
             let _ = self.unopened.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |unopened| unopened.checked_sub(1));
             slots.insert(index, slot);
         }
+        self.note_logs(opened).await;
+
         let keyless_records = known.map_or(0, |open| open.keyless_records.load(Ordering::Relaxed));
         OpenTopic { topic: Arc::clone(topic), slots, keyless_records: AtomicU32::new(keyless_records) }
+    }
+
+    /// Saves that logs exist, before a request can reach them.
+    async fn note_logs(&self, opened: Vec<TopicPartition>) {
+        if opened.is_empty() {
+            return;
+        }
+
+        let store = Arc::clone(&self.store);
+        if let Err(error) = blocking(move || store.note_logs(&opened)).await {
+            tracing::warn!(%error, "new logs were not noted; the next checkpoint does that");
+        }
     }
 
     async fn open_partition(&self, topic: &Arc<Topic>, index: PartitionIndex, assignment: Assignment, attempt: Attempt) -> Slot {
         let id = TopicPartition { topic: topic.name.clone(), partition: index };
         let (store, opened, path) = (Arc::clone(&self.store), Arc::clone(topic), id.clone());
         let (role, clock) = (assignment.role, Arc::clone(&self.context.clock));
+        let image = Arc::clone(&self.metadata.borrow().image);
         let open = move || {
+            // A failed deletion has left the offsets of an earlier topic with this name.
+            if store.topic_of(&path).is_some_and(|owner| owner != opened.id && image.deleted_topics.contains(&owner)) {
+                store.forget(std::slice::from_ref(&path))?;
+            }
             let (mut log, report) = store.open_log(&path, opened.id, &opened.config, clock.moment())?;
             // Later epochs are saved with their first write. So a start needs no sync for each partition, and works on a full disk.
             if let (RoleChange::Leading { epoch }, None) = (role, log.last_epoch()) {
@@ -132,6 +154,9 @@ impl PartitionRegistry {
                 }
                 tracing::debug!(partition = %id, ?report, "opened");
                 reporter.clear(FaultKind::PartitionOffline);
+                if report.has_unsure_epochs && !assignment.followers.is_empty() {
+                    reporter.raise(FaultKind::ReplicaDamaged, "the leader epochs of its compacted log are lost".to_owned());
+                }
                 let (config, limits) = (topic.config.clone(), &self.config.limits);
                 Slot::Open(Partition::start(id, &assignment, log, config, limits, self.context.clone(), reporter))
             }
@@ -177,7 +202,8 @@ impl PartitionRegistry {
         let Some(assignment) = self.assignment(&known.topic, index) else { return };
 
         let slot = self.open_partition(&known.topic, index, assignment, Attempt::Later).await;
-        if slot.partition().is_some() {
+        if let Some(partition) = slot.partition() {
+            self.note_logs(vec![partition.id().clone()]).await;
             tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
         }
         self.replace_slot((id, index), slot);

@@ -156,6 +156,11 @@ impl PartitionCheck {
 
     fn check_segments(&mut self, io: &dyn Io, files: &[(Offset, PathBuf)], may_have_gaps: bool) -> Result<(), Error> {
         let synced = self.synced();
+        let start = files.first().map_or(self.start, |(base, _)| self.start.max(*base));
+        let has_epochs = self.epochs.value().is_some_and(|epochs| epochs.covers(start, may_have_gaps));
+        // The start reads lost leader epochs from all batches.
+        let is_read = !has_epochs && self.known().iter().any(|known| known.end > start);
+
         for (place, (base, path)) in files.iter().enumerate() {
             let has_indexes = path.extension().is_some_and(|extension| extension == "log");
             let known = self.known().iter().find(|known| known.base == *base && has_indexes);
@@ -171,8 +176,7 @@ impl PartitionCheck {
                     has_indexes,
                     start: self.start,
                     epochs: self.epochs.value(),
-                    // The start reads the leader epochs from all batches.
-                    is_read: self.epochs == SmallFile::Damaged,
+                    is_read,
                 },
             )?;
             let summary = &mut self.summary;
@@ -289,7 +293,7 @@ impl PartitionCheck {
         let has_batches = self.summary.batches > 0;
         match &self.epochs {
             SmallFile::Absent if has_batches => {
-                self.summary.find(Finding::note(Kind::LeaderEpoch, path, 0, "it is lost, and with it the history of leader epochs"));
+                self.summary.find(Finding::note(Kind::LeaderEpoch, path, 0, "it is lost; the next start reads the log to write it again"));
             }
             SmallFile::Absent => {}
             SmallFile::Damaged => self.summary.find(Finding::note(

@@ -25,6 +25,15 @@ impl PartitionLog {
         self.epochs.end_of(epoch, self.log_end)
     }
 
+    /// Checks the list of epochs against the batches on both sides of `offset`. The list has no checksum, and it decides which records a
+    /// replica keeps.
+    ///
+    /// # Errors
+    /// [`Error::Corrupt`] if they differ; [`Error::Io`].
+    pub fn verify_epochs_at(&self, offset: Offset) -> Result<(), Error> {
+        self.reader().verify_epochs_at(offset, self.log_end)
+    }
+
     /// The offset from which [`PartitionLog::truncate_to_epoch_end`] removes the records for this answer of the leader.
     pub fn truncation_point(&self, (epoch, leader_end): (LeaderEpoch, Offset)) -> Offset {
         self.epoch_end(epoch).map_or(self.log_end, |(_, own_end)| own_end.min(leader_end))

@@ -266,11 +266,11 @@ proptest! {
 fn filled(disk: &Faulty, syncs: u64) -> PartitionLog {
     let io: Arc<dyn Io> = Arc::new(disk.clone());
     let (mut log, _) = open(&io).unwrap();
+    log.begin_epoch(LeaderEpoch::ZERO).unwrap();
     for _ in 0..syncs {
-        let base = log.log_end();
         // The arrival of a record is its offset.
-        log.advance_producers(moment(base.get()), i64::MAX);
-        log.append(&[batch(base, 2, 50)]).unwrap();
+        log.advance_producers(moment(log.log_end().get()), i64::MAX);
+        log.append(&[batch(log.log_end(), 2, 50)]).unwrap();
         log.sync().unwrap();
     }
     log

@@ -2,10 +2,11 @@
 
 use bytes::Bytes;
 use tidegate_types::batch::StoredBatches;
-use tidegate_types::{BatchError, LeaderEpoch, Offset, StoredBatch, Timestamp};
+use tidegate_types::{BatchError, BatchHeader, LeaderEpoch, Offset, StoredBatch, Timestamp};
 
-use super::LogReader;
+use super::{LogReader, ReadMode, ReadResult};
 use crate::Error;
+use crate::leader_epochs::FILE as EPOCHS_FILE;
 use crate::segment_list::holding;
 
 impl LogReader {
@@ -31,16 +32,43 @@ impl LogReader {
     /// # Errors
     /// [`Error::Corrupt`]. Its position is the segment's start, and its reason has the offset.
     pub fn verify(&self, batches: &Bytes) -> Result<(), Error> {
+        self.check_each(batches, |batch| {
+            batch.verify().map_err(|error| error.to_string())?;
+            self.check_epoch(&batch.header)
+        })
+    }
+
+    /// Checks the list of epochs against the batches on both sides of `offset`. Waits for the disk.
+    ///
+    /// # Errors
+    /// As [`LogReader::verify`] and [`LogReader::read`].
+    pub(crate) fn verify_epochs_at(&self, offset: Offset, log_end: Offset) -> Result<(), Error> {
+        for start in [offset.saturating_sub(1), offset].into_iter().filter(|start| *start < log_end) {
+            if let ReadResult::Batches { bytes, .. } = self.read(start, log_end, 1, ReadMode::Blocking)? {
+                self.check_each(&bytes, |batch| self.check_epoch(&batch.header))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// An empty batch may fill a gap that has the beginning of an epoch, so only its first offset counts.
+    fn check_epoch(&self, header: &BatchHeader) -> Result<(), String> {
         let epochs = self.shared.epochs.load();
+        let last = if header.record_count > 0 { header.last_offset() } else { header.first_offset() };
+
+        let mut listed = [header.first_offset(), last].into_iter().filter_map(|offset| epochs.at(offset));
+        match listed.find(|epoch| epoch.get() != header.leader_epoch) {
+            Some(epoch) => Err(format!("it has leader epoch {}, but {EPOCHS_FILE} says {epoch}", header.leader_epoch)),
+            None => Ok(()),
+        }
+    }
+
+    fn check_each(&self, batches: &Bytes, check: impl Fn(&StoredBatch) -> Result<(), String>) -> Result<(), Error> {
         let mut offset = self.log_start();
         let check = |batch: Result<StoredBatch, BatchError>| {
             let batch = batch.map_err(|error| error.to_string())?;
             offset = batch.header.first_offset();
-            batch.verify().map_err(|error| error.to_string())?;
-            match epochs.at(offset).filter(|epoch| epoch.get() != batch.header.leader_epoch) {
-                Some(epoch) => Err(format!("it has leader epoch {}, but the log's list of epochs says {epoch}", batch.header.leader_epoch)),
-                None => Ok(()),
-            }
+            check(&batch)
         };
 
         StoredBatches::new(batches.clone()).try_for_each(check).map_err(|reason| {

@@ -11,6 +11,7 @@
 //! Recovery first finishes an interrupted truncation or compaction, and removes the files that a trim has left.
 
 use std::collections::HashSet;
+use std::ops::Range;
 use std::path::Path;
 
 use tidegate_types::{Moment, Offset};
@@ -68,13 +69,14 @@ pub(crate) fn open(
     let log_start = bases[0].max(start);
     let was_compacted = checkpoints.first_dirty.find().is_some();
     let stored_epochs = LeaderEpochs::read(io, directory)?;
+    let has_epochs = stored_epochs.as_ref().is_some_and(|epochs| epochs.covers(log_start, was_compacted));
     let scope = RecoveryScope {
         disk,
         directory,
         config,
         bounds,
         // If the leader epochs are lost, they are read from the batches of all segments.
-        manifest: if stored_epochs.is_some() { &manifest } else { &[] },
+        manifest: if has_epochs || manifest.iter().all(|known| known.end <= log_start) { &manifest } else { &[] },
         indexed,
         was_compacted,
         now: now.wall.millis(),
@@ -94,8 +96,9 @@ pub(crate) fn open(
     })?;
     make_durable(disk, directory, &mut active)?;
 
-    let epochs = restore_epochs(io, directory, stored_epochs, &recovery.epochs, log_start, log_end)?;
-    let report = recovery.into_report(bases.len(), log_start);
+    let are_epochs_lost = !has_epochs && log_end > log_start;
+    let epochs = restore_epochs(io, directory, stored_epochs.as_ref(), are_epochs_lost.then_some(&recovery.epochs), log_start..log_end)?;
+    let report = RecoveryReport { has_unsure_epochs: are_epochs_lost && was_compacted, ..recovery.into_report(bases.len(), log_start) };
     let is_manifest_old = entries.iter().any(|segment| !manifest.contains(segment));
     let recovered = Recovered { sealed, active, manifest: entries, active_entry, epochs, log_start, log_end };
     let mut log = PartitionLog::new(disk.clone(), directory.to_owned(), config, recovered, checkpoints, now);
@@ -119,22 +122,31 @@ fn create(
     let epochs = LeaderEpochs::default();
     let recovered = Recovered { sealed: Vec::new(), active, manifest: Vec::new(), active_entry: None, epochs, log_start, log_end };
     let log = PartitionLog::new(disk.clone(), directory.to_owned(), config, recovered, checkpoints, now);
-    let report = RecoveryReport { segments: 1, scanned_bytes: 0, cut_bytes: 0, cut_reason: None, lost_records: 0, log_start, log_end };
+    let report = RecoveryReport {
+        segments: 1,
+        scanned_bytes: 0,
+        cut_bytes: 0,
+        cut_reason: None,
+        lost_records: 0,
+        has_unsure_epochs: false,
+        log_start,
+        log_end,
+    };
     Ok((log, report))
 }
 
-/// The stored leader epochs or, if they are lost, those that were `read` from batches; without epochs outside the log.
+/// The leader epochs of the offsets `log`: those that were `read` from its batches, or else the stored ones.
 fn restore_epochs(
     io: &dyn Io,
     directory: &Path,
-    stored: Option<LeaderEpochs>,
-    read: &LeaderEpochs,
-    log_start: Offset,
-    log_end: Offset,
+    stored: Option<&LeaderEpochs>,
+    read: Option<&LeaderEpochs>,
+    log: Range<Offset>,
 ) -> Result<LeaderEpochs, Error> {
-    let is_lost = stored.is_none();
-    let mut epochs = stored.unwrap_or_else(|| read.clone());
-    if epochs.cut_end(log_end) | epochs.cut_start(log_start) | is_lost {
+    let mut epochs = read.or(stored).cloned().unwrap_or_default();
+    epochs.cut_end(log.end);
+    epochs.cut_start(log.start);
+    if stored != Some(&epochs) {
         epochs.write(io, directory)?;
     }
     Ok(epochs)

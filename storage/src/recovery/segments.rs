@@ -34,6 +34,8 @@ pub struct RecoveryReport {
     /// The number of offsets after the log's end that were readable before. Only a topic that does not sync each write can lose them, when
     /// its machine goes down.
     pub lost_records: u64,
+    /// Whether the leader epochs were lost, and were read from a compacted log. They may then begin too late, or be missing.
+    pub has_unsure_epochs: bool,
     /// The first offset that is kept.
     pub log_start: Offset,
     /// The next offset to be assigned.
@@ -84,6 +86,7 @@ impl<'a> SegmentRecovery<'a> {
             cut_bytes,
             cut_reason,
             lost_records: 0,
+            has_unsure_epochs: false,
             log_start,
             log_end: self.log_end,
         }

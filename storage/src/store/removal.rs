@@ -3,11 +3,12 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use tidegate_types::TopicPartition;
+use tidegate_types::{TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::Store;
 use crate::Error;
+use crate::journal::LogKey;
 use crate::segment_files::{DELETED_DIRECTORY, remove_set_aside};
 
 /// The suffix of a damaged replica that is being copied anew.
@@ -28,7 +29,9 @@ impl Store {
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub fn set_aside_damaged(&self, tp: &TopicPartition) -> Result<(), Error> {
+    pub fn set_aside_damaged(&self, tp: &TopicPartition, topic: TopicId) -> Result<(), Error> {
+        // The journal does not know the name of a log whose directory is lost.
+        self.disk.journal.void(|log, _| log == LogKey { topic, partition: tp.partition })?;
         self.forget(std::slice::from_ref(tp))?;
         unless_missing(self.set_aside(&self.root.join(tp.to_string()), DAMAGED).map(|_| ()))
     }

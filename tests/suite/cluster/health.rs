@@ -143,9 +143,9 @@ fn the_last_of_two_coordinators_returns_no_older_commit() {
 /// A heartbeat lists only the worst faults of its node.
 #[test]
 fn all_nodes_count_the_same_faults() {
-    const PARTITIONS: u64 = 120;
+    const PARTITIONS: usize = 120;
     let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[3_u8][..]; PARTITIONS as usize], &json!({}));
+    place(&nodes, "t", &[&[3_u8][..]; PARTITIONS], &json!({}));
     nodes.kill(3).unwrap();
     for partition in 0..PARTITIONS {
         std::fs::write(nodes.data(3).join(format!("t-{partition}/partition.metadata")), "damaged").unwrap();

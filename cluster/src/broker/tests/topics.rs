@@ -21,6 +21,23 @@ async fn a_failed_deletion_does_not_affect_the_next_topic() {
     node.stop().await;
 }
 
+/// The saved high watermark of the deleted topic could not be removed. It shows no loss of the new one.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_deletion_is_no_loss_of_the_next_topic() {
+    let node = Node::start(Faulty::new()).await;
+    node.topic("t", &[]).await;
+    let failure = Failure { on: Some(Operation::Create), skip: 0, times: u64::MAX, kind: std::io::ErrorKind::Other };
+    node.disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
+    node.gateway.delete_topic("t").await.unwrap();
+    node.disk.set_plan(FaultPlan::default());
+    node.topic("t", &[]).await;
+
+    let node = node.crash(Crash::Kill).await;
+    let topic = node.broker.topic("t").unwrap();
+    assert!(topic.partitions[0].leader.is_some(), "{:?}", topic.partitions);
+    node.stop().await;
+}
+
 /// If the partitions of a new topic cannot be opened, the call fails with the cause and the topic is removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_that_cannot_be_opened_is_removed() {

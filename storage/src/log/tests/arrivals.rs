@@ -17,6 +17,7 @@ fn written(config: &TopicConfig) -> (Faulty, PartitionLog) {
     let disk = Faulty::new();
     let io: Arc<dyn Io> = Arc::new(disk.clone());
     let mut log = open_as(&io, config).unwrap().0;
+    log.begin_epoch(LeaderEpoch::ZERO).unwrap();
     for n in 0..14 {
         disk.set_time(came(n).cast_signed());
         log.advance_producers(moment(came(n)), i64::MAX);

@@ -110,7 +110,7 @@ fn epochs_are_saved() {
     let mut log = filled(&disk, 4);
     let file = directory().join("leader-epoch-checkpoint");
     let text = |disk: &Faulty| crate::io::read_small(disk, &file).unwrap().map(|bytes| String::from_utf8(bytes).unwrap());
-    assert_eq!(text(&disk), None);
+    assert_eq!(text(&disk).unwrap(), "0\n1\n0 0\n");
     log.begin_epoch(LeaderEpoch::new(3)).unwrap();
     let steps = disk.steps();
     log.begin_epoch(LeaderEpoch::new(3)).unwrap();
@@ -118,12 +118,48 @@ fn epochs_are_saved() {
     log.append(&[batch(log.log_end(), 2, 50)]).unwrap();
     log.sync().unwrap();
     let disk = disk.after_crash(Crash::LoseAll);
-    assert_eq!(text(&disk).unwrap(), "0\n1\n3 8\n");
+    assert_eq!(text(&disk).unwrap(), "0\n2\n0 0\n3 8\n");
     let io: Arc<dyn Io> = Arc::new(disk.clone());
     let (mut log, _) = open(&io).unwrap();
     log.begin_epoch(LeaderEpoch::new(5)).unwrap();
     drop(log.trim_to(Offset::new(9).unwrap()).unwrap());
     assert_eq!(text(&disk).unwrap(), "0\n2\n3 9\n5 10\n");
+}
+
+/// A start reads the epochs from the batches if the file is gone, or lacks the first records.
+#[test]
+fn lost_epochs_are_read_from_the_batches() {
+    for left in [None, Some("0\n1\n3 8\n")] {
+        let disk = Faulty::new();
+        let mut log = filled(&disk, 4);
+        log.begin_epoch(LeaderEpoch::new(3)).unwrap();
+        log.append(&[batch_by(LeaderEpoch::new(3), log.log_end(), 2, 50)]).unwrap();
+        let epochs = log.reader().epochs();
+        log.close().unwrap();
+
+        let file = directory().join("leader-epoch-checkpoint");
+        match left {
+            Some(text) => crate::io::write_atomically(&disk, &file, text.as_bytes()).unwrap(),
+            None => disk.remove_file(&file).unwrap(),
+        }
+        let io: Arc<dyn Io> = Arc::new(disk);
+        assert_eq!(open(&io).unwrap().0.reader().epochs(), epochs, "{left:?}");
+        assert_eq!(crate::io::read_small(io.as_ref(), &file).unwrap().unwrap(), b"0\n2\n0 0\n3 8\n");
+    }
+}
+
+/// A follower whose records are all trimmed has no epochs. That is no loss of their file.
+#[test]
+fn a_log_without_records_needs_no_epochs() {
+    let disk = Faulty::new();
+    let mut log = filled(&disk, 2);
+    drop(log.trim_to(log.log_end()).unwrap());
+    log.truncate_to(log.log_end()).unwrap();
+    log.close().unwrap();
+
+    let io: Arc<dyn Io> = Arc::new(disk);
+    let (log, report) = open(&io).unwrap();
+    assert_eq!((report.scanned_bytes, log.last_epoch()), (0, None));
 }
 
 /// If a full disk stops a roll after the new file was created, no record is lost, also if the log grows past the file's offset and is

@@ -75,6 +75,7 @@ fn segments_roll_by_time() {
         log.append(&[batch_at(log.log_end(), &[timestamp])]).unwrap();
     };
     let mut log = open(&disk, 0);
+    log.begin_epoch(LeaderEpoch::ZERO).unwrap();
     for (time, timestamp) in [(5_000, 9), (5_500, 1 << 50), (6_000, 90_000), (6_001, 7), (6_900, 1)] {
         write(&disk, &mut log, time, timestamp);
     }
