@@ -59,6 +59,11 @@ impl UnpackError {
 /// Checks a batch and unpacks its records. The permit counts the memory of unpacked records; records that were not compressed need none.
 pub(crate) fn unpack(batch: &StoredBatch, admission: &Admission) -> Result<(Records, Permit), UnpackError> {
     batch.verify()?;
+    unpack_verified(batch, admission)
+}
+
+/// As [`unpack`], for a batch whose CRC is checked already.
+pub(super) fn unpack_verified(batch: &StoredBatch, admission: &Admission) -> Result<(Records, Permit), UnpackError> {
     let records = batch.records()?;
     let unpacked = if batch.header.codec() == Codec::None { 0 } else { records.unpacked_bytes() };
     Ok((records, admission.admit(unpacked)?))

@@ -10,7 +10,7 @@ use tidegate_cluster::{Admission, Error, Fetched, Permit, Work};
 use tidegate_types::batch::Records;
 use tidegate_types::{Offset, PartitionIndex, StoredBatch, StoredBatches, TopicName};
 
-use super::unpack::{UnpackError, unpack};
+use super::unpack::{UnpackError, unpack_verified};
 use super::write_json::{RecordWriter, ValueFormat};
 use crate::error::ApiError;
 use crate::filter::{Filter, SCAN_TIME, Tally};
@@ -128,7 +128,10 @@ impl<'l> PageWriter<'l> {
         self.partition = fetched.partition.partition;
         let mut next_offset = fetched.start;
         for batch in StoredBatches::new(fetched.batches.clone()) {
-            match batch.map_err(UnpackError::from).and_then(|batch| self.write_batch(&batch, &mut next_offset, admission)) {
+            match batch
+                .map_err(UnpackError::from)
+                .and_then(|batch| self.write_batch(&batch, fetched.is_verified, &mut next_offset, admission))
+            {
                 Ok(PageSpace::Left) => {}
                 Err(error) if !self.has_progress() => return Err(error.into_problem(fetched.partition.partition, next_offset)),
                 Ok(PageSpace::Full) | Err(_) => return Ok((next_offset, PageSpace::Full)),
@@ -137,15 +140,22 @@ impl<'l> PageWriter<'l> {
         Ok((next_offset.max(fetched.next_offset), PageSpace::Left))
     }
 
-    fn write_batch(&mut self, batch: &StoredBatch, next_offset: &mut Offset, admission: &Admission) -> Result<PageSpace, UnpackError> {
+    fn write_batch(
+        &mut self,
+        batch: &StoredBatch,
+        is_verified: bool,
+        next_offset: &mut Offset,
+        admission: &Admission,
+    ) -> Result<PageSpace, UnpackError> {
         let end = batch.header.last_offset().next();
         if end <= *next_offset {
             return Ok(PageSpace::Left);
         }
-        if batch.header.is_control() {
+        if !is_verified {
             batch.verify()?;
-        } else {
-            let (records, _unpacked) = unpack(batch, admission)?;
+        }
+        if !batch.header.is_control() {
+            let (records, _unpacked) = unpack_verified(batch, admission)?;
             if self.write_records(&records, next_offset)? == PageSpace::Full {
                 return Ok(PageSpace::Full);
             }

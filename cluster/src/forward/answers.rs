@@ -97,6 +97,7 @@ impl OwnPartitions {
         };
         let to = to.min(partition.marks().high_watermark);
         let found = partition.read(from, to, max_bytes, &self.in_flight).await;
+        let found = found.map(|found| found.map(|found| (found.batches, found.next)));
         if is_of(&self.get(of)?.marks(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
@@ -110,12 +111,12 @@ impl OwnPartitions {
         max_bytes: usize,
     ) -> Option<(Bytes, Offset)> {
         let replica = self.registry.replica(of.id, of.partition).filter(|replica| replica.marks().has_records(epoch, to))?;
-        let found: (Bytes, _) = replica.read(from, to, max_bytes, &self.in_flight).await.ok()??;
+        let found = replica.read::<Bytes>(from, to, max_bytes, &self.in_flight).await.ok()??;
         let found = replica.marks().has_records(epoch, to).then_some(found)?;
         if replica.marks().role.refusal().is_some() {
-            metrics::counter!("tidegate_follower_read_bytes_total").increment(found.0.len() as u64);
+            metrics::counter!("tidegate_follower_read_bytes_total").increment(found.batches.len() as u64);
         }
-        Some(found)
+        Some((found.batches, found.next))
     }
 
     /// Queues appends until one does not fit. That one and all later ones are refused, so that none overtakes another.

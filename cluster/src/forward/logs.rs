@@ -19,7 +19,7 @@ use super::remote_error::RemoteError;
 use super::routed_log::{RoutedLog, RoutedLogs};
 use crate::error::Error;
 use crate::metadata::image::MetadataImage;
-use crate::partition::{Partition, PartitionOffsets};
+use crate::partition::{Found, Partition, PartitionOffsets};
 use crate::peer::message::Kind;
 use crate::subscription::Batches;
 
@@ -226,7 +226,7 @@ impl Log {
         to: Offset,
         max_bytes: usize,
         leaders: &Leaders,
-    ) -> Result<Option<(T, Offset)>, Error> {
+    ) -> Result<Option<Found<T>>, Error> {
         let found = match self {
             Self::Local(partition) => match partition.read(from, to, max_bytes, &leaders.own.in_flight).await {
                 Err(error) if error.is_damage() => {
@@ -236,7 +236,8 @@ impl Log {
             },
             Self::Routed(log) => Box::pin(log.read(from, to, max_bytes)).await?,
         };
-        found.map(|(batches, next)| Ok((T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next))).transpose()
+        let Some((batches, next)) = found else { return Ok(None) };
+        Ok(Some(Found { batches: T::of_memory(batches).ok_or(Error::LeaderUnavailable)?, next, is_verified: false }))
     }
 
     /// Finds a record below `end`.

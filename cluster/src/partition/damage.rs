@@ -11,6 +11,16 @@ use crate::error::Error;
 use crate::faults::FaultKind;
 use crate::subscription::{Batches, find, read};
 
+/// The result of a read.
+#[derive(Debug)]
+pub(crate) struct Found<T> {
+    pub(crate) batches: T,
+    /// The offset after the batches.
+    pub(crate) next: Offset,
+    /// Whether this node has checked their CRCs.
+    pub(crate) is_verified: bool,
+}
+
 impl Partition {
     /// As [`read`]. If another replica can stand in, batches in memory are verified first.
     ///
@@ -22,9 +32,11 @@ impl Partition {
         to: Offset,
         max_bytes: usize,
         in_flight: &Admission,
-    ) -> Result<Option<(T, Offset)>, Error> {
+    ) -> Result<Option<Found<T>>, Error> {
         let found = read::<T>(&self.reader, from, to, max_bytes, in_flight).await;
-        if self.marks().is_sole_replica() { found } else { self.verified(found) }
+        let has_others = !self.marks().is_sole_replica();
+        let found = if has_others { self.verified(found)? } else { found? };
+        Ok(found.map(|(batches, next)| Found { is_verified: has_others && batches.in_memory().is_some(), batches, next }))
     }
 
     /// Reads and verifies up to `max_bytes` from `from` on, also above the high watermark. `None` if `from` has been deleted.

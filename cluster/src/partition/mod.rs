@@ -56,6 +56,7 @@ pub(crate) use self::compaction::CompactionFailure;
 pub(crate) use self::context::PartitionContext;
 use self::continuity::Continuity;
 pub(crate) use self::counts::Counts;
+pub(crate) use self::damage::Found;
 use self::directory_tasks::DirectoryTasks;
 pub(crate) use self::hand_over::HAND_OVER_MAX;
 pub(crate) use self::high_watermark::PartitionOffsets;

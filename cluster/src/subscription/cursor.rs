@@ -7,7 +7,7 @@ use super::position::StartPosition;
 use super::read::Batches;
 use crate::error::Error;
 use crate::forward::{Leaders, Log};
-use crate::partition::PartitionOffsets;
+use crate::partition::{Found, PartitionOffsets};
 
 /// The next offset to read in a partition.
 #[derive(Debug)]
@@ -44,7 +44,7 @@ impl Cursor {
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
         let before = self.without_batches(offsets);
         let found = self.partition.read(self.next, bound.end(offsets), max_bytes, leaders).await?;
-        Ok(found.map(|(batches, next_offset)| Fetched { batches, next_offset, ..before }))
+        Ok(found.map(|Found { batches, next, is_verified }| Fetched { batches, is_verified, next_offset: next, ..before }))
     }
 
     pub(super) fn without_batches<T: Batches>(&self, offsets: PartitionOffsets) -> Fetched<T> {
@@ -52,6 +52,7 @@ impl Cursor {
             partition: self.partition.id().clone(),
             start: self.next,
             batches: T::default(),
+            is_verified: false,
             next_offset: self.next,
             high_watermark: offsets.high_watermark,
             log_start: self.partition.log_start(),

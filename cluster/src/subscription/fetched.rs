@@ -50,6 +50,8 @@ pub struct Fetched<T = Bytes> {
     pub start: Offset,
     /// Whole batches, back to back. In memory they count as bytes in flight until the last clone is dropped.
     pub batches: T,
+    /// Whether this node has checked the CRCs of the batches.
+    pub is_verified: bool,
     /// The offset that follows the last batch.
     pub next_offset: Offset,
     /// Records below it can be read.

@@ -14,6 +14,7 @@ use super::position::{OffsetReset, StartPosition, resolve};
 use crate::cursor::LogPosition;
 use crate::error::Error;
 use crate::forward::Log;
+use crate::partition::Found;
 
 /// Identifies a log for as long as each of its offsets keeps its record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -119,7 +120,8 @@ impl LogHandle {
         let end = self.readable()?.end;
         let found = self.partition.read::<Bytes>(from, end, max_bytes, &self.context.leaders).await;
         // Without batches, compaction has removed all records up to the end.
-        let to_end = |(batches, next): (Bytes, Offset)| if batches.is_empty() { (batches, end.max(from)) } else { (batches, next) };
+        let to_end =
+            |Found { batches, next, .. }: Found<Bytes>| if batches.is_empty() { (batches, end.max(from)) } else { (batches, next) };
         Ok(found.map_err(|error| self.explain(error))?.map(to_end))
     }
 

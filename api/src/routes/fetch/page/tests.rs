@@ -14,6 +14,7 @@ fn fetched(start: u64, next: u64, batches: Vec<u8>) -> Fetched {
         partition: TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(3) },
         start: offset(start),
         batches: batches.into(),
+        is_verified: false,
         next_offset: offset(next),
         high_watermark: offset(100),
         log_start: offset(0),
