@@ -41,7 +41,9 @@ fn must(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Va
 fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
     let server = format!("http://{}", nodes.at.client(node));
     let arguments: Vec<_> = words.split(' ').chain(["--server", &server]).collect();
-    let run = || process::run(&arguments).ok().map(|(code, out, err)| (code.unwrap_or(-1), out + &err));
+    // A command prints this line if an election delays the answer.
+    let waiting = format!("still waiting for {server}");
+    let run = || process::run(&arguments).ok().map(|(code, out, err)| (code.unwrap_or(-1), out + err.replace(&waiting, "").trim_start()));
     nodes
         .until(words, || {
             run().filter(|(_, said)| {
