@@ -111,7 +111,7 @@ impl Witness {
         while self.clients.is_writing.load(Ordering::Relaxed) {
             sleep(PAUSE);
             let end = due(&self.facts().ends, Instant::now());
-            let seen = get(at, &format!("/v1/topics/{TABLE}")).and_then(|topic| known_end(&topic["partitions"][0]));
+            let seen = get(at, &format!("/v1/topics/{TABLE}")).and_then(|topic| topic["partitions"][0]["latest_offset"].as_u64());
             self.judge(node, end.zip(seen).map(|(end, seen)| (seen < end).then(|| format!("the end {seen} after {end}"))));
 
             let commit = due(&self.facts().commits, Instant::now());
@@ -138,13 +138,6 @@ impl Witness {
         self.checked.fetch_add(1, Ordering::Relaxed);
         self.clients.history().stale_answers.extend(stale.map(|what| format!("{} node {node}: {what}", time_of_day())));
     }
-}
-
-/// The end of a partition, unless the same answer says that its leader is below `min.insync.replicas`, which is 2. Such a leader serves
-/// the records below the high watermark that it has last heard of.
-fn known_end(partition: &Value) -> Option<u64> {
-    let has_enough_replicas = partition["in_sync_replicas"].as_array()?.len() >= 2;
-    partition["latest_offset"].as_u64().filter(|_| has_enough_replicas)
 }
 
 /// The body of a successful response.
