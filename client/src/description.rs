@@ -55,7 +55,7 @@ pub struct PartitionDescription {
     /// The first stored offset, if the leader has the partition open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earliest_offset: Option<u64>,
-    /// The high watermark, if the leader has the partition open.
+    /// The offset after the last acknowledged record, if the leader has the partition open and knows that offset.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub latest_offset: Option<u64>,
     /// Bytes of the partition's segments, if the leader has it open.

@@ -114,7 +114,7 @@ pub struct FetchedRecords {
     pub high_watermark: u64,
     /// The earliest offset.
     pub log_start_offset: u64,
-    /// Whether `next_offset` is the high watermark.
+    /// Whether all acknowledged records are below `next_offset`.
     pub caught_up: bool,
     /// The recommended pause before the next fetch.
     #[serde(default)]
@@ -211,7 +211,7 @@ pub struct StoredValue {
 pub enum OffsetQuery {
     /// The earliest offset.
     Earliest,
-    /// The high watermark.
+    /// The offset after the last acknowledged record. The query fails with `leader-unavailable` while the leader does not know it.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,

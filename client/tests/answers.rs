@@ -4,12 +4,13 @@
 
 mod fake;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fake::{Fake, Says, batch, cluster, offsets, problem, topic_of};
 use serde_json::json;
-use tidegate_client::{Client, Error, Fetch, ProduceOptions, Until};
+use tidegate_client::{Client, Error, Fetch, ProduceOptions, StartPosition, Until};
 
 /// The resident memory of this process in bytes.
 fn resident_bytes() -> usize {
@@ -185,4 +186,23 @@ async fn shares_of_the_prefetch() {
     }
     assert_eq!(*asked.lock().unwrap(), [100_000; 6]);
     drop(consumer);
+}
+
+/// The leader is replaced during a snapshot. The new one does not know yet that the last records were acknowledged.
+#[tokio::test]
+async fn a_snapshot_does_not_end_at_a_low_high_watermark() {
+    let has_asked = AtomicBool::new(false);
+    let fake = Fake::start(move |line: &str, _: &[u8]| match line {
+        line if line.contains("/batches?") => Says::Batches(Vec::new(), 1000),
+        line if line.contains("/offsets") && has_asked.swap(true, Ordering::Relaxed) => problem(503, "leader-unavailable", true, "none"),
+        line if line.contains("/offsets") => offsets(1005),
+        line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
+        _ => Says::Json(200, topic_of(1, 1)),
+    })
+    .await;
+
+    let builder = fake.client().consumer().snapshot(true).retry_timeout(Some(Duration::from_millis(100)));
+    let mut consumer = builder.partition_between("t", 0, StartPosition::Offset(1000), Until::Latest).build().await.unwrap();
+    let stopped = consumer.next().await.map(|batch| batch.is_some()).unwrap_err();
+    assert_eq!(stopped.error.problem().unwrap().code, "leader-unavailable");
 }

@@ -169,6 +169,9 @@ test('the views of a damaged cluster fit and are accessible, and an unclean elec
   await chinese.close();
 
   await open(page, 'topics/stale/overview');
+  await choose(page, 'Manage', 'Delete the topic');
+  await expect(page.getByRole('dialog')).toContainText('an unknown number of records');
+  await page.keyboard.press('Escape');
   await choose(page, 'Manage partition 0', 'Unclean election');
   await expect(page.getByRole('dialog')).toContainText('records can be lost');
   await expect(submit(page)).toBeDisabled();

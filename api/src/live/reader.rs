@@ -67,6 +67,8 @@ struct Part {
     next: Offset,
     /// The high watermark at the reader's start.
     target: Offset,
+    /// Whether the leader knew the end of its log when the target was set.
+    is_target_final: bool,
     rewound_from: Option<LogPosition>,
     /// As [`LogStart::awaited`].
     awaited: Option<LogPosition>,
@@ -78,12 +80,24 @@ impl Part {
     fn is_placed(&mut self) -> Result<bool, Error> {
         if let Some(position) = self.awaited {
             let LogStart { log, next, rewound_from, awaited } = LogStart::resumed(self.source.log.clone(), position)?;
+            self.is_target_final = log.known_end().is_some();
             self.target = log.readable()?.end;
             self.next = next;
             self.rewound_from = rewound_from;
             self.awaited = awaited;
         }
         Ok(self.awaited.is_none())
+    }
+
+    /// Whether all records are read that were acknowledged before the reader's start.
+    fn is_caught_up(&mut self) -> bool {
+        if !self.is_target_final
+            && let Some(end) = self.source.log.known_end()
+        {
+            self.target = end;
+            self.is_target_final = true;
+        }
+        self.is_target_final && self.next >= self.target && self.awaited.or(self.rewound_from).is_none()
     }
 }
 
@@ -129,12 +143,13 @@ impl Reader {
     }
 
     pub(super) fn add(&mut self, LogStart { log, next, rewound_from, awaited }: LogStart) -> Result<(), ApiError> {
+        let is_target_final = log.known_end().is_some();
         let target = log.readable()?.end;
         // A shared source may have another handle of the log. Only that one stays open.
         let source = self.source(log, None);
         self.changes.add(self.parts.len(), &source.log);
         self.queue.push_back(self.parts.len());
-        self.parts.push(Part { source, next, target, rewound_from, awaited, is_queued: true });
+        self.parts.push(Part { source, next, target, is_target_final, rewound_from, awaited, is_queued: true });
         Ok(())
     }
 
@@ -265,10 +280,7 @@ impl Reader {
     fn catch_up(&mut self) -> Result<Option<Event>, ApiError> {
         self.snapshot.take_if(|snapshot| snapshot.part == self.parts.len());
         let Some(behind) = self.behind.as_mut().filter(|_| self.snapshot.is_none()) else { return Ok(None) };
-        *behind += self.parts[*behind..]
-            .iter()
-            .take_while(|part| part.next >= part.target && part.awaited.or(part.rewound_from).is_none())
-            .count();
+        *behind += self.parts[*behind..].iter_mut().map(Part::is_caught_up).take_while(|is_caught_up| *is_caught_up).count();
         if *behind < self.parts.len() {
             return Ok(None);
         }

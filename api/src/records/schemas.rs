@@ -88,7 +88,7 @@ pub(crate) struct FetchResponse {
     /// The partition's earliest offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     log_start_offset: u64,
-    /// Whether `next_offset` has reached the high watermark.
+    /// Whether all acknowledged records are below `next_offset`. It stays false while the leader does not know the end of the partition.
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.
     poll_after_ms: u32,

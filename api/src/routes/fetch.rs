@@ -56,7 +56,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
             ("Next-Offset" = u64, description = "The offset for the next request"),
             ("High-Watermark" = u64, description = "The high watermark: records below it can be read"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
-            ("Caught-Up" = bool, description = "Whether `Next-Offset` has reached the high watermark"),
+            ("Caught-Up" = bool, description = "Whether all acknowledged records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
             ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
             ("ETag" = String, description = "Identifies this page. Absent if the page can still change"),
@@ -131,9 +131,11 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
         reset: OffsetReset::Error,
         limits: FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO },
     };
-    let Fetched { batches, log_start: earliest, high_watermark: latest, .. } = gateway.fetch(&topic, path.partition, one_batch).await?;
+    let fetched = gateway.fetch(&topic, path.partition, one_batch).await?;
+    let Fetched { batches, log_start: earliest, high_watermark: latest, is_end_known, .. } = fetched;
     let Some(offset) = Offset::new(path.offset).filter(|offset| *offset < latest) else {
-        return Err(Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future }.into());
+        let future = Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future };
+        return Err(if is_end_known { future } else { Error::LeaderUnavailable }.into());
     };
     let (work, in_flight) = (Work::on_batches(&batches), gateway.in_flight().clone());
     let found = gateway.compute(work, move || write_value::find(&batches, path.partition, offset, &in_flight)).await??;
@@ -165,7 +167,7 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
             ("Next-Offset" = u64, description = "The offset for the next request"),
             ("High-Watermark" = u64, description = "The high watermark: records below it can be read"),
             ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
-            ("Caught-Up" = bool, description = "Whether `Next-Offset` has reached the high watermark"),
+            ("Caught-Up" = bool, description = "Whether all acknowledged records are below `Next-Offset`"),
             ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
             ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
             ("ETag" = String, description = "Identifies these batches. Absent if the response can still change"),
@@ -233,14 +235,13 @@ fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
 
 /// The offsets around a page. A page below the high watermark gets a tag, because it stays the same, unless the topic is compacted.
 fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
-    let is_caught_up = next_offset >= fetched.high_watermark;
     let mut headers = HeaderMap::with_capacity(12);
     headers.insert(NEXT_OFFSET, next_offset.get().into());
     headers.insert(HIGH_WATERMARK, fetched.high_watermark.get().into());
     headers.insert(LOG_START_OFFSET, fetched.log_start.get().into());
-    headers.insert(CAUGHT_UP, HeaderValue::from_static(if is_caught_up { "true" } else { "false" }));
+    headers.insert(CAUGHT_UP, HeaderValue::from_static(if fetched.is_caught_up(next_offset) { "true" } else { "false" }));
     headers.insert(LEADER_EPOCH, fetched.leader_epoch.get().into());
-    if is_caught_up || topic.config.cleanup_policy.compact {
+    if next_offset >= fetched.high_watermark || topic.config.cleanup_policy.compact {
         headers.insert(CACHE_CONTROL, NO_STORE);
         return headers;
     }

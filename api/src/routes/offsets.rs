@@ -23,7 +23,8 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 #[serde(default)]
 struct OffsetsQuery {
     /// Look up the `earliest` offset, the `latest` (the high watermark), or that of the record with the largest timestamp
-    /// (`max_timestamp`).
+    /// (`max_timestamp`). While acknowledged records may be above the high watermark, `latest` gets 503 `leader-unavailable`. So does a
+    /// lookup without a match.
     #[param(inline, nullable = false)]
     at: Option<OffsetParam>,
     /// Look up the first record with at least this timestamp, in ms since 1970-01-01 UTC.

@@ -175,7 +175,8 @@ pub(crate) struct PartitionDetail {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     earliest_offset: Option<u64>,
-    /// The high watermark: records below it can be read. Absent until the leader has opened the partition.
+    /// The high watermark: all acknowledged records are below it. Absent until the leader has opened the partition, and while a new leader
+    /// has too few replicas to know which records were acknowledged.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,

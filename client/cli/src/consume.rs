@@ -99,7 +99,7 @@ pub(crate) fn finish(result: Result<(), Failure>, show: &mut Show<'_>) -> Result
 async fn consume(arguments: &Arguments, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
     let client = session.client()?;
     let topic = session.watched(client.describe_topic(&arguments.topic)).await?;
-    let known = known(&topic, &arguments.partitions)?;
+    let known = known(&client, &topic, &arguments.partitions, &session.output).await?;
     let range = Range { from: arguments.from, until: arguments.until, follow: arguments.follow };
     let now = SystemClock::new().wall().millis();
     let spans = spans(&client, &topic.name, &known, &range, now).await?;

@@ -94,7 +94,8 @@ async fn find(arguments: &Arguments, key: Bytes, session: &Session, show: &mut S
     let selected = if arguments.all_partitions { Vec::new() } else { vec![key_partition] };
     let range = Range { from: arguments.from, until: arguments.until, follow: false };
     let now = SystemClock::new().wall().millis();
-    let spans = spans(&client, &topic.name, &known(&topic, &selected)?, &range, now).await?;
+    let known = known(&client, &topic, &selected, &session.output).await?;
+    let spans = spans(&client, &topic.name, &known, &range, now).await?;
 
     let options = ReadOptions { key: Some(key), timeout: session.timeout(), ..ReadOptions::default() };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;

@@ -6,7 +6,7 @@ mod offsets_file;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use tidegate_client::{Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
+use tidegate_client::{Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, OffsetQuery};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
@@ -193,7 +193,7 @@ async fn plan_file(client: &Client, group: &str, path: &Path) -> Result<Vec<Grou
     };
     let mut plan = Vec::new();
     for offsets_file::FileOffset { topic, partition, offset } in offsets_file::read(path)? {
-        let ends = client.offsets(&topic, partition, None).await?;
+        let ends = client.offsets(&topic, partition, Some(OffsetQuery::Latest)).await?;
         let next_offset = offset.min(ends.latest_offset).max(ends.earliest_offset);
         let expected_next_offset = known.iter().find(|at| at.topic == topic && at.partition == partition).and_then(|at| at.next_offset);
         plan.push(GroupOffset { topic, partition, next_offset, expected_next_offset });

@@ -73,7 +73,7 @@ pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failur
 async fn tail(arguments: &Arguments, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
     let client = session.client()?;
     let topic = session.watched(client.describe_topic(&arguments.topic)).await?;
-    let known = known(&topic, &arguments.partitions)?;
+    let known = known(&client, &topic, &arguments.partitions, &session.output).await?;
     let options = ReadOptions { limit: Some(arguments.lines), timeout: session.timeout(), ..ReadOptions::default() };
     for record in &last(arguments.lines, &client, &topic.name, &known, options.clone()).await? {
         show.record(record)?;

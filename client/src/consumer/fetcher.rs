@@ -233,10 +233,10 @@ impl Fetcher {
         let _request = context.requests.acquire().await;
         let end = match (self.end, self.until) {
             (Some(end), _) => end,
-            (None, Until::Never) if self.context.config.snapshot => self.offsets(None).await?.latest_offset,
+            (None, Until::Never) if self.context.config.snapshot => self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset,
             (None, Until::Never) => u64::MAX,
             (None, Until::Offset(end)) => end,
-            (None, Until::Latest) => self.offsets(None).await?.latest_offset,
+            (None, Until::Latest) => self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset,
             (None, Until::Timestamp(millis)) => {
                 let offsets = self.offsets(Some(OffsetQuery::Timestamp(millis))).await?;
                 offsets.offset.unwrap_or(offsets.latest_offset)
@@ -246,7 +246,7 @@ impl Fetcher {
         let position = match from {
             StartPosition::Offset(offset) => offset,
             StartPosition::Earliest => self.offsets(None).await?.earliest_offset,
-            StartPosition::Latest => self.offsets(None).await?.latest_offset,
+            StartPosition::Latest => self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset,
             StartPosition::Timestamp(millis) => {
                 let offsets = self.offsets(Some(OffsetQuery::Timestamp(millis))).await?;
                 offsets.offset.unwrap_or(offsets.latest_offset)
@@ -283,7 +283,7 @@ impl Fetcher {
         let bytes = fetched.bytes.len();
         if bytes == 0 {
             if context.config.snapshot {
-                return self.finish_snapshot(position, fetched.high_watermark);
+                return self.finish_snapshot(position, fetched.high_watermark).await;
             }
             // A server that is stopping answers at once although no record has arrived.
             if start.elapsed() < EMPTY_FETCH_INTERVAL {
@@ -300,10 +300,17 @@ impl Fetcher {
     }
 
     /// Ends a snapshot after an empty response. It is an error if the partition goes on.
-    fn finish_snapshot(&mut self, position: u64, high_watermark: u64) -> Result<(), Error> {
+    async fn finish_snapshot(&mut self, position: u64, high_watermark: u64) -> Result<(), Error> {
         if high_watermark > position {
             let reason = format!("it has no records from offset {position}, although the partition has records up to {high_watermark}");
             return Err(Error::Answer { call: "a fetch of batches".to_owned(), reason });
+        }
+
+        // The high watermark of a new leader can be below the end. That leader refuses this query.
+        let context = Arc::clone(&self.context);
+        let _request = context.requests.acquire().await;
+        if self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset > position {
+            return Ok(());
         }
         self.state = State::Stopped;
         self.send(EventKind::Finished { position });

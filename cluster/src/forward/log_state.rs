@@ -14,6 +14,9 @@ use crate::partition::Partition;
 pub(crate) struct LogState {
     pub(crate) log_start: Offset,
     pub(crate) high_watermark: Offset,
+    /// Whether records above the high watermark may have been acknowledged by an earlier leader.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_end_unknown: bool,
     pub(crate) log_end: Offset,
     pub(crate) epoch: LeaderEpoch,
     pub(crate) size_bytes: u64,
@@ -29,18 +32,40 @@ impl LogState {
         if epochs.last().is_none_or(|(last, _)| *last < epoch) {
             epochs.push((epoch, marks.role_start));
         }
-        let (high_watermark, log_end, size_bytes) = (marks.high_watermark, marks.log_end, partition.reader().size_bytes());
-        Self { log_start, high_watermark, log_end, epoch, size_bytes, repairs: marks.repairs, epochs }
+        Self {
+            log_start,
+            high_watermark: marks.high_watermark,
+            is_end_unknown: marks.known_end().is_none(),
+            log_end: marks.log_end,
+            epoch,
+            size_bytes: partition.reader().size_bytes(),
+            repairs: marks.repairs,
+            epochs,
+        }
     }
 
     /// The state of a log whose leader of `epoch` is gone. It has no records, and a generation that no real log has.
     pub(super) fn unknown(epoch: LeaderEpoch) -> Self {
         let zero = Offset::ZERO;
-        Self { log_start: zero, high_watermark: zero, log_end: zero, epoch, size_bytes: 0, repairs: u32::MAX, epochs: Vec::new() }
+        Self {
+            log_start: zero,
+            high_watermark: zero,
+            is_end_unknown: false,
+            log_end: zero,
+            epoch,
+            size_bytes: 0,
+            repairs: u32::MAX,
+            epochs: Vec::new(),
+        }
     }
 
     pub(super) fn generation(&self) -> Generation {
         (self.epoch, self.repairs)
+    }
+
+    /// As [`PartitionOffsets::known_end`](crate::partition::PartitionOffsets::known_end).
+    pub(crate) fn known_end(&self) -> Option<Offset> {
+        (!self.is_end_unknown).then_some(self.high_watermark)
     }
 
     /// As [`Partition::resume_at`].
@@ -119,7 +144,16 @@ mod tests {
         let offset = |n| Offset::new(n).unwrap();
         let epochs: Vec<_> = (0..).map(LeaderEpoch::new).zip(epochs.iter().copied().map(offset)).collect();
         let (log_start, epoch) = (offset(start), epochs[epochs.len() - 1].0);
-        LogState { log_start, high_watermark: offset(end), log_end: offset(end), epoch, size_bytes: 0, repairs: 0, epochs }
+        LogState {
+            log_start,
+            high_watermark: offset(end),
+            is_end_unknown: false,
+            log_end: offset(end),
+            epoch,
+            size_bytes: 0,
+            repairs: 0,
+            epochs,
+        }
     }
 
     /// A reader goes on with a new leader, unless that leader lacks records which could be read.

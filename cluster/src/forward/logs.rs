@@ -57,7 +57,7 @@ impl Logs {
         Self { leaders, routed: Arc::default() }
     }
 
-    /// Describes logs, with one call to each leader. Every record that was acknowledged before is below its high watermark.
+    /// Describes logs, with one call to each leader. Every record that was acknowledged before is below [`LogState::known_end`].
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, patience: Patience) -> LogStates {
         let (mut states, mut retry) = (LogStates::default(), Retry::new());
         let handed_over = Instant::now() + NEW_LEADER_WAIT;

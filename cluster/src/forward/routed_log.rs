@@ -193,7 +193,7 @@ fn offsets_of(state: &LogState) -> PartitionOffsets {
         log_end,
         synced_end: high_watermark,
         role,
-        role_start: high_watermark,
+        role_start: state.known_end().unwrap_or(log_end),
         repairs,
         is_matched: false,
         is_abandoned: false,

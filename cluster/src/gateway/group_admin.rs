@@ -86,7 +86,7 @@ impl Gateway {
         let lag = async |partition: &TopicPartition| {
             let topic = self.topic(partition.topic.as_str()).ok()?;
             let index = partition.partition;
-            let log = logs.get(partition).ok();
+            let log = logs.get(partition).ok().filter(|log| log.known_end().is_some());
             let latest = log.map(|log| log.high_watermark);
             let committed = committed.get(partition).map(|offset| (*offset).clone());
             let next_offset =

@@ -273,7 +273,7 @@ impl Gateway {
             let leader_epoch = log.as_ref().ok().map(|log| log.epoch);
             let next_offset = match start {
                 GroupStart::Earliest => log.map_or(Offset::ZERO, |log| log.log_start),
-                GroupStart::Latest => log?.high_watermark,
+                GroupStart::Latest => log.map(|log| log.known_end().unwrap_or(log.log_end))?,
             };
             starts.push((Position { topic, partition: at.partition, next_offset, leader_epoch }, at.topic));
         }

@@ -11,7 +11,7 @@ use super::Gateway;
 use super::description::{EnsureOutcome, NewTopic, PartitionDescription, TopicChange, TopicDescription};
 use crate::error::{Difference, Error, Violation};
 use crate::faults::Availability;
-use crate::forward::{LogStates, Patience};
+use crate::forward::{LogState, LogStates, Patience};
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::placement::Placement;
@@ -224,7 +224,7 @@ impl Gateway {
         let log = log.ok();
         PartitionDescription {
             earliest: log.map(|log| log.log_start),
-            latest: log.map(|log| log.high_watermark),
+            latest: log.and_then(LogState::known_end),
             size_bytes: log.map(|log| log.size_bytes),
             availability,
         }

@@ -48,7 +48,12 @@ impl PartitionOffsets {
 
     /// As [`PartitionOffsets::is_ready`], but a leader with too few followers goes on waiting.
     pub(crate) fn is_complete(&self) -> bool {
-        !matches!(self.role, RoleChange::Leading { .. }) || self.high_watermark >= self.role_start
+        !matches!(self.role, RoleChange::Leading { .. }) || self.known_end().is_some()
+    }
+
+    /// The high watermark of a leader, if all acknowledged records are below it. A new leader needs enough followers to find that out.
+    pub(crate) fn known_end(&self) -> Option<Offset> {
+        (self.high_watermark >= self.role_start).then_some(self.high_watermark)
     }
 
     /// Whether this node leads the partition, and no other node has a replica.

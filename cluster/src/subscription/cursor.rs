@@ -55,6 +55,7 @@ impl Cursor {
             is_verified: false,
             next_offset: self.next,
             high_watermark: offsets.high_watermark,
+            is_end_known: offsets.known_end().is_some(),
             log_start: self.partition.log_start(),
             leader_epoch: self.partition.epoch(),
         }

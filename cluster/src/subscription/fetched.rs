@@ -56,10 +56,19 @@ pub struct Fetched<T = Bytes> {
     pub next_offset: Offset,
     /// Records below it can be read.
     pub high_watermark: Offset,
+    /// Whether all acknowledged records are below the high watermark. A new leader with too few replicas may not know that.
+    pub is_end_known: bool,
     /// The earliest offset that the log holds.
     pub log_start: Offset,
     /// The epoch of the partition's leader.
     pub leader_epoch: LeaderEpoch,
+}
+
+impl<T> Fetched<T> {
+    /// Whether a reader at `next` has all records that were acknowledged before this read.
+    pub fn is_caught_up(&self, next: Offset) -> bool {
+        self.is_end_known && next >= self.high_watermark
+    }
 }
 
 /// An error of [`Subscription::next`](super::Subscription::next). No position has moved.

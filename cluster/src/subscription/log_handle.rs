@@ -99,6 +99,11 @@ impl LogHandle {
         Ok(start..marks.high_watermark)
     }
 
+    /// The high watermark, if all acknowledged records are below it. A new leader with too few replicas may not know that.
+    pub fn known_end(&self) -> Option<Offset> {
+        self.partition.marks().known_end()
+    }
+
     /// The offset that `position` means now. An offset below the log start stays as it is, so that the reader can report the gap.
     ///
     /// # Errors

@@ -67,9 +67,10 @@ pub struct OffsetAnswer {
 /// Answers `query` from the records below the high watermark.
 ///
 /// # Errors
-/// The disk's.
+/// The disk's, or [`Error::LeaderUnavailable`] if the answer depends on an end that the leader does not know.
 pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
-    let latest = partition.marks().high_watermark;
+    let marks = partition.marks();
+    let latest = marks.high_watermark;
     let earliest = partition.log_start();
     let answer = match query {
         None => None,
@@ -78,6 +79,10 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
         Some(OffsetQuery::MaxTimestamp) => find(partition, Search::MaxTimestamp, latest).await?,
         Some(OffsetQuery::Timestamp(millis)) => find(partition, Search::Timestamp(millis), latest).await?,
     };
+    // The answer may be above the high watermark.
+    if marks.known_end().is_none() && query.is_some() && (query == Some(OffsetQuery::Latest) || answer.is_none()) {
+        return Err(Error::LeaderUnavailable);
+    }
     Ok(OffsetAnswer { earliest, latest, last_stable: latest, leader_epoch: partition.epoch(), answer })
 }
 
@@ -93,9 +98,11 @@ pub(crate) async fn resolve(
     now: Timestamp,
 ) -> Result<Offset, Error> {
     let log_start = partition.log_start();
+    // A reader at `latest` gets no record of an earlier leader, even if the new one has yet to make it readable.
+    let latest = || Some(partition.marks()).filter(|marks| marks.known_end().is_none()).map_or(end, |marks| marks.log_end);
     let requested = match position {
         StartPosition::Earliest => return Ok(log_start),
-        StartPosition::Latest => return Ok(end),
+        StartPosition::Latest => return Ok(latest()),
         StartPosition::Tail(count) => return Ok(end.saturating_sub(count).max(log_start)),
         StartPosition::Timestamp(millis) => return first_since(partition, millis, end).await,
         StartPosition::Offset(requested) => requested,
@@ -109,7 +116,7 @@ pub(crate) async fn resolve(
     };
     match reset {
         OffsetReset::Earliest => Ok(log_start),
-        OffsetReset::Latest => Ok(end),
+        OffsetReset::Latest => Ok(latest()),
         OffsetReset::Duration(age) => {
             let age_ms = i64::try_from(age.as_millis()).unwrap_or(i64::MAX);
             first_since(partition, now.millis().saturating_sub(age_ms), end).await

@@ -122,7 +122,8 @@ pub fn read(nodes: &Nodes, node: u8, topic: &str, partition: u64) -> anyhow::Res
     let (mut all, mut next) = (Vec::new(), 0);
     loop {
         let target = format!("/v1/topics/{topic}/partitions/{partition}/records?offset={next}");
-        let page = nodes.until(&target, || nodes.at.look(leader(nodes.at, node, topic, partition)?, &target))?;
+        let has_news = |page: &Value| page["caught_up"] == true || page["next_offset"] != next;
+        let page = nodes.until(&target, || nodes.at.look(leader(nodes.at, node, topic, partition)?, &target).filter(has_news))?;
         let records = page["records"].as_array().context("no records")?;
         all.extend(records.iter().map(|record| (record["offset"].as_u64().unwrap_or(u64::MAX), record["value"].clone())));
         next = page["next_offset"].as_u64().context("no next offset")?;

@@ -105,6 +105,29 @@ fn a_follower_with_wrong_epochs_gets_in_sync() {
     }
 }
 
+/// The steps of the guide: the operator removes the file, and the node reads the epochs from the log.
+#[test]
+fn the_only_replica_in_sync_has_wrong_epochs() {
+    let mut nodes = Nodes::running(3).unwrap();
+    place(&nodes, "t", &[&[2, 1]], &json!({"min.insync.replicas": "1"}));
+    write(&nodes, 2, "t", &json!(0));
+    nodes.kill(2).unwrap();
+    (1..3).for_each(|n| write(&nodes, 1, "t", &json!(n)));
+
+    nodes.kill(1).unwrap();
+    change_last_epoch(&nodes, 1, "t", |epoch, start| format!("{epoch} {}", start + 1));
+    nodes.start(1).unwrap();
+    nodes.start(2).unwrap();
+    assert_eq!(fault(&nodes, 3, "replica-damaged")["node_id"], 1);
+
+    stop(&mut nodes, 1);
+    fs::remove_file(epochs_file(&nodes, 1, "t")).unwrap();
+    nodes.start(1).unwrap();
+    nodes.healthy().unwrap();
+    shift(&nodes, "t", &[&[2, 1]]);
+    assert_eq!(values(&nodes, 2, "t"), [0, 1, 2]);
+}
+
 /// The remaining batches do not show where the epochs of a compacted log begin.
 #[test]
 fn a_compacted_log_without_its_epochs_is_copied_anew() {

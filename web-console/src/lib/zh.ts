@@ -317,6 +317,7 @@ export const zh = {
   'The topic has {n} now. The number can only grow.': '主题现有 {n} 个分区。分区数只能增加。',
   'Most keys get another partition. Their new records are no longer in order with their old ones.':
     '大多数键会改到其他分区，它们的新记录与旧记录之间不再有序。',
+  'This deletes an unknown number of records. It cannot be undone.': '将删除数量未知的记录，且无法撤销。',
   'This deletes {n} {n|record|records} ({size}). It cannot be undone.': '将删除 {n} 条记录（{size}），且无法撤销。',
   '{n} {n|group reads|groups read} this topic: {names}': '有 {n} 个消费组在读取此主题：{names}',
   'The node takes a sample every 5 seconds.': '节点每 5 秒采样一次。',

@@ -29,7 +29,7 @@ export function TrimDialog() {
     queryFn: async ({ signal }) => {
       const rows = [];
       for (const { partition } of topic.partitions.filter((it) => !form.partition || String(it.partition) === form.partition)) {
-        const query = { timestamp: form.mode === 'time' ? form.time : undefined };
+        const query = { time: { timestamp: form.time }, offset: {}, all: { at: 'latest' as const } }[form.mode];
         const found = await call(getOffsets({ path: { topic: topic.name, partition }, query, signal }));
         const wanted = (form.mode === 'offset' ? toInteger(form.offset) : found.offset) ?? found.latest_offset;
         rows.push({

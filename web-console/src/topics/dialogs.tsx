@@ -10,7 +10,7 @@ import { t } from '../lib/text';
 import { toInteger, useDialog } from '../lib/url';
 import { Dialog, notify } from '../ui/Dialog';
 import { describeValue, normalise } from '../configs/known';
-import { offsetCount, sizeBytes, useTopic } from './topic';
+import { hasUnknownEnd, offsetCount, sizeBytes, useTopic } from './topic';
 
 /** With `original`, the new topic gets its partitions and configs. */
 export function CreateDialog({ original }: { original?: TopicDetail }) {
@@ -149,7 +149,12 @@ export function DeleteDialog() {
   return (
     <Dialog title={t('Delete the topic')} action={t('Delete')} change={change} confirm={topic.name}>
       <Text size="sm">
-        {t('This deletes {n} {n|record|records} ({size}). It cannot be undone.', { n: offsetCount(topic), size: bytes(sizeBytes(topic)) })}
+        {hasUnknownEnd(topic)
+          ? t('This deletes an unknown number of records. It cannot be undone.')
+          : t('This deletes {n} {n|record|records} ({size}). It cannot be undone.', {
+              n: offsetCount(topic),
+              size: bytes(sizeBytes(topic)),
+            })}
       </Text>
       {groups && groups.total > 0 && (
         <Alert color="yellow">

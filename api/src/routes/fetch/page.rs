@@ -35,7 +35,7 @@ pub(super) fn write(fetched: &Fetched, limits: &PageLimits, poll_after_ms: u32, 
     put_integer(&mut out, fetched.high_watermark.get());
     out.extend_from_slice(b",\"log_start_offset\":");
     put_integer(&mut out, fetched.log_start.get());
-    let caught_up: &[u8] = if next_offset >= fetched.high_watermark { b"true" } else { b"false" };
+    let caught_up: &[u8] = if fetched.is_caught_up(next_offset) { b"true" } else { b"false" };
     out.extend_from_slice(b",\"caught_up\":");
     out.extend_from_slice(caught_up);
     out.extend_from_slice(b",\"poll_after_ms\":");

@@ -103,7 +103,7 @@ struct FetchedPartitions {
     records: Vec<FetchedRecord>,
     /// The partitions of the request, with the offsets for the next one.
     partitions: Vec<PartitionPosition>,
-    /// Whether all partitions have reached their high watermark.
+    /// Whether all partitions are read up to their last acknowledged record.
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.
     poll_after_ms: u32,
@@ -158,7 +158,7 @@ async fn fetch_partitions(state: ApiState, _: Query<NoParameters>, body: Json<Fe
         next.extend(offline.iter().map(|(partition, next)| (partition, *next)));
         Rest {
             partitions: order.iter().filter_map(|partition| Some(PartitionPosition::new(partition, *next.get(partition)?))).collect(),
-            caught_up: offline.is_empty() && read.iter().all(|(fetched, next)| *next >= fetched.high_watermark),
+            caught_up: offline.is_empty() && read.iter().all(|(fetched, next)| fetched.is_caught_up(*next)),
             poll_after_ms,
         }
     };

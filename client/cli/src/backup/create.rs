@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::Serialize;
-use tidegate_client::{Client, Error, Fetch, PartitionDescription, TopicDescription};
+use tidegate_client::{Client, Error, Fetch, OffsetQuery, PartitionDescription, TopicDescription};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, StoredBatch};
 
@@ -139,9 +139,8 @@ fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool 
 
 /// The earliest and latest offset of a partition.
 fn offsets(topic: &TopicDescription, partition: &PartitionDescription) -> Result<(u64, u64), Failure> {
-    let unknown = || {
-        Failure::TooLate(format!("partition {} of topic {} has no leader that responds: try again later", partition.partition, topic.name))
-    };
+    let reason = if partition.earliest_offset.is_some() { "too few replicas to know its end" } else { "no leader that responds" };
+    let unknown = || Failure::TooLate(format!("partition {} of topic {} has {reason}: try again later", partition.partition, topic.name));
     partition.earliest_offset.zip(partition.latest_offset).ok_or_else(unknown)
 }
 
@@ -279,7 +278,8 @@ impl Run<'_> {
         let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
         loop {
             let client = &self.client;
-            let latest = self.retry.call(async || client.offsets(target.topic, partition, None).await).await?.latest_offset;
+            let latest =
+                self.retry.call(async || client.offsets(target.topic, partition, Some(OffsetQuery::Latest)).await).await?.latest_offset;
             if latest > end {
                 let found = self.known(target);
                 self.partition(target, found, earliest, latest).await?;

@@ -8,12 +8,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{StreamExt, TryStreamExt, iter};
-use tidegate_client::{
-    Client, ConsumedBatch, Consumer, Error, OffsetQuery, PartitionDescription, Record, StartPosition, TopicDescription, Until,
-};
+use tidegate_client::{Client, ConsumedBatch, Consumer, Error, OffsetQuery, Record, StartPosition, TopicDescription, Until};
 
 use super::span::{Known, Range, Span};
 use crate::failure::Failure;
+use crate::output::Output;
 
 /// Bytes that are fetched ahead.
 const PREFETCH_BYTES: usize = 16 << 20;
@@ -161,18 +160,24 @@ pub(crate) fn require_partitions(topic: &TopicDescription, partitions: &[u32]) -
 /// Returns the offsets of the selected partitions, or of all.
 ///
 /// # Errors
-/// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader.
-pub(crate) fn known(topic: &TopicDescription, partitions: &[u32]) -> Result<Vec<Known>, Failure> {
+/// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader; errors of the requests.
+pub(crate) async fn known(client: &Client, topic: &TopicDescription, partitions: &[u32], output: &Output) -> Result<Vec<Known>, Failure> {
     require_partitions(topic, partitions)?;
-    let selected = topic.partitions.iter().filter(|p| partitions.is_empty() || partitions.contains(&p.partition));
-    selected.map(offsets_of).collect()
-}
 
-fn offsets_of(partition: &PartitionDescription) -> Result<Known, Failure> {
-    match (partition.earliest_offset, partition.latest_offset) {
-        (Some(earliest), Some(latest)) => Ok(Known { partition: partition.partition, earliest, latest }),
-        _ => Err(Failure::TooLate(format!("partition {} has no leader now, so its offsets are not known", partition.partition))),
+    let mut known = Vec::new();
+    for described in topic.partitions.iter().filter(|p| partitions.is_empty() || partitions.contains(&p.partition)) {
+        let partition = described.partition;
+        let offline = || Failure::TooLate(format!("partition {partition} has no leader now, so its offsets are not known"));
+        let earliest = described.earliest_offset.ok_or_else(offline)?;
+        let latest = if let Some(latest) = described.latest_offset {
+            latest
+        } else {
+            output.note(&format!("partition {partition} has too few replicas: its last records may be missing until they return"));
+            client.offsets(&topic.name, partition, None).await?.latest_offset
+        };
+        known.push(Known { partition, earliest, latest });
     }
+    Ok(known)
 }
 
 /// Returns the range of each partition. Looks up the offsets of times.

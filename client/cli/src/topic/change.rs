@@ -267,7 +267,7 @@ pub(super) async fn partitions_add(client: &Client, arguments: &PartitionsAddArg
     let plan = plan::partitions(&live, total);
     let grows = !plan.is_empty();
     apply(client, plan, &TopicChange { partitions: Some(total), config: BTreeMap::new() }, true, output).await?;
-    if grows && plan::records(&live) > 0 {
+    if grows && (plan::records(&live) > 0 || plan::has_unknown_end(&live)) {
         output.note("note: new records of a key may now go to another partition than its older records");
     }
     Ok(())

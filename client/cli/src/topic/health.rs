@@ -80,7 +80,7 @@ fn visible_problem(topic: &TopicDescription, partition: &PartitionDescription) -
         Some(("offline", "no leader: it cannot be read or written".to_owned()))
     } else if partition.state == "read-only" {
         Some(("partition-read-only", "a write or sync has failed: it accepts no records".to_owned()))
-    } else if partition.latest_offset.is_none() {
+    } else if partition.earliest_offset.is_none() {
         Some(("not-open", "its leader could not open it: see the node's log".to_owned()))
     } else if in_sync < wanted {
         Some(("below-minimum", format!("{in_sync} of {wanted} in-sync replicas that acks=all needs: such writes are refused")))

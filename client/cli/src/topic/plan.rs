@@ -198,6 +198,7 @@ pub(super) fn delete(live: &TopicDescription) -> Plan {
     let mut change = Change::new("/partitions", Some(live.partitions.len().into()), None);
     // An empty topic needs `--yes`, too: it may get records before the deletion.
     change.destroys = Some(match count {
+        _ if has_unknown_end(live) => "an unknown number of records".to_owned(),
         0 => "the topic; it has no records".to_owned(),
         1 => "up to 1 record".to_owned(),
         count => format!("up to {} records", HumanCount(count)),
@@ -208,6 +209,11 @@ pub(super) fn delete(live: &TopicDescription) -> Plan {
 /// The number of a topic's records, as far as its leaders are known.
 pub(super) fn records(topic: &TopicDescription) -> u64 {
     topic.partitions.iter().filter_map(|p| Some(p.latest_offset?.saturating_sub(p.earliest_offset?))).sum()
+}
+
+/// Whether [`records`] leaves a partition out.
+pub(super) fn has_unknown_end(topic: &TopicDescription) -> bool {
+    topic.partitions.iter().any(|partition| partition.latest_offset.is_none())
 }
 
 /// The default of a config.

@@ -17,6 +17,7 @@ fn fetched(start: u64, next: u64, batches: Vec<u8>) -> Fetched {
         is_verified: false,
         next_offset: offset(next),
         high_watermark: offset(100),
+        is_end_known: true,
         log_start: offset(0),
         leader_epoch: LeaderEpoch::ZERO,
     }
