@@ -84,6 +84,10 @@ async fn fetch_records(
         };
         fetch.position = StartPosition::Offset(next.get());
     }
+    // Each offset is then one record of the page. Later batches would be verified for nothing.
+    if page_limits.filter.is_none() && !topic.config.cleanup_policy.compact {
+        fetch.limits.max_offsets = Some(page_limits.max_records as u64);
+    }
     let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
     let work = page_limits.work(Work::on_batches(&fetched.batches));
     let write = {
@@ -129,7 +133,7 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
     let one_batch = FetchRequest {
         position: StartPosition::Offset(path.offset),
         reset: OffsetReset::Error,
-        limits: FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO },
+        limits: FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None },
     };
     let fetched = gateway.fetch(&topic, path.partition, one_batch).await?;
     let Fetched { batches, log_start: earliest, high_watermark: latest, is_end_known, .. } = fetched;

@@ -216,7 +216,7 @@ impl PollGroup {
         let max_bytes = self.max_bytes.unwrap_or(MAX_BYTES_DEFAULT.min(limits.max_bytes));
         let page = body_page_limits(self.max_records, max_bytes, self.encoding, limits)?;
         let max_wait = body_wait(self.max_wait_ms.unwrap_or(MAX_WAIT_MS_DEFAULT.min(limits.max_wait_ms)), limits)?;
-        Ok((FetchLimits { max_bytes, min_bytes: 1, max_wait }, page))
+        Ok((FetchLimits { max_bytes, min_bytes: 1, max_wait, max_offsets: None }, page))
     }
 }
 

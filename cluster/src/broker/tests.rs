@@ -178,7 +178,7 @@ impl Node {
     }
 
     async fn fetch(&self, topic: &Arc<Topic>, position: StartPosition, max_wait: Duration) -> Result<(Vec<String>, Fetched), Error> {
-        let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait };
+        let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait, max_offsets: None };
         let request = FetchRequest { position, reset: OffsetReset::Error, limits };
         let fetched = self.gateway.fetch(topic, PartitionIndex::new(0), request).await?;
         Ok((values(&fetched), fetched))

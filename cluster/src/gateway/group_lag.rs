@@ -109,7 +109,7 @@ impl Gateway {
 
     /// The age of the first record from `next_offset` on, by its timestamp. `None` if there is none, or it cannot be read.
     pub(super) async fn unread_age(&self, topic: &Arc<Topic>, partition: PartitionIndex, next_offset: Offset) -> Option<Duration> {
-        let limits = FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO };
+        let limits = FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
         // Only a timestamp leaves the node, so the caller need not be allowed to read.
         let log = self.subscribe_to(topic, partition, StartPosition::Offset(next_offset.get()), OffsetReset::Earliest).await;
         let fetched: Fetched = log.ok()?.fetch_one(limits).await.ok()?;

@@ -106,7 +106,7 @@ impl Gateway {
         acknowledges: bool,
         max_wait: Duration,
     ) -> Result<GroupMember, Error> {
-        let limits = FetchLimits { max_bytes: 0, min_bytes: usize::MAX, max_wait };
+        let limits = FetchLimits { max_bytes: 0, min_bytes: usize::MAX, max_wait, max_offsets: None };
         let poll = GroupPoll { acknowledges, seek: Vec::new(), paused: BTreeSet::new(), limits };
         Ok(self.call(group, member, cursor, &poll).await?.0)
     }

@@ -15,7 +15,7 @@ use crate::metadata::image::Topic;
 use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
 
 /// The records have been acknowledged, so there is nothing to wait for.
-const LIMITS: FetchLimits = FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO };
+const LIMITS: FetchLimits = FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
 
 impl Gateway {
     /// Adds the timestamps of records that an earlier request wrote. Records that no longer exist, or cannot be read now, get none.

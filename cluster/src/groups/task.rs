@@ -206,7 +206,7 @@ impl CoordinatorTask {
         let context = Arc::clone(&self.context);
         let mut log = Subscription::new(context, from, OffsetReset::Earliest, ReadBound::HighWatermark).await?;
         let mut coordinator = Coordinator::default();
-        let limits = FetchLimits { max_bytes: 4 << 20, min_bytes: 0, max_wait: Duration::ZERO };
+        let limits = FetchLimits { max_bytes: 4 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
         while let Some(fetched) = log.next(limits).await?.pop() {
             for batch in StoredBatches::new(fetched.batches.clone()) {
                 let batch = batch?;

@@ -38,12 +38,20 @@ impl Cursor {
         &self,
         bound: ReadBound,
         max_bytes: usize,
+        max_offsets: Option<u64>,
         leaders: &Leaders,
     ) -> Result<Option<Fetched<T>>, Error> {
         let offsets = self.partition.marks();
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
         let before = self.without_batches(offsets);
-        let found = self.partition.read(self.next, bound.end(offsets), max_bytes, leaders).await?;
+        let end = bound.end(offsets);
+        let used_end = max_offsets.and_then(|count| self.next.checked_add(count)).map_or(end, |used_end| used_end.min(end));
+
+        let mut found = self.partition.read(self.next, used_end, max_bytes, leaders).await?;
+        // Compaction has removed the batches of these offsets.
+        if used_end < end && found.as_ref().is_some_and(|found| found.next == self.next) {
+            found = Box::pin(self.partition.read(self.next, end, max_bytes, leaders)).await?;
+        }
         Ok(found.map(|Found { batches, next, is_verified }| Fetched { batches, is_verified, next_offset: next, ..before }))
     }
 

@@ -38,6 +38,8 @@ pub struct FetchLimits {
     pub min_bytes: usize,
     /// The time to wait for them.
     pub max_wait: Duration,
+    /// The number of offsets that the caller uses in each partition. Later batches are left out, unless these offsets have none.
+    pub max_offsets: Option<u64>,
 }
 
 /// Stored batches of one partition, and the partition's offsets when they were read. `T` is [`Bytes`], or

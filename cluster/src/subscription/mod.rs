@@ -169,7 +169,7 @@ impl Subscription {
         }
         loop {
             self.wait(limits.min_bytes.max(1) as u64, deadline).await?;
-            let fetched = self.read(limits.max_bytes).await?;
+            let fetched = self.read(limits).await?;
             // A trim may have overtaken the read: its cursor is then unchecked.
             if !fetched.is_empty() || self.unchecked.is_empty() {
                 return Ok(fetched);
@@ -252,11 +252,11 @@ impl Subscription {
     }
 
     /// Reads readable partitions in turn until `max_bytes` are there, then moves their cursors.
-    async fn read<T: Batches>(&mut self, max_bytes: usize) -> Result<Vec<Fetched<T>>, FetchError> {
-        let (mut found, mut left, mut turn) = (Vec::new(), max_bytes, self.turn);
+    async fn read<T: Batches>(&mut self, limits: FetchLimits) -> Result<Vec<Fetched<T>>, FetchError> {
+        let (mut found, mut left, mut turn) = (Vec::new(), limits.max_bytes, self.turn);
         for _ in 0..self.readable.len() {
             let Some(index) = self.readable.range(turn..).next().or(self.readable.first()).copied().filter(|_| left > 0) else { break };
-            match self.cursors[index].read::<T>(self.bound, left, &self.context.leaders).await {
+            match self.cursors[index].read::<T>(self.bound, left, limits.max_offsets, &self.context.leaders).await {
                 // Only deleted records are left below the bound. The partition is read again when it changes.
                 Ok(Some(fetched)) if fetched.batches.length() == 0 => self.set_available(index, 0),
                 Ok(Some(fetched)) => {

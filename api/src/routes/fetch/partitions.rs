@@ -191,7 +191,7 @@ impl FetchPartitions {
         let page = PageLimits { filter, ..body_page_limits(self.max_records, max_bytes, self.encoding, limits)? };
         let max_wait = body_wait(self.max_wait_ms.unwrap_or(0), limits)?;
         // A wait for more than `max_bytes` would gain nothing.
-        Ok((FetchLimits { max_bytes: page.read_bytes(), min_bytes: min_bytes.min(max_bytes), max_wait }, page))
+        Ok((FetchLimits { max_bytes: page.read_bytes(), min_bytes: min_bytes.min(max_bytes), max_wait, max_offsets: None }, page))
     }
 
     fn starts(&self) -> Result<Vec<(TopicPartition, StartPosition)>, ApiError> {

@@ -178,7 +178,12 @@ impl FetchBatchesQuery {
             position: self.position()?,
             reset: parse_reset(self.offset_reset.as_deref()).ok_or_else(|| ApiError::malformed_parameter("offset_reset", RESETS))?,
             // A wait for more than `max_bytes` would gain nothing.
-            limits: FetchLimits { max_bytes, min_bytes: min_bytes.min(max_bytes), max_wait: Duration::from_millis(max_wait_ms) },
+            limits: FetchLimits {
+                max_bytes,
+                min_bytes: min_bytes.min(max_bytes),
+                max_wait: Duration::from_millis(max_wait_ms),
+                max_offsets: None,
+            },
         })
     }
 
@@ -269,7 +274,7 @@ mod tests {
         let expected = FetchRequest {
             position: StartPosition::Earliest,
             reset: OffsetReset::Error,
-            limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: Duration::ZERO },
+            limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: Duration::ZERO, max_offsets: None },
         };
         assert_eq!((request, page.max_records, page.max_bytes), (expected, 500, 1 << 20));
         let tail = FetchQuery { tail: Some(3), max_bytes: Some(10), min_bytes: Some(20), ..FetchQuery::default() };

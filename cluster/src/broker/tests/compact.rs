@@ -75,9 +75,9 @@ async fn a_log_is_compacted_while_it_is_used() {
         let (node, topic) = (Arc::clone(&node), Arc::clone(&topic));
         tokio::spawn(async move { fill(&node, &topic, 0..RECORDS).await })
     };
-    let readers: Vec<_> = [30_000, 200_000, 1 << 20]
+    let readers: Vec<_> = [(30_000, None), (200_000, None), (1 << 20, None), (1 << 20, Some(3))]
         .into_iter()
-        .map(|max_bytes| {
+        .map(|(max_bytes, max_offsets)| {
             let (node, topic) = (Arc::clone(&node), Arc::clone(&topic));
             tokio::spawn(async move {
                 let (mut next, mut seen) = (0, BTreeMap::new());
@@ -85,7 +85,7 @@ async fn a_log_is_compacted_while_it_is_used() {
                     let request = FetchRequest {
                         position: StartPosition::Offset(next),
                         reset: OffsetReset::Error,
-                        limits: FetchLimits { max_bytes, min_bytes: 1, max_wait: LONG },
+                        limits: FetchLimits { max_bytes, min_bytes: 1, max_wait: LONG, max_offsets },
                     };
                     let fetched = node.gateway.fetch(&topic, FIRST, request).await.unwrap();
                     assert!(fetched.next_offset.get() > next, "there is always something to read on from");

@@ -9,7 +9,7 @@ impl Node {
         let request = FetchRequest {
             position: StartPosition::Earliest,
             reset: OffsetReset::Error,
-            limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: Duration::ZERO },
+            limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: Duration::ZERO, max_offsets: None },
         };
         self.gateway.fetch_files(topic, PartitionIndex::new(0), request).await.unwrap()
     }

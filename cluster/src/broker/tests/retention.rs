@@ -69,7 +69,7 @@ async fn a_topic_with_only_old_records_becomes_empty() {
     let request = FetchRequest {
         position: StartPosition::Latest,
         reset: OffsetReset::Error,
-        limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG },
+        limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None },
     };
     let waiting = tokio::spawn({
         let (gateway, topic) = (node.gateway.clone(), Arc::clone(&topic));

@@ -9,7 +9,7 @@ use crate::subscription::{FetchError, ReadBound, Subscription};
 const FIRST: PartitionIndex = PartitionIndex::new(0);
 
 fn limits(min_bytes: usize, max_wait: Duration) -> FetchLimits {
-    FetchLimits { max_bytes: 1 << 20, min_bytes, max_wait }
+    FetchLimits { max_bytes: 1 << 20, min_bytes, max_wait, max_offsets: None }
 }
 
 async fn topic_of(node: &Node, partitions: u32) -> Arc<Topic> {
@@ -81,6 +81,9 @@ async fn partitions_are_read_together_and_in_turn() {
         "partition 0 still has records, but it was read before"
     );
     assert_eq!(contents(&reader.next(one).await.unwrap()), [(0, "1".to_owned())]);
+
+    let one_offset = FetchLimits { max_offsets: Some(1), ..limits(1, LONG) };
+    assert_eq!(contents(&reader.next(one_offset).await.unwrap()), [(0, "2".to_owned())]);
     node.stop().await;
 }
 
