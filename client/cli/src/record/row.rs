@@ -316,11 +316,14 @@ mod tests {
         let head: String = (0..100_000).map(|n| format!("c{n},")).collect();
         let row = ",".repeat(100_000);
         let input = format!("{head}last\n{row}x\n");
-        let started = std::time::Instant::now();
+        // A busy machine does not change the thread's processor time.
+        let used = || std::time::Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)).unwrap();
+        let before = used();
         let mapping = mapping("last", "", "");
         let mut rows = Rows::new(input.as_bytes(), None, false, &mapping, 1 << 20).unwrap();
         assert_eq!(rows.next(&mapping, 1).unwrap().unwrap().1.key.as_deref(), Some(&b"x"[..]));
-        assert!(started.elapsed() < std::time::Duration::from_secs(2), "{:?}", started.elapsed());
+        let taken = used().saturating_sub(before);
+        assert!(taken < std::time::Duration::from_secs(2), "{taken:?}");
     }
 
     /// The error for an invalid table has its line. An unclosed quote does not fill the memory.
