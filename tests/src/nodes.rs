@@ -130,6 +130,10 @@ impl Nodes {
         let ids = self.set_all("auth.required", "true").ids();
         ids.iter().try_for_each(|node| self.start(*node))?;
 
+        // Each node that starts writes a key. Before it is ready, it deletes that key if the cluster has taken another one.
+        for node in &ids {
+            self.until("the node is ready", || self.at.look(*node, "/readyz"))?;
+        }
         let read = |node: &u8| fs::read_to_string(self.data(*node).join("admin.token")).ok().filter(|key| key.ends_with('\n'));
         let key = self.until("the administrator has a key", || ids.iter().find_map(read))?;
         self.at.authorization = Some(format!("Bearer {}", key.trim()).leak());
