@@ -253,7 +253,9 @@ impl Subscription {
 
     /// Reads readable partitions in turn until `max_bytes` are there, then moves their cursors.
     async fn read<T: Batches>(&mut self, limits: FetchLimits) -> Result<Vec<Fetched<T>>, FetchError> {
-        let (mut found, mut left, mut turn) = (Vec::new(), limits.max_bytes, self.turn);
+        let mut found = Vec::new();
+        let mut left = limits.max_bytes;
+        let mut turn = self.turn;
         for _ in 0..self.readable.len() {
             let Some(index) = self.readable.range(turn..).next().or(self.readable.first()).copied().filter(|_| left > 0) else { break };
             match self.cursors[index].read::<T>(self.bound, left, limits.max_offsets, &self.context.leaders).await {

@@ -68,7 +68,8 @@ pub(crate) enum ExpectedOffset {
 
 impl ExpectedOffset {
     pub(crate) fn check(self, segment: &Segment, header: &BatchHeader) -> Result<(), String> {
-        let (first, last) = (header.first_offset(), header.last_offset());
+        let first = header.first_offset();
+        let last = header.last_offset();
         let holds = match self {
             Self::First(offset) if segment.may_have_gaps() => first >= offset,
             Self::First(offset) => first == offset,
@@ -148,7 +149,8 @@ enum Selected {
 
 /// Selects the requested batches from a part of a segment.
 fn select(segment: &Segment, window: Window, start: Offset, upper: Offset, max_bytes: usize) -> Result<Selected, Error> {
-    let (mut at, mut expected) = (0, window.expected);
+    let mut at = 0;
+    let mut expected = window.expected;
     let mut chosen: Option<(usize, Offset)> = None;
     while at < window.bytes.len() {
         let here = &window.bytes[at..];
