@@ -12,6 +12,7 @@ mod partitions;
 mod power_cuts;
 mod replicas;
 mod standing;
+mod unknown_end;
 mod upgrades;
 
 use serde_json::{Value, json};

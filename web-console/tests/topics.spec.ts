@@ -116,7 +116,10 @@ test('a trim deletes what its plan shows', async ({ page, open, site }) => {
   await open('topics/old');
   await choose(page, 'Manage', 'Trim the topic');
   await expect(rows(page, 'Plan')).toHaveText(['0022', '1011']);
+  // A new leader that does not know the end refuses this query, and answers a plain one with a lower offset.
+  const end = page.waitForRequest(/offsets\?at=latest/);
   await field(page, 'Delete').selectOption('all');
+  await end;
   await expect(submit(page)).toHaveText('Delete 5 records');
   await site.produce('old', [{ value: 0 }]);
   await field(page, /To confirm/).fill('old');

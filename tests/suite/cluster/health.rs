@@ -117,53 +117,6 @@ fn the_last_of_two_replicas_serves_reads() {
     assert_eq!(call(&nodes, 1, "PUT", "/v1/topics/t", &json!({"config": {"min.insync.replicas": "1"}})).code(), "topic-differs");
 }
 
-/// The only replica left has restarted, and has forgotten that the last record was acknowledged. Node 1 forwards to it.
-#[test]
-fn a_leader_that_does_not_know_the_end_names_none() {
-    let mut nodes = Nodes::running(3).unwrap();
-    place(&nodes, "t", &[&[3, 2]], &json!({}));
-    (0..3).for_each(|n| write(&nodes, 3, "t", &json!(n)));
-    let end = must(&nodes, 3, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["latest_offset"].as_u64().unwrap();
-    nodes.kill_all().unwrap();
-    nodes.start(1).unwrap();
-    nodes.start(2).unwrap();
-    nodes.shows(2, "/readyz", |_| true).unwrap();
-    fault(&nodes, 2, "no-leader");
-    must(&nodes, 2, "POST", "/v1/leader-elections", &json!({"kind": "unclean", "partitions": [{"topic": "t", "partition": 0}]}));
-    fault(&nodes, 1, "not-enough-replicas");
-
-    let mut streams = Vec::new();
-    for node in [1, 2] {
-        let page = must(&nodes, node, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null);
-        // A checkpoint may have saved the end just before the kill.
-        let known_end = Some(end).filter(|end| page["high_watermark"] == *end);
-        let from = json!({"partitions": [{"topic": "t", "partition": 0, "next_offset": 0}]});
-        let get = |target: &str| nodes.at.call(node, "GET", &format!("/v1/topics/t{target}"), &Value::Null).unwrap();
-        let status = if known_end.is_some() { 200 } else { 503 };
-        assert_eq!(get("").json()["partitions"][0]["latest_offset"].as_u64(), known_end);
-        assert_eq!(page["caught_up"], known_end.is_some());
-        assert_eq!(must(&nodes, node, "POST", "/v1/fetch", &from)["caught_up"], known_end.is_some());
-        assert_eq!(get("/partitions/0/offsets?at=latest").status, status);
-        assert_eq!(get("/partitions/0/offsets?timestamp=9000000000000").status, status);
-        assert_eq!(get("/partitions/0/records?at=latest").json()["next_offset"], end);
-        assert_eq!(get(&format!("/partitions/0/records/{}", end - 1)).status, status);
-
-        let (code, said) = command(&nodes, node, "consume t --from start");
-        assert_eq!((code, said.contains("too few replicas")), (0, known_end.is_none()), "{said}");
-        let (_, health) = command(&nodes, node, "topic health t");
-        assert!(health.contains("not-enough-replicas") && !health.contains("not-open"), "{health}");
-        assert_eq!(command(&nodes, node, "topic delete t").1.contains("an unknown number of records"), known_end.is_none());
-        streams.push(Stream::open(nodes.at.client(node), "/v1/topics/t/stream?at=earliest", "").unwrap());
-    }
-
-    nodes.start(3).unwrap();
-    for mut stream in streams {
-        let frames = std::iter::repeat_with(|| stream.frame().unwrap()).take_while(|frame| frame["op"] != "caught_up");
-        let records: usize = frames.filter_map(|frame| frame["records"].as_array().map(Vec::len)).sum();
-        assert_eq!(records as u64, end);
-    }
-}
-
 /// The only replica left has restarted, and has forgotten that the last commit was acknowledged.
 #[test]
 fn the_last_of_two_coordinators_returns_no_older_commit() {

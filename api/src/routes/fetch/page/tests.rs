@@ -75,6 +75,18 @@ fn damaged_batches_are_reported() {
     assert_eq!((error.code(), &error.extras()["offset"]), (ErrorCode::CorruptLog, &Value::from(11)));
 }
 
+/// The partition has checked these batches when it read them.
+#[test]
+fn a_checksum_is_computed_once() {
+    const CHECKSUM_POSITION: usize = 17;
+    let mut log = ones(10, 1);
+    log[CHECKSUM_POSITION] ^= 1;
+
+    let unverified = fetched(10, 11, log);
+    assert_eq!(write(&unverified, &LIMITS).unwrap_err().code(), ErrorCode::CorruptLog);
+    assert_eq!(offsets(&write(&Fetched { is_verified: true, ..unverified }, &LIMITS).unwrap()), [10]);
+}
+
 /// The memory of a page and of its unpacked batches is counted before it is used, and given back with the page.
 #[test]
 fn memory_is_counted_before_it_is_used() {

@@ -1,0 +1,104 @@
+//! A new leader below `min.insync.replicas` serves the records below its high watermark, and does not name that offset as the end.
+
+use std::fs;
+use std::path::Path;
+
+use serde_json::{Value, json};
+use tidegate_tests::live::Stream;
+use tidegate_tests::nodes::Nodes;
+
+use super::{command, fault, must, place, write};
+
+/// Node 2 becomes the only replica left, and has forgotten that the records were acknowledged. Returns the end of the log.
+fn elect_forgetful_replica(nodes: &mut Nodes) -> u64 {
+    place(nodes, "t", &[&[3, 2]], &json!({}));
+    (0..3).for_each(|n| write(nodes, 3, "t", &json!(n)));
+    let end = must(nodes, 3, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["latest_offset"].as_u64().unwrap();
+
+    nodes.kill_all().unwrap();
+    // A checkpoint may have saved the end just before the kill.
+    fs::remove_file(nodes.data(2).join("replication-offset-checkpoint")).unwrap();
+    nodes.start(1).unwrap();
+    nodes.start(2).unwrap();
+    nodes.shows(2, "/readyz", |_| true).unwrap();
+
+    fault(nodes, 2, "no-leader");
+    must(nodes, 2, "POST", "/v1/leader-elections", &json!({"kind": "unclean", "partitions": [{"topic": "t", "partition": 0}]}));
+    fault(nodes, 1, "not-enough-replicas");
+    end
+}
+
+/// What the API of a node says about the end.
+fn answers(nodes: &Nodes, node: u8, end: u64) -> Value {
+    let get = |target: &str| nodes.at.call(node, "GET", &format!("/v1/topics/t{target}"), &Value::Null).unwrap();
+    let from = json!({"partitions": [{"topic": "t", "partition": 0, "next_offset": 0}]});
+
+    let group = format!("/v1/groups/new-{node}");
+    must(nodes, node, "PUT", &format!("{group}/members/m"), &json!({"topics": ["t"], "offset_reset": "latest"}));
+    let reset = nodes.at.call(node, "POST", "/v1/groups/reset/offsets/reset", &json!({"topics": ["t"], "at": "latest"})).unwrap();
+
+    json!({
+        "description": get("").json()["partitions"][0]["latest_offset"],
+        "page is caught up": must(nodes, node, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null)["caught_up"],
+        "fetch is caught up": must(nodes, node, "POST", "/v1/fetch", &from)["caught_up"],
+        "latest offset": get("/partitions/0/offsets?at=latest").status,
+        "late timestamp": get("/partitions/0/offsets?timestamp=9000000000000").status,
+        "last record": get(&format!("/partitions/0/records/{}", end - 1)).status,
+        "new reader": get("/partitions/0/records?at=latest").json()["next_offset"],
+        "new group": must(nodes, node, "GET", &format!("{group}/offsets"), &Value::Null)["offsets"][0]["next_offset"],
+        "reset": reset.status,
+    })
+}
+
+/// The commands that do not say that the end is unknown, with their output.
+fn wrong_commands(nodes: &Nodes, node: u8, scratch: &Path) -> Vec<String> {
+    let offsets = scratch.join("offsets.csv");
+    fs::write(&offsets, "t,0,2\n").unwrap();
+    let seek = format!("group seek file --file {}", offsets.display());
+    let backup = format!("backup create {} t", scratch.join(node.to_string()).display());
+
+    let cases = [
+        ("consume t --from start", true, "too few replicas"),
+        ("topic health t", false, "not-enough-replicas"),
+        ("topic delete t", false, "an unknown number of records"),
+        (seek.as_str(), false, "leader-unavailable"),
+        (backup.as_str(), false, "too few replicas to know its end"),
+    ];
+    let check = |(words, succeeds, expected): (&str, bool, &str)| {
+        let (code, said) = command(nodes, node, words);
+        let is_right = (code == 0) == succeeds && said.contains(expected) && !said.contains("not-open");
+        (!is_right).then(|| format!("{words}: {code}: {said}"))
+    };
+    cases.into_iter().filter_map(check).collect()
+}
+
+/// Node 1 forwards to the leader.
+#[test]
+fn a_leader_that_does_not_know_the_end_names_none() {
+    let mut nodes = Nodes::running(3).unwrap();
+    let end = elect_forgetful_replica(&mut nodes);
+    let scratch = tempfile::tempdir().unwrap();
+
+    let expected = json!({
+        "description": null,
+        "page is caught up": false,
+        "fetch is caught up": false,
+        "latest offset": 503,
+        "late timestamp": 503,
+        "last record": 503,
+        "new reader": end,
+        "new group": end,
+        "reset": 503,
+    });
+    for node in [1, 2] {
+        assert_eq!((answers(&nodes, node, end), wrong_commands(&nodes, node, scratch.path())), (expected.clone(), Vec::new()));
+    }
+
+    let streams = [1, 2].map(|node| Stream::open(nodes.at.client(node), "/v1/topics/t/stream?at=earliest", "").unwrap());
+    nodes.start(3).unwrap();
+    for mut stream in streams {
+        let frames = std::iter::repeat_with(|| stream.frame().unwrap()).take_while(|frame| frame["op"] != "caught_up");
+        let records: usize = frames.filter_map(|frame| frame["records"].as_array().map(Vec::len)).sum();
+        assert_eq!(records as u64, end);
+    }
+}
