@@ -184,6 +184,14 @@ impl CheckpointEntry {
         self.checkpoint.set([(self.partition.clone(), offset)])
     }
 
+    /// Adds the entry with the offset 0, unless it exists.
+    ///
+    /// # Errors
+    /// As [`OffsetCheckpoint::set`].
+    pub(crate) fn create(&self) -> Result<(), Error> {
+        self.checkpoint.raise(std::slice::from_ref(&self.partition), Offset::ZERO)
+    }
+
     /// Writes the file again if a write of it has failed. Afterwards the file has the entries that are in memory.
     ///
     /// # Errors

@@ -7,8 +7,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use tidegate_types::topic_config::Durability;
-use tidegate_types::{LeaderEpoch, Moment, Offset, SequencedBatch, TopicConfig};
+use tidegate_types::{LeaderEpoch, Moment, Offset, SequencedBatch};
 
 use crate::Error;
 use crate::arrivals::LogClock;
@@ -17,7 +16,7 @@ use crate::disk::Disk;
 use crate::error::is_full;
 use crate::leader_epochs::LeaderEpochs;
 use crate::log_ends::LogEnds;
-use crate::producer_state::{IdempotencyConfig, ProducerState};
+use crate::producer_state::ProducerState;
 use crate::reader::LogReader;
 use crate::segment::{ActiveSegment, Segment};
 use crate::segment_list::SegmentList;
@@ -25,7 +24,9 @@ use crate::segment_manifest::ManifestEntry;
 use crate::truncation::Truncation;
 
 mod clock;
+mod config;
 mod detached_sync;
+mod first_records;
 mod journal_use;
 mod journaled;
 mod producer_files;
@@ -38,6 +39,7 @@ mod roll;
 mod trim;
 mod truncate;
 
+pub use config::LogConfig;
 #[cfg(test)]
 pub(crate) use detached_sync::DetachedSync;
 use journal_use::JournalUse;
@@ -46,38 +48,6 @@ pub use replace_segments::ReplacedSegments;
 pub use retention::{ExpiredSegments, RetentionPolicy};
 pub use trim::RemovedSegments;
 pub(crate) use trim::{remove_leftovers, without_trimmed};
-
-/// The configs of one log.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct LogConfig {
-    /// A new segment begins before an append that would make the current one larger than this.
-    pub segment_bytes: u64,
-    /// A new segment begins before an append that comes more than this time, in ms, after the first append to the current one.
-    pub segment_ms: u64,
-    /// A new segment begins when one of the current one's indexes has this many bytes.
-    pub index_bytes: u64,
-    /// Bytes between two index entries.
-    pub index_interval_bytes: u64,
-    /// Whether each append is synced before the next.
-    pub syncs_each_append: bool,
-    /// How long idempotency keys are remembered.
-    pub keys: IdempotencyConfig,
-}
-
-impl From<&TopicConfig> for LogConfig {
-    fn from(config: &TopicConfig) -> Self {
-        // The active segment is never compacted, so it ends when its oldest record is due for compaction.
-        let compaction_ms = if config.cleanup_policy.compact { config.compaction_lag_ms_max.unsigned_abs() } else { u64::MAX };
-        Self {
-            segment_bytes: config.segment_bytes,
-            segment_ms: config.segment_ms.min(compaction_ms),
-            index_bytes: config.segment_index_bytes,
-            index_interval_bytes: config.index_interval_bytes,
-            syncs_each_append: config.durability == Durability::Fsync,
-            keys: IdempotencyConfig { window_ms: config.key_window_ms, entries_max: config.key_window_entries },
-        }
-    }
-}
 
 /// What recovery has found. All of it is synced.
 pub(crate) struct Recovered {
@@ -118,6 +88,8 @@ pub struct PartitionLog {
     active_entry: Option<ManifestEntry>,
     /// The active segment's length when its entry was written, or when this was last tried.
     recorded_bytes: u64,
+    /// The manifest or a checkpoint is known to show that the log has had records.
+    has_saved_records: bool,
     journal: JournalUse,
     epochs: LeaderEpochs,
     producers: ProducerState,
@@ -167,6 +139,7 @@ impl PartitionLog {
             manifest,
             recorded_bytes: active_entry.map_or(0, |entry| entry.bytes),
             active_entry,
+            has_saved_records: false,
             journal: JournalUse::default(),
             epochs,
             producers: ProducerState::new(config.keys, now),
@@ -266,6 +239,7 @@ impl PartitionLog {
         let end = end_of(batches, self.log_end);
         let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
         self.disk.free_space.take(bytes)?;
+        self.save_existence()?;
         self.roll_if_needed(bytes, end)?;
         self.bound_unsynced(bytes)?;
         let is_journaled = self.fits_journal(bytes);
@@ -329,6 +303,7 @@ impl PartitionLog {
             let path = active.shared().path.clone();
             return Err(self.poison(&Error::Io { action: "sync", path, source }));
         }
+        self.save_first_records();
         self.set_ends(self.log_end, self.log_end);
         self.settled();
         Ok(())

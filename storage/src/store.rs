@@ -234,7 +234,7 @@ impl Store {
         Ok((log, report))
     }
 
-    /// Saves that these logs exist. Call this before a new log takes records: a start then tells a lost directory from a new partition.
+    /// Saves with one write that these logs exist. Otherwise each new log does that before its first append.
     ///
     /// # Errors
     /// [`Error::Io`].

@@ -106,7 +106,7 @@ impl PartitionRegistry {
         OpenTopic { topic: Arc::clone(topic), slots, keyless_records: AtomicU32::new(keyless_records) }
     }
 
-    /// Saves that logs exist, before a request can reach them.
+    /// Saves with one write that logs exist. Each first append would rewrite the whole checkpoint.
     async fn note_logs(&self, opened: Vec<TopicPartition>) {
         if opened.is_empty() {
             return;
@@ -114,7 +114,7 @@ impl PartitionRegistry {
 
         let store = Arc::clone(&self.store);
         if let Err(error) = blocking(move || store.note_logs(&opened)).await {
-            tracing::warn!(%error, "new logs were not noted; the next checkpoint does that");
+            tracing::warn!(%error, "new logs were not noted; the first append to each does that");
         }
     }
 
@@ -202,8 +202,7 @@ impl PartitionRegistry {
         let Some(assignment) = self.assignment(&known.topic, index) else { return };
 
         let slot = self.open_partition(&known.topic, index, assignment, Attempt::Later).await;
-        if let Some(partition) = slot.partition() {
-            self.note_logs(vec![partition.id().clone()]).await;
+        if slot.partition().is_some() {
             tracing::info!(topic = %known.topic.name, partition = %index, "the partition is open again");
         }
         self.replace_slot((id, index), slot);

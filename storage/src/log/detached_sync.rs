@@ -42,7 +42,7 @@ impl PartitionLog {
     /// Whether [`PartitionLog::detach_sync`] can be used. An entry in the manifest needs a log that is synced up to its end.
     pub(crate) fn can_detach_sync(&self) -> bool {
         let is_plain = self.active.as_ref().is_some_and(|active| active.bytes() < self.recorded_bytes + MANIFEST_INTERVAL_BYTES);
-        self.is_writable() && self.synced_end < self.log_end && is_plain
+        self.is_writable() && self.synced_end < self.log_end && is_plain && !self.has_unsaved_first_records()
     }
 
     /// Asks for a sync of all appended records. `None` if an earlier [`DetachedSync`] has not ended yet, and will cover them.

@@ -164,7 +164,9 @@ impl PartitionLog {
         segments.extend(last.as_ref().map(|last| last.seal(&self.disk, truncation.end, None, self.has_gaps())));
         let last_base = last.as_ref().map_or(Offset::ZERO, |last| last.shared().base);
         self.manifest.retain(|entry| entry.base < last_base);
-        (self.active_entry, self.recorded_bytes) = (None, 0);
+        self.active_entry = None;
+        self.recorded_bytes = 0;
+        self.has_saved_records = false;
         self.active = last;
         // The checkpoints must not get an offset that the log on the disk may not have yet.
         self.ends.set(truncation.end.min(self.log_end), truncation.end.min(self.synced_end));

@@ -104,13 +104,16 @@ async fn large_appends_are_written_during_a_sync() {
         let node = Node::start(Faulty::new()).await;
         let (topic, value) = (node.topic("t", &[]).await, "x".repeat(200_000));
         let partition = node.broker.partition(&topic, PartitionIndex::new(0)).unwrap();
+        // The first sync of a log also writes its manifest, so no append runs beside it.
+        acknowledged(vec![node.send(&topic, &[&value], Acks::All).unwrap()]).await;
+
         node.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
         let (mut sent, before) = (Vec::new(), node.disk.syncs());
-        for end in 1..=5 {
+        for end in 2..=6 {
             sent.push(node.send(&topic, &[&value], Acks::All).unwrap());
             until("the append is written", partition.watch().wait_for(|now| now.log_end.get() == end)).await.unwrap();
         }
-        assert_eq!(partition.marks().high_watermark, Offset::ZERO);
+        assert_eq!(partition.marks().high_watermark.get(), 1);
         if fails {
             node.fail_next_sync();
             for sent in sent {
@@ -124,7 +127,7 @@ async fn large_appends_are_written_during_a_sync() {
         acknowledged(sent).await;
         assert!(node.disk.syncs() - before <= 2);
         let node = node.crash(Crash::LoseAll).await;
-        assert_eq!(node.read_all(&topic).await.len(), 5);
+        assert_eq!(node.read_all(&topic).await.len(), 6);
         node.stop().await;
     }
 }

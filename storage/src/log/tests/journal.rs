@@ -39,6 +39,7 @@ impl Node {
     fn start(disk: &Faulty) -> Self {
         let store = open_store(disk).unwrap();
         let logs = (0..3).map(|n| open_log(&store, n).unwrap()).collect();
+        store.note_logs(&[0, 1, 2].map(partition)).unwrap();
         store.maintain_journal(JOURNAL_BYTES).unwrap();
         Self { disk: disk.clone(), store, logs }
     }
