@@ -53,13 +53,14 @@ impl Transport for InMemory {
 struct Quorum {
     network: Arc<InMemory>,
     directories: BTreeMap<u64, TempDir>,
-    snapshots: RaftSnapshotPolicy,
+    /// The config of each node, apart from its address and its first start.
+    config: RaftConfig,
 }
 
 impl Quorum {
     /// Node 1 leads, and all nodes vote.
-    async fn of(voters: u64, snapshots: RaftSnapshotPolicy) -> Self {
-        let mut quorum = Self { network: Arc::default(), directories: BTreeMap::new(), snapshots };
+    async fn of(voters: u64, config: RaftConfig) -> Self {
+        let mut quorum = Self { network: Arc::default(), directories: BTreeMap::new(), config };
         quorum.start(1, founding(1).first_start).await;
         done(&quorum.node(1), register(1)).await;
         for id in 2..=voters {
@@ -74,7 +75,7 @@ impl Quorum {
     async fn start(&mut self, id: u64, first_start: Bootstrap) -> Arc<RaftQuorum> {
         let directory = tempfile::tempdir().unwrap();
         let kv = Arc::new(KvStore::open(&directory.path().join("metadata"), NodeId::new(id), Uuid::new_v4()).unwrap());
-        let config = RaftConfig { peer_address: Some(format!("node{id}")), first_start, compaction: self.snapshots.clone(), ..founding(1) };
+        let config = RaftConfig { peer_address: Some(format!("node{id}")), first_start, ..self.config.clone() };
         let node = Arc::new(RaftQuorum::start(config, kv, Arc::clone(&self.network) as _).await.unwrap());
         let old = self.network.nodes.lock().unwrap().insert(id, Arc::clone(&node));
         if let Some(old) = old {
@@ -135,7 +136,7 @@ impl Quorum {
 }
 
 async fn three() -> Quorum {
-    Quorum::of(3, RaftSnapshotPolicy::default()).await
+    Quorum::of(3, founding(1)).await
 }
 
 /// A follower passes a command to the leader, and shows its result when it returns. Without a leader it waits for the next one.
@@ -204,7 +205,7 @@ async fn a_leader_that_stepped_down_returns() {
 /// (#1802). A new controller has all committed commands applied before it acts.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_five_voters_commit_with_three_and_not_with_two() {
-    let quorum = Quorum::of(5, RaftSnapshotPolicy::default()).await;
+    let quorum = Quorum::of(5, founding(1)).await;
     quorum.split(&[4, 5], &[1, 2, 3]);
     done(&quorum.node(1), create(1, "committed")).await;
     quorum.heal();
@@ -224,7 +225,10 @@ async fn trap_five_voters_commit_with_three_and_not_with_two() {
 /// A snapshot is sent in parts, and changes nothing before its last part. It brings the membership with it (openraft #1808).
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_snapshots_are_streamed_and_atomic() {
-    let mut quorum = Quorum::of(3, RaftSnapshotPolicy { snapshot_after: 4, keep: 0 }).await;
+    // On a busy machine, code without optimisation takes longer for these entries than the default timeout of an election.
+    let timings = RaftTimeouts::with_election(Duration::from_secs(5));
+    let compaction = RaftSnapshotPolicy { snapshot_after: 4, keep: 0 };
+    let mut quorum = Quorum::of(3, RaftConfig { timings, compaction, ..founding(1) }).await;
     for n in 0..12 {
         let mut command = create(n, &format!("t{n}"));
         if let Command::CreateTopic { assignments, .. } = &mut command {
@@ -276,7 +280,7 @@ async fn trap_a_voter_that_forgot_does_not_count() {
 /// A node that replaces the founder reads the old log, in which its id is the only voter. It must not elect itself then.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
-    let mut quorum = Quorum::of(1, RaftSnapshotPolicy::default()).await;
+    let mut quorum = Quorum::of(1, founding(1)).await;
     let (old, new) = (quorum.node(1).me, quorum.start(1, Bootstrap::WaitToBeAdded).await);
     let membership = format!(r#"{{"voters":[[1]],"nodes":{{"1":{{"store_id":"{}"}}}}}}"#, old.store_id);
     let first = format!(r#"{{"id":{{"term":0,"leader":0,"index":0}},"payload":{{"membership":{membership}}}}}"#);
@@ -292,7 +296,7 @@ async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
 /// Calls for another node or store, of unknown kinds, or with malformed bodies are refused.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_calls_are_refused() {
-    let quorum = Quorum::of(1, RaftSnapshotPolicy::default()).await;
+    let quorum = Quorum::of(1, founding(1)).await;
     let (node, malformed) = (quorum.node(1), PeerError::Malformed(String::new()));
     for (to, kind, body, expected) in [
         (NodeIdentity { store_id: Uuid::nil(), ..node.me }, Kind::RaftVote, "{}", PeerError::NotMe),
@@ -312,7 +316,7 @@ async fn bad_calls_are_refused() {
 /// A command of a higher cluster version does not reach the log, where an older program would fail on it.
 #[tokio::test(flavor = "multi_thread")]
 async fn newer_commands_stay_out_of_the_log() {
-    let mut quorum = Quorum { network: Arc::default(), directories: BTreeMap::new(), snapshots: RaftSnapshotPolicy::default() };
+    let mut quorum = Quorum { network: Arc::default(), directories: BTreeMap::new(), config: founding(1) };
     let node = quorum.start(1, Bootstrap::WaitToBeAdded).await;
     node.raft.initialize(BTreeMap::from([(1, node.member())])).await.unwrap();
     let version = done(&node, Command::InitCluster { cluster_id: cluster_id(1), secret: ClusterSecret::new([1; 32]), version: 1 }).await;
