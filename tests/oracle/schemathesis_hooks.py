@@ -1,11 +1,16 @@
 """Settings for schemathesis: how stored batches are sent and read, and which requests to avoid."""
 
+import gc
+
 import schemathesis
 from schemathesis.openapi.checks import UseAfterFree
 
 BATCHES = "application/vnd.tidegate.batches"
 # Creating thousands of partitions takes seconds and tests no more than a few.
 PARTITIONS_MAX = 8
+
+# With the default threshold, collecting garbage takes a sixth of the run.
+gc.set_threshold(200_000)
 
 
 def write_bytes(ctx, value):

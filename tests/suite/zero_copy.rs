@@ -3,6 +3,7 @@
 use std::fs::{self, File};
 use std::io::{Read, Write};
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
 
 use rustix::fs::{Advice, fadvise};
 use tempfile::TempDir;
@@ -15,6 +16,15 @@ const BATCHES: &str = "/v1/topics/t/partitions/0/batches";
 const RECORDS: usize = 40;
 const LARGE_RECORDS: usize = 36;
 const VALUE_BYTES: usize = 900_000;
+
+/// The values contain no zeros and are all different.
+static VALUES: LazyLock<Vec<Vec<u8>>> = LazyLock::new(|| {
+    let value = |n: usize| {
+        let bytes = if n < LARGE_RECORDS { VALUE_BYTES } else { 1_000 };
+        (0..bytes).map(|i| u8::try_from((i * 7 + n * 13 + i / 251) % 255 + 1).unwrap()).collect()
+    };
+    (0..RECORDS).map(value).collect()
+});
 
 struct Node {
     data: TempDir,
@@ -33,10 +43,7 @@ impl Node {
         let process = Process::start_with(data.path(), &["--set", "journal.bytes=0"]).unwrap();
         let topic = format!(r#"{{"name":"t","partitions":1,"config":{{"segment.bytes":"{bytes}"}}}}"#);
         assert_eq!(Request::json("/v1/topics", topic).send(process.address()).unwrap().status, 201);
-        for n in 0..RECORDS {
-            // The values contain no zeros and are all different.
-            let bytes = if n < LARGE_RECORDS { VALUE_BYTES } else { 1_000 };
-            let value: Vec<u8> = (0..bytes).map(|i| u8::try_from((i * 7 + n * 13 + i / 251) % 255 + 1).unwrap()).collect();
+        for value in VALUES.iter().cloned() {
             let request = Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/octet-stream").body(value);
             assert_eq!(request.send(process.address()).unwrap().status, 200);
         }

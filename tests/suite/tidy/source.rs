@@ -113,7 +113,8 @@ impl Code {
     pub(super) fn mentions(&self, path: &str) -> bool {
         let wanted = Self { text: path.to_owned() };
         let wanted = wanted.words();
-        self.words().windows(wanted.len()).any(|seen| seen == wanted)
+        // The search in the text is much faster than splitting it.
+        wanted.iter().all(|word| self.text.contains(word)) && self.words().windows(wanted.len()).any(|seen| seen == wanted)
     }
 
     /// Names of the modules that the source declares in files of their own.
