@@ -42,6 +42,7 @@ mod truncate;
 pub use config::LogConfig;
 #[cfg(test)]
 pub(crate) use detached_sync::DetachedSync;
+use first_records::Saved;
 use journal_use::JournalUse;
 pub(crate) use producer_files::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
@@ -88,8 +89,7 @@ pub struct PartitionLog {
     active_entry: Option<ManifestEntry>,
     /// The active segment's length when its entry was written, or when this was last tried.
     recorded_bytes: u64,
-    /// The manifest or a checkpoint is known to show that the log has had records.
-    has_saved_records: bool,
+    saved: Saved,
     journal: JournalUse,
     epochs: LeaderEpochs,
     producers: ProducerState,
@@ -135,11 +135,11 @@ impl PartitionLog {
             log_end,
             synced_end: log_end,
             ends,
+            saved: Saved { existence: checkpoints.high_watermark.find().is_some(), records: false },
             checkpoints,
             manifest,
             recorded_bytes: active_entry.map_or(0, |entry| entry.bytes),
             active_entry,
-            has_saved_records: false,
             journal: JournalUse::default(),
             epochs,
             producers: ProducerState::new(config.keys, now),
@@ -303,8 +303,8 @@ impl PartitionLog {
             let path = active.shared().path.clone();
             return Err(self.poison(&Error::Io { action: "sync", path, source }));
         }
-        self.save_first_records();
         self.set_ends(self.log_end, self.log_end);
+        self.save_first_records();
         self.settled();
         Ok(())
     }

@@ -15,7 +15,7 @@
 //! An entry has: base offset, end, bytes, largest timestamp, CRC-32C of `.index` and of `.timeindex`, and the arrivals of the segment's
 //! first and last append (ms of the wall clock). The last segment may have grown since. Version 0 has no arrivals and can still be read.
 //!
-//! Kafka has no such file, and ignores it. A start reads segments without an entry.
+//! Kafka has no such file, and ignores it. A start reads segments without an entry, and those whose entry has two checksums of 0.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -37,6 +37,11 @@ pub(crate) struct IndexChecksums {
     pub(crate) times: u32,
 }
 
+impl IndexChecksums {
+    /// No index files belong to the entry.
+    pub(crate) const NONE: Self = Self { index: 0, times: 0 };
+}
+
 /// The synced part of a segment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ManifestEntry {
@@ -49,6 +54,12 @@ pub(crate) struct ManifestEntry {
     pub(crate) sums: IndexChecksums,
     /// Unknown without a batch, and in version 0.
     pub(crate) arrivals: Arrivals,
+}
+
+impl ManifestEntry {
+    pub(crate) fn has_indexes(&self) -> bool {
+        self.sums != IndexChecksums::NONE
+    }
 }
 
 /// Replaces the manifest.

@@ -49,7 +49,7 @@ impl Cursor {
 
         let mut found = self.partition.read(self.next, used_end, max_bytes, leaders).await?;
         // Compaction has removed the batches of these offsets.
-        if used_end < end && found.as_ref().is_some_and(|found| found.next == self.next) {
+        if used_end < end && found.take_if(|found| found.next == self.next).is_some() {
             found = Box::pin(self.partition.read(self.next, end, max_bytes, leaders)).await?;
         }
         Ok(found.map(|Found { batches, next, is_verified }| Fetched { batches, is_verified, next_offset: next, ..before }))

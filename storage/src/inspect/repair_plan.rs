@@ -323,10 +323,15 @@ fn plan_indexes(check: &PartitionCheck, parts: &Parts<'_>, begins: bool, plan: &
         let is_cut = parts.cut.is_some_and(|cut| cut.base == seen.base);
         let known = check.known().iter().find(|known| known.base == seen.base);
         let is_damaged = seen.damage.is_some() && !is_cut && !(is_last && check.is_torn);
+        let needs_no_indexes = is_last && seen.indexes == Indexes::Absent;
         match known {
-            Some(known) if !is_cut && (is_damaged || seen.needs_no_reading()) => plan.manifest.push(*known),
+            Some(known)
+                if !is_cut && (is_damaged || seen.needs_no_reading() || needs_no_indexes && seen.matches_manifest == Some(true)) =>
+            {
+                plan.manifest.push(*known)
+            }
             None if is_damaged => {}
-            None if is_last && !is_cut && seen.indexes == Indexes::Absent => {}
+            None if needs_no_indexes && !is_cut => {}
             _ => {
                 let path = check.directory.join(file_name(seen.base, "log"));
                 plan.indexes.push(RebuiltIndex { base: seen.base, path, bytes: seen.valid.bytes, end: seen.valid.end });

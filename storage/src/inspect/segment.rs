@@ -346,9 +346,9 @@ impl<'a> SegmentScan<'a> {
         if is_whole && self.times.next().is_some() {
             self.times.deny(format!("it has an offset after the segment's end at {end}"));
         }
-        // The last segment has indexes only if it has a manifest entry.
-        let is_wanted = self.expected.next.is_some() || self.expected.known.is_some();
-        let sums = self.expected.known.filter(|_| !self.indexes_match);
+        // The last segment has indexes only if its manifest entry says so.
+        let is_wanted = self.expected.next.is_some() || self.expected.known.is_some_and(ManifestEntry::has_indexes);
+        let sums = self.expected.known.filter(|known| known.has_indexes() && !self.indexes_match);
         let mut state = Indexes::Good;
         let states = [("index", Kind::Index, self.index.state()), ("timeindex", Kind::TimeIndex, self.times.state())];
         if states.iter().all(|(_, _, state)| *state == Some(IndexError::Missing)) && !is_wanted {

@@ -3,34 +3,48 @@
 //! | the start finds | what shows the loss | saved |
 //! |---|---|---|
 //! | no segment | an entry in the checkpoint of high watermarks | before the first append |
-//! | an empty segment | the journal, and later an entry in the manifest or a checkpoint | before the first sync of the segment returns |
+//! | an empty segment | the journal, and later the manifest or a recovery point | before the first sync of the segment returns |
 
 use tidegate_types::Offset;
 
 use super::PartitionLog;
 use crate::Error;
 
+/// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is written.
+#[derive(Debug)]
+pub(super) struct Saved {
+    /// That the log exists.
+    pub(super) existence: bool,
+    /// That the log has had records.
+    pub(super) records: bool,
+}
+
 impl PartitionLog {
     /// Writes nothing if [`crate::Store::note_logs`] has succeeded.
-    pub(super) fn save_existence(&self) -> Result<(), Error> {
-        if self.log_end == Offset::ZERO { self.checkpoints.high_watermark.create() } else { Ok(()) }
+    pub(super) fn save_existence(&mut self) -> Result<(), Error> {
+        if !self.saved.existence {
+            self.checkpoints.high_watermark.create()?;
+            self.saved.existence = true;
+        }
+        Ok(())
     }
 
     /// Whether the next sync may have to write the manifest. A topic whose appends are not synced may lose its first records anyway.
     pub(super) fn has_unsaved_first_records(&self) -> bool {
         let is_first = self.active.as_ref().is_some_and(|active| active.shared().base == Offset::ZERO && active.bytes() > 0);
-        is_first && self.config.syncs_each_append && self.active_entry.is_none() && !self.has_saved_records
+        is_first && self.config.syncs_each_append && self.active_entry.is_none() && !self.saved.records
     }
 
-    /// Adds the first segment, all of which is synced, to the manifest. The entry has no index files, so a start still reads the segment.
+    /// Adds the first segment to the manifest, unless the log has a recovery point. The log is synced up to its end.
+    /// The entry has no indexes, so a start still reads the segment.
     pub(super) fn save_first_records(&mut self) {
         let Some(active) = self.active.as_ref().filter(|_| self.has_unsaved_first_records()) else { return };
-        self.has_saved_records = self.checkpoints.recovery_point.get() > Offset::ZERO;
-        if self.has_saved_records {
+        self.saved.records = self.checkpoints.recovery_point.get() > Offset::ZERO;
+        if self.saved.records {
             return;
         }
 
-        let (entry, _) = active.indexes(self.log_end);
+        let entry = active.entry_without_checksums(self.log_end);
         if let Err(error) = self.write_manifest(Some(entry)) {
             self.active_entry = None;
             tracing::warn!(%error, "the manifest lacks the first records; the next sync or checkpoint saves them");

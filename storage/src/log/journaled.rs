@@ -30,7 +30,7 @@ impl PartitionLog {
 
     /// Whether an append of about `bytes` bytes up to the offset `end` needs one write into the page cache, and then only the journal.
     pub fn is_quick_append(&self, bytes: u64, end: Offset, epoch: LeaderEpoch) -> bool {
-        self.fits_journal(bytes) && self.epochs.latest() == Some(epoch) && !self.needs_roll(bytes, end)
+        self.saved.existence && self.fits_journal(bytes) && self.epochs.latest() == Some(epoch) && !self.needs_roll(bytes, end)
     }
 
     /// Whether the journal can make all unsynced records durable, and there are any.

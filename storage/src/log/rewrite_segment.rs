@@ -42,6 +42,7 @@ impl PartitionLog {
             self.poisoned = reason;
         }
         finished?;
+        self.save_first_records();
         tracing::info!(directory = %self.directory.display(), log_end = %self.log_end, "the log takes writes again");
         Ok(())
     }

@@ -126,7 +126,7 @@ impl PartitionLog {
             end: segment.base,
             bytes: indexed.map_or(0, |entry| u64::from(entry.position)),
             max_timestamp: times.last().map_or(i64::MIN, |latest| latest.timestamp),
-            sums: IndexChecksums { index: 0, times: 0 },
+            sums: IndexChecksums::NONE,
             arrivals: segment.arrivals.get(),
         };
         let (path, file) = (segment.path.clone(), Arc::clone(&opened.file));
@@ -166,7 +166,7 @@ impl PartitionLog {
         self.manifest.retain(|entry| entry.base < last_base);
         self.active_entry = None;
         self.recorded_bytes = 0;
-        self.has_saved_records = false;
+        self.saved.records = false;
         self.active = last;
         // The checkpoints must not get an offset that the log on the disk may not have yet.
         self.ends.set(truncation.end.min(self.log_end), truncation.end.min(self.synced_end));

@@ -205,6 +205,10 @@ impl<'a> SegmentRecovery<'a> {
         let corrupt = |position, reason| Error::Corrupt { path: path.to_owned(), position, reason };
         let length = file.len().map_err(Error::io("read the length of", path))?;
         check_synced_bytes(length, &known).map_err(|reason| corrupt(length, reason))?;
+        if !known.has_indexes() {
+            return Ok(None);
+        }
+
         let Some(indexes) = read_indexes(self.scope.disk.io.as_ref(), path, known.sums)? else { return Ok(None) };
         let mut head = [0; limits::BATCH_HEADER_BYTES];
         crate::io::read_exact_at(file.as_ref(), &mut head, 0).map_err(Error::io("read", path))?;

@@ -238,13 +238,13 @@ impl ActiveSegment {
     }
 
     /// The manifest entry without checksums.
-    fn entry_without_checksums(&self, end: Offset) -> ManifestEntry {
+    pub(crate) fn entry_without_checksums(&self, end: Offset) -> ManifestEntry {
         ManifestEntry {
             base: self.shared.base,
             end,
             bytes: self.bytes(),
             max_timestamp: self.shared.max_timestamp(),
-            sums: NO_INDEXES,
+            sums: IndexChecksums::NONE,
             arrivals: self.shared.arrivals.get(),
         }
     }
@@ -298,5 +298,3 @@ fn zeros(count: u64) -> &'static [u8] {
     const _: () = assert!(ZEROS.len() as u64 == PREPARE_BYTES, "there are as many as may be asked for");
     &ZEROS[..usize::try_from(count).unwrap_or(0).min(ZEROS.len())]
 }
-
-const NO_INDEXES: IndexChecksums = IndexChecksums { index: 0, times: 0 };

@@ -100,9 +100,12 @@ fn one_sync_serves_all_logs() {
 #[test]
 fn large_groups_and_gaps_stay_out() {
     let mut node = Node::start(&Faulty::new());
+    assert!(!node.logs[0].is_quick_append(1, Offset::ZERO.next(), LeaderEpoch::ZERO), "the first append may wait for a checkpoint");
+    node.append_all();
+
     let log = &mut node.logs[0];
-    assert!(log.is_quick_append((64 << 10) - 1, Offset::ZERO.next(), LeaderEpoch::ZERO));
-    assert!(!log.is_quick_append(1, Offset::ZERO.next(), LeaderEpoch::new(1)), "the new epoch needs a sync");
+    assert!(log.is_quick_append((64 << 10) - 1, log.log_end().next(), LeaderEpoch::ZERO));
+    assert!(!log.is_quick_append(1, log.log_end().next(), LeaderEpoch::new(1)), "the new epoch needs a sync");
     for padding in [22_000, 0] {
         log.append(&[batch(log.log_end(), 3, padding)]).unwrap();
         assert!(!log.waits_for_journal());

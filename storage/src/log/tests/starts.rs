@@ -3,6 +3,8 @@
 use super::*;
 use crate::segment_manifest;
 
+mod first_records;
+
 fn directory() -> PathBuf {
     Path::new(ROOT).join("t-0")
 }
@@ -52,44 +54,6 @@ fn a_shorter_file_is_refused() {
         let opened = open(&io);
         assert!(matches!(opened, Err(Error::Corrupt { .. })), "{}: {opened:?}", name.name);
     }
-}
-
-/// No checkpoint has been saved since the first write.
-#[test]
-fn an_emptied_segment_is_not_taken_for_a_new_one() {
-    let disk = Faulty::new();
-    let io: Arc<dyn Io> = Arc::new(disk.clone());
-    let (mut log, _) = open_as(&io, &synced()).unwrap();
-    log.begin_epoch(LeaderEpoch::ZERO).unwrap();
-
-    for is_truncated in [false, true] {
-        log.append(&[batch(Offset::ZERO, 2, 50)]).unwrap();
-        assert!(!log.can_detach_sync(), "{is_truncated}");
-        log.sync().unwrap();
-
-        let crashed = disk.after_crash(Crash::LoseAll);
-        crashed.open(&directory().join("00000000000000000000.log")).unwrap().set_len(0).unwrap();
-        let io: Arc<dyn Io> = Arc::new(crashed);
-        assert!(matches!(open_as(&io, &synced()), Err(Error::Corrupt { .. })), "{is_truncated}");
-
-        log.truncate_to(Offset::ZERO).unwrap();
-    }
-}
-
-/// The disk was full when the node noted its new logs.
-#[test]
-fn a_log_is_noted_before_its_first_record() {
-    let disk = Faulty::new();
-    let io: Arc<dyn Io> = Arc::new(disk.clone());
-    let (mut log, _) = open_as(&io, &synced()).unwrap();
-    log.append(&[batch(Offset::ZERO, 2, 50)]).unwrap();
-    log.sync().unwrap();
-
-    let io: Arc<dyn Io> = Arc::new(disk.after_crash(Crash::LoseAll));
-    for entry in io.list(&directory()).unwrap() {
-        io.remove_file(&directory().join(entry.name)).unwrap();
-    }
-    assert_eq!(open_as(&io, &synced()).unwrap().1.lost_records, 1);
 }
 
 /// Lost indexes and a lost or damaged `segment-checkpoint` are built again at one start, and nothing else is lost.
