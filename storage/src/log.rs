@@ -42,7 +42,6 @@ mod truncate;
 pub use config::LogConfig;
 #[cfg(test)]
 pub(crate) use detached_sync::DetachedSync;
-use first_records::Saved;
 use journal_use::JournalUse;
 pub(crate) use producer_files::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
@@ -61,6 +60,15 @@ pub(crate) struct Recovered {
     pub(crate) epochs: LeaderEpochs,
     pub(crate) log_start: Offset,
     pub(crate) log_end: Offset,
+}
+
+/// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is written.
+#[derive(Debug)]
+struct Saved {
+    /// That the log exists.
+    existence: bool,
+    /// That the log has had records.
+    records: bool,
 }
 
 /// The log of one partition. [`crate::Store::open_log`] opens it.

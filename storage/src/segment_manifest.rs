@@ -15,7 +15,7 @@
 //! An entry has: base offset, end, bytes, largest timestamp, CRC-32C of `.index` and of `.timeindex`, and the arrivals of the segment's
 //! first and last append (ms of the wall clock). The last segment may have grown since. Version 0 has no arrivals and can still be read.
 //!
-//! Kafka has no such file, and ignores it. A start reads segments without an entry, and those whose entry has two checksums of 0.
+//! Kafka has no such file, and ignores it. A start reads segments without an entry, and those whose checksums are `ffffffff`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -38,8 +38,8 @@ pub(crate) struct IndexChecksums {
 }
 
 impl IndexChecksums {
-    /// No index files belong to the entry.
-    pub(crate) const NONE: Self = Self { index: 0, times: 0 };
+    /// No index files belong to the entry. Empty files have the checksum 0.
+    pub(crate) const NONE: Self = Self { index: u32::MAX, times: u32::MAX };
 }
 
 /// The synced part of a segment.

@@ -10,15 +10,6 @@ use tidegate_types::Offset;
 use super::PartitionLog;
 use crate::Error;
 
-/// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is written.
-#[derive(Debug)]
-pub(super) struct Saved {
-    /// That the log exists.
-    pub(super) existence: bool,
-    /// That the log has had records.
-    pub(super) records: bool,
-}
-
 impl PartitionLog {
     /// Writes nothing if [`crate::Store::note_logs`] has succeeded.
     pub(super) fn save_existence(&mut self) -> Result<(), Error> {
