@@ -7,6 +7,7 @@ mod raft_config;
 mod raft_quorum;
 mod stamps;
 mod status;
+mod unelected;
 
 use std::fmt;
 use std::sync::Arc;

@@ -24,6 +24,7 @@ use bytes::Bytes;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use openraft::error::Fatal;
+use openraft::raft::VoteRequest;
 use openraft::{LogId, Membership, Raft, RaftMetrics, ServerState, Vote};
 use tidegate_types::NodeId;
 use tokio::sync::watch;
@@ -34,6 +35,7 @@ use super::pre_votes::{PreVote, PreVoteCall, PreVoteReply, PreVotes, is_majority
 use super::pulses::send_pulses;
 use super::raft_config::RaftTimeouts;
 use super::stamps::StampKeeper;
+use super::unelected;
 use crate::metadata::contacts::Heard;
 use crate::metadata::image::{Node, NodeState, VersionedImage};
 use crate::metadata::network::{self, Network};
@@ -120,7 +122,10 @@ impl Elections {
             role_changes.mark_unchanged();
             let metrics = all_changes.borrow_and_update().clone();
             let wake_at = match metrics.state {
-                ServerState::Leader => Some(self.lead(&metrics, &mut timers).await),
+                ServerState::Leader => match unelected::way_out(metrics.state, metrics.vote) {
+                    Some(vote) => self.step_down(vote, &metrics).await,
+                    None => Some(self.lead(&metrics, &mut timers).await),
+                },
                 ServerState::Follower | ServerState::Candidate | ServerState::Learner => self.follow(&metrics, &mut timers).await,
                 ServerState::Shutdown => None,
             };
@@ -184,6 +189,13 @@ impl Elections {
         }
         timers.next_heartbeat = now + self.timings.heartbeat;
         timers.next_heartbeat
+    }
+
+    /// Grants a vote that makes this node a follower. Returns when to look again; `None` if Raft has stopped.
+    async fn step_down(&self, vote: Vote<u64>, metrics: &Metrics) -> Option<Instant> {
+        self.publish(None, metrics);
+        self.raft.vote(VoteRequest::new(vote, self.last_entry())).await.ok()?;
+        Some(Instant::now() + self.timings.heartbeat)
     }
 
     /// Returns when to look again; `None` if Raft has stopped.

@@ -1,0 +1,29 @@
+//! A leader that nobody has elected. On slow disks, openraft 0.9.25 was seen in the state of a leader with a vote that is not committed.
+//! It calls no election in that state, and only a higher vote makes it a follower.
+
+use openraft::{ServerState, Vote};
+
+/// An id that no node has.
+const NOBODY: u64 = u64::MAX;
+
+/// The vote that this node has to grant, if it is such a leader.
+pub(super) fn way_out(state: ServerState, own: Vote<u64>) -> Option<Vote<u64>> {
+    (state == ServerState::Leader && !own.committed).then(|| Vote::new(own.leader_id.term, NOBODY))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_leader_without_an_election_votes_for_nobody() {
+        let candidacy = Vote::new(7, 2);
+        assert_eq!(way_out(ServerState::Leader, Vote::new_committed(7, 2)), None);
+        assert_eq!(way_out(ServerState::Candidate, candidacy), None);
+        assert_eq!(way_out(ServerState::Follower, candidacy), None);
+
+        let vote = way_out(ServerState::Leader, candidacy).unwrap();
+        assert!(vote > candidacy && vote.leader_id.node_id != 2 && !vote.committed);
+        assert!(vote < Vote::new(8, 0), "it does not keep any node from winning the next term");
+    }
+}
