@@ -7,7 +7,7 @@
 //! | `acks=all`, `durability=fsync` | its records and all before them, in their segment or in the journal, and its directory entry |
 //! | `acks=leader`, or `durability=replicated` | nothing: the records are in the page cache |
 //!
-//! Before the first answer, the disk also shows outside the segment that the log has records.
+//! The first sync of a new segment at offset 0 also writes the manifest. If that write fails, the append is still acknowledged.
 //! A crash leaves a prefix of the writes. A write that was cut short ends at its last complete batch.
 //!
 //! [`Leader`] decides what is written. If another node leads the partition, the [`follower`](super::follower) writes to the log, by jobs.

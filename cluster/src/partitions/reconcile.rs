@@ -106,7 +106,7 @@ impl PartitionRegistry {
         OpenTopic { topic: Arc::clone(topic), slots, keyless_records: AtomicU32::new(keyless_records) }
     }
 
-    /// Saves with one write that logs exist. Each first append would rewrite the whole checkpoint.
+    /// Saves with one write that logs exist. Otherwise each first append would rewrite the whole checkpoint.
     async fn note_logs(&self, opened: Vec<TopicPartition>) {
         if opened.is_empty() {
             return;
