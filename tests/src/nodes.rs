@@ -258,11 +258,9 @@ impl Nodes {
         let end = |node: &u8| {
             let log = self.log(*node);
             let lines: Vec<_> = log.lines().collect();
-            format!(
-                "node {node}: {:?}\n{}\n",
-                self.at.look(*node, "/v1/cluster").map(|seen| seen.to_string()),
-                lines[lines.len().saturating_sub(25)..].join("\n")
-            )
+            let cluster = self.at.look(*node, "/v1/cluster").map(|seen| seen.to_string());
+            let last_lines = lines[lines.len().saturating_sub(25)..].join("\n");
+            format!("node {node}: {cluster:?}\n{}\n{last_lines}\n", self.at.raft_metrics(*node).join(", "))
         };
         bail!("waited in vain until {what}\n{}", self.configs.keys().map(end).collect::<String>())
     }

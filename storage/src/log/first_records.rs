@@ -28,7 +28,7 @@ impl PartitionLog {
 
     /// Adds the first segment to the manifest, unless the log has a recovery point. The log is synced up to its end.
     /// The entry has no indexes, so a start still reads the segment.
-    pub(super) fn save_first_records(&mut self) {
+    pub(crate) fn save_first_records(&mut self) {
         let Some(active) = self.active.as_ref().filter(|_| self.has_unsaved_first_records()) else { return };
         self.saved.records = self.checkpoints.recovery_point.get() > Offset::ZERO;
         if self.saved.records {

@@ -105,6 +105,7 @@ pub(crate) fn open(
     if is_manifest_old {
         log.rewrite_manifest();
     }
+    log.save_first_records();
     log.restore_producers(was_compacted, now)?;
     Ok((log, report))
 }

@@ -67,6 +67,19 @@ fn a_repair_saves_the_first_records() {
     assert!(kept > 0);
 }
 
+/// The records are read after the start, and a repeated request for them is acknowledged.
+#[test]
+fn a_start_saves_the_first_records() {
+    let disk = Faulty::new();
+    let mut killed = new_log(&disk);
+    killed.append(&[batch(Offset::ZERO, 2, 50)]).unwrap();
+    drop(killed);
+
+    let (log, _) = open_as(&(Arc::new(disk.clone()) as _), &synced()).unwrap();
+    assert!(log.synced_end() > Offset::ZERO);
+    assert!(notices_an_emptied_segment(&disk));
+}
+
 /// The disk was full when the node noted its new logs. A copy begins at the log start of its leader.
 #[test]
 fn a_log_is_noted_before_its_first_record() {
