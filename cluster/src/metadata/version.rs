@@ -10,6 +10,7 @@
 //! | 3 | the journal, which raises the format version of each data directory |
 //! | 4 | accounts: users, tokens, ACLs, quotas |
 //! | 5 | elections by evidence; a node serves only while the voters confirm it |
+//! | 6 | owners of what callers store; restored topics and accounts |
 //!
 //! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must reach the same state.
 
@@ -27,6 +28,8 @@ pub const JOURNAL: u8 = 3;
 pub const ACCOUNTS: u8 = 4;
 /// The first version that trusts no single node.
 pub const EVIDENCE: u8 = 5;
+/// The first version in which all that a caller stores has an owner, and a restore keeps ids and accounts.
+pub const OWNERS: u8 = 6;
 
 /// A range of versions, including both ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -39,7 +42,7 @@ pub struct Versions {
 
 impl Versions {
     /// The cluster versions of this program. A new cluster gets the highest one.
-    pub const SUPPORTED: Self = Self { min: FIRST, max: EVIDENCE };
+    pub const SUPPORTED: Self = Self { min: FIRST, max: OWNERS };
 
     /// Whether the range has this version.
     pub fn contains(self, version: u8) -> bool {

@@ -23,11 +23,11 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     copy_directory(&fixture("data-directory-1"), &nodes.data(1));
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 5"), "{plan}");
+    assert!(plan.starts_with("cluster version 1; `tidegate cluster upgrade finalize` raises it to 6"), "{plan}");
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
-    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 5; there is nothing to finalize"));
+    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 6; there is nothing to finalize"));
     nodes.healthy().unwrap();
     must(&nodes, 2, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "prices", "partition": 0, "replicas": [2]}]}));
     nodes.shows(2, "/v1/topics/prices", |topic| topic["partitions"][0]["leader"] == 2).unwrap();
