@@ -5,6 +5,7 @@ mod cluster_config;
 mod health;
 mod registration;
 
+use std::net::IpAddr;
 use std::num::NonZeroUsize;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -34,11 +35,11 @@ use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
 use crate::rates::RateHistory;
-use crate::security::Accounts;
 use crate::security::audit::AuditQueue;
-use crate::security::caller::Context;
+use crate::security::caller::{Caller, Context};
 use crate::security::password::PasswordChecks;
 use crate::security::quota::Meters;
+use crate::security::{Accounts, Identity};
 use crate::standing::Standing;
 use crate::subscription::{FetchContext, KeyIndexes};
 
@@ -327,10 +328,15 @@ impl Broker {
         Arc::clone(&self.inner.metadata.borrow().image.accounts)
     }
 
-    /// Passes the current accounts to `check`.
-    pub(crate) fn with_accounts<T>(&self, check: impl FnOnce(Context<'_>) -> T) -> T {
+    /// A caller of this node. `host` is its address.
+    pub(crate) fn caller(&self, identity: Identity, host: Option<IpAddr>) -> Arc<Caller> {
+        Arc::new(Caller::new(identity, host, self.inner.metadata.clone()))
+    }
+
+    /// What the checks of callers need.
+    pub(crate) fn caller_context(&self) -> Context<'_> {
         let Inner { config, meters, clock, .. } = &*self.inner;
-        check(Context { accounts: &self.accounts(), super_users: &config.super_users, meters, clock: clock.as_ref() })
+        Context { super_users: &config.super_users, meters, clock: clock.as_ref() }
     }
 
     pub(crate) fn changes(&self) -> &Changes {

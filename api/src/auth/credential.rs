@@ -32,8 +32,8 @@ impl<'r> Credential<'r> {
     pub(crate) fn of(headers: &'r HeaderMap, cookie_name: &str, subject: Option<&'r str>) -> Result<Self, CredentialFault> {
         let mut values = headers.get_all(AUTHORIZATION).iter();
         if let Some(value) = values.next() {
-            let parts =
-                std::str::from_utf8(value.as_bytes()).ok().and_then(|text| text.split_once(' ')).filter(|_| values.next().is_none());
+            let text = std::str::from_utf8(value.as_bytes()).ok().filter(|_| values.next().is_none());
+            let parts = text.and_then(|text| text.split_at_checked(text.bytes().position(|byte| byte == b' ')?));
             return match parts {
                 Some((scheme, text)) if scheme.eq_ignore_ascii_case("bearer") => Ok(Self::Bearer(text.trim_ascii())),
                 Some((scheme, text)) if scheme.eq_ignore_ascii_case("basic") => Ok(Self::Basic(text.trim_ascii())),

@@ -37,7 +37,7 @@ impl Pause {
 /// Counts the body of a request as it arrives. One that is larger than `bytes_max` can only be read as a stream.
 pub(crate) fn count_request(body: &mut Body, caller: &Gateway, in_flight: &InFlight, bytes_max: u64) {
     match body.size_hint().exact().filter(|bytes| *bytes <= bytes_max) {
-        Some(_) if !in_flight.is_limited() => {}
+        Some(_) if !in_flight.is_limited(Direction::In) => {}
         Some(bytes @ ..=SMALL_BYTES_MAX) => _ = caller.charge(Direction::In, bytes),
         size => {
             *body = Body::new(Metered { is_stream: size.is_none(), ..Metered::new(std::mem::take(body), caller.clone(), Direction::In) })
@@ -48,7 +48,7 @@ pub(crate) fn count_request(body: &mut Body, caller: &Gateway, in_flight: &InFli
 /// Counts the body of a response. A stream stays in flight until it ends.
 pub(crate) fn count_response(body: &mut Body, caller: Gateway, in_flight: InFlight) {
     match body.size_hint().exact() {
-        Some(bytes) if in_flight.is_limited() => _ = caller.charge(Direction::Out, bytes),
+        Some(bytes) if in_flight.is_limited(Direction::Out) => _ = caller.charge(Direction::Out, bytes),
         Some(_) => {}
         None => *body = Body::new(Metered { _in_flight: in_flight, ..Metered::new(std::mem::take(body), caller, Direction::Out) }),
     }

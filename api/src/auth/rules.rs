@@ -2,6 +2,7 @@
 //!
 //! The gateway checks the rights again, and those on the topics that a body names. A route without a rule is only for administrators.
 
+use std::borrow::Cow;
 use std::collections::HashMap;
 
 use axum::http::Method;
@@ -113,12 +114,21 @@ impl Rule {
             (Need::Administrator, _) => caller.authorize_administrator(),
             (Need::Right(operation, ResourceType::Cluster), _) => caller.authorize(operation, Resource::CLUSTER),
             (Need::Right(operation, resource_type), Some(segment)) => {
-                let name = percent_decode_str(path.split('/').nth(segment).unwrap_or_default()).decode_utf8_lossy();
-                caller.authorize(operation, Resource { resource_type, name: &name })
+                caller.authorize(operation, Resource { resource_type, name: &decoded_segment(path, segment) })
             }
             (Need::Public | Need::Optional | Need::Authenticated | Need::Right(..), _) => Ok(()),
         }
     }
+}
+
+/// The segment of a path with this index, without its percent-encoding; empty if the path is shorter. Each request needs it, and
+/// `str::split` is slow on short texts.
+fn decoded_segment(path: &str, index: usize) -> Cow<'_, str> {
+    let mut segments = path.as_bytes().split(|byte| *byte == b'/');
+    let start: usize = segments.by_ref().take(index).map(|segment| segment.len() + 1).sum();
+    let text = segments.next().map_or("", |segment| &path[start..][..segment.len()]);
+
+    if text.bytes().any(|byte| byte == b'%') { percent_decode_str(text).decode_utf8_lossy() } else { text.into() }
 }
 
 /// The rules by path template, then by method.
@@ -164,6 +174,12 @@ mod tests {
         operations.sort_unstable();
         ruled.sort_unstable();
         assert_eq!(operations, ruled);
+    }
+
+    /// The checked name is the one that the handler gets.
+    #[test]
+    fn segments_are_decoded() {
+        assert_eq!([0, 1, 2, 3, 4, 5].map(|index| decoded_segment("/ä//a%2Fb/c", index)), ["", "ä", "", "a/b", "c", ""]);
     }
 
     /// A route that nobody has given a rule is closed.

@@ -15,7 +15,7 @@ use crate::error::Error;
 use crate::groups::compile;
 use crate::metadata::command::{Command, CommandRejection};
 use crate::principal::Principal;
-use crate::security::caller::{Caller, Context, Standing};
+use crate::security::caller::{Context, Standing};
 use crate::security::password::Password;
 use crate::security::{
     AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation, QuotaKind, Resource,
@@ -32,7 +32,7 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 impl Gateway {
     /// The gateway of a caller whose credential was verified. `host` is its address.
     pub fn on_behalf_of(&self, identity: Identity, host: IpAddr) -> Self {
-        Self { broker: self.broker.clone(), caller: Arc::new(Caller::new(identity, Some(host))) }
+        Self { broker: self.broker.clone(), caller: self.broker.caller(identity, Some(host)) }
     }
 
     /// The caller's identity.
@@ -138,7 +138,8 @@ impl Gateway {
         if self.is_trusted() {
             return Ok(trusted);
         }
-        self.broker.with_accounts(|context| self.caller.with_standing(context, |standing| then(standing, context)))
+        let context = self.broker.caller_context();
+        self.caller.with_standing(context, |standing| then(standing, context))
     }
 
     /// # Errors
@@ -154,7 +155,7 @@ impl Gateway {
 
     /// Whether the caller may do an operation now.
     pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
-        self.standing_of(true, |standing, context| standing.may(context.accounts, operation, resource)).unwrap_or(false)
+        self.standing_of(true, |standing, _| standing.may(operation, resource)).unwrap_or(false)
     }
 
     /// Whether the caller may know of a topic with this name.
@@ -165,7 +166,7 @@ impl Gateway {
     /// # Errors
     /// [`AccessError`] unless the caller may do the operation now.
     pub fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Error> {
-        if self.standing_of(true, |standing, context| standing.may(context.accounts, operation, resource))? {
+        if self.standing_of(true, |standing, _| standing.may(operation, resource))? {
             return Ok(());
         }
         // A name that is too long for any resource is not repeated in full.
@@ -209,13 +210,13 @@ impl Gateway {
             move || compile(&pattern).map(|_| regex_syntax::parse(&pattern).ok().map(|it| Extractor::new().limit_total(32).extract(&it)));
         let prefixes = self.compute(Work::Unpacking, read).await?;
         let prefixes = prefixes.map_err(|error| violation("/topic_regex", "invalid-pattern", error.to_string()))?;
-        let covers = |standing: &mut Standing, context: Context<'_>| {
+        let covers = |standing: &mut Standing, _: Context<'_>| {
             let Some(literals) = prefixes.as_ref().and_then(|prefixes| prefixes.literals()) else {
-                return standing.reads_all(context.accounts, "");
+                return standing.reads_all("");
             };
             literals.iter().all(|literal| match String::from_utf8_lossy(literal.as_bytes()) {
-                name if literal.is_exact() => standing.may(context.accounts, Operation::Read, Resource::topic(&name)),
-                prefix => standing.reads_all(context.accounts, &prefix),
+                name if literal.is_exact() => standing.may(Operation::Read, Resource::topic(&name)),
+                prefix => standing.reads_all(&prefix),
             })
         };
         match self.standing_of(true, covers)? {
@@ -226,7 +227,7 @@ impl Gateway {
 
     /// Checks that the caller may write to some topic, as Kafka does before it assigns a producer id.
     pub(super) fn authorize_producer(&self) -> Result<(), Error> {
-        match self.standing_of(true, |standing, context| standing.writes_any(context.accounts))? {
+        match self.standing_of(true, |standing, _| standing.writes_any())? {
             true => Ok(()),
             false => Err(self.lacks(Operation::Write, ResourceType::Topic, "any topic", None)),
         }

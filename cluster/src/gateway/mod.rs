@@ -90,7 +90,7 @@ pub struct Gateway {
 impl Gateway {
     /// Creates the gateway of a trusted caller, which may do everything. [`Gateway::on_behalf_of`] makes those of other callers.
     pub fn new(broker: &Broker, caller: Principal) -> Self {
-        Self { broker: broker.clone(), caller: Arc::new(Caller::new(Identity::new(Method::None, caller, Vec::new(), None), None)) }
+        Self { broker: broker.clone(), caller: broker.caller(Identity::new(Method::None, caller, Vec::new(), None), None) }
     }
 
     /// The caller of the operations.

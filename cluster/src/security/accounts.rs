@@ -184,6 +184,11 @@ impl Accounts {
         &self.acls
     }
 
+    /// A copy with nothing but the ACLs, which it shares. An idle connection can keep it without keeping removed tokens in memory.
+    pub(super) fn only_acls(&self) -> Self {
+        Self { acls: self.acls.clone(), ..Self::default() }
+    }
+
     /// The quotas, by principal.
     pub fn quotas(&self) -> impl Iterator<Item = (&Principal, &Rate)> {
         self.quotas.iter()

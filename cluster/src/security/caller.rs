@@ -7,19 +7,20 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tidegate_types::Clock;
+use tokio::sync::watch;
 
 use super::accounts::Accounts;
 use super::acl::{Operation, Operations, Resource, ResourceType};
 use super::error::{AccessError, CredentialFault};
 use super::identity::{Identity, Method, Subject};
-use super::quota::{self, Direction, InFlight, Meter, Meters};
+use super::quota::{self, Chain, Direction, InFlight, Meters};
 use super::revision::Revision;
+use crate::metadata::image::VersionedImage;
 use crate::principal::Principal;
 
 /// What a check needs of the node.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Context<'c> {
-    pub(crate) accounts: &'c Accounts,
     pub(crate) super_users: &'c [Principal],
     pub(crate) meters: &'c Meters,
     pub(crate) clock: &'c dyn Clock,
@@ -37,6 +38,8 @@ pub(crate) struct Caller {
 #[derive(Debug)]
 struct State {
     identity: Arc<Identity>,
+    /// It tells without a lock whether the metadata has changed since the last check. One request has several checks.
+    metadata: watch::Receiver<VersionedImage>,
     /// That of the accounts from which `standing` was derived.
     revision: Revision,
     /// `None` if the credential was revoked.
@@ -47,15 +50,18 @@ struct State {
 #[derive(Debug)]
 pub(crate) struct Standing {
     subject: Subject,
-    meters: Vec<Arc<Meter>>,
+    /// The ACLs of the revision.
+    rights: Accounts,
+    meters: Chain,
     /// The last resource that was checked. One request checks its resource several times.
     last: Option<(ResourceType, String, Operations)>,
 }
 
 impl Caller {
-    pub(crate) fn new(identity: Identity, host: Option<IpAddr>) -> Self {
+    pub(crate) fn new(identity: Identity, host: Option<IpAddr>, mut metadata: watch::Receiver<VersionedImage>) -> Self {
+        metadata.mark_changed();
         let (principal, is_trusted) = (identity.principal.clone(), identity.method == Method::None);
-        let state = Mutex::new(State { identity: Arc::new(identity), revision: Revision::default(), standing: None });
+        let state = Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
         Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, state }
     }
 
@@ -69,7 +75,10 @@ impl Caller {
 
     /// Replaces the identity by one of the same principal.
     pub(crate) fn renew(&self, identity: Arc<Identity>) {
-        *self.state() = State { identity, revision: Revision::default(), standing: None };
+        let mut state = self.state();
+        state.identity = identity;
+        state.revision = Revision::default();
+        state.metadata.mark_changed();
     }
 
     /// Passes the standing of the caller to `then`.
@@ -81,15 +90,28 @@ impl Caller {
         if state.identity.expires_at.is_some_and(|end| end <= context.clock.wall()) {
             return Err(CredentialFault::Expired);
         }
-        if !state.revision.is(&context.accounts.revision) {
-            (state.revision, state.standing) = (context.accounts.revision.clone(), Standing::new(&state.identity, self.host, context));
+        if state.metadata.has_changed().unwrap_or(true) {
+            state.refresh(self.host, context);
         }
         state.standing.as_mut().map(then).ok_or(CredentialFault::Revoked)
     }
 }
 
+impl State {
+    /// Derives the standing again if the accounts have another revision.
+    #[cold]
+    fn refresh(&mut self, host: Option<IpAddr>, context: Context<'_>) {
+        let accounts = Arc::clone(&self.metadata.borrow_and_update().image.accounts);
+        if !self.revision.is(&accounts.revision) {
+            self.revision = accounts.revision.clone();
+            self.standing = Standing::new(&self.identity, host, &accounts, context);
+        }
+    }
+}
+
 impl Standing {
-    fn new(identity: &Identity, host: Option<IpAddr>, Context { accounts, super_users, meters, clock }: Context<'_>) -> Option<Self> {
+    fn new(identity: &Identity, host: Option<IpAddr>, accounts: &Accounts, context: Context<'_>) -> Option<Self> {
+        let Context { super_users, meters, clock } = context;
         if !accounts.has_origin(&identity.principal, identity.token, identity.password) {
             return None;
         }
@@ -100,30 +122,30 @@ impl Standing {
         let mut rates: Vec<_> = limited.map(|token| (token.id().to_string(), token.rate)).collect();
         rates.extend(quota.map(|rate| (identity.principal.to_string(), rate)));
         let meters = rates.into_iter().rev().map(|(owner, rate)| meters.of(owner, rate, clock.monotonic())).collect();
-        Some(Self { subject, meters, last: None })
+        Some(Self { subject, rights: accounts.only_acls(), meters, last: None })
     }
 
     pub(crate) fn is_super(&self) -> bool {
         self.subject.is_super
     }
 
-    pub(crate) fn may(&mut self, accounts: &Accounts, operation: Operation, resource: Resource<'_>) -> bool {
+    pub(crate) fn may(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
         if let Some((resource_type, name, operations)) = &self.last
             && (*resource_type, name.as_str()) == (resource.resource_type, resource.name)
         {
             return operations.has(operation);
         }
-        let operations = self.subject.operations(accounts, resource);
+        let operations = self.subject.operations(&self.rights, resource);
         self.last = Some((resource.resource_type, resource.name.to_owned(), operations));
         operations.has(operation)
     }
 
-    pub(crate) fn reads_all(&self, accounts: &Accounts, prefix: &str) -> bool {
-        self.subject.reads_all(accounts, prefix)
+    pub(crate) fn reads_all(&self, prefix: &str) -> bool {
+        self.subject.reads_all(&self.rights, prefix)
     }
 
-    pub(crate) fn writes_any(&self, accounts: &Accounts) -> bool {
-        self.subject.writes_any(accounts)
+    pub(crate) fn writes_any(&self) -> bool {
+        self.subject.writes_any(&self.rights)
     }
 
     pub(crate) fn admit(&self, clock: &dyn Clock, holds: bool) -> Result<InFlight, AccessError> {

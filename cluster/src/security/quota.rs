@@ -9,7 +9,11 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-const BURST: Duration = Duration::from_secs(1);
+/// A monotonic time or a duration, in nanoseconds. Each request computes with several, and a `Duration` takes more instructions.
+type Nanos = u64;
+
+const SECOND: Nanos = 1_000_000_000;
+const BURST: Nanos = SECOND;
 /// Unused meters are removed when there are at least this many.
 const METERS_KEPT_MIN: usize = 1_024;
 
@@ -85,86 +89,117 @@ pub(super) struct Meter {
 /// For each rate, the monotonic time at which it would have allowed all that was used.
 #[derive(Debug, Default)]
 struct Used {
-    requests: Duration,
-    bytes_in: Duration,
-    bytes_out: Duration,
+    requests: Nanos,
+    bytes_in: Nanos,
+    bytes_out: Nanos,
     in_flight: u64,
 }
 
-fn after(until: Duration, now: Duration, amount: u64, rate: Option<NonZeroU64>) -> Duration {
-    let nanos = rate.map_or(0, |rate| u128::from(amount) * 1_000_000_000 / u128::from(rate.get()));
-    until.max(now).saturating_add(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
+fn nanos(time: Duration) -> Nanos {
+    Nanos::try_from(time.as_nanos()).unwrap_or(Nanos::MAX)
 }
+
+/// The product is exact for amounts up to 18 GB, which is more than any body has.
+fn after(until: Nanos, now: Nanos, amount: u64, rate: Option<NonZeroU64>) -> Nanos {
+    until.max(now).saturating_add(rate.map_or(0, |rate| amount.saturating_mul(SECOND) / rate))
+}
+
+/// How long a request has to wait, and for which limit.
+type Refusal = (Duration, QuotaKind);
 
 impl Meter {
     fn used(&self) -> MutexGuard<'_, Used> {
         self.used.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The limit that keeps a request waiting for the longest time, and that time.
-    fn refusal(&self, used: &Used, now: Duration, holds: bool) -> Option<(Duration, QuotaKind)> {
-        let is_full = holds && self.rate.in_flight.is_some_and(|max| used.in_flight >= max.get());
-        let waits = [
-            (after(used.requests, now, 1, self.rate.requests_per_second).saturating_sub(now + BURST), QuotaKind::Requests),
-            (used.bytes_in.saturating_sub(now + BURST), QuotaKind::BytesIn),
-            (used.bytes_out.saturating_sub(now + BURST), QuotaKind::BytesOut),
-            (if is_full { BURST } else { Duration::ZERO }, QuotaKind::InFlight),
-        ];
-        waits.into_iter().filter(|(wait, _)| !wait.is_zero()).max()
+    fn bytes_per_second(&self, direction: Direction) -> Option<NonZeroU64> {
+        match direction {
+            Direction::In => self.rate.bytes_in_per_second,
+            Direction::Out => self.rate.bytes_out_per_second,
+        }
     }
 }
 
-/// Counts a request in all meters, or in none. With `holds`, it is in flight until the result is dropped. All callers give a principal's
-/// meter first and those of its tokens from parent to child, so the locks are always taken in one order.
+/// The meters of one caller: that of its principal, then those of its tokens from parent to child. So the locks are always taken in one
+/// order.
+pub(super) type Chain = Arc<[Arc<Meter>]>;
+
+/// Counts a request in all meters, or in none. With `holds`, it is in flight until the result is dropped.
 ///
 /// # Errors
-/// How long the request has to wait, and for which limit.
-pub(super) fn admit(meters: &[Arc<Meter>], now: Duration, holds: bool) -> Result<InFlight, (Duration, QuotaKind)> {
-    let mut all: Vec<_> = meters.iter().map(|meter| (meter, meter.used())).collect();
-    if let Some(refusal) = all.iter().filter_map(|(meter, used)| meter.refusal(used, now, holds)).max() {
-        return Err(refusal);
+/// The limit that keeps the request waiting for the longest time, and that time.
+pub(super) fn admit(meters: &Chain, now: Duration, holds: bool) -> Result<InFlight, Refusal> {
+    count_request(meters, nanos(now), holds, None)?;
+    Ok(InFlight(holds.then(|| Arc::clone(meters))))
+}
+
+/// The recursion keeps each meter locked until the later ones have decided. `refusal` is the longest one of the earlier meters.
+fn count_request(meters: &[Arc<Meter>], now: Nanos, holds: bool, mut refusal: Option<Refusal>) -> Result<(), Refusal> {
+    let Some((meter, later)) = meters.split_first() else { return refusal.map_or(Ok(()), Err) };
+    let mut used = meter.used();
+    let requests = after(used.requests, now, 1, meter.rate.requests_per_second);
+    let allowed = now.saturating_add(BURST);
+
+    for (until, quota) in [(requests, QuotaKind::Requests), (used.bytes_in, QuotaKind::BytesIn), (used.bytes_out, QuotaKind::BytesOut)] {
+        if until > allowed {
+            refusal = refusal.max(Some((Duration::from_nanos(until - allowed), quota)));
+        }
     }
-    for (meter, used) in &mut all {
-        used.requests = after(used.requests, now, 1, meter.rate.requests_per_second);
-        used.in_flight += u64::from(holds);
+    if holds && meter.rate.in_flight.is_some_and(|max| used.in_flight >= max.get()) {
+        refusal = refusal.max(Some((Duration::from_nanos(BURST), QuotaKind::InFlight)));
     }
-    Ok(InFlight(if holds { meters.to_vec() } else { Vec::new() }))
+    count_request(later, now, holds, refusal)?;
+
+    used.requests = requests;
+    used.in_flight += u64::from(holds && meter.rate.in_flight.is_some());
+    Ok(())
+}
+
+/// The meters that count requests in flight.
+fn limiting_in_flight(meters: &[Arc<Meter>]) -> impl Iterator<Item = &Arc<Meter>> {
+    meters.iter().filter(|meter| meter.rate.in_flight.is_some())
 }
 
 /// Counts a request as in flight, whatever the limits are.
-pub(super) fn hold(meters: &[Arc<Meter>]) -> InFlight {
-    meters.iter().for_each(|meter| meter.used().in_flight += 1);
-    InFlight(meters.to_vec())
+pub(super) fn hold(meters: &Chain) -> InFlight {
+    limiting_in_flight(meters).for_each(|meter| meter.used().in_flight += 1);
+    InFlight(Some(Arc::clone(meters)))
 }
 
 /// Counts bytes. Returns how long a stream has to pause to keep to all rates.
 pub(super) fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes: u64) -> Duration {
-    let pause = |meter: &Arc<Meter>| {
+    let now = nanos(now);
+    let count = |meter: &Arc<Meter>| {
         let used = &mut *meter.used();
-        let (until, rate) = match direction {
-            Direction::In => (&mut used.bytes_in, meter.rate.bytes_in_per_second),
-            Direction::Out => (&mut used.bytes_out, meter.rate.bytes_out_per_second),
+        let until = match direction {
+            Direction::In => &mut used.bytes_in,
+            Direction::Out => &mut used.bytes_out,
         };
-        *until = after(*until, now, bytes, rate);
-        until.saturating_sub(now + BURST)
+        *until = after(*until, now, bytes, meter.bytes_per_second(direction));
+        *until
     };
-    meters.iter().map(pause).max().unwrap_or_default()
+    let latest = meters.iter().map(count).max().unwrap_or(0);
+    Duration::from_nanos(latest.saturating_sub(now.saturating_add(BURST)))
 }
 
 /// A request that counts as in flight until this is dropped.
 #[derive(Debug, Default)]
-pub struct InFlight(Vec<Arc<Meter>>);
+pub struct InFlight(Option<Chain>);
 
 impl InFlight {
-    /// Whether a quota applies to the request.
-    pub fn is_limited(&self) -> bool {
-        !self.0.is_empty()
+    /// Whether a quota limits the request's bytes in this direction.
+    pub fn is_limited(&self, direction: Direction) -> bool {
+        self.meters().iter().any(|meter| meter.bytes_per_second(direction).is_some())
+    }
+
+    fn meters(&self) -> &[Arc<Meter>] {
+        self.0.as_deref().unwrap_or_default()
     }
 }
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        self.0.iter().for_each(|meter| meter.used().in_flight -= 1);
+        limiting_in_flight(self.meters()).for_each(|meter| meter.used().in_flight -= 1);
     }
 }
 
@@ -183,7 +218,7 @@ impl Meters {
     pub(super) fn of(&self, owner: String, rate: Rate, now: Duration) -> Arc<Meter> {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if table.meters.len() >= (2 * table.kept).max(METERS_KEPT_MIN) {
-            let is_in_debt = |used: &Used| used.requests.max(used.bytes_in).max(used.bytes_out) > now;
+            let is_in_debt = |used: &Used| used.requests.max(used.bytes_in).max(used.bytes_out) > nanos(now);
             table.meters.retain(|_, meter| Arc::strong_count(meter) > 1 || is_in_debt(&meter.used()));
             table.kept = table.meters.len();
         }

@@ -259,12 +259,15 @@ fn meters_keep_their_rates() {
     let (all, ms) = (Meters::default(), Duration::from_millis);
     let meter = |owner: &str, rate| all.of(owner.to_owned(), rate, Duration::ZERO);
     let requests = |max| Rate { requests_per_second: NonZeroU64::new(max), ..Rate::default() };
-    let chain = [meter("user", requests(100)), meter("token", requests(10))];
+    let chain = quota::Chain::from([meter("user", requests(100)), meter("token", requests(10))]);
     assert_eq!((0..=10_000).filter(|now| admit(&chain, ms(*now), false).is_ok()).count(), 110);
     assert_eq!(admit(&chain, ms(10_000), false).unwrap_err(), (ms(100), QuotaKind::Requests));
-    assert_eq!((0..200).filter(|_| admit(&chain[..1], ms(10_000), false).is_ok()).count(), 99);
+    assert_eq!((0..200).filter(|_| admit(&chain[..1].into(), ms(10_000), false).is_ok()).count(), 99);
 
-    let bytes = [meter("user", Rate { bytes_in_per_second: NonZeroU64::new(1_000), in_flight: NonZeroU64::new(1), ..Rate::default() })];
+    let bytes = quota::Chain::from([meter(
+        "user",
+        Rate { bytes_in_per_second: NonZeroU64::new(1_000), in_flight: NonZeroU64::new(1), ..Rate::default() },
+    )]);
     assert_eq!([Direction::Out, Direction::In].map(|direction| charge(&bytes, ms(0), direction, 5_000)), [ms(0), ms(4_000)]);
     assert_eq!(admit(&bytes, ms(1_000), true).unwrap_err(), (ms(3_000), QuotaKind::BytesIn));
     let held = admit(&bytes, ms(4_000), true).unwrap();
