@@ -68,6 +68,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .merge(routes::reassignments::router())
         .merge(routes::elections::router())
         .merge(routes::tokens::router())
+        .merge(routes::usage::router())
         .merge(routes::users::router())
         .merge(routes::acls::router())
         .merge(routes::stats::router())

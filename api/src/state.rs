@@ -112,7 +112,7 @@ impl FromRequestParts<Self> for ApiState {
     type Rejection = Infallible;
 
     async fn from_request_parts(parts: &mut Parts, state: &Self) -> Result<Self, Infallible> {
-        Ok(parts.extensions.get::<Self>().unwrap_or(state).clone())
+        Ok(state.of_request(parts).clone())
     }
 }
 
@@ -135,10 +135,15 @@ impl ApiState {
                 gateway: OnceLock::new(),
                 waits_for: Mutex::default(),
                 closing: AtomicBool::new(false),
-                live: LiveCache::new(),
+                live: Arc::default(),
             }),
             caller: None,
         }
+    }
+
+    /// The state with the caller of a request, if that has one. Extractors get the state without a caller.
+    pub(crate) fn of_request<'s>(&'s self, parts: &'s Parts) -> &'s Self {
+        parts.extensions.get().unwrap_or(self)
     }
 
     /// The state for a request of this caller.

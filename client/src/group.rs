@@ -18,6 +18,9 @@ pub struct GroupSummary {
     pub state: String,
     /// The number of members.
     pub member_count: usize,
+    /// The user in whose share the group counts; `None` if it has none, or without `describe` on the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
 }
 
 /// A group with its members, and how far it is.

@@ -6,6 +6,7 @@
 mod acls;
 mod quotas;
 mod tokens;
+mod usage;
 mod users;
 
 pub use acls::{
@@ -14,4 +15,5 @@ pub use acls::{
 };
 pub use quotas::{Quota, Rate};
 pub use tokens::{BrowserSession, Caller, CreatedToken, NewToken, Scope, Ticket, TokenInfo};
+pub use usage::{ProducerName, Usage};
 pub use users::{User, UserChange};

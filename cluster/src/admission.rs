@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::Error;
+use crate::share::share;
 
 /// A bound on bytes (or on anything that is counted). Cheap to clone; clones share the bound.
 #[derive(Debug, Clone)]
@@ -16,12 +17,51 @@ struct Inner {
     what: &'static str,
     limit: usize,
     used: AtomicUsize,
+    /// The pool, if this is one owner's share of it.
+    whole: Option<Admission>,
+}
+
+impl Inner {
+    fn take(&self, more: usize, limit: usize) -> Result<(), Error> {
+        let fits = |used: usize| used.checked_add(more).filter(|sum| *sum <= limit);
+        let taken = self.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits);
+        taken.map(drop).map_err(|_| Error::Overloaded { what: self.what })
+    }
+
+    fn give_back(&self, amount: usize) {
+        self.used.fetch_sub(amount, Ordering::Relaxed);
+    }
+
+    fn current_limit(&self) -> usize {
+        let of_pool = |whole: &Admission| share(self.used.load(Ordering::Relaxed), self.limit.saturating_sub(whole.used()));
+        self.whole.as_ref().map_or(self.limit, of_pool)
+    }
 }
 
 impl Admission {
     /// A bound of `limit`; `what` names it in errors.
     pub fn new(what: &'static str, limit: usize) -> Self {
-        Self { inner: Arc::new(Inner { what, limit, used: AtomicUsize::new(0) }) }
+        Self { inner: Arc::new(Inner { what, limit, used: AtomicUsize::new(0), whole: None }) }
+    }
+
+    /// A new share of this pool, for one owner. What it admits counts in both. `what` names it in errors.
+    pub(crate) fn share(&self, what: &'static str) -> Self {
+        Self { inner: Arc::new(Inner { what, limit: self.inner.limit, used: AtomicUsize::new(0), whole: Some(self.clone()) }) }
+    }
+
+    /// The pool of a share; otherwise this bound itself.
+    pub fn whole(&self) -> &Self {
+        self.inner.whole.as_ref().unwrap_or(self)
+    }
+
+    /// The bound. That of a share falls when others take from its pool.
+    pub(crate) fn limit(&self) -> usize {
+        self.inner.current_limit()
+    }
+
+    /// Whether it has neither a clone nor a permit.
+    pub(crate) fn is_unused(&self) -> bool {
+        Arc::strong_count(&self.inner) == 1
     }
 
     /// What is under way.
@@ -57,15 +97,12 @@ impl Permit {
         if more == 0 {
             return Ok(());
         }
-        let limit = self.inner.limit;
-        let fits = |used: usize| used.checked_add(more).filter(|sum| *sum <= limit);
-        match self.inner.used.fetch_update(Ordering::Relaxed, Ordering::Relaxed, fits) {
-            Ok(_) => {
-                self.amount += more;
-                Ok(())
-            }
-            Err(_) => Err(Error::Overloaded { what: self.inner.what }),
+        self.inner.take(more, self.inner.current_limit())?;
+        if let Some(whole) = &self.inner.whole {
+            whole.inner.take(more, self.inner.limit).inspect_err(|_| self.inner.give_back(more))?;
         }
+        self.amount += more;
+        Ok(())
     }
 
     /// How much it holds.
@@ -76,7 +113,10 @@ impl Permit {
 
 impl Drop for Permit {
     fn drop(&mut self) {
-        self.inner.used.fetch_sub(self.amount, Ordering::Relaxed);
+        self.inner.give_back(self.amount);
+        if let Some(whole) = &self.inner.whole {
+            whole.inner.give_back(self.amount);
+        }
     }
 }
 

@@ -14,7 +14,7 @@ use std::thread;
 use futures_util::future::BoxFuture;
 use tidegate_storage::{PreviousShutdown, Store};
 use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use self::changes::Changes;
@@ -34,6 +34,7 @@ use crate::partitions::{PartitionRegistry, RoleChanges};
 use crate::peer::Transport;
 use crate::peer::body::PeerBody;
 use crate::peer::message::{Kind, PeerRequest, PeerResponse};
+use crate::pools::Pools;
 use crate::rates::RateHistory;
 use crate::security::audit::AuditQueue;
 use crate::security::caller::{Caller, Context};
@@ -78,8 +79,7 @@ struct Inner {
     partitions: Arc<PartitionRegistry>,
     in_flight: Admission,
     producer_ids: ProducerIds,
-    /// One permit for each core.
-    unpacking: Arc<Semaphore>,
+    pools: Pools,
     /// Cancelled when the node begins to stop: fetches that wait for records return at once.
     draining: CancellationToken,
     /// The same, without the lock of the token: each request reads it.
@@ -137,7 +137,7 @@ impl Broker {
             appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
             leaders,
             groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
-            key_indexes: KeyIndexes::new(),
+            key_indexes: KeyIndexes::default(),
             rates: Mutex::default(),
             changes: Changes::default(),
             meters: Meters::default(),
@@ -151,7 +151,7 @@ impl Broker {
             process,
             metadata,
             in_flight: fetch_context.in_flight.clone(),
-            unpacking: Arc::new(Semaphore::new(thread::available_parallelism().map_or(1, NonZeroUsize::get))),
+            pools: Pools::new(&fetch_context.in_flight, thread::available_parallelism().map_or(1, NonZeroUsize::get)),
             partitions,
             draining: fetch_context.draining.clone(),
             is_draining: AtomicBool::new(false),
@@ -330,7 +330,8 @@ impl Broker {
 
     /// A caller of this node. `host` is its address.
     pub(crate) fn caller(&self, identity: Identity, host: Option<IpAddr>) -> Arc<Caller> {
-        Arc::new(Caller::new(identity, host, self.inner.metadata.clone()))
+        let shares = self.pools().shares(identity.owner(), self.inner.clock.monotonic());
+        Arc::new(Caller::new(identity, host, shares, self.inner.metadata.clone()))
     }
 
     /// What the checks of callers need.
@@ -356,9 +357,9 @@ impl Broker {
         &self.inner.producer_ids
     }
 
-    /// Permits for requests that unpack batches: one for each core.
-    pub(crate) fn unpacking(&self) -> &Arc<Semaphore> {
-        &self.inner.unpacking
+    /// What the callers of this node share.
+    pub(crate) fn pools(&self) -> &Pools {
+        &self.inner.pools
     }
 
     /// Finds an open partition that this node leads.

@@ -8,6 +8,7 @@
 //! | [`broker`] | the state of a running node |
 //! | [`security`] | accounts, and who may do what |
 //! | [`admission`] | how many bytes may be under way |
+//! | [`pools`] | the memory that callers share, and each caller's part of it |
 //! | [`metadata`] | topics, nodes and configs, replicated by Raft |
 //! | [`controller`] | joining a cluster, heartbeats, and the duties of the controller |
 //! | [`forward`] | calls to the leaders of partitions on other nodes |
@@ -41,10 +42,12 @@ pub mod partition;
 pub mod partitions;
 pub mod peer;
 pub mod peer_service;
+pub mod pools;
 pub mod principal;
 pub mod rates;
 mod reports;
 pub mod security;
+mod share;
 mod standing;
 pub mod subscription;
 
@@ -58,6 +61,7 @@ pub use config::{
 pub use cursor::{InvalidCursor, LogPosition, TopicCursor};
 pub use error::Error;
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
+pub use gateway::{BoundName, Usage};
 pub use gateway::{
     ClusterDescription, EnsureOutcome, FetchRequest, Gap, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupStart, GroupStats,
     KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite,
@@ -75,6 +79,7 @@ pub use idempotence::ProducerIdentity;
 pub use metadata::image::{Growth, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
 pub use partition::RoleChange;
 pub use partitions::RoleChanges;
+pub use pools::Pool;
 pub use principal::Principal;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use subscription::{

@@ -12,7 +12,7 @@ pub const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const SAMPLES_MAX: usize = 720;
 /// Current rates are the mean of so many samples.
 const RECENT: usize = 6;
-/// Older samples keep only so many topics, and so many groups. That bounds the history to about 50 MiB.
+/// Older samples keep only so many topics, groups, and pairs of both. That bounds the history to about 80 MiB.
 const ENTRIES_MAX: usize = 1_000;
 
 /// Records and stored bytes per second, written and read.
@@ -64,6 +64,17 @@ pub struct TopicReaders {
     pub lag: u64,
 }
 
+/// For each topic, the sums of each group that has offsets in it.
+pub(crate) type Readers = BTreeMap<TopicId, BTreeMap<GroupId, GroupReading>>;
+
+/// The part of a group that a caller may know of.
+#[derive(Debug)]
+pub(crate) struct GroupView {
+    pub(crate) group: GroupId,
+    /// `None` for all topics, also those that the group had earlier.
+    pub(crate) topics: Option<Vec<TopicId>>,
+}
+
 /// All counters at one time.
 #[derive(Debug)]
 pub(crate) struct Reading {
@@ -73,7 +84,7 @@ pub(crate) struct Reading {
     pub(crate) groups: BTreeMap<GroupId, GroupReading>,
     /// Whether every coordinator has answered.
     pub(crate) has_all_groups: bool,
-    pub(crate) readers: Arc<BTreeMap<TopicId, TopicReaders>>,
+    pub(crate) readers: Arc<Readers>,
 }
 
 /// Values by key, sorted. Zeros are left out.
@@ -111,6 +122,19 @@ struct Sample {
     node: Rates,
     topics: Sparse<TopicId, Rates>,
     groups: Sparse<GroupId, GroupPace>,
+    /// The pace of each group in each of its topics.
+    readers: Sparse<(TopicId, GroupId), GroupPace>,
+}
+
+impl Sample {
+    /// `None` if it is unknown.
+    fn pace(&self, view: &GroupView) -> Option<GroupPace> {
+        let Some(topics) = &view.topics else { return self.groups.get(&view.group) };
+        topics.iter().try_fold(GroupPace::default(), |sum, topic| {
+            let part = self.readers.get(&(*topic, view.group.clone()))?;
+            Some(GroupPace { lag: sum.lag.saturating_add(part.lag), read: sum.read + part.read, written: sum.written + part.written })
+        })
+    }
 }
 
 /// The samples, oldest first.
@@ -141,7 +165,9 @@ impl RateHistory {
         self.samples.drain(..self.samples.len().saturating_sub(SAMPLES_MAX));
         if let Some(aged) = self.samples.iter_mut().nth_back(RECENT) {
             aged.topics.keep_largest(|rates| f64::from(rates.bytes_in + rates.bytes_out));
-            aged.groups.keep_largest(|pace| pace.lag as f64 + f64::from(pace.read));
+            let size = |pace: &GroupPace| pace.lag as f64 + f64::from(pace.read);
+            aged.groups.keep_largest(size);
+            aged.readers.keep_largest(size);
         }
     }
 
@@ -159,26 +185,26 @@ impl RateHistory {
     }
 
     /// The pace of a group. Samples in which it is unknown are left out.
-    pub(crate) fn paces(&self, group: &GroupId) -> Vec<(Timestamp, GroupPace)> {
-        self.samples.iter().filter_map(|it| Some((it.at, it.groups.get(group)?))).collect()
+    pub(crate) fn paces(&self, group: &GroupView) -> Vec<(Timestamp, GroupPace)> {
+        self.samples.iter().filter_map(|it| Some((it.at, it.pace(group)?))).collect()
     }
 
     /// The mean pace of a group in the last 30 s, with its lag of now.
-    pub(crate) fn current_pace(&self, group: &GroupId, lag: u64) -> GroupPace {
-        let recent: Vec<_> = self.samples.iter().rev().take(RECENT).filter_map(|it| it.groups.get(group)).collect();
+    pub(crate) fn current_pace(&self, group: &GroupView, lag: u64) -> GroupPace {
+        let recent: Vec<_> = self.samples.iter().rev().take(RECENT).filter_map(|it| it.pace(group)).collect();
         let mean = |rate: fn(&GroupPace) -> f32| recent.iter().map(rate).fold(0.0, |sum, rate| sum + rate) / recent.len().max(1) as f32;
         GroupPace { lag, read: mean(|pace| pace.read), written: mean(|pace| pace.written) }
     }
 
     /// For how long a group has had a lag without a commit, as far as the samples go back.
-    pub(crate) fn stalled(&self, group: &GroupId) -> Duration {
-        let is_stalled = |sample: &&Sample| sample.groups.get(group).is_some_and(|pace| pace.lag > 0 && pace.read <= 0.0);
+    pub(crate) fn stalled(&self, group: &GroupView) -> Duration {
+        let is_stalled = |sample: &&Sample| sample.pace(group).is_some_and(|pace| pace.lag > 0 && pace.read <= 0.0);
         // The lag has begun somewhere in the oldest of these samples.
         SAMPLE_INTERVAL * u32::try_from(self.samples.iter().rev().take_while(is_stalled).skip(1).count()).unwrap_or(0)
     }
 
     /// The groups of each topic at the last reading.
-    pub(crate) fn readers(&self) -> Arc<BTreeMap<TopicId, TopicReaders>> {
+    pub(crate) fn readers(&self) -> Arc<Readers> {
         self.last.as_ref().map(|last| Arc::clone(&last.readers)).unwrap_or_default()
     }
 }
@@ -191,14 +217,26 @@ fn sample(before: &Reading, now: &Reading) -> Sample {
         let [records_in, bytes_in, records_out, bytes_out] = [0, 1, 2, 3].map(|index| rate(earlier[index].into(), totals[index].into()));
         (*id, Rates { records_in, bytes_in, records_out, bytes_out })
     });
-    let groups = now.groups.iter().map(|(id, sums)| {
+    let pace = |earlier: Option<&GroupReading>, sums: &GroupReading| {
         // Sums over different partitions cannot be compared.
-        let earlier = before.groups.get(id).filter(|earlier| earlier.partitions == sums.partitions).unwrap_or(sums);
-        (id.clone(), GroupPace { lag: sums.lag, read: rate(earlier.committed, sums.committed), written: rate(earlier.latest, sums.latest) })
+        let earlier = earlier.filter(|earlier| earlier.partitions == sums.partitions).unwrap_or(sums);
+        GroupPace { lag: sums.lag, read: rate(earlier.committed, sums.committed), written: rate(earlier.latest, sums.latest) }
+    };
+    let groups = now.groups.iter().map(|(id, sums)| (id.clone(), pace(before.groups.get(id), sums)));
+    let readers = now.readers.iter().flat_map(|(topic, groups)| {
+        let earlier = before.readers.get(topic);
+        groups.iter().map(move |(id, sums)| ((*topic, id.clone()), pace(earlier.and_then(|groups| groups.get(id)), sums)))
     });
+
     let topics = Sparse::new(topics, true);
     let node = topics.entries.iter().fold(Rates::default(), |sum, (_, rates)| sum.plus(*rates, 1.0));
-    Sample { at: now.at.wall, node, topics, groups: Sparse::new(groups, now.has_all_groups) }
+    Sample {
+        at: now.at.wall,
+        node,
+        topics,
+        groups: Sparse::new(groups, now.has_all_groups),
+        readers: Sparse::new(readers, now.has_all_groups),
+    }
 }
 
 #[cfg(test)]
@@ -238,6 +276,7 @@ mod tests {
             let sums = GroupReading { partitions, committed, latest, lag: u64::try_from(latest - committed).unwrap() };
             history.add(Reading { groups: [(group.clone(), sums)].into(), ..reading(round, 0) });
         }
+        let group = GroupView { group, topics: None };
         assert_eq!(history.stalled(&group), SAMPLE_INTERVAL);
         history.add(Reading { has_all_groups: false, ..reading(4, 0) });
         let paces: Vec<_> = history.paces(&group).into_iter().map(|(_, pace)| (pace.lag, pace.read, pace.written)).collect();

@@ -2,10 +2,12 @@
 
 mod credentials;
 mod endpoints;
+mod figures;
 mod live;
 mod names;
 mod nodes;
 mod quotas;
+mod shares;
 mod tokens;
 
 use std::time::{Duration, Instant};
@@ -38,6 +40,19 @@ fn status(caller: &Caller, target: &str) -> u16 {
 
 fn read(caller: &Caller, topic: &str) -> u16 {
     status(caller, &format!("/v1/topics/{topic}/partitions/0/records"))
+}
+
+/// Asks until the response has what `is_there` looks for, and returns it.
+fn shown(caller: &Caller, target: &str, is_there: impl Fn(&Value) -> bool) -> Value {
+    let begun = Instant::now();
+    loop {
+        let now = caller.must("GET", target, &NULL).unwrap();
+        if is_there(&now) {
+            return now;
+        }
+        assert!(begun.elapsed() < Duration::from_secs(60), "{target}: {now}");
+        std::thread::sleep(Duration::from_millis(50));
+    }
 }
 
 /// Reads frames up to the first with one of these kinds. Records must not come before it unless `records` is among them.

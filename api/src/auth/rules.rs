@@ -58,12 +58,12 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (group(Operation::Read), None, "resetOffsets"),
     (group(Operation::Delete), CHANGE, "deleteGroup"),
     (cluster(Operation::Describe), None, "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment"),
-    (cluster(Operation::Describe), None, "listUsers getUser listAcls checkAcl listQuotas"),
+    (cluster(Operation::Describe), None, "listUsers getUser listAcls checkAcl listQuotas listUsage listProducerNames"),
     (cluster(Operation::DescribeConfigs), None, "getClusterConfig"),
     (cluster(Operation::AlterConfigs), CHANGE, "alterClusterConfig"),
     (cluster(Operation::Alter), CHANGE, "addNode removeNode replaceNode drainNode undrainNode finalizeUpgrade"),
     (cluster(Operation::Alter), CHANGE, "electLeaders createReassignment cancelReassignment"),
-    (Need::Administrator, CHANGE, "putUser deleteUser createKey alterAcls setQuota"),
+    (Need::Administrator, CHANGE, "putUser deleteUser createKey alterAcls setQuota unbindProducerNames"),
 ];
 
 /// Routes that are not in the OpenAPI document, and have no data of the cluster.

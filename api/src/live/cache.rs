@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use axum::http::Version;
-use tidegate_cluster::{Admission, Gateway, LogHandle, LogVersion, Permit, Work};
+use tidegate_cluster::{Gateway, LogHandle, LogVersion, Permit, Pool, Work};
 use tidegate_types::Offset;
 use tokio::sync::OnceCell;
 
@@ -15,8 +15,6 @@ use crate::error::ApiError;
 
 /// The memory of all chunks of a node. The oldest ones go first.
 const CHUNKS_BYTES: usize = 64 << 20;
-/// The memory of all subscriptions of a node; again of their filters; and again of the large messages that they are sending.
-const SUBSCRIPTIONS_BYTES: usize = 256 << 20;
 const UNCOUNTED_BYTES: usize = 128 << 10;
 /// The memory of a chunk's place in the cache.
 const SLOT_BYTES: usize = 512;
@@ -29,11 +27,8 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 type Slot = Arc<OnceCell<Option<Arc<Chunk>>>>;
 
 /// What the live readers of a node share.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct LiveCache {
-    pub(super) memory: Admission,
-    pub(super) filters: Admission,
-    messages: Admission,
     shared: Mutex<HashMap<(LogVersion, Format), Weak<Source>>>,
     charges: Mutex<Charges>,
 }
@@ -58,24 +53,13 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Counts what a connection is sending. The limit on connections bounds small amounts, so stalled clients cannot take the memory that
+/// others need for messages of the default size. That does not hold for HTTP/2, where one connection has many streams.
+pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) -> Result<Permit, ApiError> {
+    Ok(caller.pool(Pool::Messages).admit(if version < Version::HTTP_2 { bytes.saturating_sub(UNCOUNTED_BYTES) } else { bytes })?)
+}
+
 impl LiveCache {
-    pub(crate) fn new() -> Arc<Self> {
-        let memory = Admission::new("the memory of live subscriptions", SUBSCRIPTIONS_BYTES);
-        Arc::new(Self {
-            memory,
-            filters: Admission::new("the filters of live subscriptions", SUBSCRIPTIONS_BYTES),
-            messages: Admission::new("large messages to slow clients", SUBSCRIPTIONS_BYTES),
-            shared: Mutex::default(),
-            charges: Mutex::default(),
-        })
-    }
-
-    /// Counts what a connection is sending. The limit on connections bounds small amounts, so stalled clients cannot take the memory
-    /// that others need for messages of the default size. That does not hold for HTTP/2, where one connection has many streams.
-    pub(crate) fn admit_message(&self, bytes: usize, version: Version) -> Result<Permit, ApiError> {
-        Ok(self.messages.admit(if version < Version::HTTP_2 { bytes.saturating_sub(UNCOUNTED_BYTES) } else { bytes })?)
-    }
-
     /// The source for a reader. It is shared if all records are selected.
     pub(super) fn source(self: &Arc<Self>, log: LogHandle, selection: Selection) -> Arc<Source> {
         let (key, is_shared) = ((log.version(), selection.format), selection.filter.is_none() && selection.only.is_none());

@@ -94,7 +94,7 @@ pub(crate) struct Problem {
     /// The name of that resource, which need not exist.
     #[schema(nullable = false)]
     resource: Option<String>,
-    /// The quota that is used up: a field of `Rate`, or `failed_logins`.
+    /// The quota that is used up: a field of `Rate`, `failed_logins` or `producer_ids`.
     #[schema(nullable = false)]
     quota: Option<String>,
     /// The time until the quota admits a request, in ms.

@@ -39,7 +39,7 @@ const WHOLE_MAX: Duration = Duration::from_secs(600);
 /// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503 `overloaded`, `starting` or
 /// `draining`.
 pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
-    read_whole(state.node()?.in_flight(), state.limits(), headers, body).await
+    read_whole(state.gateway()?.in_flight(), state.limits(), headers, body).await
 }
 
 async fn read_whole(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
@@ -72,18 +72,19 @@ fn is_snappy(headers: &HeaderMap) -> bool {
 async fn read_streamable(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
     let mut arriving = Arriving::new(limits, headers, body)?;
     arriving.is_whole = true;
-    let mut permit = admission.admit(0).map_err(refuse)?;
     if arriving.decoder.is_none() {
         let Some(first) = arriving.frame().await? else {
-            return Ok((Bytes::new(), permit));
+            return Ok((Bytes::new(), admission.admit(0)?));
         };
         if arriving.body.is_end_stream() {
             check_size(first.len(), limits)?;
-            permit.grow(first.len()).map_err(refuse)?;
+            // The client cannot delay this body any more, so a small produce is spared the count in its caller's share.
+            let permit = admission.whole().admit(first.len()).map_err(refuse)?;
             return Ok((first, permit)); // Most bodies arrive in one part and are not copied.
         }
         arriving.pending = first;
     }
+    let mut permit = admission.admit(0).map_err(refuse)?;
     let mut whole = BytesMut::with_capacity(arriving.buffer_bytes());
     while let Some(read) = arriving.read(&mut whole).await? {
         check_size(whole.len(), limits)?;

@@ -73,8 +73,12 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
 
     async fn from_request(request: Request<Body>, state: &ApiState) -> Result<Self, ApiError> {
         let (parts, body) = request.into_parts();
+        let state = state.of_request(&parts);
         require_json(&parts.headers)?;
-        let (bytes, permit) = read_body(state, &parts.headers, body).await?;
+        let (bytes, _) = read_body(state, &parts.headers, body).await?;
+        // A long poll keeps its body, so even a small one counts in the caller's share.
+        let permit = state.gateway_of_admitted()?.in_flight().admit(bytes.len())?;
+
         let audited = parts.extensions.get::<AuditedBody>();
         audited.map_or(Ok(()), |audited| audited.check_size(bytes.len()))?;
         let (value, ignored) = parse_json_as(&bytes, Handling::of(&parts.headers))?;

@@ -127,10 +127,10 @@ pub(crate) struct NodeDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_address: Option<String>,
-    /// Number of partitions that the node leads.
+    /// Number of partitions that the node leads. Without `describe` on the cluster, only topics that the caller may describe count.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     leaders: u64,
-    /// Number of partitions that the node has a replica of.
+    /// Number of partitions that the node has a replica of. The same topics count.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     replicas: u64,
     /// The node's rack, if it is configured.
@@ -156,9 +156,9 @@ impl From<&NodeDescription> for NodeDetail {
         let roles = [("broker", node.roles().broker), ("controller", node.roles().controller), ("voter", description.is_voter)];
         Self {
             node_id: node.node_id.get(),
-            state: match (node.state, node.is_drained, description.leaders) {
-                (NodeState::Online, true, 0) => "drained",
-                (NodeState::Online, true, _) => "draining",
+            state: match (node.state, node.is_drained, description.is_leading) {
+                (NodeState::Online, true, false) => "drained",
+                (NodeState::Online, true, true) => "draining",
                 (state, ..) => state.as_str(),
             },
             roles: roles.into_iter().filter_map(|(role, has)| has.then_some(role)).collect(),

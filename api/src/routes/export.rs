@@ -16,6 +16,7 @@ use super::follow::read_partitions;
 use super::search::{SearchRange, choose_ranges, key_partition};
 use crate::error::ApiError;
 use crate::filter::FilterFields;
+use crate::live::cache::admit_message;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::{Query, TopicPath};
 use crate::response::counted_body::counted;
@@ -126,9 +127,9 @@ async fn export(state: ApiState, path: TopicPath, query: ExportQuery, layout: La
 
 /// The whole page counts among the messages to slow clients, so that stalled downloads cannot take the memory of requests.
 async fn next_page(state: &ApiState, search: &mut Search, layout: Layout) -> Result<(Bytes, Stop), ApiError> {
-    state.gateway()?;
+    let caller = state.gateway()?;
     let page = search.page(layout).await?;
-    let permit = state.live().admit_message(page.records.len(), Version::HTTP_2)?;
+    let permit = admit_message(caller, page.records.len(), Version::HTTP_2)?;
     Ok((counted(page.records, permit.into()), page.stop))
 }
 

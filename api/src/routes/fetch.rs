@@ -198,7 +198,11 @@ async fn fetch_batches(
     } else {
         let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
         let bytes = fetched.batches.len() as u64;
-        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| Ok((headers, batches).into_response()))?
+        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| {
+            // The read has counted the batches only for the node, and a slow client keeps them.
+            let share = gateway.in_flight().admit(if gateway.is_trusted() { 0 } else { batches.len() })?;
+            Ok(counted_body::response(headers, batches, share))
+        })?
     };
     response.headers_mut().extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
     Ok(response)

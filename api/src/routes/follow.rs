@@ -25,6 +25,7 @@ use utoipa_axum::routes;
 use crate::error::ApiError;
 use crate::filter::FilterFields;
 use crate::headers::REQUEST_ID;
+use crate::live::cache::admit_message;
 use crate::live::chunk::{Credit, Format};
 use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
 use crate::live::frames;
@@ -153,7 +154,6 @@ async fn follow_topic(
         feed: Some(feed),
         rights: RightsWatch::default(),
         gateway,
-        state,
         request_id,
         path: uri.path().to_owned(),
         version,
@@ -247,7 +247,6 @@ struct Follower {
     feed: Option<Feed>,
     rights: RightsWatch,
     gateway: Gateway,
-    state: ApiState,
     request_id: String,
     path: String,
     version: Version,
@@ -274,7 +273,7 @@ impl Follower {
         };
         let sent = frame.and_then(|frame| {
             self.feed.take_if(|_| frame.effect == Effect::CaughtUp && !self.follows);
-            let permit = self.state.live().admit_message(frame.bytes.len(), self.version)?;
+            let permit = admit_message(&self.gateway, frame.bytes.len(), self.version)?;
             Ok(counted(self.wrap(frame.bytes, &frame.cursor), Arc::new(permit)))
         });
         Some(sent.unwrap_or_else(|error| self.end(&frames::error(&error, &self.request_id, &self.path))))

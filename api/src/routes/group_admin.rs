@@ -39,6 +39,10 @@ struct GroupItem {
     /// The number of members.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     member_count: usize,
+    /// The user in whose share the group counts. Absent if it has none, or if the caller may not describe the cluster.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
 }
 
 /// A group, with its members and how far it is.
@@ -223,7 +227,12 @@ pub(super) const fn state_name(state: GroupState) -> &'static str {
 
 impl From<&GroupSummary> for GroupItem {
     fn from(group: &GroupSummary) -> Self {
-        Self { group_id: group.group.to_string(), state: state_name(group.state), member_count: group.members }
+        Self {
+            group_id: group.group.to_string(),
+            state: state_name(group.state),
+            member_count: group.members,
+            owner: group.owner.as_ref().map(ToString::to_string),
+        }
     }
 }
 

@@ -39,6 +39,7 @@ pub(crate) mod tokens;
 pub(crate) mod topic_json;
 pub(crate) mod topics;
 pub(crate) mod trim;
+pub(crate) mod usage;
 pub(crate) mod users;
 pub(crate) mod values;
 pub(crate) mod websocket;

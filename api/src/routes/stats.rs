@@ -172,8 +172,8 @@ async fn list_group_stats(state: ApiState, Query(query): Query<GroupStatsQuery>)
 )]
 async fn get_group_stats(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<JsonBody<GroupHistory>, ApiError> {
     let gateway = state.gateway()?;
-    gateway.describe_group(&path.group).await?;
-    Ok(JsonBody(GroupHistory::new(gateway.pace_history(&path.group))))
+    let group = gateway.describe_group(&path.group).await?;
+    Ok(JsonBody(GroupHistory::new(gateway.pace_history(&group))))
 }
 
 fn name_matcher(contains: Option<String>) -> impl Fn(&str) -> bool {

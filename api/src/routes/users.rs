@@ -148,7 +148,7 @@ async fn put_user(state: ApiState, path: UserPath, _: Query<NoParameters>, body:
 
 /// Delete a user
 ///
-/// Also removes its keys, tokens, ACLs and quota, so a later user with the same name inherits nothing.
+/// Also removes its keys, tokens, ACLs, quota and producer names, so a later user with the same name inherits no rights.
 #[utoipa::path(
     delete, path = "/v1/security/users/{user}", operation_id = "deleteUser", tag = "security", params(UserPath),
     responses((status = 204, description = "The user is deleted"))

@@ -23,6 +23,7 @@ use super::subscribe::Terms;
 use super::wire::{End, Received, Wire};
 use crate::connection::Client;
 use crate::error::ApiError;
+use crate::live::cache::admit_message;
 use crate::live::feed::{Effect, Feed};
 use crate::live::frames;
 use crate::live::schemas::{
@@ -57,7 +58,7 @@ struct Task {
 pub(crate) async fn serve(mut wire: Wire, state: ApiState, client: Arc<Client>, id: String, is_binary: bool) {
     // The handshake was accepted, so the node has started.
     let Some(gateway) = state.started().cloned() else { return };
-    wire.set_unknown(state.gateway_of_admitted().is_err());
+    wire.set_caller(state.gateway_of_admitted().ok());
     let (terms, timer, access) = (Terms::new(state, is_binary), Box::pin(sleep(HELLO_TIME)), Access::new(client));
     let (session, producing) = (Session::new(), FuturesUnordered::new());
     let mut task = Task { wire, terms, gateway, access, id, session, producing, timer, sending: None };
@@ -85,7 +86,8 @@ impl Task {
                 Box::pin(self.receive(received)).await?;
             }
             let is_busy = self.wire.queued_bytes >= ROUND_BYTES || messages >= ROUND_MESSAGES;
-            self.sending = self.terms.state.live().admit_message(self.wire.queued_bytes, Version::HTTP_11).ok();
+            let caller = self.terms.state.gateway_of_admitted().unwrap_or(&self.gateway);
+            self.sending = admit_message(caller, self.wire.queued_bytes, Version::HTTP_11).ok();
             if self.sending.is_none() {
                 self.wire.discard();
                 return Err(End::OVERLOADED);
@@ -295,7 +297,7 @@ impl Task {
 
     async fn greet(&mut self, hello: &HelloFrame) -> Result<(), ApiError> {
         self.terms.state = self.access.greet(&self.terms.state, hello.token.as_deref()).await?;
-        self.wire.set_unknown(false);
+        self.wire.set_caller(self.terms.state.gateway_of_admitted().ok());
         self.terms.agree(hello)?;
         tracing::debug!(request_id = self.id, client = hello.client, "hello");
         let (max_frame_bytes, max_message_bytes) = (self.wire.received_bytes_max, self.terms.max_message_bytes);

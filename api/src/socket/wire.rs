@@ -169,9 +169,13 @@ impl Wire {
         Self { socket, gateway, queued: Vec::new(), queued_bytes: 0, received_bytes_max, message_time, arriving: None, is_drained: true }
     }
 
-    /// Says whether the client has yet to present a credential.
-    pub(super) fn set_unknown(&mut self, is_unknown: bool) {
-        self.socket.get_mut().is_unknown = is_unknown;
+    /// Names the caller in whose share the buffers count; `None` if the client has yet to present a credential.
+    pub(super) fn set_caller(&mut self, caller: Option<&Gateway>) {
+        let meter = self.socket.get_mut();
+        meter.is_unknown = caller.is_none();
+        meter.memory = caller.unwrap_or(&self.gateway).in_flight().clone();
+        // The next flush counts the buffers again.
+        meter.permit = None;
     }
 
     pub(super) fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Received, End>> {

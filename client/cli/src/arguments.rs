@@ -12,7 +12,7 @@ use tidegate_client::Secret;
 
 use crate::access::Access;
 use crate::output::{Format, Output};
-use crate::security::{acl, login, quota, token, user};
+use crate::security::{acl, login, producer, quota, token, user};
 use crate::session::{GivenAccess, Named, Session, Target};
 use crate::time::parse_positive_duration;
 use crate::{backup, bench, cluster, completion, consume, context, contexts, find, group, manual, node, produce, tail, topic};
@@ -37,7 +37,7 @@ Exit codes:
   130  Ctrl-C";
 
 /// The order of all commands on the help page, those of the binary included.
-const ORDER: [&str; 28] = [
+const ORDER: [&str; 29] = [
     "serve",
     "dev",
     "topic",
@@ -57,6 +57,7 @@ const ORDER: [&str; 28] = [
     "user",
     "acl",
     "quota",
+    "producer",
     "doctor",
     "ready",
     "backup",
@@ -187,6 +188,10 @@ pub(crate) enum Command<L: Subcommand> {
     #[command(subcommand)]
     #[command(after_help = "Examples:\n  tidegate quota set User:shop --requests-per-second 100\n  tidegate quota list")]
     Quota(quota::QuotaCommand),
+    /// List and unbind the names of producers
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate producer list\n  tidegate producer unbind User:shop till-7")]
+    Producer(producer::ProducerCommand),
     /// Check whether a node accepts requests; exit code 0 if it does, otherwise 1
     #[command(after_help = "Examples:\n  tidegate ready\n  tidegate ready --server http://10.0.0.7:8080 --timeout 2s")]
     Ready,

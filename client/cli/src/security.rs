@@ -3,12 +3,13 @@
 //! | module | subject |
 //! |---|---|
 //! | [`login`] | `login`, `logout`, `whoami` |
-//! | [`token`], [`user`], [`acl`], [`quota`] | the commands of these names |
+//! | [`token`], [`user`], [`acl`], [`quota`], [`producer`] | the commands of these names |
 //! | [`prompt`] | reading a password or a token |
 //! | [`words`] | principals, operations and resources as text |
 
 pub(crate) mod acl;
 pub(crate) mod login;
+pub(crate) mod producer;
 mod prompt;
 pub(crate) mod quota;
 pub(crate) mod token;

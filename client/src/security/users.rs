@@ -61,7 +61,7 @@ impl Client {
         Ok((answer.json()?, answer.status == 201))
     }
 
-    /// Deletes a user with its tokens, ACLs and quota.
+    /// Deletes a user with its tokens, ACLs, quota and producer names.
     ///
     /// # Errors
     /// A problem `user-not-found`; else as any call.

@@ -158,6 +158,15 @@ impl Gateway {
         self.standing_of(true, |standing, _| standing.may(operation, resource)).unwrap_or(false)
     }
 
+    /// Whether the caller may know the figures of the whole cluster, which include those of all topics, groups and users.
+    pub(super) fn sees_cluster(&self) -> bool {
+        self.may(Operation::Describe, Resource::CLUSTER)
+    }
+
+    pub(super) fn sees_group(&self, group: &GroupId) -> bool {
+        self.may(Operation::Describe, Resource::group(group.as_str()))
+    }
+
     /// Whether the caller may know of a topic with this name.
     pub fn sees_topic(&self, name: &str) -> bool {
         self.may(Operation::Describe, Resource::topic(name))

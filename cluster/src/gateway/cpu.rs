@@ -1,8 +1,6 @@
 //! Where the processor-heavy work of requests runs: on the calling thread, on a thread of its own, or on one of as many threads as the
 //! machine has cores.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use tidegate_types::{Codec, StoredBatches};
 
@@ -43,8 +41,7 @@ impl Gateway {
         let permit = match work {
             _ if work.is_inline() => return Ok(job()),
             Work::Bytes(_) => None,
-            // The semaphore is never closed.
-            Work::Unpacking => Arc::clone(self.broker.unpacking()).acquire_owned().await.ok(),
+            Work::Unpacking => self.broker.pools().core(&self.caller.shares).await,
         };
         let job = move || {
             let _permit = permit;

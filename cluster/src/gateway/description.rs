@@ -73,9 +73,11 @@ pub struct NodeDescription {
     pub node: Node,
     /// Whether it votes on metadata.
     pub is_voter: bool,
-    /// The number of partitions that it leads.
+    /// Whether it leads any partition.
+    pub is_leading: bool,
+    /// The number of partitions that it leads, of the topics that the caller may know of.
     pub leaders: usize,
-    /// The number of partitions that it has a replica of.
+    /// The number of partitions of these topics that it has a replica of.
     pub replicas: usize,
 }
 
@@ -125,10 +127,14 @@ impl Gateway {
         let (published, quorum) = (self.metadata(), self.broker.quorum());
         let membership = quorum.membership();
         let partitions = published.image.topics.values().flat_map(|topic| &topic.partitions);
+        let sees_all = self.sees_cluster();
+        let known: Vec<_> = published.image.topics.values().filter(|topic| sees_all || self.sees_topic(topic.name.as_str())).collect();
+        let known = known.iter().flat_map(|topic| &topic.partitions);
         let describe = |node: &Node| NodeDescription {
             is_voter: membership.voters.contains(&node.node_id),
-            leaders: partitions.clone().filter(|partition| partition.leader == Some(node.node_id)).count(),
-            replicas: partitions.clone().filter(|partition| partition.replicas.contains(&node.node_id)).count(),
+            is_leading: partitions.clone().any(|partition| partition.leader == Some(node.node_id)),
+            leaders: known.clone().filter(|partition| partition.leader == Some(node.node_id)).count(),
+            replicas: known.clone().filter(|partition| partition.replicas.contains(&node.node_id)).count(),
             node: node.clone(),
         };
 

@@ -39,6 +39,16 @@ impl Gateway {
     /// # Errors
     /// [`Error::LeaderUnavailable`] if a coordinator is not available, or why its partition is closed. A list is never incomplete.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, Error> {
+        let mut all: Vec<_> = self.groups_by_coordinator().await?.into_iter().flatten().filter(|it| self.sees_group(&it.group)).collect();
+        if !self.sees_cluster() {
+            all.iter_mut().for_each(|group| group.owner = None);
+        }
+        all.sort_by(|a, b| a.group.cmp(&b.group));
+        Ok(all)
+    }
+
+    /// The groups of each coordinator, whatever the caller's rights are.
+    pub(super) async fn groups_by_coordinator(&self) -> Result<Vec<Vec<GroupSummary>>, Error> {
         let mut all = Vec::new();
         let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Ok(all) };
         if let Some(error) = self.broker.partitions().first_failure(&topic).filter(|_| self.broker.leaders().is_alone()) {
@@ -47,9 +57,8 @@ impl Gateway {
         let coordinators = self.coordinators();
         for listed in join_all(coordinators.iter().map(|coordinator| self.ask(coordinator, GroupCall::List)).collect::<Vec<_>>()).await {
             let GroupReply::Listed(groups) = listed? else { return Err(unexpected()) };
-            all.extend(groups.into_iter().filter(|it| self.may(Operation::Describe, Resource::group(it.group.as_str()))));
+            all.push(groups);
         }
-        all.sort_by(|a, b| a.group.cmp(&b.group));
         Ok(all)
     }
 
@@ -66,6 +75,7 @@ impl Gateway {
         let described = self.ask(&self.coordinator(group).await?, GroupCall::Describe { group: group.clone() }).await?;
         let GroupReply::Described(description) = described else { return Err(unexpected()) };
         let mut description = description.ok_or_else(not_found)?;
+        description.summary.owner.take_if(|_| !self.sees_cluster());
         description.offsets.retain(|(at, _)| self.sees_topic(at.topic.as_str()));
         for member in &mut description.members {
             member.assignment.retain(|at| self.sees_topic(at.topic.as_str()));
@@ -132,7 +142,8 @@ impl Gateway {
             checked.push((topic.id, commit));
         }
         let member = member.map(|(member, cursor)| (member, cursor.presented));
-        self.ask(&self.coordinator(group).await?, GroupCall::Commit { group: group.clone(), member, commits: checked }).await.map(|_| ())
+        let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller: self.group_owner() };
+        self.ask(&self.coordinator(group).await?, commit).await.map(|_| ())
     }
 
     /// Deletes a group without members, and its offsets.

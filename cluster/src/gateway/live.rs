@@ -8,6 +8,7 @@ use super::{Gateway, Work};
 use crate::error::Error;
 use crate::forward::is_closed_log;
 use crate::metadata::image::Topic;
+use crate::pools::Pool;
 use crate::subscription::{LatestOffsets, LogHandle};
 
 /// Bytes of a log that are added to an index at a time.
@@ -82,7 +83,8 @@ impl Gateway {
     /// As [`LogHandle::read`]; [`Error::Batch`] for a damaged batch.
     pub async fn latest_offsets(&self, log: &LogHandle, from: Offset, with_tombstones: bool) -> Result<Option<LatestOffsets>, Error> {
         let readable = log.readable()?;
-        let mut index = self.broker.key_indexes().get(log.version(), readable.start, from).await?.lock_owned().await;
+        let mut index =
+            self.broker.key_indexes().get(log.version(), readable.start, from, self.pool(Pool::KeyIndexes)).await?.lock_owned().await;
         let mut has_room = true;
         while has_room && index.end < readable.end {
             let Some((batches, next)) = log.read(index.end, INDEX_STEP_BYTES).await? else { return Ok(None) };
@@ -91,7 +93,8 @@ impl Gateway {
         if !has_room && index.end <= from {
             return Err(Error::Overloaded { what: "indexes of the latest records of keys" });
         }
-        self.compute(Work::Bytes(index.len() * 64), move || index.offsets(from, with_tombstones).map(Some)).await?
+        let lists = self.pool(Pool::KeyLists).clone();
+        self.compute(Work::Bytes(index.len() * 64), move || index.offsets(from, with_tombstones, &lists).map(Some)).await?
     }
 
     /// The address (`host:port`) of another node for the clients of this one, if the cluster has one.

@@ -25,6 +25,7 @@ mod produce_error;
 mod produce_options;
 mod produce_part;
 mod produce_response;
+mod producers;
 mod replicas;
 mod request_identity;
 mod sampling;
@@ -33,9 +34,9 @@ mod stored_batches;
 mod topic_rules;
 mod topics;
 mod trim;
+mod usage;
 mod written_timestamps;
 
-use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -59,17 +60,19 @@ pub use self::produce::Produce;
 pub use self::produce_error::{PartialWrite, ProduceError};
 pub use self::produce_options::{KeyRouting, ProduceOptions};
 pub use self::produce_response::{PartitionResult, ProduceResponse, RecordPlacement};
+pub use self::producers::BoundName;
 pub use self::replicas::{ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription};
 pub use self::request_identity::RequestIdentity;
 pub use self::stats::{PartitionStats, TopicStats};
 pub use self::topic_rules::{NewRecord, RecordError, RecordErrors, RecordField, RecordRule};
+pub use self::usage::Usage;
 use crate::admission::Admission;
 use crate::broker::Broker;
 use crate::error::{Error, Violation};
 use crate::forward::PartitionRef;
-use crate::idempotence::ProducerIdentity;
 use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::Partition;
+use crate::pools::Pool;
 use crate::principal::Principal;
 use crate::security::caller::Caller;
 use crate::security::{Identity, Method, Operation, Resource};
@@ -152,9 +155,14 @@ impl Gateway {
         }
     }
 
-    /// The limit on the bytes of all requests that the node is handling. Take the bytes of a body before reading it.
+    /// The caller's share of the bytes of all requests that the node is handling. Take the bytes of a body before reading it.
     pub fn in_flight(&self) -> &Admission {
-        self.broker.in_flight()
+        self.pool(Pool::Requests)
+    }
+
+    /// The caller's share of a pool; for a trusted caller, the whole pool.
+    pub fn pool(&self, pool: Pool) -> &Admission {
+        self.caller.shares.of(pool)
     }
 
     /// Whether the node may begin a request that has arrived at `now`. If not, [`Gateway::confirm`] decides.
@@ -189,38 +197,6 @@ impl Gateway {
     /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
     pub fn show_health(&self) {
         self.broker.show_health();
-    }
-
-    /// Assigns a producer id without a name.
-    ///
-    /// # Errors
-    /// [`Error::Quorum`].
-    pub async fn init_producer(&self) -> Result<ProducerIdentity, Error> {
-        self.authorize_producer()?;
-        Ok(ProducerIdentity { producer_id: self.broker.producer_ids().assign().await?, epoch: 0 })
-    }
-
-    /// Binds a producer's name to an id, if it has none, and begins its next epoch. Writes under earlier epochs are refused from then on.
-    ///
-    /// # Errors
-    /// [`Error::Invalid`] if too many names are bound; [`Error::Quorum`].
-    pub async fn bind_producer(&self, name: &str) -> Result<ProducerIdentity, Error> {
-        self.authorize_producer()?;
-        self.broker.producer_ids().bind(&self.producer_name(name)).await
-    }
-
-    /// Removes the binding of a producer's name. Returns whether there was one.
-    ///
-    /// # Errors
-    /// [`Error::Quorum`].
-    pub async fn unbind_producer(&self, name: &str) -> Result<bool, Error> {
-        self.authorize_producer()?;
-        self.broker.producer_ids().unbind(&self.producer_name(name)).await
-    }
-
-    /// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no spaces.
-    fn producer_name<'n>(&self, name: &'n str) -> Cow<'n, str> {
-        if self.is_trusted() { name.into() } else { format!("{} {name}", self.caller()).into() }
     }
 
     /// Checks that a topic with this name can be created, changed, deleted, written to and trimmed.

@@ -1,6 +1,6 @@
 //! Sizes, rates and lag of all topics, groups and nodes, for people who look at the cluster.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,9 +14,9 @@ use super::group_lag::{GroupPositions, Positions, STATS_TIMEOUT};
 use crate::error::Error;
 use crate::faults::Availability;
 use crate::forward::{LogStates, Patience};
-use crate::groups::GroupSummary;
+use crate::groups::{GroupDescription, GroupSummary};
 use crate::metadata::image::Topic;
-use crate::rates::{GroupPace, GroupReading, Rates, TopicReaders};
+use crate::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
 
 /// The numbers of a topic. Partitions that are not open count as empty.
 #[derive(Debug, Clone)]
@@ -31,7 +31,7 @@ pub struct TopicOverview {
     pub unwritable_partitions: u32,
     /// The mean of the last 30 s.
     pub rates: Rates,
-    /// Its groups at the last sample.
+    /// Its groups at the last sample, as far as the caller may describe them.
     pub readers: TopicReaders,
 }
 
@@ -81,7 +81,8 @@ impl Gateway {
         let topics: Vec<_> = image.topics.values().filter(|topic| is_wanted(&topic.name) && self.sees_topic(topic.name.as_str())).collect();
         let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
         let overview = |topic: &Arc<Topic>| {
-            let (rates, readers) = (self.broker.rates().current_rates(Some(topic.id)), readers.get(&topic.id).copied().unwrap_or_default());
+            let rates = self.broker.rates().current_rates(Some(topic.id));
+            let readers = self.visible_readers(&readers, topic.id);
             let mut sums = TopicOverview { topic: Arc::clone(topic), offsets: 0, size_bytes: 0, unwritable_partitions: 0, rates, readers };
             for index in (0..topic.partition_count()).map(PartitionIndex::new) {
                 let partition = self.describe_partition(topic, index, &logs);
@@ -93,6 +94,18 @@ impl Gateway {
             sums
         };
         topics.into_iter().map(overview).collect()
+    }
+
+    fn visible_readers(&self, all: &Readers, topic: TopicId) -> TopicReaders {
+        let visible = all.get(&topic).into_iter().flatten().filter(|(group, _)| self.sees_group(group));
+        visible
+            .fold(TopicReaders::default(), |readers, (_, sums)| TopicReaders { groups: readers.groups + 1, lag: readers.lag.max(sums.lag) })
+    }
+
+    /// What the caller may know of the history of a group that has offsets in these topics.
+    fn view_of(&self, group: &GroupId, topics: BTreeSet<&TopicName>) -> GroupView {
+        let visible = topics.into_iter().filter_map(|name| Some(self.topic(name.as_str()).ok()?.id));
+        GroupView { group: group.clone(), topics: (!self.sees_cluster()).then(|| visible.collect()) }
     }
 
     /// The numbers of all groups, by name.
@@ -116,8 +129,9 @@ impl Gateway {
                 partitions += positions.len();
                 positions.retain(|(partition, next)| logs.of(topic, *partition).is_ok_and(|log| log.unread(*next) > 0));
             }
-            let pace = self.broker.rates().current_pace(&summary.group, sums.lag);
-            let stalled = self.broker.rates().stalled(&summary.group);
+            let view = self.view_of(&summary.group, positions.keys().collect());
+            let pace = self.broker.rates().current_pace(&view, sums.lag);
+            let stalled = self.broker.rates().stalled(&view);
             GroupOverview { summary, pace, stalled, unavailable_partitions: partitions - sums.partitions, positions }
         };
         Ok(summaries.into_iter().map(overview).collect())
@@ -168,7 +182,9 @@ impl Gateway {
     }
 
     /// The pace of a group: its mean rates of the last 30 s, the time of [`GroupOverview::stalled`], and the samples of the last hour.
-    pub fn pace_history(&self, group: &GroupId) -> (GroupPace, Duration, Vec<(Timestamp, GroupPace)>) {
+    /// Topics that the caller may not know of do not count.
+    pub fn pace_history(&self, group: &GroupDescription) -> (GroupPace, Duration, Vec<(Timestamp, GroupPace)>) {
+        let group = &self.view_of(&group.summary.group, group.offsets.iter().map(|(at, _)| &at.topic).collect());
         let history = self.broker.rates();
         (history.current_pace(group, 0), history.stalled(group), history.paces(group))
     }

@@ -10,7 +10,7 @@ use super::Gateway;
 use super::group_lag::STATS_TIMEOUT;
 use crate::forward::{PartitionRef, Patience};
 use crate::groups::OffsetsByTopic;
-use crate::rates::{GroupReading, Reading, SAMPLE_INTERVAL, TopicReaders};
+use crate::rates::{GroupReading, Readers, Reading, SAMPLE_INTERVAL};
 
 /// What the last sample has learned of one coordinator.
 #[derive(Debug, Default)]
@@ -69,20 +69,18 @@ impl Gateway {
         let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
 
         let mut groups = BTreeMap::<_, GroupReading>::new();
-        let mut readers = BTreeMap::<_, TopicReaders>::new();
+        let mut readers = Readers::new();
         for topic in topics {
             let states: Vec<_> = topic.partition_names().map(|partition| logs.get(&partition).ok()).collect();
             for (group, positions) in offsets().flat_map(|offsets| offsets.groups(&topic.name)) {
                 let sums = groups.entry(group.clone()).or_default();
-                let lag_before = sums.lag;
+                let in_topic = readers.entry(topic.id).or_default().entry(group.clone()).or_default();
                 for (partition, at) in positions {
                     let Some(Some(log)) = states.get(partition.get() as usize) else { continue };
                     let next = log.resume_at(at.next_offset, at.leader_epoch);
                     sums.add(next, log.high_watermark, log.unread(next));
+                    in_topic.add(next, log.high_watermark, log.unread(next));
                 }
-
-                let readers = readers.entry(topic.id).or_default();
-                *readers = TopicReaders { groups: readers.groups + 1, lag: readers.lag.max(sums.lag - lag_before) };
             }
         }
 

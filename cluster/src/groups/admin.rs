@@ -11,6 +11,7 @@ use super::member_state::Position;
 use super::membership::{MemberError, Presented};
 use super::offsets_by_topic::OffsetsByTopic;
 use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
+use crate::principal::Principal;
 
 /// The state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +34,12 @@ pub struct GroupSummary {
     pub state: GroupState,
     /// The number of members.
     pub members: usize,
+    /// The user for whom it counts, if it has one. Only callers that may describe the cluster are told.
+    #[serde(default)]
+    pub owner: Option<Principal>,
+    /// About its memory, in bytes.
+    #[serde(default)]
+    pub(crate) bytes: usize,
 }
 
 /// A group with its members and offsets.
@@ -197,7 +204,7 @@ impl Coordinator {
             }
             check_expected(change.group, commits)?;
             if change.group.epoch.is_none() {
-                change.emit(GroupRecord::Epoch(Some(0)));
+                change.emit(GroupRecord::Epoch { value: Some(0), owner: None });
             }
             for (topic_id, commit) in commits {
                 let (topic, partition) = (&commit.partition.topic, commit.partition.partition);
@@ -243,14 +250,20 @@ impl Coordinator {
                 change.emit(GroupRecord::Offset { topic, partition, value: None });
             }
             change.emit(GroupRecord::TargetEpoch(None));
-            change.emit(GroupRecord::Epoch(None));
+            change.emit(GroupRecord::Epoch { value: None, owner: None });
         });
         Ok(())
     }
 }
 
 fn summary(id: &GroupId, group: &Group) -> GroupSummary {
-    GroupSummary { group: id.clone(), state: group.state(), members: group.subscriptions.len() }
+    GroupSummary {
+        group: id.clone(),
+        state: group.state(),
+        members: group.subscriptions.len(),
+        owner: group.principal.clone(),
+        bytes: group.bytes(),
+    }
 }
 
 /// A member can also commit offsets of partitions that it has yet to give up.

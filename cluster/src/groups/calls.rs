@@ -12,9 +12,11 @@ use super::cursor::CursorPosition;
 use super::member_state::{MemberState, Position, Silence};
 use super::membership::{MemberError, Presented};
 use super::offsets_by_topic::OffsetsByTopic;
+use super::owners::Addition;
 use super::state::Subscription;
 use crate::error::Error;
 use crate::forward::LogStates;
+use crate::principal::Principal;
 
 /// A call to the coordinator of one partition of `__consumer_offsets`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -32,6 +34,9 @@ pub(crate) enum GroupCall {
         subscription: Subscription,
         starts: Vec<(Position, TopicName)>,
         takes_over: bool,
+        /// The user, from cluster version 6 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        caller: Option<Principal>,
     },
     /// A heartbeat or a poll that may wait for `wait`.
     Call {
@@ -63,6 +68,9 @@ pub(crate) enum GroupCall {
         group: GroupId,
         member: Option<(MemberId, Presented)>,
         commits: Vec<(TopicId, OffsetCommit)>,
+        /// The user, from cluster version 6 on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        caller: Option<Principal>,
     },
     Describe {
         group: GroupId,
@@ -113,15 +121,16 @@ impl Coordinator {
     /// Decides a call. [`GroupCall::News`] is answered at once.
     pub(super) fn answer(&mut self, step: &mut Step, call: GroupCall) -> Result<GroupReply, Error> {
         Ok(match call {
-            GroupCall::Prepare { group, member } if self.is_full(&group, &member) => {
-                return Err(Error::Overloaded { what: "members and offsets of groups" });
-            }
             GroupCall::Prepare { group, .. } => GroupReply::Prepared(self.known_topics(&group)),
-            GroupCall::Join { group, member, presented, subscription, starts, takes_over } => {
-                if takes_over && presented.is_none() {
-                    self.take_over(step, (&group, &member), &subscription)?;
-                }
-                GroupReply::Member(self.join(step, (&group, &member), presented, &subscription, &starts)?.into())
+            GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller } => {
+                let offsets = starts.iter().map(|(start, topic)| (topic, start.partition, "")).collect();
+                let addition = Addition { caller, member: Some((&member, &subscription)), offsets };
+                self.with_room(step, &group, &addition, |groups, step| {
+                    if takes_over && presented.is_none() {
+                        groups.take_over(step, (&group, &member), &subscription)?;
+                    }
+                    Ok(GroupReply::Member(groups.join(step, (&group, &member), presented, &subscription, &starts)?.into()))
+                })?
             }
             GroupCall::Call { group, member, progress, wait } => {
                 GroupReply::Member(self.progress(step, (&group, &member), &progress, wait)?.into())
@@ -137,8 +146,12 @@ impl Coordinator {
                 let may_leave = !is_fenced || self.is_held(&group, &member);
                 GroupReply::Left(may_leave && if holds { self.hold(step, &group, &member) } else { self.leave(step, &group, &member) })
             }
-            GroupCall::Commit { group, member, commits } => {
-                self.commit_offsets(step, (&group, member.as_ref()), &commits).map(|()| GroupReply::Done)?
+            GroupCall::Commit { group, member, commits, caller } => {
+                let offsets = commits.iter().map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str())).collect();
+                self.with_room(step, &group, &Addition { caller, member: None, offsets }, |groups, step| {
+                    groups.commit_offsets(step, (&group, member.as_ref()), &commits)?;
+                    Ok(GroupReply::Done)
+                })?
             }
             GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
             GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,

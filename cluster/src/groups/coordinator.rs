@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::cursor::CursorPosition;
+use super::holdings::Holdings;
 use super::log_record::GroupRecord;
 use super::member_state::{MemberState, OwnedPartition, Position, ResumeAt, Silence};
 use super::membership::{GroupChange, MemberError, Presented};
@@ -29,8 +30,7 @@ pub(crate) struct Step {
 pub(crate) struct Coordinator {
     pub(super) groups: BTreeMap<GroupId, Group>,
     sessions: HashMap<(GroupId, MemberId), Session>,
-    /// The number of offsets of all groups.
-    offset_count: usize,
+    pub(super) holdings: Holdings,
     pub(super) image: Arc<MetadataImage>,
     names: HashMap<TopicId, TopicName>,
     /// No session ends before this time.
@@ -43,10 +43,6 @@ pub(crate) struct Coordinator {
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// How often to look for groups that are no longer used.
 const CLEANING_INTERVAL: Duration = Duration::from_mins(1);
-/// Members of all groups of a coordinator.
-const MEMBERS_MAX: usize = 50_000;
-/// Offsets that all groups of a coordinator have together, before it accepts no more groups. Each takes some 200 bytes of memory.
-const OFFSETS_MAX: usize = 500_000;
 
 /// If a check is this late, the node was suspended or could not write, and members could not call.
 const STALL: Duration = Duration::from_secs(5);
@@ -81,7 +77,7 @@ impl Coordinator {
     /// Ends a replay. Members may be processing records, so they get that time from now on.
     pub(crate) fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
         self.groups.retain(|_, group| !group.is_deleted());
-        self.offset_count = self.groups.values().map(|group| group.offsets.len()).sum();
+        self.groups.values().for_each(|group| self.holdings.add(group.principal.as_ref(), group.bytes()));
         self.next_cleaning = Some(step.now);
         self.begin_sessions(step.now);
         self.refresh(image, step);
@@ -155,12 +151,6 @@ impl Coordinator {
     /// When [`Coordinator::expire`] has to be called next.
     pub(crate) fn next_check(&self) -> Option<Instant> {
         self.next_check.into_iter().chain(self.next_cleaning).min()
-    }
-
-    /// Whether the member cannot join, because the coordinator has as many members or offsets as it takes.
-    pub(crate) fn is_full(&self, group: &GroupId, member: &MemberId) -> bool {
-        let is_member_new = !self.sessions.contains_key(&(group.clone(), member.clone()));
-        is_member_new && (self.sessions.len() >= MEMBERS_MAX || (!self.groups.contains_key(group) && self.offset_count >= OFFSETS_MAX))
     }
 
     /// Adds a member, or changes the subscription of a member that presents its state. In partitions without an offset, the group begins at
@@ -305,9 +295,14 @@ impl Coordinator {
     pub(super) fn change<T>(&mut self, id: &GroupId, step: &mut Step, change: impl FnOnce(&mut GroupChange<'_>) -> T) -> T {
         let mut records = Vec::new();
         let group = self.groups.entry(id.clone()).or_default();
-        let offsets_before = group.offsets.len();
+        let owner_before = group.principal.clone();
+        let bytes_before = group.bytes();
         let result = change(&mut GroupChange { group, records: &mut records });
-        self.offset_count = self.offset_count + group.offsets.len() - offsets_before;
+        if group.bytes() != bytes_before || group.principal != owner_before {
+            self.holdings.remove(owner_before.as_ref(), bytes_before);
+            self.holdings.add(group.principal.as_ref(), group.bytes());
+        }
+
         if !records.is_empty() {
             for record in &records {
                 group.note_time(record, step.wall);

@@ -206,7 +206,7 @@ impl GroupChange<'_> {
         }
         // Kafka stops at the largest epoch as well.
         let epoch = self.group.epoch.unwrap_or(0).saturating_add(1);
-        self.emit(GroupRecord::Epoch(Some(epoch)));
+        self.emit(GroupRecord::Epoch { value: Some(epoch), owner: self.group.principal.clone() });
         for (member, target) in changed {
             self.emit(GroupRecord::Target { member, value: Some(target) });
         }

@@ -10,6 +10,7 @@
 //! | [`assignor`] | who gets which partitions |
 //! | [`coordinator`] | all groups of a partition, and the time limits of members |
 //! | [`offsets`] | committing offsets |
+//! | [`owners`], [`holdings`] | the user for whom a group counts, and its limit |
 //! | [`admin`] | looking at groups, and changing offsets from outside |
 //! | [`cursor`] | a member's positions, which the client keeps |
 //! | [`log_record`] | the records in the log |
@@ -21,11 +22,13 @@ pub mod assignor;
 mod calls;
 mod coordinator;
 mod cursor;
+mod holdings;
 mod log_record;
 mod member_state;
 mod membership;
 mod offsets;
 mod offsets_by_topic;
+mod owners;
 mod state;
 mod task;
 
@@ -41,6 +44,7 @@ pub use self::admin::{CommitError, GroupDescription, GroupState, GroupSummary, M
 pub(crate) use self::calls::{GroupCall, GroupReply, Progress};
 pub(crate) use self::cursor::CursorPosition;
 pub use self::cursor::GroupCursor;
+pub(crate) use self::holdings::Holdings;
 pub(crate) use self::member_state::{MemberState, OwnedPartition, Position, Silence};
 pub use self::membership::MemberError;
 pub(crate) use self::membership::{Presented, compile};

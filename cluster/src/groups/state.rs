@@ -6,6 +6,13 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::assignor::{Assignment, Assignor};
+use crate::principal::Principal;
+
+/// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one more text.
+pub(super) const GROUP_BYTES: usize = 1 << 10;
+const MEMBER_BYTES: usize = 3 << 10;
+const OFFSET_BYTES: usize = 200;
+const TEXT_BYTES: usize = 48;
 
 /// What a member has subscribed to, and its time limits.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +39,19 @@ pub struct Subscription {
     pub max_poll_interval_ms: i32,
     /// Identifies the request to join. A repeated request changes nothing.
     pub join_id: Option<String>,
+}
+
+impl Subscription {
+    /// About the memory of its member, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        let texts = self.topics.iter().map(TopicName::as_str).chain(self.topic_regex.as_deref());
+        MEMBER_BYTES + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
+    }
+}
+
+/// About the memory of an offset with this metadata, in bytes.
+pub(super) const fn offset_bytes(metadata: &str) -> usize {
+    OFFSET_BYTES + metadata.len()
 }
 
 /// The partitions that a member has, and what it knows of them.
@@ -96,8 +116,8 @@ pub struct CommittedOffset {
 pub(crate) enum GroupRecord {
     /// The offset that the group has committed for a partition.
     Offset { topic: TopicName, partition: PartitionIndex, value: Option<CommittedOffset> },
-    /// The group's epoch.
-    Epoch(Option<i32>),
+    /// The group's epoch, and the user that owns the group.
+    Epoch { value: Option<i32>, owner: Option<Principal> },
     /// What a member has subscribed to.
     Subscription { member: MemberId, value: Option<Subscription> },
     /// The epoch for which the targets were computed.
@@ -127,6 +147,10 @@ pub(crate) struct Group {
     pub(super) changed_at: Timestamp,
     /// The time of the last change of `epoch`. If the group has no members, the last one left then.
     pub(super) epoch_at: Timestamp,
+    /// The user that owns the group.
+    pub(super) principal: Option<Principal>,
+    /// The bytes of its members and offsets.
+    entry_bytes: usize,
     /// The member of each partition in `ownerships`.
     owners: HashMap<(TopicId, PartitionIndex), MemberId>,
 }
@@ -145,9 +169,21 @@ impl Group {
     /// Changes one entry.
     pub(crate) fn apply(&mut self, record: &GroupRecord) {
         match record {
-            GroupRecord::Offset { topic, partition, value } => set(&mut self.offsets, (topic.clone(), *partition), value.as_ref()),
-            GroupRecord::Epoch(epoch) => self.epoch = *epoch,
-            GroupRecord::Subscription { member, value } => set(&mut self.subscriptions, member.clone(), value.as_ref()),
+            GroupRecord::Offset { topic, partition, value } => {
+                let key = (topic.clone(), *partition);
+                self.entry_bytes -= self.offsets.get(&key).map_or(0, |offset| offset_bytes(&offset.metadata));
+                self.entry_bytes += value.as_ref().map_or(0, |offset| offset_bytes(&offset.metadata));
+                set(&mut self.offsets, key, value.as_ref());
+            }
+            GroupRecord::Epoch { value, owner } => {
+                self.epoch = *value;
+                self.principal.clone_from(owner);
+            }
+            GroupRecord::Subscription { member, value } => {
+                self.entry_bytes -= self.subscriptions.get(member).map_or(0, Subscription::bytes);
+                self.entry_bytes += value.as_ref().map_or(0, Subscription::bytes);
+                set(&mut self.subscriptions, member.clone(), value.as_ref());
+            }
             GroupRecord::TargetEpoch(epoch) => self.target_epoch = epoch.unwrap_or(0),
             GroupRecord::Target { member, value } => set(&mut self.targets, member.clone(), value.as_ref()),
             GroupRecord::Ownership { member, value } => {
@@ -166,9 +202,14 @@ impl Group {
     /// Notes when a record was written.
     pub(super) fn note_time(&mut self, record: &GroupRecord, written: Timestamp) {
         self.changed_at = written;
-        if matches!(record, GroupRecord::Epoch(_)) {
+        if matches!(record, GroupRecord::Epoch { .. }) {
             self.epoch_at = written;
         }
+    }
+
+    /// About its memory, in bytes.
+    pub(super) fn bytes(&self) -> usize {
+        if self.is_deleted() { 0 } else { GROUP_BYTES + self.entry_bytes }
     }
 
     /// Whether nothing is left of the group.

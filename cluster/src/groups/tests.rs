@@ -1,5 +1,6 @@
 //! Random histories of a group: members join, call, lose answers, repeat requests, leave and fall silent, while topics grow.
 
+mod owners;
 mod scenarios;
 
 use std::collections::{BTreeMap, BTreeSet};

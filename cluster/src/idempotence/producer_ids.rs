@@ -65,7 +65,7 @@ impl ProducerIds {
                 CommandResult::Done { .. } => return Ok(ProducerIdentity { producer_id, epoch }),
                 CommandResult::Refused(CommandRejection::ProducerChanged) => _ = self.quorum.barrier().await?,
                 CommandResult::Refused(CommandRejection::TooManyProducers) => {
-                    let detail = format!("{} producers are bound, which is the most", limits::BOUND_PRODUCERS_MAX);
+                    let detail = format!("this user has its share of the {} producer names; unbind some", limits::BOUND_PRODUCERS_MAX);
                     return Err(Error::Invalid(vec![Violation { pointer: "/name".to_owned(), code: "too-many", detail }]));
                 }
                 CommandResult::Refused(rejection) => return Err(Error::Internal(format!("the producer was not bound: {rejection}"))),

@@ -15,7 +15,8 @@ pub use self::result::{CommandRejection, CommandResult};
 use super::evidence::LogTip;
 use super::node::NodeProcess;
 use super::secret::ClusterSecret;
-use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES};
+use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS};
+use crate::principal::Principal;
 use crate::security::AccountChange;
 
 /// A change of the metadata.
@@ -125,6 +126,11 @@ pub enum Command {
         name: String,
         /// From now on names are bound to larger epochs only. It is at least the epoch of the removed name.
         retired_epoch: i64,
+    },
+    /// Removes the bindings of all names of one owner.
+    UnbindProducers {
+        /// The owner.
+        owner: Principal,
     },
     /// Stores the first configs of a cluster.
     SeedClusterConfig {
@@ -273,6 +279,7 @@ impl Command {
             | Self::ElectLeaders { .. }
             | Self::Reassign { .. }
             | Self::CancelReassignment { .. } => NODES,
+            Self::UnbindProducers { .. } => OWNERS,
             Self::Accounts(_) => ACCOUNTS,
             Self::ReportLogs { .. } | Self::DiscardReplicas { .. } | Self::AcceptLoss { .. } | Self::RecoverFrom { .. } => EVIDENCE,
         }

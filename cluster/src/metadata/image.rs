@@ -12,6 +12,7 @@ use super::evidence::Evidence;
 pub use super::growth::Growth;
 pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
+pub(crate) use super::producers::{owner_and_name, stored_name};
 pub use super::secret::ClusterSecret;
 use crate::security::Accounts;
 
@@ -107,6 +108,11 @@ impl MetadataImage {
     /// Whether the cluster version has elections by evidence and the standing of nodes.
     pub fn has_evidence(&self) -> bool {
         self.cluster_version >= super::version::EVIDENCE
+    }
+
+    /// Whether the cluster has version 6, in which all that a caller stores has an owner.
+    pub fn has_owners(&self) -> bool {
+        self.cluster_version >= super::version::OWNERS
     }
 
     /// The highest cluster version that the programs of all nodes support.

@@ -1,12 +1,27 @@
 //! Producer ids that the cluster has assigned, and the producer names that are bound to them.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
 
 use tidegate_types::producer_id::{FIRST_ASSIGNED_EPOCH, NUMBERS_MAX, epoch_in_batch, number_of};
 use tidegate_types::{ProducerId, ProducerStamp, limits};
 
 use super::command::CommandRejection;
 use super::secret::ClusterSecret;
+use crate::principal::Principal;
+use crate::share::share;
+
+/// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no spaces.
+pub(crate) fn stored_name<'n>(owner: &Principal, name: &'n str) -> Cow<'n, str> {
+    if *owner == Principal::ANONYMOUS { name.into() } else { format!("{owner} {name}").into() }
+}
+
+/// The owner and the name of a [`stored_name`].
+pub(crate) fn owner_and_name(stored: &str) -> (Principal, &str) {
+    let owned = stored.rsplit_once(' ').and_then(|(owner, name)| Some((Principal::parse(owner)?, name)));
+    owned.unwrap_or((Principal::ANONYMOUS, stored))
+}
 
 /// The producer id that a name is bound to.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -26,6 +41,8 @@ pub struct Producers {
     pub retired_epoch: i64,
     names: BTreeMap<String, Producer>,
     bound_epochs: BoundEpochs,
+    /// The number of names of each owner.
+    counts: BTreeMap<Principal, usize>,
 }
 
 impl Producers {
@@ -37,6 +54,32 @@ impl Producers {
     /// All bound names, in alphabetical order.
     pub fn iter(&self) -> impl Iterator<Item = (&String, Producer)> {
         self.names.iter().map(|(name, producer)| (name, *producer))
+    }
+
+    /// The bound names after `after`, in alphabetical order; with an owner, only its own.
+    pub(crate) fn list(&self, owner: Option<&Principal>, after: &str) -> impl Iterator<Item = (&String, Producer)> {
+        let is_wanted = move |stored: &str| {
+            let (its_owner, _) = owner_and_name(stored);
+            owner.is_none_or(|owner| *owner == its_owner)
+        };
+        let later = self.names.range::<str, _>((Excluded(after), Unbounded));
+        later.filter(move |(name, _)| is_wanted(name)).map(|(name, producer)| (name, *producer))
+    }
+
+    /// The number of names of each owner that has any.
+    pub(crate) fn counts(&self) -> &BTreeMap<Principal, usize> {
+        &self.counts
+    }
+
+    fn count_of(&self, owner: &Principal) -> usize {
+        self.counts.get(owner).copied().unwrap_or(0)
+    }
+
+    /// How many names an owner may have now. Without `has_owners` (cluster version 6), and without accounts, it may take all.
+    pub(crate) fn limit_of(&self, owner: &Principal, has_owners: bool) -> usize {
+        let held = self.count_of(owner);
+        let free = limits::BOUND_PRODUCERS_MAX.saturating_sub(self.names.len());
+        if has_owners && *owner != Principal::ANONYMOUS { share(held, free) } else { held + free }
     }
 
     /// The epochs of the bound names, by producer id.
@@ -58,7 +101,13 @@ impl Producers {
     }
 
     /// Begins the next epoch of a name, which fences all clients that use an earlier one. After 32,768 epochs the name needs another id.
-    pub(super) fn bind(&mut self, name: &str, producer: Producer, secret: Option<ClusterSecret>) -> Result<(), CommandRejection> {
+    pub(super) fn bind(
+        &mut self,
+        name: &str,
+        producer: Producer,
+        secret: Option<ClusterSecret>,
+        has_owners: bool,
+    ) -> Result<(), CommandRejection> {
         let known = self.names.get(name);
         let is_allowed = match known.filter(|_| epoch_in_batch(producer.epoch) != 0) {
             Some(known) => known.producer_id == producer.producer_id,
@@ -70,7 +119,8 @@ impl Producers {
         if producer.epoch != self.next_epoch(name) || !is_allowed {
             return Err(CommandRejection::ProducerChanged);
         }
-        if self.names.len() >= limits::BOUND_PRODUCERS_MAX && known.is_none() {
+        let (owner, _) = owner_and_name(name);
+        if known.is_none() && self.count_of(&owner) >= self.limit_of(&owner, has_owners) {
             return Err(CommandRejection::TooManyProducers);
         }
         self.remove(name, secret);
@@ -89,7 +139,19 @@ impl Producers {
         Ok(())
     }
 
+    /// Removes all bindings of an owner, and returns their names.
+    pub(super) fn unbind_all(&mut self, owner: &Principal, secret: Option<ClusterSecret>) -> Vec<String> {
+        let owned: BTreeMap<_, _> = self.list(Some(owner), "").map(|(name, producer)| (name.clone(), producer)).collect();
+        for (name, producer) in &owned {
+            self.remove(name, secret);
+            self.retired_epoch = self.retired_epoch.max(producer.epoch);
+        }
+        owned.into_keys().collect()
+    }
+
     pub(super) fn insert(&mut self, name: &str, producer: Producer, secret: Option<ClusterSecret>) {
+        let (owner, _) = owner_and_name(name);
+        *self.counts.entry(owner).or_default() += 1;
         self.names.insert(name.to_owned(), producer);
         for id in ids(name, producer, secret) {
             self.bound_epochs.insert(id, producer.epoch);
@@ -98,6 +160,11 @@ impl Producers {
 
     fn remove(&mut self, name: &str, secret: Option<ClusterSecret>) {
         let Some(producer) = self.names.remove(name) else { return };
+        let (owner, _) = owner_and_name(name);
+        match self.count_of(&owner) - 1 {
+            0 => self.counts.remove(&owner),
+            rest => self.counts.insert(owner, rest),
+        };
         for id in ids(name, producer, secret) {
             self.bound_epochs.0.remove(&id);
         }

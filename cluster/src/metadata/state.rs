@@ -19,6 +19,7 @@ use super::command::{Command, CommandRejection, CommandResult};
 use super::election::Effect;
 use super::image::{ClusterSecret, Growth, MetadataImage, Node, NodeState, PartitionState, Producer, Topic};
 use super::records::{self, ClusterRecord, ProducerRecord};
+use crate::principal::Principal;
 use crate::security::AccountChange;
 
 /// Deleted topics that are remembered.
@@ -136,9 +137,8 @@ impl MetadataState {
             Command::Reassign { moves, throttle } => self.reassign(index, moves, *throttle, changes)?,
             Command::CancelReassignment { id } => self.cancel_reassignment(*id, changes)?,
             Command::ClaimProducerIds { first, count } => changes.add(self.claim_producer_ids(*first, *count)?),
-            Command::BindProducer { name, producer_id, epoch } => {
-                changes.add(self.bind_producer(name, Producer { producer_id: *producer_id, epoch: *epoch })?);
-            }
+            Command::BindProducer { name, producer_id, epoch } => changes.add(self.bind_producer(name, *producer_id, *epoch)?),
+            Command::UnbindProducers { owner } => self.unbind_producers(owner, changes),
             Command::UnbindProducer { name, retired_epoch } => self.unbind_producer(name, *retired_epoch, changes)?,
             Command::Accounts(change) => self.change_accounts(change, changes)?,
         }
@@ -265,9 +265,10 @@ impl MetadataState {
         Ok(MetadataKey::Cluster)
     }
 
-    fn bind_producer(&mut self, name: &str, producer: Producer) -> Result<MetadataKey, CommandRejection> {
+    fn bind_producer(&mut self, name: &str, producer_id: i64, epoch: i64) -> Result<MetadataKey, CommandRejection> {
         let image = self.image_mut();
-        image.producers.bind(name, producer, image.secret)?;
+        let has_owners = image.has_owners();
+        image.producers.bind(name, Producer { producer_id, epoch }, image.secret, has_owners)?;
         Ok(MetadataKey::Producer(name.to_owned()))
     }
 
@@ -278,10 +279,23 @@ impl MetadataState {
         Ok(())
     }
 
+    fn unbind_producers(&mut self, owner: &Principal, changes: &mut Changes) {
+        let image = self.image_mut();
+        for name in image.producers.unbind_all(owner, image.secret) {
+            changes.keys.extend([MetadataKey::Producer(name), MetadataKey::Cluster]);
+        }
+    }
+
     fn change_accounts(&mut self, change: &AccountChange, changes: &mut Changes) -> Result<(), CommandRejection> {
         let (accounts, keys) = self.image.accounts.apply(change)?;
         self.image_mut().accounts = Arc::new(accounts);
         changes.keys.extend(keys.into_iter().map(MetadataKey::Account));
+
+        if let AccountChange::DeleteUser(user) = change
+            && self.image.has_owners()
+        {
+            self.unbind_producers(user, changes);
+        }
         Ok(())
     }
 

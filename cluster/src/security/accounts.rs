@@ -278,6 +278,16 @@ impl Accounts {
         }
     }
 
+    /// The bytes of the tokens of each principal that has any.
+    pub(crate) fn token_bytes(&self) -> impl Iterator<Item = (&Principal, usize)> {
+        self.weights.iter().map(|(principal, bytes)| (principal, *bytes))
+    }
+
+    /// The bytes of tokens from which a principal can mint no more.
+    pub(crate) fn token_bytes_max(&self, principal: &Principal) -> usize {
+        PRINCIPAL_TOKEN_BYTES_MAX.min(self.weight_of(principal) + TOKEN_BYTES_MAX.saturating_sub(self.weight))
+    }
+
     fn weight_of(&self, principal: &Principal) -> usize {
         self.weights.get(principal).copied().unwrap_or(0)
     }
@@ -344,7 +354,7 @@ impl Changing {
         let expired = self.accounts.tokens_by_removal.iter().take_while(|(time, _)| *time <= token.created_at);
         self.revoke(expired.take(REMOVALS_MAX).map(|(_, id)| *id).collect());
         let (accounts, is_key) = (&self.accounts, token.kind == TokenKind::Key);
-        let is_heavy = accounts.weight_of(&token.principal) >= PRINCIPAL_TOKEN_BYTES_MAX || accounts.weight >= TOKEN_BYTES_MAX;
+        let is_heavy = accounts.weight_of(&token.principal) >= accounts.token_bytes_max(&token.principal);
         let parent = accounts.lineage(token.parent).next().filter(|parent| !parent.can_mint);
         let has_many_tickets = parent.is_some_and(|parent| accounts.children(parent.id()).nth(TICKETS_MAX - 1).is_some());
         let rejections = [

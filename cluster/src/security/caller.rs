@@ -16,6 +16,7 @@ use super::identity::{Identity, Method, Subject};
 use super::quota::{self, Chain, Direction, InFlight, Meters};
 use super::revision::Revision;
 use crate::metadata::image::VersionedImage;
+use crate::pools::Shares;
 use crate::principal::Principal;
 
 /// What a check needs of the node.
@@ -32,6 +33,7 @@ pub(crate) struct Caller {
     pub(crate) host: Option<IpAddr>,
     /// Whether it needs no credential, and may do everything.
     pub(crate) is_trusted: bool,
+    pub(crate) shares: Arc<Shares>,
     state: Mutex<State>,
 }
 
@@ -58,11 +60,16 @@ pub(crate) struct Standing {
 }
 
 impl Caller {
-    pub(crate) fn new(identity: Identity, host: Option<IpAddr>, mut metadata: watch::Receiver<VersionedImage>) -> Self {
+    pub(crate) fn new(
+        identity: Identity,
+        host: Option<IpAddr>,
+        shares: Arc<Shares>,
+        mut metadata: watch::Receiver<VersionedImage>,
+    ) -> Self {
         metadata.mark_changed();
         let (principal, is_trusted) = (identity.principal.clone(), identity.method == Method::None);
         let state = Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
-        Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, state }
+        Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {

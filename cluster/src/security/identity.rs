@@ -80,6 +80,11 @@ impl Identity {
         Self { token: id, password: token.password, scope: token.scope.clone(), can_mint: token.can_mint, ..base }
     }
 
+    /// The owner of what it stores and holds; `None` if it needs no credential.
+    pub(crate) fn owner(&self) -> Option<&Principal> {
+        (self.method != Method::None).then_some(&self.principal)
+    }
+
     /// All its groups.
     pub fn all_groups<'a>(&'a self, accounts: &'a Accounts) -> impl Iterator<Item = &'a Principal> {
         self.groups.iter().chain(accounts.user(&self.principal).into_iter().flat_map(|user| &user.groups))

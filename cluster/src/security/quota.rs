@@ -55,6 +55,8 @@ pub enum QuotaKind {
     InFlight,
     /// Wrong passwords of one user from one address.
     FailedLogins,
+    /// New producer ids of one user.
+    NewProducers,
 }
 
 impl QuotaKind {
@@ -66,6 +68,7 @@ impl QuotaKind {
             Self::BytesOut => "bytes_out_per_second",
             Self::InFlight => "in_flight",
             Self::FailedLogins => "failed_logins",
+            Self::NewProducers => "producer_ids",
         }
     }
 }

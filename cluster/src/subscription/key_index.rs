@@ -12,11 +12,8 @@ use super::log_handle::LogVersion;
 use crate::admission::{Admission, Permit};
 use crate::error::Error;
 
-/// The memory of all indexes of a node, and of one.
-const NODE_BYTES: usize = 256 << 20;
+/// The memory of one index.
 const INDEX_BYTES: usize = 64 << 20;
-/// The memory of the lists of offsets that readers hold.
-const LISTS_BYTES: usize = 64 << 20;
 /// The offsets that a reader takes at a time. A slow reader keeps them for long.
 const LIST_OFFSETS_MAX: usize = 1 << 16;
 /// The memory of an entry without its key, with the free places of its table.
@@ -35,43 +32,32 @@ pub struct LatestOffsets {
 type SharedIndex = Arc<tokio::sync::Mutex<KeyIndex>>;
 
 /// The indexes of a node.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct KeyIndexes {
-    memory: Admission,
-    lists: Admission,
     /// For each log, the index that began at its start.
     kept: Mutex<HashMap<LogVersion, SharedIndex>>,
 }
 
 impl KeyIndexes {
-    pub(crate) fn new() -> Self {
-        let what = "indexes of the latest records of keys";
-        Self { memory: Admission::new(what, NODE_BYTES), lists: Admission::new(what, LISTS_BYTES), kept: Mutex::default() }
-    }
-
-    /// An index that has the records from `from` on, or can be extended to them.
+    /// An index that has the records from `from` on, or can be extended to them. A new one counts in `memory` until it is dropped.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) async fn get(&self, log: LogVersion, log_start: Offset, from: Offset) -> Result<SharedIndex, Error> {
-        let new = |start| Ok::<_, Error>(Arc::new(tokio::sync::Mutex::new(self.index(start, INDEX_BYTES)?)));
+    pub(crate) async fn get(&self, log: LogVersion, log_start: Offset, from: Offset, memory: &Admission) -> Result<SharedIndex, Error> {
+        let new = |start| Ok::<_, Error>(Arc::new(tokio::sync::Mutex::new(KeyIndex::new(start, INDEX_BYTES, memory)?)));
         let shared = {
             let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
-            if self.memory.used() > NODE_BYTES / 2 {
-                kept.retain(|version, index| *version == log || Arc::strong_count(index) > 1 || self.memory.used() <= NODE_BYTES / 2);
+            let is_crowded = || memory.whole().used() > memory.whole().limit() / 2;
+            if is_crowded() {
+                kept.retain(|version, index| *version == log || Arc::strong_count(index) > 1 || !is_crowded());
             }
             Arc::clone(kept.entry(log).or_insert(new(log_start)?))
         };
         let mut index = shared.lock().await;
         if index.end <= log_start {
-            *index = self.index(log_start, INDEX_BYTES)?;
+            *index = KeyIndex::new(log_start, INDEX_BYTES, memory)?;
         }
         if from < index.end || from == index.start { Ok(Arc::clone(&shared)) } else { new(from) }
-    }
-
-    fn index(&self, start: Offset, bytes_max: usize) -> Result<KeyIndex, Error> {
-        let memory = self.memory.admit(size_of::<KeyIndex>())?;
-        Ok(KeyIndex { start, end: start, latest: HashMap::new(), memory, bytes_max, lists: self.lists.clone() })
     }
 }
 
@@ -84,10 +70,13 @@ pub(crate) struct KeyIndex {
     latest: HashMap<Box<[u8]>, (Offset, bool)>,
     memory: Permit,
     bytes_max: usize,
-    lists: Admission,
 }
 
 impl KeyIndex {
+    fn new(start: Offset, bytes_max: usize, memory: &Admission) -> Result<Self, Error> {
+        Ok(Self { start, end: start, latest: HashMap::new(), memory: memory.admit(size_of::<Self>())?, bytes_max })
+    }
+
     /// Adds batches that were read from `end` up to `next`. Returns false if the index became full before that.
     ///
     /// # Errors
@@ -119,18 +108,18 @@ impl KeyIndex {
         self.latest.len()
     }
 
-    /// The latest records from `from` on, at most [`LIST_OFFSETS_MAX`].
+    /// The latest records from `from` on, at most [`LIST_OFFSETS_MAX`]. They count in `lists`.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn offsets(&self, from: Offset, with_tombstones: bool) -> Result<LatestOffsets, Error> {
+    pub(crate) fn offsets(&self, from: Offset, with_tombstones: bool, lists: &Admission) -> Result<LatestOffsets, Error> {
         let wanted = self.latest.values().filter(|(offset, is_tombstone)| *offset >= from && (with_tombstones || !is_tombstone));
         let mut offsets: Vec<_> = wanted.map(|(offset, _)| *offset).collect();
         offsets.sort_unstable();
         let end = offsets.get(LIST_OFFSETS_MAX).copied().unwrap_or(self.end);
         offsets.truncate(LIST_OFFSETS_MAX);
         offsets.shrink_to_fit();
-        Ok(LatestOffsets { _memory: self.lists.admit(size_of_val(&*offsets))?, offsets, end })
+        Ok(LatestOffsets { _memory: lists.admit(size_of_val(&*offsets))?, offsets, end })
     }
 }
 
@@ -156,12 +145,14 @@ mod tests {
                 excerpt.put_record(&mut encoded, &Record { offset: offset(n), timestamp, encoding: Encoding::Text, key, value, headers });
             }
             excerpt.put_batch(&mut batch, &encoded, (0..log.len()).map(|n| (offset(n), timestamp)));
-            let (indexes, mut next, mut sent) = (KeyIndexes::new(), Offset::ZERO, Vec::new());
+            let memory = Admission::new("test", usize::MAX);
+            let mut next = Offset::ZERO;
+            let mut sent = Vec::new();
             while next < offset(log.len()) {
-                let mut index = indexes.index(next, size_of::<KeyIndex>() + keys_max * ENTRY_BYTES).unwrap();
+                let mut index = KeyIndex::new(next, size_of::<KeyIndex>() + keys_max * ENTRY_BYTES, &memory).unwrap();
                 index.extend(batch.clone().into(), offset(log.len())).unwrap();
                 prop_assert!(index.len() <= keys_max);
-                let latest = index.offsets(next, next > Offset::ZERO).unwrap();
+                let latest = index.offsets(next, next > Offset::ZERO, &memory).unwrap();
                 sent.extend(latest.offsets.iter().map(|offset| usize::try_from(offset.get()).unwrap()));
                 next = latest.end;
             }
@@ -172,7 +163,7 @@ mod tests {
             let expected = state((0..log.len()).collect());
             prop_assert!(keys_max < 8 || sent.len() == expected.len());
             prop_assert_eq!(state(sent), expected);
-            prop_assert_eq!(indexes.memory.used(), 0);
+            prop_assert_eq!(memory.used(), 0);
         }
     }
 }

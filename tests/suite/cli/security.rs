@@ -32,6 +32,9 @@ fn ok(ran: Ran) -> String {
 #[tokio::test]
 async fn transcript() {
     let site = Secured::start().await;
+    for name in ["till-1", "till-2", "till-3"] {
+        site.admin.bind_producer(name).await.unwrap();
+    }
     let person = Person::new(Some(site.node.url()));
     let [data, home] = [site.data.path(), person.home.path()].map(|path| path.to_str().unwrap().to_owned());
     let names = vec![("127.0.0.1:8080", site.node.address().to_string()), ("DATA", data), ("~", home)];

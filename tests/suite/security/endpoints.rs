@@ -103,6 +103,7 @@ impl Table {
         let path = names.iter().zip(values).fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
         let query = match id {
             "followTopic" => "?follow=false&at=earliest",
+            "unbindProducerNames" => "?principal=User:alice",
             "produceBatches" => "?producers=drop",
             _ => "",
         };

@@ -2,8 +2,8 @@
 
 import { Alert, Badge, Button, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useMutation, useQuery } from '@tanstack/react-query';
-import { call, checkAcl, type CheckAclData, listAcls, listTokens, listUsers, revokeToken, useCaller, useChange } from '../api';
-import { time } from '../lib/format';
+import { call, checkAcl, type CheckAclData, listAcls, listTokens, listUsage, listUsers, revokeToken, useCaller, useChange } from '../api';
+import { bytes, count, time } from '../lib/format';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
 import { type Column, DataTable } from '../ui/DataTable';
@@ -27,6 +27,7 @@ export function AccessPage() {
           <Users />
           <Acls />
           <Check />
+          <Usage />
         </>
       )}
     </Page>
@@ -147,6 +148,23 @@ function Acls() {
         },
         { title: t('Resource'), cell: (row) => `${row.resource_type} ${row.name}${row.pattern_type === 'prefixed' ? '…' : ''}` },
         { title: t('Address'), isMinor: true, cell: (row) => row.host },
+      ]}
+    />
+  );
+}
+
+function Usage() {
+  const amount = (pool: string, value: number) => (pool.endsWith('_bytes') ? bytes(value) : count(value));
+  return (
+    <List
+      title={t('Shares')}
+      name="usage"
+      load={() => call(listUsage({ query }))}
+      columns={[
+        principalColumn(),
+        { title: t('Pool'), cell: (row) => <span className="breaks">{row.pool}</span> },
+        { title: t('Held'), isNumber: true, cell: (row) => amount(row.pool, row.used) },
+        { title: t('Limit now'), isNumber: true, isMinor: true, cell: (row) => amount(row.pool, row.limit) },
       ]}
     />
   );

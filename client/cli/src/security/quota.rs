@@ -1,6 +1,6 @@
 //! `quota …`: limits for the requests of principals.
 
-use tidegate_client::security::{Quota, Rate};
+use tidegate_client::security::{Quota, Rate, Usage};
 
 use super::words::{principal, safe};
 use crate::failure::Failure;
@@ -13,6 +13,13 @@ pub(crate) enum QuotaCommand {
     /// List the quotas
     #[command(after_help = "Examples:\n  tidegate quota list")]
     List,
+    /// Show what users hold of the pools that they share, the fullest first
+    #[command(after_help = "Examples:\n  tidegate quota usage\n  tidegate quota usage User:anna")]
+    Usage {
+        /// Only what this user holds
+        #[arg(value_parser = principal)]
+        principal: Option<String>,
+    },
     /// Replace a principal's limits. They apply on each node
     #[command(after_help = "Examples:\n  tidegate quota set User:anna --requests-per-second 100 --in-flight 10\n  \
                             tidegate quota set 'User:*' --bytes-in-per-second 1000000")]
@@ -64,6 +71,10 @@ pub(crate) fn run(command: &QuotaCommand, session: &Session) -> Result<(), Failu
                 let quotas = session.read_client()?.list_quotas().await?;
                 output.list(&quotas, |quota| safe(&quota.principal), |look| table(look, &quotas))
             }
+            QuotaCommand::Usage { principal } => {
+                let usage = session.read_client()?.list_usage(principal.as_deref()).await?;
+                output.list(&usage, |it| safe(&it.principal), |look| usage_table(look, &usage))
+            }
             QuotaCommand::Set { principal, rate } => {
                 let none = || Failure::Usage("a quota needs a limit, such as --requests-per-second 100".to_owned());
                 let quota =
@@ -92,4 +103,9 @@ pub(super) fn rate_fields(rate: &Rate) -> [Field; 4] {
 fn table(look: Look, quotas: &[Quota]) -> String {
     let row = |quota: &Quota| [safe(&quota.principal).into()].into_iter().chain(rate_fields(&quota.rate)).collect();
     styled_table(look, &[&["PRINCIPAL"], &RATE_COLUMNS[..]].concat(), quotas.iter().map(row))
+}
+
+fn usage_table(look: Look, usage: &[Usage]) -> String {
+    let row = |it: &Usage| vec![safe(&it.principal).into(), safe(&it.pool).into(), Field::count(it.used), Field::count(it.limit)];
+    styled_table(look, &["PRINCIPAL", "POOL", "USED", "LIMIT"], usage.iter().map(row))
 }

@@ -14,6 +14,7 @@ use self::wire::{Reader, Writer};
 use super::assignor::{Assignment, Assignor};
 pub(crate) use super::state::GroupRecord;
 use super::state::{CommittedOffset, Ownership, Subscription};
+use crate::principal::Principal;
 
 /// Kafka's numbers of record types.
 mod kind {
@@ -58,8 +59,8 @@ pub(crate) fn encode(group: &GroupId, record: &GroupRecord) -> (Vec<u8>, Option<
             key.i32(partition.get().cast_signed());
             (key.finish(), value.as_ref().map(encode_offset))
         }
-        GroupRecord::Epoch(epoch) => (key(kind::EPOCH, None), epoch.map(encode_epoch)),
-        GroupRecord::TargetEpoch(epoch) => (key(kind::TARGET_EPOCH, None), epoch.map(encode_epoch)),
+        GroupRecord::Epoch { value, owner } => (key(kind::EPOCH, None), value.map(|epoch| encode_epoch(epoch, owner.as_ref()))),
+        GroupRecord::TargetEpoch(epoch) => (key(kind::TARGET_EPOCH, None), epoch.map(|epoch| encode_epoch(epoch, None))),
         GroupRecord::Subscription { member, value } => (key(kind::SUBSCRIPTION, Some(member)), value.as_ref().map(encode_subscription)),
         GroupRecord::Target { member, value } => (key(kind::TARGET, Some(member)), value.as_ref().map(encode_target)),
         GroupRecord::Ownership { member, value } => (key(kind::OWNERSHIP, Some(member)), value.as_ref().map(encode_ownership)),
@@ -92,7 +93,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId
             partition: partition(key.i32()?)?,
             value: versioned(OFFSET_VERSION)?.map(decode_offset).transpose()?,
         },
-        kind::EPOCH => GroupRecord::Epoch(versioned(VERSION)?.map(|mut value| value.i32()).transpose()?),
+        kind::EPOCH => decode_epoch(versioned(VERSION)?)?,
         kind::TARGET_EPOCH => GroupRecord::TargetEpoch(versioned(VERSION)?.map(|mut value| value.i32()).transpose()?),
         kind::SUBSCRIPTION => {
             GroupRecord::Subscription { member: member(&mut key)?, value: versioned(VERSION)?.map(decode_subscription).transpose()? }
@@ -110,11 +111,29 @@ fn partition(number: i32) -> Result<PartitionIndex, WireError> {
     u32::try_from(number).map(PartitionIndex::new).map_err(|_| WireError::OutOfRange)
 }
 
-fn encode_epoch(epoch: i32) -> Vec<u8> {
+fn encode_epoch(epoch: i32, owner: Option<&Principal>) -> Vec<u8> {
+    let tag = owner.map(|owner| {
+        let mut field = Writer::default();
+        field.compact_string(Some(owner.name()));
+        (OWN_TAG, field.finish())
+    });
     let mut value = Writer::new(VERSION);
     value.i32(epoch);
-    value.tags(&[]);
+    value.tags(tag.as_slice());
     value.finish()
+}
+
+fn decode_epoch(value: Option<Reader<'_>>) -> Result<GroupRecord, WireError> {
+    let Some(mut value) = value else { return Ok(GroupRecord::Epoch { value: None, owner: None }) };
+    let epoch = value.i32()?;
+    let mut owner = None;
+    value.tags(|tag, mut field| {
+        if tag == OWN_TAG {
+            owner = field.compact_string()?.and_then(Principal::parse);
+        }
+        Ok(())
+    })?;
+    Ok(GroupRecord::Epoch { value: Some(epoch), owner })
 }
 
 fn encode_offset(offset: &CommittedOffset) -> Vec<u8> {

@@ -28,10 +28,19 @@ fn offsets_have_kafkas_bytes() {
     assert_eq!(decode(&key, value.as_deref()), Ok(Some((group(), record))));
 }
 
+/// The owner of a group is a tagged field of its epoch.
+#[test]
+fn owners_keep_their_bytes() {
+    let record = GroupRecord::Epoch { value: Some(7), owner: Principal::user("a") };
+    let (key, value) = encode(&group(), &record);
+    assert_eq!(hex(value.as_ref().unwrap()), "00000000000701e8070707557365723a61");
+    assert_eq!(decode(&key, value.as_deref()), Ok(Some((group(), record))));
+}
+
 /// Unknown record types are skipped. A value of an unknown version and a record that is cut short are errors.
 #[test]
 fn other_records_are_recognised() {
-    let (key, value) = encode(&group(), &GroupRecord::Epoch(Some(7)));
+    let (key, value) = encode(&group(), &GroupRecord::Epoch { value: Some(7), owner: None });
     assert_eq!((hex(&key), hex(value.as_ref().unwrap())), ("0003000167".to_owned(), "00000000000700".to_owned()));
     assert_eq!(decode(&[0, 99, 1], None), Ok(None));
     let mut newer = value.clone().unwrap();

@@ -153,23 +153,6 @@ fn unused_groups_expire() {
     assert_eq!((next.list().len(), step.records.is_empty()), (0, false), "{:?}", step.records);
 }
 
-/// A coordinator accepts no more members than it can keep in memory. Those that it has can join again.
-#[test]
-fn members_are_limited() {
-    let mut coordinator = Coordinator::default();
-    let group = |index: usize| GroupId::new(&format!("g{index}")).unwrap();
-    let mut step = Step { now: Instant::now(), wall: Timestamp::from_millis(0), records: Vec::new() };
-    let mut count = 0;
-    while !coordinator.is_full(&group(count), &member(0)) {
-        coordinator.join(&mut step, (&group(count), &member(0)), None, &subscription(0), &[]).unwrap();
-        count += 1;
-        assert!(count <= 100_000, "there is no limit");
-    }
-    assert!(!coordinator.is_full(&group(0), &member(0)));
-    assert!(coordinator.leave(&mut step, &group(0), &member(0)));
-    assert!(!coordinator.is_full(&group(count), &member(0)));
-}
-
 /// A member expires after its session timeout. If the node was suspended, all members get their time again.
 #[test]
 fn a_stalled_node_keeps_its_members() {

@@ -1,6 +1,7 @@
 mod controller;
 mod evidence;
 mod model;
+mod owners;
 mod placement;
 
 use proptest::prelude::*;

@@ -1,0 +1,61 @@
+//! `producer …`: the names that producers have bound.
+
+use tidegate_client::security::ProducerName;
+
+use super::words::{principal, safe};
+use crate::failure::Failure;
+use crate::output::{Field, Look, styled_table};
+use crate::session::Session;
+
+/// The subcommands of `producer`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ProducerCommand {
+    /// List the bound names
+    #[command(after_help = "Examples:\n  tidegate producer list\n  tidegate producer list User:shop")]
+    List {
+        /// Only the names of this user
+        #[arg(value_parser = principal)]
+        principal: Option<String>,
+    },
+    /// Unbind names of a user. A running producer has to bind its name again
+    #[command(after_help = "Examples:\n  tidegate producer unbind User:shop till-7\n  tidegate producer unbind User:shop --all")]
+    Unbind {
+        /// The user; User:ANONYMOUS for names that were bound without accounts
+        #[arg(value_parser = principal)]
+        principal: String,
+        /// The name
+        #[arg(required_unless_present = "all")]
+        name: Option<String>,
+        /// Unbind all names of the user
+        #[arg(long, conflicts_with = "name")]
+        all: bool,
+    },
+}
+
+pub(crate) fn run(command: &ProducerCommand, session: &Session) -> Result<(), Failure> {
+    let output = &session.output;
+    session.block_on(session.watched(async {
+        match command {
+            ProducerCommand::List { principal } => {
+                let names = session.read_client()?.list_producer_names(principal.as_deref()).await?;
+                output.list(&names, |it| safe(&it.name), |look| table(look, &names))
+            }
+            ProducerCommand::Unbind { principal, name, .. } => {
+                let client = session.client()?;
+                let mut names = client.list_producer_names(Some(principal)).await?;
+                names.retain(|it| name.as_ref().is_none_or(|name| it.name == *name));
+                if names.is_empty() {
+                    return Err(Failure::NotFound(format!("{principal} has no such producer name")));
+                }
+
+                client.unbind_producer_names(principal, name.as_deref()).await?;
+                output.change(&names, &format!("unbound names of {principal}: {}", names.len()))
+            }
+        }
+    }))
+}
+
+fn table(look: Look, names: &[ProducerName]) -> String {
+    let row = |it: &ProducerName| vec![safe(&it.principal).into(), safe(&it.name).into(), Field::number(it.epoch.to_string())];
+    styled_table(look, &["PRINCIPAL", "NAME", "EPOCH"], names.iter().map(row))
+}

@@ -1,0 +1,74 @@
+//! Who owns a group, and whether that owner has room for a call.
+//!
+//! A group belongs to the user that has created it, until a member of another user joins it while it is empty. So a group that an
+//! administrator has prepared passes to its reader. Rights do not depend on the owner.
+
+use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
+
+use super::coordinator::{Coordinator, Step};
+use super::state::{GROUP_BYTES, Group, GroupRecord, Subscription, offset_bytes};
+use crate::error::Error;
+use crate::principal::Principal;
+
+/// What a call stores in a group.
+#[derive(Debug)]
+pub(super) struct Addition<'c> {
+    /// `None` without accounts, and before cluster version 6.
+    pub(super) caller: Option<Principal>,
+    pub(super) member: Option<(&'c MemberId, &'c Subscription)>,
+    /// Offsets, each with its metadata.
+    pub(super) offsets: Vec<(&'c TopicName, PartitionIndex, &'c str)>,
+}
+
+impl Addition<'_> {
+    /// The bytes by which the group grows, at most.
+    fn bytes(&self, group: &Group) -> usize {
+        let mut more = if group.is_deleted() { GROUP_BYTES } else { 0 };
+        if let Some((member, subscription)) = self.member {
+            more += subscription.bytes().saturating_sub(group.subscriptions.get(member).map_or(0, Subscription::bytes));
+        }
+        for &(topic, partition, metadata) in &self.offsets {
+            let before = group.offsets.get(&(topic.clone(), partition)).map_or(0, |offset| offset_bytes(&offset.metadata));
+            more += offset_bytes(metadata).saturating_sub(before);
+        }
+        more
+    }
+
+    /// Whether the caller becomes the owner. The owner is stored with the epoch, whose time says when the last member has left. Therefore
+    /// a commit does not take over a group that exists.
+    fn takes_over(&self, group: &Group) -> bool {
+        let is_free = group.principal.is_none() || group.subscriptions.is_empty();
+        self.caller.is_some() && (group.is_deleted() || (self.member.is_some() && is_free))
+    }
+}
+
+impl Coordinator {
+    /// Runs `store` if the group's owner has room for what it adds.
+    ///
+    /// # Errors
+    /// [`Error::Overloaded`], or that of `store`. The group keeps its owner.
+    pub(super) fn with_room<T>(
+        &mut self,
+        step: &mut Step,
+        id: &GroupId,
+        addition: &Addition<'_>,
+        store: impl FnOnce(&mut Self, &mut Step) -> Result<T, Error>,
+    ) -> Result<T, Error> {
+        let missing = Group::default();
+        let group = self.groups.get(id).unwrap_or(&missing);
+        let owner = if addition.takes_over(group) { addition.caller.clone() } else { group.principal.clone() };
+        let is_new_owner = owner != group.principal;
+
+        let is_shared = addition.caller.is_some();
+        if !self.holdings.has_room(owner.as_ref(), addition.bytes(group), is_shared) {
+            let what = if is_shared { "the group owner's share of group_bytes" } else { "members and offsets of groups" };
+            return Err(Error::Overloaded { what });
+        }
+
+        let stored = store(self, step)?;
+        if is_new_owner {
+            self.change(id, step, |change| change.emit(GroupRecord::Epoch { value: change.group.epoch, owner }));
+        }
+        Ok(stored)
+    }
+}

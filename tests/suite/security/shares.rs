@@ -1,0 +1,127 @@
+//! One user takes all that it gets of a pool, and another one still works.
+
+use std::io::Write;
+
+use serde_json::{Value, json};
+use tidegate_tests::http::{Request, connect, read_answer};
+use tidegate_tests::live::Socket;
+use tidegate_types::GroupId;
+
+use super::{Caller, Guarded, NULL, node_with, shown, until, write};
+
+const NAMES: &str = "/v1/security/producers";
+
+/// A node with the topic `t`, and the users `greedy` and `modest`.
+fn two_users(arguments: &[&str]) -> (Guarded, [Caller; 2]) {
+    let node = node_with(&["t"], arguments);
+    let users = ["greedy", "modest"].map(|name| node.admin.user(name, &["allow all topic *", "allow all group *"]).unwrap());
+    (node, users)
+}
+
+/// Waits until the administrator sees that `greedy` holds so much of a pool.
+fn holds(node: &Guarded, pool: &str, amount: impl std::ops::RangeBounds<u64>) {
+    shown(&node.admin, "/v1/security/usage?principal=User:greedy", |usage| {
+        let item = usage["items"].as_array().unwrap().iter().find(|item| item["pool"] == pool);
+        amount.contains(&item.map_or(0, |item| item["used"].as_u64().unwrap()))
+    });
+}
+
+/// Producer names end with their user or when an administrator unbinds them, also after a crash. The names of others go on fencing.
+#[test]
+fn producer_names_have_an_end() {
+    let (node, [greedy, modest]) = two_users(&[]);
+    let produce = |caller: &Caller| {
+        let request = Request::json("/v1/topics/t/partitions/0/records", r#"{"records":[{"value":1}]}"#);
+        caller.send(request.header("producer-id", "a").header("producer-epoch", "0").header("producer-seq", "0")).unwrap()
+    };
+    for (caller, name) in [(&greedy, "a"), (&modest, "a"), (&modest, "b"), (&modest, "c"), (&node.admin, "a")] {
+        caller.must("PUT", &format!("/v1/producers/{name}"), &NULL).unwrap();
+    }
+    node.admin.must("DELETE", "/v1/security/users/greedy", &NULL).unwrap();
+    let node = node.restart(&[]).unwrap();
+    let admin = &node.admin;
+    let greedy = admin.user("greedy", &["allow all topic t"]).unwrap();
+    assert_eq!(produce(&greedy).status, 200);
+    assert_eq!(produce(&admin.with(&modest.token)).code(), "producer-fenced");
+    assert_eq!(greedy.must("PUT", "/v1/producers/a", &NULL).unwrap()["epoch"], 32_769);
+    holds(&node, "producer_names", 1..=1);
+
+    admin.must("DELETE", &format!("{NAMES}?principal=User:modest&name=b"), &NULL).unwrap();
+    let page = |more: &str| admin.must("GET", &format!("{NAMES}?principal=User:modest&limit=1{more}"), &NULL).unwrap();
+    let second = page(&format!("&page_token={}", page("")["next_page_token"].as_str().unwrap()));
+    assert_eq!(second, json!({"items": [{"principal": "User:modest", "name": "c", "epoch": 32_768}]}));
+
+    for wrong in ["", "?name=a", "?principal=User:modest&name="] {
+        assert_eq!(admin.call("DELETE", &format!("{NAMES}{wrong}"), &NULL).unwrap().status / 100, 4, "{wrong}");
+    }
+    admin.must("DELETE", &format!("{NAMES}?principal=User:modest"), &NULL).unwrap();
+    assert_eq!(page("")["items"], json!([]));
+    assert_eq!(produce(admin).code(), "producer-fenced");
+}
+
+/// All tokens and sockets of a user share one part of the memory for filters, which is free again when they end.
+#[test]
+fn filters_leave_room_for_others() {
+    let (node, [greedy, modest]) = two_users(&[]);
+    let subscribes = |socket: &mut Socket, sub: u32| {
+        socket.send(&json!({"op": "subscribe", "id": sub, "sub": sub, "topic": "t", "contains": "x"})).unwrap();
+        let answer = until(socket, &["ok", "error"]);
+        assert!(answer["op"] == "ok" || answer["problem"]["code"] == "overloaded", "{answer}");
+        answer["op"] == "ok"
+    };
+    let mut sockets: Vec<_> = (0..11).map(|_| greedy.mint(&json!({})).unwrap().socket().unwrap()).collect();
+    assert!(!sockets.iter_mut().all(|socket| (0..100).all(|sub| subscribes(socket, sub))));
+    assert!(subscribes(&mut modest.socket().unwrap(), 0));
+
+    holds(&node, "filter_bytes", 191 << 20..=192 << 20);
+    holds(&node, "subscription_bytes", 1..);
+    drop(sockets);
+    holds(&node, "filter_bytes", ..=0);
+}
+
+/// Bodies that do not end take only their user's part of the memory for requests.
+#[test]
+fn unfinished_bodies_leave_room_for_others() {
+    let (node, [greedy, modest]) = two_users(&["--set", "limit.in.flight.bytes=1048576", "--set", "limit.body.bytes=1000000"]);
+    let begin = |bytes: usize| {
+        let request = Request::new("POST", "/v1/topics/t/raw").header("authorization", format!("Bearer {}", greedy.token));
+        let mut connection = connect(greedy.address).unwrap();
+        connection.write_all(&request.body(vec![b'x'; bytes]).length("1000000").bytes(greedy.address)).unwrap();
+        connection
+    };
+    assert_eq!(read_answer(&mut begin(790_000), false).unwrap().code(), "overloaded");
+
+    let _held = begin(780_000);
+    holds(&node, "request_bytes", 780_000..);
+    assert_eq!(write(&modest, "t", &"x".repeat(50_000)), 200);
+}
+
+/// The index of a reader of the state counts for its user.
+#[test]
+fn key_indexes_have_an_owner() {
+    let (node, [greedy, _]) = two_users(&[]);
+    greedy.must("PUT", "/v1/topics/state", &json!({"partitions": 1, "config": {"cleanup.policy": "compact"}})).unwrap();
+    greedy.must("POST", "/v1/topics/state/records", &json!({"records": [{"key": "k".repeat(5_000), "value": 1}]})).unwrap();
+    greedy.must("GET", "/v1/topics/state/stream?at=state&follow=false", &NULL).unwrap();
+    holds(&node, "key_index_bytes", 5_000..6_000);
+}
+
+/// The groups of a user take only a part of their coordinator, also after a crash. Only administrators see their owner.
+#[test]
+fn groups_leave_room_for_others() {
+    let (node, [greedy, modest]) = two_users(&[]);
+    let mut groups = (0..).map(|number| format!("g{number}")).filter(|name| GroupId::new(name).unwrap().partition(50) == 0);
+    let topics: Vec<_> = (0..1_000).map(|number| format!("{number:0249}")).collect();
+    let body = json!({"topics": topics, "session_timeout_ms": 600_000, "max_poll_interval_ms": 600_000});
+    let mut join = |caller: &Caller| caller.call("PUT", &format!("/v1/groups/{}/members/m", groups.next().unwrap()), &body).unwrap();
+    assert_eq!((0..120).take_while(|_| join(&greedy).status < 300).count(), 111);
+
+    let node = node.restart(&[]).unwrap();
+    let modest = node.admin.with(&modest.token);
+    assert_eq!(join(&node.admin.with(&greedy.token)).code(), "overloaded");
+    assert!(join(&modest).status < 300);
+    holds(&node, "group_bytes", 31 << 20..=32 << 20);
+
+    let names_owner = |list: Value| list.to_string().contains("User:greedy");
+    assert_eq!([&node.admin, &modest].map(|caller| names_owner(caller.must("GET", "/v1/groups", &NULL).unwrap())), [true, false]);
+}
