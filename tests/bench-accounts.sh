@@ -2,6 +2,7 @@
 # `make bench-accounts`: what credentials cost a produce of one record, what 100,000 ACLs cost, and how soon a revocation closes
 # sockets. Needs wrk and python3.
 # An open node and one with accounts take the load in turn. ROUNDS=20, SECONDS_EACH=1 and ACLS=100000 change it. The data is in TMPDIR.
+# ONLY=rate measures only the credentials with this text in their name, and no sockets.
 set -euo pipefail
 command -v wrk >/dev/null || { echo "this bench needs wrk" >&2; exit 1; }
 ulimit -n hard
@@ -10,6 +11,7 @@ import base64, http.client, json, os, re, selectors, socket, statistics, subproc
 
 binary, port = sys.argv[1], int(os.environ.get("PORT", 18280))
 rounds, seconds, acls = (int(os.environ.get(name, value)) for name, value in [("ROUNDS", 20), ("SECONDS_EACH", 1), ("ACLS", 100_000)])
+only = os.environ.get("ONLY", "")
 
 
 class Node:
@@ -171,12 +173,14 @@ with tempfile.TemporaryDirectory() as folder:
         add_acls(guarded)
         print(f"| ACLs | start | memory after it | one check | one change |\n|---|---|---|---|---|\n| 1 | {few}")
         print(f"| {acls:,} | {costs(guarded, key)}")
-        print("\n| sockets | closed | of these with a later record | others with all records | minting without and with them |\n|---|---|---|---|---|")
-        for count in 1_000, 5_000:
-            revoke(guarded, count)
+        if not only:
+            print("\n| sockets | closed | of these with a later record | others with all records | minting without and with them |\n|---|---|---|---|---|")
+            for count in 1_000, 5_000:
+                revoke(guarded, count)
         with open(f"{folder}/load.lua", "w") as script:
             script.write('wrk.method, wrk.body = "POST", string.rep("x", 256)\n')
         plain.start(), guarded.start()
+        credentials = {name: credential for name, credential in credentials.items() if only in name}
         compare(f"One record of 256 bytes, 64 connections, {acls:,} ACLs", plain, guarded, script.name, credentials)
     finally:
         plain.stop(), guarded.stop()
