@@ -166,6 +166,14 @@ impl Client {
         self.send(&Call::new(Method::DELETE, ["groups", group])).await.map(|_| ())
     }
 
+    /// Deletes a group's offsets in a topic that none of its members reads.
+    ///
+    /// # Errors
+    /// A problem `group-not-found`, `topic-not-found` or `group-not-empty`; errors of any call.
+    pub async fn delete_offsets(&self, group: &str, topic: &str) -> Result<(), Error> {
+        self.send(&Call::new(Method::DELETE, ["groups", group, "offsets"]).query("topic", topic)).await.map(|_| ())
+    }
+
     /// Sets offsets of a group without members: all of them, or none.
     ///
     /// # Errors

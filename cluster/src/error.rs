@@ -274,7 +274,7 @@ impl Error {
                 MemberError::InstanceInUse { .. } => ErrorCode::InstanceIdInUse,
             },
             Self::Commit(CommitError::GroupNotFound(_)) => ErrorCode::GroupNotFound,
-            Self::Commit(CommitError::GroupNotEmpty { .. }) => ErrorCode::GroupNotEmpty,
+            Self::Commit(CommitError::GroupNotEmpty { .. } | CommitError::TopicInUse(_)) => ErrorCode::GroupNotEmpty,
             Self::Commit(CommitError::OffsetChanged { .. }) => ErrorCode::OffsetChanged,
             Self::Commit(CommitError::NotAssigned { .. }) => ErrorCode::PartitionNotAssigned,
             Self::Cursor(_) => ErrorCode::InvalidCursor,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 use tidegate_storage::Store;
 use tidegate_storage::io::RealIo;
-use tidegate_tests::http::Request;
+use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::Process;
 use tidegate_types::NodeId;
 
@@ -16,6 +16,10 @@ fn send(node: &Process, method: &str, target: &str, body: &Value) -> Value {
     let answer = answer.send(node.address()).unwrap();
     assert!(answer.status < 300, "{method} {target}: {} {}", answer.status, answer.text());
     answer.json()
+}
+
+fn get(node: &Process, target: &str) -> Answer {
+    http::get(node.address(), target).unwrap()
 }
 
 fn start(data: &tempfile::TempDir) -> Process {
@@ -151,7 +155,7 @@ fn topics_are_not_missed_while_a_group_has_no_members() {
     assert_eq!(seen, ["logs-a-0@0", "orders-0@0"]);
 }
 
-/// Offsets that were set before the first member joins do not change where it begins in other partitions.
+/// Imported offsets can be older than a partition, so the partitions that they lack are read from their start.
 #[test]
 fn offsets_can_be_set_for_some_partitions() {
     let data = tempfile::tempdir().unwrap();
@@ -161,7 +165,78 @@ fn offsets_can_be_set_for_some_partitions() {
     produce(&node, "orders", 1, 3);
     send(&node, "PUT", "/v1/groups/g/offsets", &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1}]}));
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["orders"], "offset_reset": "latest"}));
-    assert_eq!(places(&member.poll(25_000)), ["orders-0@1", "orders-0@2"]);
+    let mut seen = places(&member.poll(25_000));
+    seen.sort();
+    assert_eq!(seen, ["orders-0@1", "orders-0@2", "orders-1@0", "orders-1@1", "orders-1@2"]);
+}
+
+/// A group without members has an added partition in its lag, its metrics, its export and its resets, and then reads it.
+#[test]
+fn groups_without_members_know_added_partitions() {
+    let data = tempfile::tempdir().unwrap();
+    let node = start(&data);
+    let subscription = json!({"topics": ["orders"]});
+    Member::join(&node, "left", "m", &subscription).leave();
+    send(&node, "POST", "/v1/groups/reset/offsets/reset", &json!({"topics": ["orders"], "at": "latest", "dry_run": false}));
+    send(&node, "PATCH", "/v1/topics/orders", &json!({"partitions": 2}));
+    produce(&node, "orders", 1, 2);
+
+    for group in ["left", "reset"] {
+        assert_eq!(get(&node, &format!("/v1/groups/{group}/lag")).json()["records"], 2, "{group}");
+        let series = format!(r#"tidegate_group_lag_records{{group="{group}",topic="orders"}}"#);
+        http::await_metric(node.address(), &series, 2).unwrap();
+
+        let (_, exported, _) = tidegate_tests::process::run(&["group", "export", group, "--server", &node.url()]).unwrap();
+        assert_eq!(exported, "orders,0,0\norders,1,0", "{group}");
+        let plan = send(&node, "POST", &format!("/v1/groups/{group}/offsets/reset"), &json!({"at": "latest"}));
+        assert_eq!(plan["offsets"][1]["expected_next_offset"], 0, "{group}");
+
+        assert_eq!(places(&Member::join(&node, group, "m", &subscription).poll(0)), ["orders-1@0", "orders-1@1"], "{group}");
+    }
+}
+
+/// A topic that is created again between a reset and the first member is read from its start.
+#[test]
+fn topics_are_not_missed_after_a_reset() {
+    let data = tempfile::tempdir().unwrap();
+    let node = start(&data);
+    send(&node, "POST", "/v1/groups/g/offsets/reset", &json!({"topics": ["orders"], "at": "earliest", "dry_run": false}));
+    send(&node, "DELETE", "/v1/topics/orders", &json!({}));
+    send(&node, "PUT", "/v1/topics/orders", &json!({"partitions": 1}));
+    produce(&node, "orders", 0, 1);
+
+    assert_eq!(places(&Member::join(&node, "g", "m", &json!({"topics": ["orders"]})).poll(0)), ["orders-0@0"]);
+}
+
+/// A running group can lose the offsets of a topic that it has dropped, but not those of a topic that it reads.
+#[test]
+fn offsets_of_a_dropped_topic_can_be_deleted() {
+    let data = tempfile::tempdir().unwrap();
+    let node = start(&data);
+    send(&node, "PUT", "/v1/topics/dropped", &json!({"partitions": 2}));
+    Member::join(&node, "g", "m", &json!({"topics": ["orders", "dropped"]})).leave();
+    Member::join(&node, "g", "m", &json!({"topic_regex": "ord.*"}));
+    produce(&node, "dropped", 1, 5);
+    produce(&node, "orders", 0, 1);
+    let series = r#"tidegate_group_lag_records{group="g",topic="dropped"}"#;
+    http::await_metric(node.address(), series, 5).unwrap();
+
+    for (target, status) in [
+        ("g/offsets?topic=orders", 409),
+        ("g/offsets?topic=unknown", 404),
+        ("unknown/offsets?topic=dropped", 404),
+        ("g/offsets", 400),
+        ("g/offsets?topic=dropped", 204),
+        ("g/offsets?topic=dropped", 204),
+    ] {
+        let answer = Request::new("DELETE", &format!("/v1/groups/{target}")).send(node.address()).unwrap();
+        assert_eq!(answer.status, status, "{target}: {}", answer.text());
+    }
+    assert!(!get(&node, "/metrics").text().contains(series));
+
+    node.kill().unwrap();
+    let node = Process::start(data.path()).unwrap();
+    assert_eq!(get(&node, "/v1/groups/g/lag").json()["records"], 1);
 }
 
 /// Replays and empties the journal of a node that does not run.

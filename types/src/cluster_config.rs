@@ -44,7 +44,7 @@ const OWN: &[(&str, ConfigType, &str, &str)] = &[
     (QUORUM_SIZE, ConfigType::OneOf(&["1", "3", "5"]), "3", "Number of nodes that vote in the metadata quorum, as far as there are enough nodes with the role controller."),
     (REBALANCE_INTERVAL, from(1), "300", "Time between two checks for partitions that their preferred leader does not lead, in seconds."),
     (PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
-    (OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, in minutes."),
+    (OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, and until a group loses its offsets in a topic that its members no longer read, in minutes."),
     (REPLICA_LAG, from(100), "10000", "Time after which a follower that has not copied a record leaves the in-sync replicas, in ms."),
 ];
 

@@ -91,6 +91,14 @@ test('offsets are reset by a plan, the reset is undone, and the group is deleted
   await expect.poll(committed).toBe(101);
 
   await button(page, 'Delete').click();
+  await field(page, 'Topic').selectOption('minutes');
+  await field(page, /To confirm/).fill('clock');
+  await submit(page).click();
+  await expect(page.getByText('The offsets are deleted.')).toBeVisible();
+  await expect(page.getByRole('dialog')).toBeHidden();
+  expect((await site.call('GET', '/v1/groups/clock/offsets')).offsets).toEqual([]);
+
+  await button(page, 'Delete').click();
   await field(page, /To confirm/).fill('clock');
   await submit(page).click();
   await expect(page.getByText('clock is deleted.')).toBeVisible();

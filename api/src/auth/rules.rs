@@ -56,7 +56,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (group(Operation::Describe), None, "getGroup getGroupLag getGroupOffsets getGroupStats"),
     (group(Operation::Read), None, "joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets"),
     (group(Operation::Read), None, "resetOffsets"),
-    (group(Operation::Delete), CHANGE, "deleteGroup"),
+    (group(Operation::Delete), CHANGE, "deleteGroup deleteOffsets"),
     (cluster(Operation::Describe), None, "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment"),
     (cluster(Operation::Describe), None, "listUsers getUser listAcls checkAcl listQuotas listUsage listProducerNames"),
     (cluster(Operation::DescribeConfigs), None, "getClusterConfig"),

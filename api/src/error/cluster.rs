@@ -49,6 +49,7 @@ impl From<tidegate_cluster::Error> for ApiError {
             Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
             Error::Commit(CommitError::GroupNotEmpty { members }) => problem.with("members", members),
+            Error::Commit(CommitError::TopicInUse(topic)) => problem.with("topic", topic.as_str()),
             Error::Commit(CommitError::OffsetChanged { current, .. }) => problem.with_some("next_offset", current.map(Offset::get)),
             Error::Commit(CommitError::NotAssigned { partition }) => {
                 problem.with("topic", partition.topic.as_str()).with("partition", partition.partition.get())

@@ -1,4 +1,4 @@
-//! The offsets of consumer groups: reading, committing, and resetting them.
+//! The offsets of consumer groups: reading, committing, resetting and deleting them.
 
 use std::collections::HashSet;
 
@@ -7,7 +7,7 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::{OffsetCommit, ResetTarget, StartPosition};
 use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicName, TopicPartition};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
@@ -27,7 +27,7 @@ const METADATA_BYTES_MAX: usize = 4_096;
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
-        .routes(routes!(get_group_offsets, commit_offsets))
+        .routes(routes!(get_group_offsets, commit_offsets, delete_offsets))
         .routes(routes!(commit_member_offsets))
         .routes(routes!(reset_offsets))
 }
@@ -210,7 +210,7 @@ async fn reset_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>,
 /// Commit offsets
 ///
 /// Sets the offsets of a group without members, for example to read records again. Members commit their offsets with `pollGroup`,
-/// `heartbeat` and `commitMemberOffsets`.
+/// `heartbeat` and `commitMemberOffsets`. Other partitions of the same topics get offset 0 if they have no offset.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/offsets", operation_id = "commitOffsets", tag = "groups", params(GroupPath),
     request_body(content = CommitOffsets, content_type = "application/json"),
@@ -223,6 +223,29 @@ async fn commit_offsets(
     body: Json<CommitOffsets>,
 ) -> Result<StatusCode, ApiError> {
     state.gateway()?.commit_offsets(&path.group, None, commits(body.value.offsets)?).await?;
+    Ok(StatusCode::NO_CONTENT)
+}
+
+/// The offsets to delete.
+#[derive(Debug, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+struct DeleteOffsets {
+    /// The topic.
+    #[param(example = "orders")]
+    topic: String,
+}
+
+/// Delete the offsets of a topic
+///
+/// Deletes the group's offsets in all partitions of a topic, which then no longer counts for the group's lag. The group can have members.
+/// If one of them reads the topic, the answer is 409 `group-not-empty`. The caller must be allowed to describe the topic.
+#[utoipa::path(
+    delete, path = "/v1/groups/{group}/offsets", operation_id = "deleteOffsets", tag = "groups", params(GroupPath, DeleteOffsets),
+    responses((status = 204, description = "The group has no offsets in the topic"))
+)]
+async fn delete_offsets(state: ApiState, path: GroupPath, Query(query): Query<DeleteOffsets>) -> Result<StatusCode, ApiError> {
+    let topic = TopicName::new(&query.topic).map_err(|error| ApiError::invalid("?topic", "topic-name", error.to_string()))?;
+    state.gateway()?.delete_offsets(&path.group, topic).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

@@ -42,11 +42,14 @@ pub(crate) enum GroupCommand {
         /// The group's name
         group: String,
     },
-    /// Delete a group without members, and its offsets
-    #[command(after_help = "Examples:\n  tidegate group delete billing")]
+    /// Delete a group without members, or a group's offsets in one topic
+    #[command(after_help = "Examples:\n  tidegate group delete billing\n  tidegate group delete billing --topic refunds")]
     Delete {
         /// The group's name
         group: String,
+        /// Delete only the group's offsets in this topic. The group can have members that read other topics
+        #[arg(short, long, value_name = "NAME")]
+        topic: Option<String>,
     },
 }
 
@@ -88,7 +91,12 @@ pub(crate) fn run(command: &GroupCommand, session: &Session) -> Result<(), Failu
                 let name = |at: &GroupPartition| format!("{}-{}", at.topic, at.partition);
                 output.list(&group.partitions, name, |_| offsets_file::write(&group.partitions))
             }
-            GroupCommand::Delete { group } => {
+            GroupCommand::Delete { group, topic: Some(topic) } => {
+                session.watched(client.delete_offsets(group, topic)).await?;
+                output.note(&format!("group {group} has no offsets in {topic} now"));
+                Ok(())
+            }
+            GroupCommand::Delete { group, topic: None } => {
                 session.watched(client.delete_group(group)).await?;
                 output.note(&format!("group {group} is deleted"));
                 Ok(())

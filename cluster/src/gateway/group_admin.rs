@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tidegate_types::{GroupId, MemberId, Offset, TopicPartition};
+use tidegate_types::{GroupId, MemberId, Offset, TopicName, TopicPartition};
 
 use super::Gateway;
 use super::group_coordinator::unexpected;
@@ -14,6 +14,8 @@ use crate::forward::Patience;
 use crate::groups::{
     CommitError, CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
 };
+use crate::metadata::command::CommandRejection;
+use crate::metadata::version;
 use crate::security::{Operation, Resource};
 
 /// How far a group is in a partition.
@@ -144,6 +146,25 @@ impl Gateway {
         let member = member.map(|(member, cursor)| (member, cursor.presented));
         let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller: self.group_owner() };
         self.ask(&self.coordinator(group).await?, commit).await.map(|_| ())
+    }
+
+    /// Deletes a group's offsets in a topic that none of its members reads.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], [`Error::Commit`], [`Error::ClusterChangeRefused`] before cluster version 6, and the errors of a write.
+    pub async fn delete_offsets(&self, group: &GroupId, topic: TopicName) -> Result<(), Error> {
+        self.authorize(Operation::Delete, Resource::group(group.as_str()))?;
+        self.authorize(Operation::Describe, Resource::topic(topic.as_str()))?;
+        self.topic(topic.as_str())?;
+        if self.broker.metadata().image.cluster_version < version::OWNERS {
+            return Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string()));
+        }
+        if self.broker.topic(OFFSETS_TOPIC).is_err() {
+            return Err(CommitError::GroupNotFound(group.clone()).into());
+        }
+
+        let call = GroupCall::DeleteOffsets { group: group.clone(), topic };
+        self.ask(&self.coordinator(group).await?, call).await.map(|_| ())
     }
 
     /// Deletes a group without members, and its offsets.

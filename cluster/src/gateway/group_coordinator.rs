@@ -5,7 +5,7 @@ use tidegate_types::{GroupId, PartitionIndex};
 use super::Gateway;
 use crate::error::Error;
 use crate::forward::{PartitionRef, Retry};
-use crate::groups::{GroupCall, GroupReply, OFFSETS_PARTITIONS, OFFSETS_TOPIC};
+use crate::groups::{GroupCall, GroupReply, OFFSETS_PARTITIONS, OFFSETS_TOPIC, Silence};
 use crate::peer::message::Kind;
 use crate::principal::Principal;
 
@@ -57,7 +57,13 @@ impl Gateway {
             return self.broker.groups().notify(coordinator.partition, call);
         }
         let (gateway, coordinator) = (self.clone(), coordinator.clone());
-        tokio::spawn(async move { gateway.ask_once(&coordinator, call).await.is_ok() });
+        tokio::spawn(async move {
+            match call {
+                // If the coordinator has just moved, the next one must learn that the member needs more than its session timeout.
+                GroupCall::EndCall { silence: Silence::Processing, .. } => gateway.ask(&coordinator, call).await.is_ok(),
+                _ => gateway.ask_once(&coordinator, call).await.is_ok(),
+            }
+        });
     }
 
     /// Whether a coordinator is on this node.

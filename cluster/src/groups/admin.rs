@@ -1,7 +1,10 @@
 //! Looking at groups, and changing their offsets from outside.
 
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
-use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use tidegate_types::{GroupId, LeaderEpoch, MemberId, Offset, Timestamp, TopicId, TopicName, TopicPartition};
 
 use super::assignor::Assignment;
 use super::coordinator::{Coordinator, Step};
@@ -100,6 +103,9 @@ pub enum CommitError {
         /// Their number.
         members: usize,
     },
+    /// Members of the group read the topic, so its offsets cannot be deleted.
+    #[error("members of the group read the topic '{0}'")]
+    TopicInUse(TopicName),
     /// The committed offset is another one than expected.
     #[error("{partition} is at offset {}, not as expected", .current.map_or_else(|| "none".to_owned(), |offset| offset.to_string()))]
     OffsetChanged {
@@ -181,6 +187,7 @@ impl Coordinator {
     }
 
     /// Commits all offsets, or none: those of a member, or of a group without members. `commits` have the ids of their topics.
+    /// Other partitions of these topics begin at offset 0 if they have no offset.
     ///
     /// # Errors
     /// [`CommitError`], but not `GroupNotFound`.
@@ -191,6 +198,7 @@ impl Coordinator {
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), CommitError> {
         let wall = step.wall;
+        let image = Arc::clone(&self.image);
         self.change(id, step, |change| {
             match member {
                 Some((member, presented)) => {
@@ -206,16 +214,24 @@ impl Coordinator {
             if change.group.epoch.is_none() {
                 change.emit(GroupRecord::Epoch { value: Some(0), owner: None });
             }
+            let topics = commits.iter().filter_map(|(id, commit)| image.topic(commit.partition.topic.as_str()).filter(|it| it.id == *id));
+            let new_topics = topics.filter(|topic| change.group.offsets_in(&topic.name).next().is_none());
+            let new_topics: BTreeMap<_, _> = new_topics.map(|topic| (topic.id, topic)).collect();
+
             for (topic_id, commit) in commits {
                 let (topic, partition) = (&commit.partition.topic, commit.partition.partition);
                 let position = Position { topic: *topic_id, partition, next_offset: commit.next_offset, leader_epoch: commit.leader_epoch };
                 change.commit(topic, position, commit.metadata.clone(), wall);
             }
+            for topic in new_topics.into_values() {
+                change.begin_partitions(topic, wall);
+            }
             Ok(())
         })
     }
 
-    /// Deletes the groups that had no members for the time of `offsets.retention.minutes`.
+    /// Deletes the groups that had no members for the time of `offsets.retention.minutes`, and the offsets of topics that a group has
+    /// not read for that time.
     pub(super) fn expire_groups(&mut self, step: &mut Step) {
         let retention = i64::try_from(self.image.offsets_retention().as_millis()).unwrap_or(i64::MAX);
         let latest = step.wall.millis().saturating_sub(retention);
@@ -227,6 +243,32 @@ impl Coordinator {
             // It exists and is empty.
             let _ = self.delete_group(step, &group);
         }
+
+        let image = Arc::clone(&self.image);
+        let wall = step.wall;
+        for group in self.groups.keys().cloned().collect::<Vec<_>>() {
+            let expired = self.change(&group, step, |change| {
+                change.follow_members(&image, wall);
+                change.expire_dropped(Timestamp::from_millis(latest))
+            });
+            for topic in expired {
+                tracing::info!(%group, %topic, "no member read the topic for the time of offsets.retention.minutes; its offsets are deleted");
+            }
+        }
+    }
+
+    /// Deletes a group's offsets in a topic that no member reads. The group need not have any.
+    ///
+    /// # Errors
+    /// [`CommitError::GroupNotFound`], [`CommitError::TopicInUse`].
+    pub(crate) fn delete_offsets(&mut self, step: &mut Step, id: &GroupId, topic: &TopicName) -> Result<(), CommitError> {
+        let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone())) };
+        if self.image.topic(topic.as_str()).is_some_and(|topic| group.topics_in_use().contains(&topic.id)) {
+            return Err(CommitError::TopicInUse(topic.clone()));
+        }
+
+        self.change(id, step, |change| change.delete_offsets(topic, |_| true));
+        Ok(())
     }
 
     /// Whether a member has left, but its partitions are kept for it.
@@ -244,10 +286,9 @@ impl Coordinator {
         if !group.subscriptions.is_empty() {
             return Err(CommitError::GroupNotEmpty { members: group.subscriptions.len() });
         }
-        let offsets: Vec<(TopicName, PartitionIndex)> = group.offsets.keys().cloned().collect();
         self.change(id, step, |change| {
-            for (topic, partition) in offsets {
-                change.emit(GroupRecord::Offset { topic, partition, value: None });
+            for topic in change.group.topics_with_offsets() {
+                change.delete_offsets(&topic, |_| true);
             }
             change.emit(GroupRecord::TargetEpoch(None));
             change.emit(GroupRecord::Epoch { value: None, owner: None });

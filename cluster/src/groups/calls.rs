@@ -78,6 +78,11 @@ pub(crate) enum GroupCall {
     Delete {
         group: GroupId,
     },
+    /// Since cluster version 6.
+    DeleteOffsets {
+        group: GroupId,
+        topic: TopicName,
+    },
     List,
     /// The committed offsets of all groups, before cluster version 5.
     Offsets,
@@ -113,7 +118,7 @@ pub(crate) enum GroupReply {
 impl GroupCall {
     /// Whether a second copy has the same result as the first.
     pub(crate) fn is_repeatable(&self) -> bool {
-        !matches!(self, Self::Leave { .. } | Self::Commit { .. } | Self::Delete { .. })
+        !matches!(self, Self::Leave { .. } | Self::Commit { .. } | Self::Delete { .. } | Self::DeleteOffsets { .. })
     }
 }
 
@@ -137,7 +142,7 @@ impl Coordinator {
             }
             GroupCall::News { .. } => GroupReply::Done,
             GroupCall::EndCall { group, member, call, silence } => {
-                self.end_call(step.now, &group, &member, call, silence);
+                self.end_call(step, &group, &member, call, silence);
                 GroupReply::Done
             }
             GroupCall::Leave { group, member, progress, holds } => {
@@ -155,6 +160,7 @@ impl Coordinator {
             }
             GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
             GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
+            GroupCall::DeleteOffsets { group, topic } => self.delete_offsets(step, &group, &topic).map(|()| GroupReply::Done)?,
             GroupCall::List => GroupReply::Listed(self.list()),
             GroupCall::Offsets => GroupReply::Offsets(self.offsets().into_list()),
             GroupCall::OffsetsByTopic => GroupReply::OffsetsByTopic(self.offsets()),

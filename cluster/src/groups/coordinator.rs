@@ -1,6 +1,8 @@
 //! All groups of one partition of `__consumer_offsets`, and the time limits of their members. No I/O: [`Step`] has the time and collects
 //! the records to write.
 
+mod idle;
+
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -51,8 +53,12 @@ const STALL: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 struct Session {
     deadline: Instant,
+    /// When to write that the member is idle, unless it gets records before.
+    idle_at: Option<Instant>,
     /// The number of the member's last call.
     call: u64,
+    /// Whether the member comes from the log, and this coordinator has not heard of it since.
+    is_inherited: bool,
     /// Waiting requests go on when it is dropped.
     news: watch::Sender<()>,
     /// Has seen the news before the member's last call.
@@ -62,7 +68,7 @@ struct Session {
 impl Session {
     fn begin(now: Instant, subscription: &Subscription) -> Self {
         let (news, seen) = watch::channel(());
-        Self { deadline: now + session_timeout(subscription), call: 0, news, seen }
+        Self { deadline: now + session_timeout(subscription), idle_at: None, call: 0, is_inherited: false, news, seen }
     }
 }
 
@@ -74,7 +80,7 @@ impl Coordinator {
         state.note_time(record, written);
     }
 
-    /// Ends a replay. Members may be processing records, so they get that time from now on.
+    /// Ends a replay. The time limit of each member begins anew.
     pub(crate) fn begin(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
         self.groups.retain(|_, group| !group.is_deleted());
         self.groups.values().for_each(|group| self.holdings.add(group.principal.as_ref(), group.bytes()));
@@ -86,15 +92,17 @@ impl Coordinator {
     fn begin_sessions(&mut self, now: Instant) {
         let members = self.groups.iter().flat_map(|(id, group)| group.subscriptions.iter().map(move |(member, to)| (id, member, to)));
         let session = |(group, member, subscription): (&GroupId, &MemberId, &Subscription)| {
-            let mut session = Session::begin(now, subscription);
-            session.deadline = session.deadline.max(now + millis(subscription.max_poll_interval_ms));
+            let mut session = Session { is_inherited: true, ..Session::begin(now, subscription) };
+            if self.may_be_processing(group, member) {
+                session.deadline = session.deadline.max(now + millis(subscription.max_poll_interval_ms));
+            }
             ((group.clone(), member.clone()), session)
         };
         self.sessions = members.map(session).collect();
         self.next_check = Some(now + CHECK_INTERVAL);
     }
 
-    /// Takes a new image of the topics: members get new partitions, and offsets of deleted topics are removed.
+    /// Takes a new image of the topics: groups get new partitions, and offsets of deleted topics are removed.
     pub(crate) fn refresh(&mut self, image: Arc<MetadataImage>, step: &mut Step) {
         let old = std::mem::replace(&mut self.image, image);
         if self.image.has_topics_of(&old) {
@@ -103,23 +111,18 @@ impl Coordinator {
         self.names = self.image.topics.values().map(|topic| (topic.id, topic.name.clone())).collect();
         let wall = step.wall;
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
-            let (image, names) = (Arc::clone(&self.image), std::mem::take(&mut self.names));
+            let image = Arc::clone(&self.image);
             self.change(&id, step, |change| {
-                let deleted = change.group.offsets.iter().filter(|(_, offset)| !names.contains_key(&offset.topic_id));
-                let deleted: Vec<_> = deleted.map(|(key, _)| key.clone()).collect();
-                for (topic, partition) in deleted {
-                    change.emit(GroupRecord::Offset { topic, partition, value: None });
-                }
+                change.follow_topics(&image, wall);
                 if !change.group.subscriptions.is_empty() {
                     change.retarget(&image, false);
-                    change.begin_partitions(&image, wall);
+                    change.follow_members(&image, wall);
                 }
             });
-            self.names = names;
         }
     }
 
-    /// Removes the members that were silent for too long, and the groups that had no members for too long.
+    /// Removes the members that were silent for too long, and the groups and offsets that were not used for too long.
     pub(crate) fn expire(&mut self, step: &mut Step) {
         self.expire_members(step);
         if self.next_cleaning.is_some_and(|at| at <= step.now) {
@@ -144,7 +147,8 @@ impl Coordinator {
             tracing::info!(%group, %member, "a member was silent for too long and leaves its group");
             self.leave(step, &group, &member);
         }
-        let earliest = self.sessions.values().map(|session| session.deadline).min();
+        self.note_idle_members(step);
+        let earliest = self.sessions.values().flat_map(|session| session.idle_at.into_iter().chain([session.deadline])).min();
         self.next_check = earliest.map(|at| at.max(step.now + CHECK_INTERVAL));
     }
 
@@ -181,14 +185,15 @@ impl Coordinator {
                     change.commit(topic, *start, String::new(), wall);
                 }
             }
-            change.begin_partitions(&image, wall);
+            change.follow_members(&image, wall);
             Ok(())
         })?;
         if presented.is_none() {
             // A waiting poll of another client with this name ends, before it returns records.
             self.sessions.insert((group.clone(), member.clone()), Session::begin(step.now, subscription));
+            self.set_idle(step, group, member, true);
         }
-        self.silence(step.now, group, member, Silence::Session { wait: Duration::ZERO });
+        self.silence(step, group, member, Silence::Session { wait: Duration::ZERO });
         self.member_state(group, member, Vec::new())
     }
 
@@ -223,7 +228,7 @@ impl Coordinator {
             }
             change.call(member, presented)
         })?;
-        self.silence(step.now, group, member, Silence::Session { wait });
+        self.silence(step, group, member, Silence::Session { wait });
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
             session.call += 1;
             session.seen = session.news.subscribe();
@@ -233,9 +238,12 @@ impl Coordinator {
 
     /// Sets how long a member may be silent after the answer to a call. Has no effect if the member has called again since: the end of an
     /// old connection may be noticed late.
-    pub(crate) fn end_call(&mut self, now: Instant, group: &GroupId, member: &MemberId, call: u64, silence: Silence) {
-        if self.sessions.get(&(group.clone(), member.clone())).is_some_and(|session| session.call == call) {
-            self.silence(now, group, member, silence);
+    pub(crate) fn end_call(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, call: u64, silence: Silence) {
+        let Some(session) = self.sessions.get(&(group.clone(), member.clone())) else { return };
+        // A poll that began under the previous coordinator has a number of that one.
+        let is_inherited_poll = session.is_inherited && silence == Silence::Processing;
+        if session.call == call || is_inherited_poll {
+            self.silence(step, group, member, silence);
         }
     }
 
@@ -250,16 +258,18 @@ impl Coordinator {
     }
 
     /// Sets how long a member may be silent from now on.
-    fn silence(&mut self, now: Instant, group: &GroupId, member: &MemberId, silence: Silence) {
+    fn silence(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, silence: Silence) {
         let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else { return };
         let allowed = match silence {
             Silence::Session { wait } => session_timeout(subscription) + wait,
             Silence::Processing => millis(subscription.max_poll_interval_ms),
         };
         if let Some(session) = self.sessions.get_mut(&(group.clone(), member.clone())) {
-            session.deadline = now + allowed;
+            session.deadline = step.now + allowed;
+            session.is_inherited = false;
             self.next_check = Some(self.next_check.map_or(session.deadline, |at| at.min(session.deadline)));
         }
+        self.note_silence(step, group, member, silence);
     }
 
     /// Ends a member, but keeps its share of the partitions for its session timeout. Returns whether it was there.
@@ -269,7 +279,7 @@ impl Coordinator {
             // Ends the waiting requests of the member.
             session.news = watch::Sender::new(());
         }
-        self.silence(step.now, group, member, Silence::Session { wait: Duration::ZERO });
+        self.silence(step, group, member, Silence::Session { wait: Duration::ZERO });
         is_known
     }
 

@@ -1,4 +1,6 @@
 //! The offsets that a group commits, and where it begins in new partitions.
+//!
+//! A group has an offset in all partitions of a topic, or in none. So reading, lag, resets and exports all see the same partitions.
 
 use std::collections::HashSet;
 
@@ -9,13 +11,13 @@ use super::cursor::CursorPosition;
 use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;
 use super::state::{CommittedOffset, GroupRecord};
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::version;
 
 impl Coordinator {
     /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it had no members.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
-        // The first member begins epoch 1.
-        let Some(group) = self.groups.get(group).filter(|group| group.epoch > Some(0)) else { return HashSet::new() };
+        let Some(group) = self.groups.get(group) else { return HashSet::new() };
         let is_missed = |created_at: Timestamp| group.subscriptions.is_empty() && created_at >= group.epoch_at;
         let missed = self.image.topics.values().filter(|topic| is_missed(topic.created_at)).map(|topic| topic.id);
         group.offsets.values().map(|offset| offset.topic_id).chain(missed).collect()
@@ -23,17 +25,78 @@ impl Coordinator {
 }
 
 impl GroupChange<'_> {
-    /// Stores offset 0 for the partitions that the members have got and that have no offset: they are new, and the group reads all of them,
-    /// whoever reads them first.
-    pub(super) fn begin_partitions(&mut self, image: &MetadataImage, wall: Timestamp) {
-        let read: HashSet<TopicId> = self.group.targets.values().flat_map(|target| target.keys().copied()).collect();
-        for topic in image.topics.values().filter(|topic| read.contains(&topic.id)) {
-            for partition in (0..topic.partition_count()).map(PartitionIndex::new) {
-                if self.group.committed(&topic.name, topic.id, partition).is_none() {
-                    let start = Position { topic: topic.id, partition, next_offset: Offset::ZERO, leader_epoch: None };
-                    self.commit(&topic.name, start, String::new(), wall);
-                }
+    /// Brings the offsets in line with the topics that the members read now.
+    pub(super) fn follow_members(&mut self, image: &MetadataImage, wall: Timestamp) {
+        // Without members, it is unknown which topics the group will read.
+        if self.group.subscriptions.is_empty() {
+            return;
+        }
+
+        let in_use = self.group.topics_in_use();
+        for topic in image.topics.values().filter(|topic| in_use.contains(&topic.id)) {
+            self.begin_partitions(topic, wall);
+        }
+
+        // An older program would leave the mark on a topic that is read again.
+        if image.cluster_version >= version::OWNERS {
+            self.mark_dropped(&in_use, wall);
+        }
+    }
+
+    /// Brings the offsets in line with the topics that exist now: deleted topics lose theirs, and added partitions get one.
+    pub(super) fn follow_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
+        for name in self.group.topics_with_offsets() {
+            let topic = image.topic(name.as_str());
+            self.delete_offsets(&name, |offset| topic.is_none_or(|topic| topic.id != offset.topic_id));
+
+            if let Some(topic) = topic.filter(|_| self.group.offsets_in(&name).next().is_some()) {
+                self.begin_partitions(topic, wall);
             }
+        }
+    }
+
+    /// Stores offset 0 for the partitions of a topic that have no offset, so that the group reads all of their records.
+    pub(super) fn begin_partitions(&mut self, topic: &Topic, wall: Timestamp) {
+        for partition in (0..topic.partition_count()).map(PartitionIndex::new) {
+            if self.group.committed(&topic.name, topic.id, partition).is_none() {
+                let start = Position { topic: topic.id, partition, next_offset: Offset::ZERO, leader_epoch: None };
+                self.commit(&topic.name, start, String::new(), wall);
+            }
+        }
+    }
+
+    /// Sets `dropped_at` in the topics that are no longer in use, and clears it in those that are in use again.
+    fn mark_dropped(&mut self, in_use: &HashSet<TopicId>, wall: Timestamp) {
+        let mut records = Vec::new();
+        for ((topic, partition), offset) in &self.group.offsets {
+            let is_dropped = !in_use.contains(&offset.topic_id);
+            if is_dropped != offset.dropped_at.is_some() {
+                let value = CommittedOffset { dropped_at: is_dropped.then_some(wall), ..offset.clone() };
+                records.push(GroupRecord::Offset { topic: topic.clone(), partition: *partition, value: Some(value) });
+            }
+        }
+
+        for record in records {
+            self.emit(record);
+        }
+    }
+
+    /// Deletes the offsets of the topics that were dropped at `latest` or earlier. Returns these topics.
+    pub(super) fn expire_dropped(&mut self, latest: Timestamp) -> Vec<TopicName> {
+        let mut expired = self.group.topics_with_offsets();
+        expired.retain(|topic| self.group.offsets_in(topic).all(|(_, offset)| offset.dropped_at.is_some_and(|at| at <= latest)));
+
+        for topic in &expired {
+            self.delete_offsets(topic, |_| true);
+        }
+        expired
+    }
+
+    /// Deletes those offsets of a topic for which `is_meant` holds.
+    pub(super) fn delete_offsets(&mut self, topic: &TopicName, is_meant: impl Fn(&CommittedOffset) -> bool) {
+        let meant = self.group.offsets_in(topic).filter(|(_, offset)| is_meant(offset));
+        for partition in meant.map(|(partition, _)| partition).collect::<Vec<_>>() {
+            self.emit(GroupRecord::Offset { topic: topic.clone(), partition, value: None });
         }
     }
 
@@ -49,7 +112,7 @@ impl GroupChange<'_> {
     /// Commits a position.
     pub(super) fn commit(&mut self, topic: &TopicName, position: Position, metadata: String, wall: Timestamp) {
         let Position { topic: topic_id, partition, next_offset, leader_epoch } = position;
-        let value = CommittedOffset { next_offset, leader_epoch, metadata, committed_at: wall, topic_id };
+        let value = CommittedOffset { next_offset, leader_epoch, metadata, committed_at: wall, topic_id, dropped_at: None };
         self.emit(GroupRecord::Offset { topic: topic.clone(), partition, value: Some(value) });
     }
 }

@@ -1,6 +1,6 @@
 //! The state of one consumer group. It changes only by [`Group::apply`], so the records in the log give the same state again.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
@@ -70,6 +70,8 @@ pub(crate) struct Ownership {
     pub(crate) revoking: Assignment,
     /// Identifies the revocation that `revoking` belongs to: the epoch of the targets when it began. 0 if there is none.
     pub(crate) revocation: i32,
+    /// Whether the member is known to process no records of a poll. A new coordinator then waits only for its session timeout.
+    pub(crate) is_idle: bool,
 }
 
 /// Kafka's epoch of a member that will come back.
@@ -109,6 +111,9 @@ pub struct CommittedOffset {
     pub committed_at: Timestamp,
     /// The id of the topic. A topic that was created again under the same name has no offsets.
     pub topic_id: TopicId,
+    /// When the group was found to have members of which none reads the topic. The offset expires from then on.
+    #[serde(skip)]
+    pub(crate) dropped_at: Option<Timestamp>,
 }
 
 /// A change of one entry of a group's state. `None` deletes the entry.
@@ -237,6 +242,25 @@ impl Group {
         let mut surplus = partitions(&ownership.assigned).filter(|(topic, partition)| !has(target, *topic, *partition));
         let mut free = partitions(target).filter(|(topic, partition)| self.owner(*topic, *partition).is_none());
         surplus.next().is_some() || free.next().is_some()
+    }
+
+    /// The topics that members read, are to read, or have yet to give up.
+    pub(super) fn topics_in_use(&self) -> HashSet<TopicId> {
+        let owned = self.ownerships.values().flat_map(|ownership| [&ownership.assigned, &ownership.revoking]);
+        self.targets.values().chain(owned).flat_map(Assignment::keys).copied().collect()
+    }
+
+    /// The topics in which the group has offsets.
+    pub(super) fn topics_with_offsets(&self) -> Vec<TopicName> {
+        let mut topics: Vec<_> = self.offsets.keys().map(|(topic, _)| topic).collect();
+        topics.dedup();
+        topics.into_iter().cloned().collect()
+    }
+
+    /// The group's offsets in one topic.
+    pub(super) fn offsets_in(&self, topic: &TopicName) -> impl Iterator<Item = (PartitionIndex, &CommittedOffset)> {
+        let from_topic = self.offsets.range((topic.clone(), PartitionIndex::new(0))..);
+        from_topic.take_while(move |((name, _), _)| name == topic).map(|((_, partition), offset)| (*partition, offset))
     }
 
     /// The offset that the group has committed for a partition of this very topic.

@@ -2,6 +2,7 @@
 
 mod owners;
 mod scenarios;
+mod time_limits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,6 +20,7 @@ use super::member_state::{MemberState, Position};
 use super::membership::{MemberError, Presented};
 use super::state::Subscription;
 use crate::metadata::image::{MetadataImage, PartitionState, Topic};
+use crate::metadata::version::Versions;
 
 const MEMBERS: usize = 5;
 
@@ -115,7 +117,11 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
         created_at: Timestamp::from_millis(0),
         growth: crate::Growth::default(),
     };
-    Arc::new(MetadataImage { topics: BTreeMap::from([(name, Arc::new(topic))]), ..MetadataImage::default() })
+    Arc::new(MetadataImage {
+        topics: BTreeMap::from([(name, Arc::new(topic))]),
+        cluster_version: Versions::SUPPORTED.max,
+        ..MetadataImage::default()
+    })
 }
 
 /// The last two members are the same instance, so only one of them can be active.
@@ -160,6 +166,19 @@ impl Simulation {
         let result = act(&mut self.coordinator, &mut step);
         self.log.extend(step.records.iter().map(|(group, record)| encode(group, record)));
         result
+    }
+
+    /// A new coordinator reads the log. Returns the old one.
+    fn replace_coordinator(&mut self) -> Coordinator {
+        let before = std::mem::take(&mut self.coordinator);
+        for (key, value) in &self.log {
+            let (group, record) = decode(key, value.as_deref()).unwrap().unwrap();
+            self.coordinator.replay(group, &record, Timestamp::from_millis(1));
+        }
+
+        let image = image(self.partitions);
+        self.step(|coordinator, step| coordinator.begin(image, step));
+        before
     }
 
     /// The client forgets what it has received.
@@ -245,12 +264,7 @@ impl Simulation {
                 self.step(|coordinator, step| coordinator.refresh(image, step));
             }
             Act::Fail => {
-                let (before, image) = (std::mem::take(&mut self.coordinator), image(self.partitions));
-                for (key, value) in &self.log {
-                    let (group, record) = decode(key, value.as_deref()).unwrap().unwrap();
-                    self.coordinator.replay(group, &record, Timestamp::from_millis(1));
-                }
-                self.step(|coordinator, step| coordinator.begin(image, step));
+                let before = self.replace_coordinator();
                 assert_eq!(before.groups, self.coordinator.groups, "the log gives the same state");
             }
         }
@@ -273,9 +287,10 @@ impl Simulation {
         }
     }
 
-    /// Committed offsets never move back.
+    /// Committed offsets never move back, and a group has one in each partition.
     fn check_commits(&mut self) {
         let group = self.coordinator.groups.get(&self.group);
+        assert!(group.is_none_or(|group| group.offsets.len() == self.partitions as usize), "{group:?}");
         for ((_, partition), offset) in group.iter().flat_map(|group| &group.offsets) {
             let before = self.committed.insert(*partition, offset.next_offset.get()).unwrap_or(0);
             assert!(offset.next_offset.get() >= before, "{partition} moved back from {before}");

@@ -63,6 +63,7 @@ impl Table {
             // A producer id needs `write` on any topic.
             _ if id.ends_with("Producer") => others = vec!["allow read topic *".to_owned()],
             "alterTopic" => own.push(format!("allow alter_configs topic {TOPIC}")),
+            "deleteOffsets" => own.push(format!("allow describe topic {TOPIC}")),
             _ if access == "read group" => own.push(format!("allow read topic {TOPIC}")),
             _ => {}
         }
@@ -105,6 +106,7 @@ impl Table {
             "followTopic" => "?follow=false&at=earliest",
             "unbindProducerNames" => "?principal=User:alice",
             "produceBatches" => "?producers=drop",
+            "deleteOffsets" => &format!("?topic={topic}"),
             _ => "",
         };
         let request = Request::new(&method.to_uppercase(), &format!("{path}{query}"));

@@ -1,10 +1,21 @@
 // One consumer group: its trend, its members, and how far it is in each partition.
 
-import { Alert, Badge, Button, SimpleGrid, Text } from '@mantine/core';
+import { Alert, Badge, Button, NativeSelect, SimpleGrid, Text } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Link, useNavigate, useParams } from '@tanstack/react-router';
 import { History, Trash } from 'lucide-react';
-import { call, deleteGroup, getGroup, getGroupStats, type GroupDetail, type GroupHistory, type PartitionName, useChange } from '../api';
+import { useState } from 'react';
+import {
+  call,
+  deleteGroup,
+  deleteOffsets,
+  getGroup,
+  getGroupStats,
+  type GroupDetail,
+  type GroupHistory,
+  type PartitionName,
+  useChange,
+} from '../api';
 import { compact, count, duration, perSecond } from '../lib/format';
 import { curl, tidegate } from '../lib/shell';
 import { t } from '../lib/text';
@@ -49,7 +60,7 @@ export function GroupPage() {
             <Members group={group} />
             <Partitions group={group} />
             {dialog.name === 'reset' && <ResetDialog group={group} />}
-            {dialog.name === 'delete' && <DeleteDialog group={group.group_id} />}
+            {dialog.name === 'delete' && <DeleteDialog detail={group} />}
           </>
         )}
       </Loaded>
@@ -196,15 +207,36 @@ function Partitions({ group }: { group: GroupDetail }) {
   );
 }
 
-function DeleteDialog({ group }: { group: string }) {
+/** Deletes the group, or its offsets in a topic that no member reads. */
+function DeleteDialog({ detail }: { detail: GroupDetail }) {
+  const group = detail.group_id;
   const navigate = useNavigate();
-  const change = useChange(
+  const { close } = useDialog();
+  const [topic, setTopic] = useState('');
+  const read = new Set(detail.partitions.filter((it) => it.member_id !== undefined).map((it) => it.topic));
+  // The choices stay as they are while the dialog is open.
+  const [unread] = useState([...new Set(detail.partitions.map((it) => it.topic))].filter((it) => !read.has(it)));
+  const whole = useChange(
     () => call(deleteGroup({ path: { group } })),
     () => (notify(t('{name} is deleted.', { name: group })), navigate({ to: '/groups', replace: true })),
   );
+  const part = useChange(
+    () => call(deleteOffsets({ path: { group }, query: { topic } })),
+    () => (notify(t('The offsets are deleted.')), close()),
+  );
   return (
-    <Dialog title={t('Delete the group')} action={t('Delete')} change={change} confirm={group}>
-      <Text size="sm">{t('The group loses its offsets. The records stay.')}</Text>
+    <Dialog title={topic ? t('Delete offsets') : t('Delete the group')} action={t('Delete')} change={topic ? part : whole} confirm={group}>
+      {unread.length > 0 && (
+        <NativeSelect
+          label={t('Topic')}
+          value={topic}
+          data={[{ value: '', label: t('All') }, ...unread]}
+          onChange={({ target }) => setTopic(target.value)}
+        />
+      )}
+      <Text size="sm">
+        {topic ? t('The group loses its offsets in this topic. The records stay.') : t('The group loses its offsets. The records stay.')}
+      </Text>
     </Dialog>
   );
 }

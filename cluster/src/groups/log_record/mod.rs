@@ -34,6 +34,10 @@ const VERSION: i16 = 0;
 const OWN_TAG: usize = 1_000;
 /// A second one, for the `join_id` of a subscription.
 const JOIN_ID_TAG: usize = 1_001;
+/// An empty field of an ownership, which is present if the member is idle. Since cluster version 6.
+const IDLE_TAG: usize = 1_010;
+/// The `dropped_at` of an offset, in ms since 1970. Since cluster version 6.
+const DROPPED_AT_TAG: usize = 1_011;
 /// Kafka's number of the topic's id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
 
@@ -142,7 +146,9 @@ fn encode_offset(offset: &CommittedOffset) -> Vec<u8> {
     value.i32(offset.leader_epoch.map_or(-1, LeaderEpoch::get));
     value.compact_string(Some(&offset.metadata));
     value.i64(offset.committed_at.millis());
-    value.tags(&[(TOPIC_ID_TAG, offset.topic_id.get().as_bytes().to_vec())]);
+    let mut tags = vec![(TOPIC_ID_TAG, offset.topic_id.get().as_bytes().to_vec())];
+    tags.extend(offset.dropped_at.map(|at| (DROPPED_AT_TAG, at.millis().to_be_bytes().to_vec())));
+    value.tags(&tags);
     value.finish()
 }
 
@@ -152,13 +158,16 @@ fn decode_offset(mut value: Reader<'_>) -> Result<CommittedOffset, WireError> {
     let metadata = value.compact_string()?.unwrap_or_default().to_owned();
     let committed_at = Timestamp::from_millis(value.i64()?);
     let mut topic_id = None;
+    let mut dropped_at = None;
     value.tags(|tag, mut field| {
         if tag == TOPIC_ID_TAG {
             topic_id = Some(field.topic_id()?);
+        } else if tag == DROPPED_AT_TAG {
+            dropped_at = Some(Timestamp::from_millis(field.i64()?));
         }
         Ok(())
     })?;
-    Ok(CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id: topic_id.ok_or(WireError::OutOfRange)? })
+    Ok(CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id: topic_id.ok_or(WireError::OutOfRange)?, dropped_at })
 }
 
 fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
@@ -262,7 +271,9 @@ fn encode_ownership(ownership: &Ownership) -> Vec<u8> {
     value.i8(if ownership.revoking.is_empty() { STABLE } else { UNREVOKED_PARTITIONS });
     put_assignment(&mut value, &ownership.assigned);
     put_assignment(&mut value, &ownership.revoking);
-    value.tags(&[(OWN_TAG, ownership.revocation.to_be_bytes().to_vec())]);
+    let mut tags = vec![(OWN_TAG, ownership.revocation.to_be_bytes().to_vec())];
+    tags.extend(ownership.is_idle.then(|| (IDLE_TAG, Vec::new())));
+    value.tags(&tags);
     value.finish()
 }
 
@@ -270,13 +281,16 @@ fn decode_ownership(mut value: Reader<'_>) -> Result<Ownership, WireError> {
     let (epoch, previous_epoch, _state) = (value.i32()?, value.i32()?, value.i8()?);
     let (assigned, revoking) = (assignment(&mut value)?, assignment(&mut value)?);
     let mut revocation = 0;
+    let mut is_idle = false;
     value.tags(|tag, mut field| {
         if tag == OWN_TAG {
             revocation = field.i32()?;
+        } else if tag == IDLE_TAG {
+            is_idle = true;
         }
         Ok(())
     })?;
-    Ok(Ownership { epoch, previous_epoch, assigned, revoking, revocation })
+    Ok(Ownership { epoch, previous_epoch, assigned, revoking, revocation, is_idle })
 }
 
 #[cfg(test)]
