@@ -49,6 +49,7 @@ mod middleware;
 pub mod openapi;
 pub mod peer;
 mod records;
+mod refusal_log;
 pub mod request;
 mod response;
 mod routes;
@@ -74,7 +75,7 @@ use connection::HttpServer;
 use listener::ListenerConfig;
 use middleware::MiddlewareLayer;
 
-pub use auth::jwt::{IssuerConfig, Issuers, JwtError, Verified};
+pub use auth::jwt::{IssuerConfig, IssuerFile, Issuers, JwtError, Verified};
 pub use error::ApiError;
 pub use listener::listen;
 pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};

@@ -2,6 +2,7 @@
 //!
 //! Each handshake takes the current [`TlsSettings`]. A connection keeps those of its handshake when they are replaced.
 
+mod refusal;
 mod settings;
 mod subject;
 
@@ -17,12 +18,17 @@ use tokio_rustls::{TlsAcceptor, TlsConnector, client, server};
 pub use settings::{ClientAuth, Pem, PemFile, TlsError, TlsPurpose, TlsSettings};
 pub(crate) use subject::subject_of;
 
+use crate::refusal_log::RefusalLog;
+
 /// The first byte of every TLS connection: the type of a handshake record. No HTTP request begins with it.
 const HANDSHAKE_RECORD: u8 = 0x16;
 
 /// The TLS settings of a listener, which can be replaced while it runs. Clones share them.
 #[derive(Debug, Clone)]
-pub struct Tls(Arc<ArcSwap<TlsSettings>>);
+pub struct Tls {
+    settings: Arc<ArcSwap<TlsSettings>>,
+    refusals: Arc<RefusalLog>,
+}
 
 /// Replaces the settings of a [`Tls`], and does not keep it alive.
 #[derive(Debug)]
@@ -45,12 +51,12 @@ impl TlsReplacer {
 impl Tls {
     /// Begins with these settings.
     pub fn new(settings: TlsSettings) -> Self {
-        Self(Arc::new(ArcSwap::from_pointee(settings)))
+        Self { settings: Arc::new(ArcSwap::from_pointee(settings)), refusals: Arc::default() }
     }
 
     /// Returns the handle that replaces the settings.
     pub fn replacer(&self) -> TlsReplacer {
-        TlsReplacer(Arc::downgrade(&self.0))
+        TlsReplacer(Arc::downgrade(&self.settings))
     }
 
     /// The handshake of a listener. Returns `None` if the other side closes the connection without a byte, as health checks do. The caller
@@ -68,10 +74,12 @@ impl Tls {
             let _ = close(stream, format!("{head}\r\ncontent-length: {}\r\n\r\n{advice}", advice.len()).as_bytes()).await;
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the other side does not speak TLS"));
         }
-        let acceptor = TlsAcceptor::from(Arc::clone(&self.0.load().listener));
+        let caller = stream.peer_addr()?.ip();
+        let acceptor = TlsAcceptor::from(Arc::clone(&self.settings.load().listener));
         match acceptor.accept(stream).into_fallible().await {
             Ok(stream) => Ok(Some(stream)),
             Err((error, stream)) => {
+                self.log_refusal(&format!("the caller {caller}"), &error);
                 let _ = close(stream, b"").await;
                 Err(error)
             }
@@ -85,8 +93,14 @@ impl Tls {
     pub(crate) async fn connect(&self, stream: TcpStream, address: &str) -> io::Result<client::TlsStream<TcpStream>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned()).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
-        let connector = TlsConnector::from(Arc::clone(&self.0.load().caller));
-        connector.connect(name, stream).await
+        let connector = TlsConnector::from(Arc::clone(&self.settings.load().caller));
+        connector.connect(name, stream).await.inspect_err(|error| self.log_refusal(&format!("the node at {address}"), error))
+    }
+
+    fn log_refusal(&self, other: &str, error: &io::Error) {
+        if let Some(line) = refusal::line(other, error) {
+            self.refusals.warn(&line);
+        }
     }
 }
 

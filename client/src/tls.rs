@@ -40,8 +40,12 @@ pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<Cli
         None => builder.with_no_client_auth(),
         Some((chain, key)) => {
             let (chain, key) = parse_own(chain, key)?;
-            let mismatch = |error| Error::Input(format!("the client's certificate and key cannot be used together: {error}"));
-            builder.with_client_auth_cert(chain, key).map_err(mismatch)?
+            builder.with_client_auth_cert(chain, key).map_err(|error| match error {
+                rustls::Error::InvalidCertificate(error) => {
+                    Error::Input(format!("the client's certificate cannot be used: {}", reason(&error)))
+                }
+                error => Error::Input(format!("the client's certificate and key cannot be used together: {error}")),
+            })?
         }
     };
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
@@ -139,16 +143,7 @@ pub fn explain(address: &str, error: &(dyn std::error::Error + 'static)) -> Opti
     let error = find(error)?;
     let address = address.trim_end_matches('/').to_owned();
     Some(match error {
-        rustls::Error::InvalidCertificate(error) => {
-            let reason = match error {
-                CertificateError::UnknownIssuer => "no trusted authority has signed it".to_owned(),
-                CertificateError::Other(error) if error.0.to_string() == "CaUsedAsEndEntity" => {
-                    "it is the certificate of an authority, and not trusted itself".to_owned()
-                }
-                error => error.to_string(),
-            };
-            Error::Certificate { address, reason }
-        }
+        rustls::Error::InvalidCertificate(error) => Error::Certificate { address, reason: reason(error) },
         rustls::Error::InvalidMessage(_) => Error::Connect {
             addresses: address,
             reason: "the server does not speak TLS there: does its address begin with http://?".to_owned(),
@@ -157,20 +152,34 @@ pub fn explain(address: &str, error: &(dyn std::error::Error + 'static)) -> Opti
     })
 }
 
+/// What is wrong with a certificate.
+fn reason(error: &CertificateError) -> String {
+    match error {
+        CertificateError::UnknownIssuer => "no trusted authority has signed it".to_owned(),
+        CertificateError::Other(error) if error.0.to_string() == "CaUsedAsEndEntity" => {
+            "it is the certificate of an authority, and not trusted itself".to_owned()
+        }
+        CertificateError::Other(error) if error.0.to_string() == "UnsupportedCertVersion" => {
+            "it has X.509 version 1; sign it with an extension, such as extendedKeyUsage, to get version 3".to_owned()
+        }
+        error => error.to_string(),
+    }
+}
+
 /// Returns the error for a server that has refused the client's certificate. With TLS 1.3 the client learns of it after it has sent a
 /// request, which the server has not read.
 pub(crate) fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<Error> {
     use AlertDescription as Alert;
     let rustls::Error::AlertReceived(alert) = find(error)? else { return None };
+    let refused = |reason: &str| format!("the server does not accept the client's certificate: {reason} ({alert:?})");
     let detail = match alert {
         Alert::CertificateRequired => "the server needs a client certificate".to_owned(),
-        Alert::UnknownCA
-        | Alert::BadCertificate
-        | Alert::CertificateExpired
-        | Alert::CertificateRevoked
-        | Alert::CertificateUnknown
-        | Alert::UnsupportedCertificate
-        | Alert::DecryptError => format!("the server does not accept the client's certificate: {alert:?}"),
+        Alert::UnknownCA => refused("no authority that the server trusts has signed it"),
+        Alert::CertificateExpired => refused("it has expired, or is not valid yet"),
+        Alert::UnsupportedCertificate => refused("its extended key usage may lack clientAuth"),
+        Alert::BadCertificate | Alert::CertificateRevoked | Alert::CertificateUnknown | Alert::DecryptError => {
+            refused("the server's log has the reason")
+        }
         _ => return None,
     };
     Some(Error::Problem(Box::new(Problem::local(CLIENT_CERTIFICATE_REFUSED, "Client certificate refused", detail))))

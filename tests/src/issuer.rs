@@ -35,8 +35,18 @@ struct State {
     /// The published keys; the last one of an algorithm signs.
     keys: Vec<Key>,
     fetches: usize,
+    /// The bearer token that requests need.
+    token: Option<String>,
+    /// The provider whose keys the discovery document names, if it is another one.
+    keys_at: Option<String>,
     is_down: bool,
     is_dropped: bool,
+}
+
+impl State {
+    fn jwks(&self) -> String {
+        json!({"keys": self.keys.iter().map(|key| &key.jwk).collect::<Vec<_>>()}).to_string()
+    }
 }
 
 #[derive(Debug)]
@@ -150,6 +160,21 @@ impl Issuer {
         lock(&self.state).is_down = is_down;
     }
 
+    /// Answers 403 to requests without this bearer token, as Kubernetes does.
+    pub fn require_token(&self, token: &str) {
+        lock(&self.state).token = Some(token.to_owned());
+    }
+
+    /// Names the keys of another provider in the discovery document.
+    pub fn refer_to(&self, other: &Self) {
+        lock(&self.state).keys_at = Some(other.url.clone());
+    }
+
+    /// The published keys as a JWKS.
+    pub fn jwks(&self) -> String {
+        lock(&self.state).jwks()
+    }
+
     /// How often the keys were fetched.
     pub fn fetches(&self) -> usize {
         lock(&self.state).fetches
@@ -179,11 +204,14 @@ fn answer(mut stream: impl Read + Write, url: &str, state: &Mutex<State>) -> std
     let mut state = lock(state);
     let body = match head.first() {
         Some(_) if state.is_down => return Ok(()),
+        Some(_) if state.token.as_ref().is_some_and(|token| !head.contains(&format!("authorization: Bearer {token}"))) => {
+            return stream.write_all(b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
+        }
         Some(line) if line.starts_with("GET /keys ") => {
             state.fetches += 1;
-            json!({"keys": state.keys.iter().map(|key| &key.jwk).collect::<Vec<_>>()}).to_string()
+            state.jwks()
         }
-        Some(_) => json!({"issuer": url, "jwks_uri": format!("{url}/keys")}).to_string(),
+        Some(_) => json!({"issuer": url, "jwks_uri": format!("{}/keys", state.keys_at.as_deref().unwrap_or(url))}).to_string(),
         None => return Ok(()),
     };
     stream.write_all(format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())?;

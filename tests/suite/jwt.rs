@@ -197,5 +197,94 @@ fn a_socket_ends_with_its_token() {
 fn the_configuration_is_shown() {
     let (code, out, _) =
         process::run(&["config", "show", "--set=auth.jwt.a.issuer=https://example.org", "--set=auth.jwt.a.audience=b"]).unwrap();
-    assert_eq!((code, out.lines().filter(|line| line.starts_with("auth.jwt.a.")).count()), (Some(0), 10), "{out}");
+    assert_eq!((code, out.lines().filter(|line| line.starts_with("auth.jwt.a.")).count()), (Some(0), 13), "{out}");
+}
+
+/// A token is refused if it says that the configured claim for groups is elsewhere. Other claims may be.
+#[test]
+fn groups_that_are_left_out() {
+    let issuer = Issuer::start().unwrap();
+    let tokens = [
+        token_with(&issuer, "_claim_names", json!({"groups": "src1"})),
+        token_with(&issuer, "hasgroups", true),
+        token_with(&issuer, "_claim_names", json!({"realm": "src1"})),
+        token_with(&issuer, "hasgroups", false),
+    ];
+    let refused = "401 invalid";
+    for (setting, expected) in [
+        ("groups.claim=groups", [refused, refused, ALICE, ALICE]),
+        ("groups.claim=realm.roles", [ALICE, ALICE, refused, ALICE]),
+        ("groups.claim=", [ALICE; 4]),
+    ] {
+        let node = Node::start(&issuer, &[setting]);
+        assert_eq!(tokens.each_ref().map(|token| node.who(token)), expected, "{setting}");
+    }
+}
+
+/// The audience can be in another claim. Then `aud` alone is not enough, and must not name another service.
+#[test]
+fn the_audience_in_another_claim() {
+    let issuer = Issuer::start().unwrap();
+    let node = Node::start(&issuer, &["audience.claim=client_id"]);
+    for (mut claims, expected) in [
+        (json!({"client_id": "tidegate"}), ALICE),
+        (json!({"client_id": "tidegate", "aud": "tidegate"}), ALICE),
+        (json!({"client_id": "tidegate", "aud": "other"}), "401 invalid"),
+        (json!({"client_id": "other"}), "401 invalid"),
+        (json!({"aud": "tidegate"}), "401 invalid"),
+    ] {
+        for name in ["iss", "sub", "exp"] {
+            claims[name] = issuer.claims("alice")[name].clone();
+        }
+        assert_eq!(node.who(&issuer.sign(&claims, ALLOWED)), expected, "{claims}");
+    }
+}
+
+/// The keys are fetched with the token that a file has now. Neither the log nor a server that discovery names gets the token.
+#[test]
+fn keys_for_callers_with_a_token() {
+    let issuer = Issuer::start().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    issuer.require_token("first-secret");
+    std::fs::write(&file, "first-secret\n").unwrap();
+    let node = Node::start(&issuer, &[&format!("jwks.token.file={}", file.path().display()), "jwks.refresh.ms=100"]);
+    assert_eq!(node.who(&issuer.token("alice")), ALICE);
+
+    issuer.require_token("second-secret");
+    issuer.rotate().unwrap();
+    assert!(node.process.prints("the provider refuses the token of jwks.token.file"));
+    std::fs::write(&file, "second-secret").unwrap();
+    node.until_who(&issuer.token("alice"), ALICE);
+
+    let other = Issuer::start().unwrap();
+    other.require_token("second-secret");
+    issuer.refer_to(&other);
+    assert!(node.process.prints("only if jwks.uri names it"));
+    assert!(!node.process.output().contains("-secret"));
+}
+
+/// Keys in a file need no provider. A damaged file leaves the known keys, but a node does not start with it.
+#[test]
+fn keys_in_a_file() {
+    let issuer = Issuer::start().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, issuer.jwks()).unwrap();
+    let setting = format!("jwks.file={}", file.path().display());
+    let node = Node::start(&issuer, &[&setting, "jwks.refresh.ms=100"]);
+    let old = issuer.token("alice");
+    assert_eq!(node.who(&old), ALICE);
+
+    std::fs::write(&file, "{").unwrap();
+    assert!(node.process.prints("the file is not JSON"));
+    assert_eq!(node.who(&old), ALICE);
+    let [name, audience] = issuer.arguments();
+    let (code, _, errors) = process::run(&["config", "check", &name, &audience, &format!("--set=auth.jwt.test.{setting}")]).unwrap();
+    assert!(code == Some(1) && errors.contains("auth.jwt.test.jwks.file: "), "{errors}");
+
+    issuer.rotate().unwrap();
+    issuer.remove_old_keys();
+    std::fs::write(&file, issuer.jwks()).unwrap();
+    node.until_who(&old, "401 invalid");
+    assert_eq!(node.who(&issuer.token("alice")), ALICE);
+    assert_eq!(issuer.fetches(), 0);
 }

@@ -13,12 +13,14 @@
 //! | [`keys`] | a JWKS, and which of its keys may have signed a token |
 //! | [`cache`] | tokens whose signature was checked |
 //! | [`fetch`] | discovery and the JWKS over HTTP |
+//! | [`mod@file`] | the JWKS in a file, and the token for fetching it |
 //! | [`refresh`] | when the keys are fetched |
 
 mod cache;
 mod claims;
 mod config;
 mod fetch;
+mod file;
 mod keys;
 mod refresh;
 mod token;
@@ -34,6 +36,7 @@ use claims::Claims;
 pub use claims::Verified;
 pub use config::IssuerConfig;
 use fetch::Fetcher;
+pub use file::IssuerFile;
 use keys::{Digest, KeySet};
 use refresh::Refresher;
 pub use token::JwtError;

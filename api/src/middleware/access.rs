@@ -99,6 +99,7 @@ impl AccessControl {
         let credential = Credential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;
         if credential.is_ambient() && !visit.has_listed_origin && !self.pages.is_from_own_page(head.uri, head.headers, visit.client.is_tls)
         {
+            self.pages.log_refused_origin(head.headers, "auth.cookie.origins");
             let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists those that may use other credentials";
             return Err(ApiError::new(ErrorCode::OriginNotAllowed, detail));
         }

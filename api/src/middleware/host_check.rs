@@ -25,6 +25,7 @@ use tidegate_types::ErrorCode;
 
 use super::cors::Cors;
 use crate::error::ApiError;
+use crate::refusal_log::RefusalLog;
 use crate::state::ApiConfig;
 
 /// Domains that private networks use and public DNS does not have (RFC 6762 with its appendix G, RFC 8375), and those of Consul and of
@@ -44,6 +45,8 @@ pub(super) struct HostAndOriginCheck {
     domains: Vec<String>,
     /// Whether `allowed.hosts` contains `*`.
     is_any_allowed: bool,
+    refused_hosts: RefusalLog,
+    refused_origins: RefusalLog,
 }
 
 impl HostAndOriginCheck {
@@ -56,6 +59,8 @@ impl HostAndOriginCheck {
             domains: allowed.iter().filter_map(|host| host.strip_prefix("*.")).map(str::to_owned).collect(),
             is_any_allowed: allowed.iter().any(|host| host == "*"),
             names: allowed.into_iter().filter(|host| !host.starts_with('*')).collect(),
+            refused_hosts: RefusalLog::default(),
+            refused_origins: RefusalLog::default(),
         }
     }
 
@@ -68,10 +73,6 @@ impl HostAndOriginCheck {
             return Ok(());
         }
         let host = self.check_host(request)?;
-        // Browsers apply no CORS to WebSockets, so a page could read and write through one.
-        if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) && !request.headers().contains_key(UPGRADE) {
-            return Ok(());
-        }
         let mut origins = request.headers().get_all(ORIGIN).iter();
         let Some(origin) = origins.next() else {
             return Ok(()); // The request does not come from a web page.
@@ -80,7 +81,21 @@ impl HostAndOriginCheck {
         if is_own || cors.allowed_origin(request.headers()).is_some() {
             return Ok(());
         }
+
+        // A read is answered, but the browser does not give the answer to the page.
+        self.log_refused_origin(request.headers(), "cors.origins");
+        // Browsers apply no CORS to WebSockets, so a page could read and write through one.
+        if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) && !request.headers().contains_key(UPGRADE) {
+            return Ok(());
+        }
         Err(ApiError::new(ErrorCode::OriginNotAllowed, "pages of this origin may only read; `cors.origins` lists those that may do more"))
+    }
+
+    /// Logs that the page of a request is refused because its origin is not in the list `config`.
+    pub(super) fn log_refused_origin(&self, headers: &HeaderMap, config: &str) {
+        if let Some(origin) = headers.get(ORIGIN) {
+            self.refused_origins.warn(&format!("a web page is refused, because {config} does not list its origin {origin:?}"));
+        }
     }
 
     /// Whether a request comes from a page of this node, or from no page. Browsers send no `Origin` when a page embeds or links a URL;
@@ -110,6 +125,7 @@ impl HostAndOriginCheck {
         for host in [&target, &stated].into_iter().flatten() {
             if !self.is_any_allowed && !self.is_known(host) {
                 let detail = format!("{} is not a known name of this node; if it is one, add it to the config allowed.hosts", host.host());
+                self.refused_hosts.warn(&format!("a request is refused: {detail}"));
                 return Err(ApiError::new(ErrorCode::HostNotAllowed, detail));
             }
         }

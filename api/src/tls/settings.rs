@@ -145,7 +145,7 @@ fn certified_key(chain: Vec<CertificateDer<'static>>, pem: &[u8], provider: &Cry
             PemFile::Key.error("the key does not belong to the first certificate of the certificate file")
         }
         rustls::Error::InvalidCertificate(error) => {
-            PemFile::Certificate.error(format!("its first certificate is not valid X.509 v3: {error}"))
+            PemFile::Certificate.error(format!("its first certificate is not valid X.509 v3: {}", super::refusal::reason(&error)))
         }
         _ => PemFile::Key.error("the key is not RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519"),
     })

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::time::Duration;
 
-use tidegate_api::IssuerConfig;
+use tidegate_api::{IssuerConfig, IssuerFile};
 use tidegate_storage::io::read_config_file;
 use tidegate_types::suggest::nearest;
 
@@ -20,12 +20,15 @@ const NAME_BYTES_MAX: usize = 32;
 #[rustfmt::skip]
 pub const ISSUER_DEFINITIONS: &[Definition] = &[
     define("auth.jwt.<name>.algorithms", Kind::List, "RS256,ES256", "The allowed signature algorithms, of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and EdDSA."),
-    define("auth.jwt.<name>.audience", Kind::List, "", "The names of this cluster at the identity provider; a token's aud must contain one of them. Required."),
+    define("auth.jwt.<name>.audience", Kind::List, "", "The names of this cluster at the identity provider; a token's audience claim must contain one of them. Required."),
+    define("auth.jwt.<name>.audience.claim", Kind::Text, "aud", "The claim with the audience, such as client_id for Amazon Cognito. If a token has aud too, both must match."),
     define("auth.jwt.<name>.ca.file", Kind::Text, "", "A PEM file with the authorities of the identity provider's certificate; by default those of the system."),
     define("auth.jwt.<name>.clock.skew.ms", int(0, 3_600_000), "60000", "Time for which a token is accepted after its exp and before its nbf, in ms."),
     define("auth.jwt.<name>.groups.claim", Kind::Text, "groups", "The claim with the caller's groups, a list or one text. Dots lead into objects, as in realm_access.roles; empty means no groups."),
     define("auth.jwt.<name>.issuer", Kind::Text, "", "The exact iss of the identity provider's tokens. Required."),
+    define("auth.jwt.<name>.jwks.file", Kind::Text, "", "A file with the identity provider's keys as a JWKS. It is read in place of each fetch."),
     define("auth.jwt.<name>.jwks.refresh.ms", int(100, DAY_MS), "300000", "Time between two fetches of the identity provider's keys, in ms."),
+    define("auth.jwt.<name>.jwks.token.file", Kind::Text, "", "A file with a bearer token for fetching the keys, as Kubernetes needs. It is read at each fetch."),
     define("auth.jwt.<name>.jwks.uri", Kind::Text, "", "The URL of the identity provider's keys; by default the one in the issuer's OpenID discovery document."),
     define("auth.jwt.<name>.principal.claim", Kind::Text, "sub", "The claim with the caller's name. Dots lead into objects."),
     define("auth.jwt.<name>.principal.prefix", Kind::Text, "<name>/", "The text before the caller's name and groups in principals. If it is empty, the identity provider can name local users, admin included."),
@@ -73,10 +76,14 @@ fn issuer(name: &str, settings: &[Setting]) -> Result<IssuerConfig, String> {
         let refuse = |reason: &dyn std::fmt::Display| format!("{start}ca.file: {path}: {reason}");
         read_config_file(Path::new(path)).map_err(|error| refuse(&error))
     };
+    let file = |path: &str| IssuerFile::new(path.into(), read_config_file);
     Ok(IssuerConfig {
         name: name.to_owned(),
         issuer: values.text("auth.jwt.<name>.issuer").to_owned(),
         audience: values.list("auth.jwt.<name>.audience"),
+        audience_claim: values.text("auth.jwt.<name>.audience.claim").to_owned(),
+        jwks_file: values.optional("auth.jwt.<name>.jwks.file").map(file),
+        token_file: values.optional("auth.jwt.<name>.jwks.token.file").map(file),
         jwks_uri: values.optional("auth.jwt.<name>.jwks.uri").map(str::to_owned),
         refresh: Duration::from_millis(values.number("auth.jwt.<name>.jwks.refresh.ms")),
         authorities: values.optional("auth.jwt.<name>.ca.file").map(read_file).transpose()?,

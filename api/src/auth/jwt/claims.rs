@@ -36,9 +36,7 @@ pub(super) struct Claims {
 impl Claims {
     /// Checks all of a payload that does not depend on the time.
     pub(super) fn of(payload: &Value, config: &IssuerConfig) -> Result<Self, JwtError> {
-        if !items(&payload["aud"]).iter().any(|audience| config.audience.iter().any(|own| audience == own)) {
-            return Err(JwtError::Invalid("the token's audience (aud) is not this cluster"));
-        }
+        check_audience(payload, config)?;
         let skew = i64::try_from(config.clock_skew.as_millis()).unwrap_or(i64::MAX);
         let end = millis(&payload["exp"]).ok_or(JwtError::Invalid("the token has no valid end (exp)"))?;
         let start = payload.get("nbf").map(|start| millis(start).ok_or(JwtError::Invalid("the token's start (nbf) is not a time")));
@@ -66,7 +64,37 @@ impl Claims {
     }
 }
 
+fn check_audience(payload: &Value, config: &IssuerConfig) -> Result<(), JwtError> {
+    let is_own = |claim: &Value| items(claim).iter().any(|audience| config.audience.iter().any(|own| audience == own));
+
+    // A token that is meant for another service is refused, whichever claim is configured (RFC 7519, 4.1.3).
+    if payload.get("aud").is_some_and(|claim| !is_own(claim)) {
+        return Err(JwtError::Invalid("the token's audience (aud) is not this cluster"));
+    }
+
+    match find(payload, &config.audience_claim) {
+        Some(claim) if is_own(claim) => Ok(()),
+        Some(_) => Err(JwtError::Invalid("the token's audience claim is not this cluster")),
+        None => Err(JwtError::Invalid("the token has no audience (aud), or not the claim that the issuer's audience.claim names")),
+    }
+}
+
+/// Whether a token says that the claim at `path` has to be fetched from elsewhere.
+///
+/// `_claim_names` is from OpenID Connect Core 1.0, 5.6.2. `hasgroups` is from the access token claims reference of Microsoft Entra.
+fn is_elsewhere(payload: &Value, path: &str) -> bool {
+    let contains_path = |name: &String| path.strip_prefix(name.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    let is_distributed = payload["_claim_names"].as_object().is_some_and(|names| names.keys().any(contains_path));
+    let has_groups = payload.get("hasgroups").is_some_and(|has| *has != false && *has != "false");
+    is_distributed || (path == "groups" && has_groups)
+}
+
 fn groups(payload: &Value, config: &IssuerConfig) -> Result<Vec<String>, JwtError> {
+    // Without its groups, the caller would evade an ACL that denies one of them.
+    if config.groups_claim.as_ref().is_some_and(|path| is_elsewhere(payload, path)) {
+        return Err(JwtError::Invalid("the issuer has left the groups out of the token (_claim_names or hasgroups)"));
+    }
+
     let groups = config.groups_claim.as_ref().and_then(|path| find(payload, path)).map_or(&[][..], items);
     if groups.len() > GROUPS_MAX {
         return Err(JwtError::Invalid("the token has more than 256 groups"));

@@ -9,6 +9,8 @@ use rustls::RootCertStore;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 
+use super::file::{IssuerFile, bearer_token, key_set};
+
 const PREFIX_BYTES_MAX: usize = 64;
 
 /// An identity provider whose tokens the node accepts: the keys `auth.jwt.<name>.…`.
@@ -18,8 +20,14 @@ pub struct IssuerConfig {
     pub name: String,
     /// The exact value of `iss`. Without `jwks_uri` it is also the base URL of OpenID discovery.
     pub issuer: String,
-    /// `aud` must contain one of these.
+    /// The audience claim must contain one of these.
     pub audience: Vec<String>,
+    /// The claim with the audience, usually `aud`. Dots lead into nested objects.
+    pub audience_claim: String,
+    /// A file with the keys. With it, the node does not call the provider.
+    pub jwks_file: Option<IssuerFile>,
+    /// A file with the bearer token that the provider wants for its keys.
+    pub token_file: Option<IssuerFile>,
     /// The URL of the keys; `None` means the one that discovery names.
     pub jwks_uri: Option<String>,
     /// The time between two fetches of the keys.
@@ -57,6 +65,7 @@ impl IssuerConfig {
         let required = [
             ("issuer", self.issuer.is_empty()),
             ("audience", self.audience.is_empty()),
+            ("audience.claim", self.audience_claim.is_empty()),
             ("algorithms", self.algorithms.is_empty()),
             ("principal.claim", self.principal_claim.is_empty()),
         ];
@@ -70,6 +79,21 @@ impl IssuerConfig {
         if self.prefix.len() > PREFIX_BYTES_MAX || self.prefix.contains(char::is_control) {
             return Err(format!("principal.prefix: a prefix has at most {PREFIX_BYTES_MAX} bytes and no control characters"));
         }
+        self.check_source()
+    }
+
+    /// Checks where the keys come from.
+    fn check_source(&self) -> Result<(), String> {
+        if let Some(file) = &self.jwks_file {
+            if self.jwks_uri.is_some() || self.token_file.is_some() || self.authorities.is_some() {
+                return Err("jwks.file: with a file of keys, jwks.uri, jwks.token.file and ca.file cannot be set".to_owned());
+            }
+            return file.parse_now(key_set).map(drop).map_err(|problem| format!("jwks.file: {problem}"));
+        }
+
+        if let Some(file) = &self.token_file {
+            file.parse_now(bearer_token).map_err(|problem| format!("jwks.token.file: {problem}"))?;
+        }
         self.first_url()?;
         self.roots().map(drop)
     }
@@ -81,6 +105,9 @@ impl IssuerConfig {
     /// The URL of the keys if it is given, otherwise that of the discovery document.
     pub(super) fn first_url(&self) -> Result<Url, String> {
         if let Some(uri) = &self.jwks_uri {
+            if uri.starts_with("file:") {
+                return Err("jwks.uri: the URL must begin with https://; jwks.file names a file of keys".to_owned());
+            }
             return safe_url(uri).map_err(|problem| format!("jwks.uri: {problem}"));
         }
         let mut url = safe_url(&self.issuer).map_err(|problem| format!("issuer: {problem}"))?;

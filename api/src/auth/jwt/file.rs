@@ -1,0 +1,64 @@
+//! A file that is read at each fetch of the keys, because its content is replaced while the node runs.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tokio::sync::Mutex;
+
+use super::keys::KeySet;
+
+/// A file that the configuration of an issuer names. Two are equal if their paths are.
+#[derive(Debug, Clone)]
+pub struct IssuerFile {
+    path: PathBuf,
+    read: fn(&Path) -> io::Result<Vec<u8>>,
+    /// Held during a read, so that a file system that hangs takes only one thread.
+    reading: Arc<Mutex<()>>,
+}
+
+impl IssuerFile {
+    /// `read` returns the content of a file and limits its size. It may block.
+    pub fn new(path: PathBuf, read: fn(&Path) -> io::Result<Vec<u8>>) -> Self {
+        Self { path, read, reading: Arc::default() }
+    }
+
+    /// Reads and parses the file on this thread. An error begins with the path.
+    pub(super) fn parse_now<T>(&self, parse: fn(&[u8]) -> Result<T, String>) -> Result<T, String> {
+        let content = (self.read)(&self.path).map_err(|error| error.to_string());
+        content.and_then(|content| parse(&content)).map_err(|reason| format!("{}: {reason}", self.path.display()))
+    }
+
+    /// As [`IssuerFile::parse_now`], outside of the runtime's threads.
+    pub(super) async fn parse<T: Send + 'static>(&self, parse: fn(&[u8]) -> Result<T, String>) -> Result<T, String> {
+        let reading = Arc::clone(&self.reading).lock_owned().await;
+        let file = self.clone();
+        let read = move || {
+            let _reading = reading;
+            file.parse_now(parse)
+        };
+        tokio::task::spawn_blocking(read).await.map_err(|error| error.to_string())?
+    }
+}
+
+impl PartialEq for IssuerFile {
+    fn eq(&self, other: &Self) -> bool {
+        self.path == other.path
+    }
+}
+
+impl Eq for IssuerFile {}
+
+/// The keys in a file with a JWKS.
+pub(super) fn key_set(content: &[u8]) -> Result<KeySet, String> {
+    KeySet::parse(&serde_json::from_slice(content).map_err(|error| format!("the file is not JSON: {error}"))?)
+}
+
+/// The token in a file. The error has nothing of the content.
+pub(super) fn bearer_token(content: &[u8]) -> Result<String, String> {
+    let token = content.trim_ascii();
+    if token.is_empty() || !token.iter().all(u8::is_ascii_graphic) {
+        return Err("the file must have one token, and nothing else".to_owned());
+    }
+    Ok(String::from_utf8_lossy(token).into_owned())
+}

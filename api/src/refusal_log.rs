@@ -1,0 +1,66 @@
+//! Warnings about refused certificates, origins and host names. Browsers and TLS libraries hide the reason from their users, so the log has
+//! it. Anybody can cause these refusals, so their lines are limited.
+
+use std::sync::{Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+/// A line is not repeated within this time.
+const PERIOD: Duration = Duration::from_mins(10);
+/// The lines of one log in any [`PERIOD`].
+const LINES_MAX: usize = 20;
+/// A longer line is cut.
+const LINE_CHARS_MAX: usize = 500;
+
+/// The lines about one kind of refusal. A flood of one kind does not hide the others.
+#[derive(Debug, Default)]
+pub(crate) struct RefusalLog(Mutex<Vec<Written>>);
+
+#[derive(Debug)]
+struct Written {
+    line: String,
+    at: Instant,
+}
+
+impl RefusalLog {
+    /// Logs a warning, unless it was logged lately or too many others were. Text of a client in `line` must be escaped.
+    pub(crate) fn warn(&self, line: &str) {
+        if let Some(line) = self.admit(line, Instant::now()) {
+            tracing::warn!("{line}");
+        }
+    }
+
+    /// Returns the text to write, if any.
+    fn admit(&self, line: &str, now: Instant) -> Option<String> {
+        let line: String = line.chars().take(LINE_CHARS_MAX).collect();
+        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        recent.retain(|written| now.saturating_duration_since(written.at) < PERIOD);
+        if recent.len() == LINES_MAX || recent.iter().any(|written| written.line == line) {
+            return None;
+        }
+
+        recent.push(Written { line: line.clone(), at: now });
+        Some(if recent.len() == LINES_MAX { format!("{line} (more refusals of this kind are not logged for now)") } else { line })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Repeated lines and floods are left out until the period is over, and the last line says so.
+    #[test]
+    fn lines_are_limited() {
+        let log = RefusalLog::default();
+        let start = Instant::now();
+        assert_eq!(log.admit("first", start).as_deref(), Some("first"));
+        assert_eq!(log.admit("first", start + PERIOD / 2), None);
+
+        let flood: Vec<_> = (0..100).filter_map(|number| log.admit(&format!("{number:<9000}"), start + PERIOD / 2)).collect();
+        assert_eq!(flood.len(), LINES_MAX - 1);
+        assert_eq!(flood[0].len(), LINE_CHARS_MAX);
+        assert!(flood.last().unwrap().ends_with("not logged for now)"));
+
+        assert!(log.admit("first", start + PERIOD).is_some());
+        assert_eq!(log.admit("another", start + PERIOD), None);
+    }
+}
