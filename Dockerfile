@@ -37,5 +37,5 @@ EXPOSE 8080
 ENV TIDEGATE_SERVER=http://127.0.0.1:8080
 HEALTHCHECK --interval=10s --timeout=5s --start-period=10m CMD ["tidegate", "ready", "--quiet", "--timeout", "4s"]
 ENTRYPOINT ["tidegate"]
-# Clients need credentials. The first start prints a key, and keeps it in /var/lib/tidegate/admin.token.
+# Clients need credentials. The first start writes a key to /var/lib/tidegate/admin.token, unless TIDEGATE_AUTH_ADMIN_TOKEN_FILE names one.
 CMD ["serve", "--data-dir", "/var/lib/tidegate", "--listen", "0.0.0.0:8080"]

@@ -20,8 +20,10 @@ pub enum Credentials<'k> {
     None,
     /// The node needs them, and they exist already.
     Existing,
-    /// This start has made the administrator's key.
+    /// This start has made the administrator's key, and the text goes to a terminal.
     New(&'k str),
+    /// This start has made the administrator's key, and the text may end in a log.
+    NewInFile,
 }
 
 /// Returns the whole text.
@@ -30,6 +32,10 @@ pub fn text(version: &str, data_dir: &Path, base_url: &str, credentials: Credent
         Credentials::None => (String::new(), "curl"),
         Credentials::Existing => {
             ("Requests need a token in TIDEGATE_TOKEN; `tidegate login` keeps one for the commands.\n\n".to_owned(), CURL)
+        }
+        Credentials::NewInFile => {
+            let file = crate::first_key::path(data_dir);
+            (format!("The API key of the user admin is in {}. Put it into TIDEGATE_TOKEN.\n\n", file.display()), CURL)
         }
         Credentials::New(key) => {
             let file = crate::first_key::path(data_dir);

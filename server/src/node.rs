@@ -253,7 +253,7 @@ impl Parts {
         if self.config.tls.client.is_none() && !self.address.ip().is_loopback() {
             tracing::warn!("credentials cross the network unencrypted; set tls.certificate.file, or use a proxy with TLS");
         }
-        match first_key::create(&node, &self.config.data_dir, access.recovers_admin).await {
+        match first_key::create(&node, &self.config).await {
             Ok(key) => Ok((broker, key)),
             Err(error) => {
                 broker.stop().await;

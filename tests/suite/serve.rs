@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 
 use serde_json::Value;
-use tidegate_tests::process::binary;
+use tidegate_tests::process::{Process, binary};
 
 /// A node in a child process, which is killed when dropped.
 struct Node {
@@ -192,4 +192,27 @@ fn second_signal() {
     assert!(log.any(|line| line.contains("another signal stops it at once")));
     signal(&node, "-TERM");
     assert_eq!(node.child.wait().unwrap().code(), Some(130));
+}
+
+/// The variables that Kubernetes sets for services do not keep a node from starting. A mistyped variable still does.
+#[test]
+fn variables_of_services_are_ignored() {
+    let of_service = [
+        ("SERVICE_HOST", "10.0.0.9"),
+        ("SERVICE_PORT", "8080"),
+        ("SERVICE_PORT_HTTP_API", "8080"),
+        ("PORT", "tcp://10.0.0.9:8080"),
+        ("PORT_8080_TCP", "tcp://10.0.0.9:8080"),
+        ("PORT_8080_TCP_PROTO", "tcp"),
+        ("PORT_8080_TCP_PORT", "8080"),
+        ("PORT_53_UDP_ADDR", "fd00::9"),
+    ];
+    let services = ["TIDEGATE", "TIDEGATE_CLIENT", "TIDEGATE_0", "TIDEGATE_AUTH_JWT", "TIDEGATE_NODE_PORT"];
+    let variables = services.map(|service| of_service.map(|(name, value)| (format!("{service}_{name}"), value)));
+    let environment: Vec<_> = variables.iter().flatten().map(|(name, value)| (name.as_str(), *value)).collect();
+    let data = tempfile::tempdir().unwrap();
+    Process::start_in(data.path(), &[], &environment).unwrap().kill().unwrap();
+
+    let error = Process::start_in(data.path(), &[], &[("TIDEGATE_CLIENT_PORT", "9000")]).unwrap_err();
+    assert!(format!("{error:#}").contains("there is no key 'client.port'"), "{error:#}");
 }

@@ -17,7 +17,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tidegate_cli::output::Output;
 use tidegate_cli::signals::Signals;
 use tidegate_cli::{Failure, Session, status_text};
-use tidegate_client::{Client, ClusterDescription};
+use tidegate_client::{Client, ClusterDescription, RequestHeaders};
 
 use super::config::load_file;
 use super::serve::keep_files_private;
@@ -91,8 +91,15 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Re
         if !keep_or_write(&file, &configuration(arguments, id, &root))?.contains(&format!("CLIENT://127.0.0.1:{port},")) {
             return Err(Failure::Usage(format!("{} has another port than {port}; give the --port of the first start", file.display())));
         }
-        let (url, client) = client_of(&file, port)?;
         let mut command = Command::new(std::env::current_exe()?);
+        let key = match load_file(&file).ok().map(|loaded| loaded.config.access).filter(|access| access.auth.is_some()) {
+            Some(access) => Some(match access.admin_key {
+                Some(key) => key.reveal().to_owned(),
+                None => supply_key(&root, &mut command, output)?,
+            }),
+            None => None,
+        };
+        let (url, client) = client_of(&file, port, key.as_deref())?;
         command.arg("serve").arg("--config").arg(&file).stdin(Stdio::null()).stdout(Stdio::null());
         command.stderr(fs::File::options().create(true).append(true).open(&log).map_err(failed(&log))?);
         if output.is_screen() {
@@ -104,16 +111,34 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Re
     Ok(())
 }
 
+/// Gives a node the administrator's key in the cluster's folder, and returns it. The first call makes the key.
+fn supply_key(root: &Path, node: &mut Command, output: &Output) -> Result<String, Failure> {
+    let file = crate::first_key::path(root);
+    if !file.exists() {
+        output.note(&format!("the API key of the user admin is in {}", file.display()));
+    }
+
+    let random = || random_uuid().map(|uuid| uuid.simple().to_string()).map_err(|error| Failure::Local(error.to_string()));
+    let key = keep_or_write(&file, &format!("tg_{}{:.24}\n", random()?, random()?))?;
+    node.env("TIDEGATE_AUTH_ADMIN_TOKEN_FILE", file);
+    Ok(key.trim().to_owned())
+}
+
 /// The URL of a node and a client for it. The node's file or the environment can turn on TLS.
-fn client_of(file: &Path, port: u16) -> Result<(String, Client), Failure> {
+fn client_of(file: &Path, port: u16, key: Option<&str>) -> Result<(String, Client), Failure> {
     // The node itself reports a wrong configuration.
     let tls = load_file(file).map(|loaded| loaded.config.tls).unwrap_or_default();
     let url = format!("{}://127.0.0.1:{port}", tls.scheme());
-    let client = match &tls.client {
-        Some(files) => Client::builder(&url).authorities(fs::read(&files.certificate).map_err(failed(&files.certificate))?).build()?,
-        None => Client::new(&url)?,
-    };
-    Ok((url, client))
+    let mut client = Client::builder(&url);
+    if let Some(files) = &tls.client {
+        client = client.authorities(fs::read(&files.certificate).map_err(failed(&files.certificate))?);
+    }
+    if let Some(key) = key {
+        let mut headers = RequestHeaders::default();
+        headers.set_token(key)?;
+        client = client.headers(headers);
+    }
+    Ok((url, client.build()?))
 }
 
 fn configuration(arguments: &DevArguments, id: u16, root: &Path) -> String {

@@ -88,8 +88,12 @@ fn with_advice(error: &StartError, config: &Config) -> String {
 
 /// Prints the banner. The node continues if that fails.
 fn greet(config: &Config, node: &Node, output: &Output) {
-    let known = if config.access.auth.is_some() { Credentials::Existing } else { Credentials::None };
-    let credentials = node.first_key().map_or(known, |key| Credentials::New(key.reveal()));
+    let credentials = match node.first_key() {
+        Some(key) if output.is_screen() => Credentials::New(key.reveal()),
+        Some(_) => Credentials::NewInFile,
+        None if config.access.auth.is_some() => Credentials::Existing,
+        None => Credentials::None,
+    };
     if output.text(&banner::text(env!("CARGO_PKG_VERSION"), &config.data_dir, &node.base_url(), credentials)).is_err() {
         tracing::warn!("the greeting could not be written to standard output");
     }

@@ -1,7 +1,11 @@
 //! Whether clients need credentials, and the keys that belong to that.
 
+use std::path::Path;
+
 use tidegate_api::AuthConfig;
 use tidegate_cluster::Principal;
+use tidegate_cluster::security::TokenSecret;
+use tidegate_storage::io::read_config_file;
 
 use super::address::Address;
 use super::peers::PeerConfig;
@@ -16,6 +20,8 @@ pub struct AccessConfig {
     pub super_users: Vec<Principal>,
     /// Whether the start makes a new key for the administrator.
     pub recovers_admin: bool,
+    /// The key that the operator has chosen for the administrator.
+    pub admin_key: Option<TokenSecret>,
 }
 
 impl AccessConfig {
@@ -33,8 +39,20 @@ impl AccessConfig {
         };
         let super_users = values.text("super.users").split(';').map(str::trim).filter(|text| !text.is_empty()).map(principal);
         let auth = Some(cookie(values)?).filter(|_| is_required);
-        Ok(Self { auth, super_users: super_users.collect::<Result<_, _>>()?, recovers_admin: values.text("auth.admin.recover") == "true" })
+        Ok(Self {
+            auth,
+            super_users: super_users.collect::<Result<_, _>>()?,
+            recovers_admin: values.text("auth.admin.recover") == "true",
+            admin_key: values.optional("auth.admin.token.file").map(admin_key).transpose()?,
+        })
     }
+}
+
+/// Reads the key in a file. The error has nothing of the content.
+fn admin_key(path: &str) -> Result<TokenSecret, String> {
+    let content = read_config_file(Path::new(path)).map_err(|error| format!("auth.admin.token.file: {path}: {error}"))?;
+    let key = TokenSecret::parse(String::from_utf8_lossy(&content).trim());
+    key.ok_or_else(|| format!("auth.admin.token.file: {path} has no API key; make one with: echo tg_$(openssl rand -hex 28)"))
 }
 
 fn cookie(values: &Values<'_>) -> Result<AuthConfig, String> {

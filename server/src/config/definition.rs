@@ -124,6 +124,7 @@ pub const DEFINITIONS: &[Definition] = &[
     define("advertised.listeners", Kind::List, "", "The addresses that clients (CLIENT://host:port) and other nodes (PEER://host:port) use to reach the node; by default those in listeners."),
     define("allowed.hosts", Kind::Hosts, "", "Names by which clients and proxies can call the node, besides its addresses, its advertised host and names of private networks. *.example.com allows all names below example.com; * allows every name, and with it DNS rebinding."),
     define("auth.admin.recover", Kind::Boolean, "false", "Whether this start makes a new API key for the user admin and writes it to admin.token in the data directory; for a key that was lost."),
+    define("auth.admin.token.file", Kind::Text, "", "A file with the first API key of the user admin: tg_ and 56 random hexadecimal digits. The node then makes no key, and writes no admin.token."),
     define("auth.cookie.name", Kind::Text, "tidegate_session", "The name of the cookie that holds a browser's token."),
     define("auth.cookie.origins", Kind::Origins, "", "Other origins whose web pages can use the credentials that a browser adds by itself: the cookie, Basic and certificates. They must be in cors.origins too; * is not allowed."),
     define("auth.required", Kind::Boolean, "false", "Whether clients need credentials on a loopback listener too. On other listeners they do unless insecure.listen is set."),

@@ -46,7 +46,7 @@ fn read_file(path: &Path) -> Result<String, ConfigError> {
     std::fs::read_to_string(path).map_err(|error| refuse(error.to_string()))
 }
 
-/// Variables with our prefix that set no key: those of the command line, and those that Kubernetes sets for a service called `tidegate`.
+/// Variables with our prefix that set no key, such as those of the command line.
 /// A test of the commands finds variables that are missing here.
 const OTHER_VARIABLES: &[&str] = &[
     "TIDEGATE_CA",
@@ -58,9 +58,7 @@ const OTHER_VARIABLES: &[&str] = &[
     "TIDEGATE_NODEJS",
     "TIDEGATE_OUTPUT",
     "TIDEGATE_PORT",
-    "TIDEGATE_PORT_*",
     "TIDEGATE_SERVER",
-    "TIDEGATE_SERVICE_*",
     "TIDEGATE_TOKEN",
     "TIDEGATE_VENV",
 ];
@@ -68,6 +66,27 @@ const OTHER_VARIABLES: &[&str] = &[
 /// Environment variables that have the name of a flag of `serve` instead of a key.
 const FLAG_VARIABLES: &[(&str, &str)] =
     &[("TIDEGATE_DATA_DIR", "log.dirs"), ("TIDEGATE_JOIN", "controller.quorum.bootstrap.servers"), ("TIDEGATE_LISTEN", "listeners")];
+
+/// Whether Kubernetes has set the variable for a service, such as `tidegate-client`. Each container gets these for all services of its
+/// namespace (<https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>).
+fn is_of_service(variable: &str, value: &str) -> bool {
+    let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|protocol| word.eq_ignore_ascii_case(protocol));
+    let is_port = |word: &str| word.parse::<u16>().is_ok();
+    let words: Vec<&str> = variable.split('_').collect();
+
+    match words[..] {
+        [.., "SERVICE", "HOST"] => true,
+        // The name of a port can follow.
+        _ if words.windows(2).any(|pair| pair == ["SERVICE", "PORT"]) => true,
+        [.., "PORT", port, protocol] | [.., "PORT", port, protocol, "ADDR" | "PORT" | "PROTO"]
+            if is_port(port) && is_protocol(protocol) =>
+        {
+            true
+        }
+        [.., "PORT"] => value.split_once("://").is_some_and(|(protocol, _)| is_protocol(protocol)),
+        _ => false,
+    }
+}
 
 /// The values that were read so far.
 #[derive(Debug, Default)]
@@ -104,9 +123,8 @@ impl Given {
     pub(super) fn environment(&mut self, variables: &[(String, String)]) {
         let mut seen = BTreeMap::new();
         for (variable, value) in variables {
-            let is_other =
-                |pattern: &str| pattern.strip_suffix('*').map_or(variable == pattern, |beginning| variable.starts_with(beginning));
-            let Some(rest) = variable.strip_prefix("TIDEGATE_").filter(|_| !OTHER_VARIABLES.iter().copied().any(is_other)) else {
+            let is_other = OTHER_VARIABLES.contains(&variable.as_str()) || is_of_service(variable, value);
+            let Some(rest) = variable.strip_prefix("TIDEGATE_").filter(|_| !is_other) else {
                 continue;
             };
             // No key has an underscore, so each variable belongs to one key.
@@ -198,6 +216,9 @@ impl Given {
         let mut warnings = Vec::from_iter((!self.without_meaning.is_empty()).then(|| ignored(&self.without_meaning)));
         if !config.issuers.is_empty() && config.access.auth.is_none() {
             warnings.push("the keys auth.jwt.* have no effect, because the node needs no credentials: set auth.required=true".to_owned());
+        }
+        if config.access.admin_key.is_some() && config.access.auth.is_none() {
+            warnings.push("auth.admin.token.file has no effect, because the node needs no credentials: set auth.required=true".to_owned());
         }
         Ok(Loaded { config, warnings })
     }

@@ -114,14 +114,6 @@ fn defaults_of_topics() {
     );
 }
 
-/// Variables that Kubernetes sets for a service called `tidegate` are ignored.
-#[test]
-fn kubernetes_variables() {
-    let environment =
-        env(&[("TIDEGATE_SERVICE_HOST", "10.0.0.1"), ("TIDEGATE_PORT", "tcp://10.0.0.1:8080"), ("TIDEGATE_PORT_8080_TCP", "x")]);
-    assert!(load(&Inputs { environment, ..Inputs::default() }).is_ok());
-}
-
 /// An invalid value is refused with the valid range and its source.
 #[test]
 fn invalid_values() {

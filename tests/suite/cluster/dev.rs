@@ -7,6 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process;
 
@@ -33,14 +34,18 @@ fn pid(folder: &Path, node: u16) -> Pid {
     Pid::from_raw(std::fs::read_to_string(folder.join(format!("{node}/pid"))).unwrap().trim().parse().unwrap()).unwrap()
 }
 
+fn claim_ports() -> (u16, TcpListener) {
+    // These ports are below those that the system assigns. A test claims twenty of them by listening on the last one.
+    let is_free = |port: &u16| [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpStream::connect(("127.0.0.1", port + offset)).is_err());
+    let claim = |port| Some((port, TcpListener::bind(("127.0.0.1", port + 19)).ok()?));
+    (23_000..30_000).step_by(20).filter(is_free).find_map(claim).unwrap()
+}
+
 /// Three nodes start on the ports and in the folders that were asked for. A killed one starts again from its file. Ctrl-C ends all, and the
 /// next start finds the data.
 #[test]
 fn dev_runs_three_nodes() {
-    // These ports are below those that the system assigns. A test claims twenty of them by listening on the last one.
-    let is_free = |port: &u16| [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpStream::connect(("127.0.0.1", port + offset)).is_err());
-    let claim = |port| Some((port, TcpListener::bind(("127.0.0.1", port + 19)).ok()?));
-    let (port, _claim) = (23_000..30_000).step_by(20).filter(is_free).find_map(claim).unwrap();
+    let (port, _claim) = claim_ports();
     let folder = tempfile::tempdir().unwrap();
     let (text, path, at) =
         (port.to_string(), folder.path().to_str().unwrap(), |node: u16| SocketAddr::from(([127, 0, 0, 1], port + node - 1)));
@@ -69,4 +74,21 @@ fn dev_runs_three_nodes() {
     let mut dev = start(&arguments);
     until_ready(&mut dev);
     assert_eq!(http::get(at(1), "/v1/topics/t").unwrap().status, 200);
+}
+
+/// With accounts, all nodes get the one key in the cluster's folder, and no log has it.
+#[test]
+fn dev_supplies_the_first_key() {
+    let (port, _claim) = claim_ports();
+    let folder = tempfile::tempdir().unwrap();
+    let mut command = Command::new("timeout");
+    command.arg("60").arg(process::binary().unwrap()).args(["dev", "--port", &port.to_string(), "--data-dir"]).arg(folder.path());
+    let mut dev = Running(command.env("TIDEGATE_AUTH_REQUIRED", "true").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    until_ready(&mut dev);
+
+    for node in 1..=3 {
+        let admin = Caller::admin(SocketAddr::from(([127, 0, 0, 1], port + node - 1)), folder.path()).unwrap();
+        assert_eq!(admin.send(Request::get("/v1/security/whoami")).unwrap().json()["principal"], "User:admin");
+        assert!(!std::fs::read_to_string(folder.path().join(format!("{node}/log"))).unwrap().contains(&admin.token));
+    }
 }

@@ -1,5 +1,6 @@
 //! The first key, passwords, the cookie, and the audit topic.
 
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 
 use base64::Engine as _;
@@ -25,13 +26,13 @@ fn has_text(folder: &std::path::Path, text: &str) -> bool {
     })
 }
 
-/// The first key is printed once and kept in a private file. Accounts survive a kill, no other file has a secret, and a lost key can be
+/// The first key is in a private file and in no log. Accounts survive a kill, no other file has a secret, and a lost key can be
 /// replaced.
 #[test]
 fn the_first_start_makes_one_key() {
     let node = node_with(&["t"], &[]);
     let first = node.admin.token.clone();
-    assert!(node.process.prints(&format!("export TIDEGATE_TOKEN={first}")));
+    assert!(node.process.prints("Ctrl-C") && !node.process.output().contains(&first));
     assert_eq!(std::fs::metadata(node.data().join("admin.token")).unwrap().permissions().mode() & 0o777, 0o600);
     let alice = node.admin.user("alice", &["allow read topic t"]).unwrap();
     node.admin.must("PUT", "/v1/security/users/alice", &json!({"password": "correct horse"})).unwrap();
@@ -51,6 +52,50 @@ fn the_first_start_makes_one_key() {
     assert_eq!(status(&node.admin, WHOAMI), 401);
     let node = node.restart(&["--set", "auth.admin.recover=true"]).unwrap();
     assert_eq!((status(&node.admin, "/v1/security/users"), status(&node.admin.with(&first), WHOAMI)), (200, 401));
+}
+
+/// A person at a terminal sees the first key.
+#[test]
+fn a_terminal_shows_the_first_key() {
+    let data = tempfile::tempdir().unwrap();
+    let serve = format!("exec {} serve --listen 127.0.0.1:0 --set auth.required=true", process::binary().unwrap().display());
+    let (mut terminal, _done) = crate::cli_terminal::on_terminal(&format!("{serve} --data-dir {}", data.path().display()));
+    let lines = BufReader::new(terminal.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+    let shown: String = lines.take_while(|line| !line.contains("Ctrl-C")).collect();
+    terminal.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
+    terminal.wait().unwrap();
+
+    let key = std::fs::read_to_string(data.path().join("admin.token")).unwrap();
+    assert!(shown.contains(&format!("export TIDEGATE_TOKEN={}", key.trim())), "{shown}");
+}
+
+/// A supplied key is in no log and no file of the node. After it is revoked, only a recovery takes the file's key again.
+#[test]
+fn the_first_key_can_be_supplied() {
+    let data = tempfile::tempdir().unwrap();
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let setting = format!("--set=auth.admin.token.file={}", file.path().display());
+    let key = format!("tg_{}", "5e".repeat(28));
+    std::fs::write(&file, format!("{key}\n")).unwrap();
+
+    for (recovers, expected) in [(false, 200), (false, 401), (true, 200)] {
+        let arguments = ["--set=auth.required=true", &setting, &format!("--set=auth.admin.recover={recovers}")];
+        let node = Process::start_with(data.path(), &arguments).unwrap();
+        let admin = Caller { address: node.address(), token: key.clone() };
+        assert_eq!(status(&admin, "/v1/security/users"), expected);
+        if expected == 200 {
+            admin.must("DELETE", &admin.token_path().unwrap(), &NULL).unwrap();
+        } else {
+            assert!(node.prints("the key of auth.admin.token.file is not valid"));
+        }
+        assert!(node.prints("Ctrl-C") && !node.output().contains(&key));
+        node.kill().unwrap();
+    }
+    assert!(!data.path().join("admin.token").exists() && !has_text(data.path(), &key));
+
+    std::fs::write(&file, "a weak password").unwrap();
+    let (code, _, errors) = process::run(&["config", "check", &setting]).unwrap();
+    assert!(code == Some(1) && errors.contains("openssl rand") && !errors.contains("weak"), "{errors}");
 }
 
 /// A node on loopback ignores credentials, and writes neither a key nor an audit topic.
