@@ -3,6 +3,7 @@
 mod any_node;
 mod damage;
 mod dev;
+mod groups;
 mod health;
 mod histories;
 mod joins;

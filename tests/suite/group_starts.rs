@@ -164,6 +164,7 @@ fn offsets_can_be_set_for_some_partitions() {
     produce(&node, "orders", 0, 3);
     produce(&node, "orders", 1, 3);
     send(&node, "PUT", "/v1/groups/g/offsets", &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1}]}));
+    assert_eq!(get(&node, "/v1/groups/g/lag").json()["records"], 5);
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["orders"], "offset_reset": "latest"}));
     let mut seen = places(&member.poll(25_000));
     seen.sort();

@@ -1,6 +1,6 @@
 //! Looking at groups, and changing their offsets from outside.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -186,8 +186,26 @@ impl Coordinator {
         })
     }
 
+    /// Offset 0 for the partitions that `commits` leave out of the topics in which the group has no offsets yet.
+    pub(super) fn left_out(&self, id: &GroupId, commits: &[(TopicId, OffsetCommit)]) -> Vec<(TopicId, OffsetCommit)> {
+        let group = self.groups.get(id);
+        let mut new_topics: BTreeMap<_, _> = commits.iter().map(|(topic_id, commit)| (*topic_id, &commit.partition.topic)).collect();
+        new_topics.retain(|_, name| group.is_none_or(|group| group.offsets_in(name).next().is_none()));
+
+        let given: HashSet<_> = commits.iter().map(|(_, commit)| &commit.partition).collect();
+        let mut left_out = Vec::new();
+        for (topic_id, name) in new_topics {
+            let Some(topic) = self.image.topic(name.as_str()).filter(|topic| topic.id == topic_id) else { continue };
+            for partition in topic.partition_names().filter(|partition| !given.contains(partition)) {
+                let start =
+                    OffsetCommit { partition, next_offset: Offset::ZERO, leader_epoch: None, metadata: String::new(), expected: None };
+                left_out.push((topic_id, start));
+            }
+        }
+        left_out
+    }
+
     /// Commits all offsets, or none: those of a member, or of a group without members. `commits` have the ids of their topics.
-    /// Other partitions of these topics begin at offset 0 if they have no offset.
     ///
     /// # Errors
     /// [`CommitError`], but not `GroupNotFound`.
@@ -198,7 +216,6 @@ impl Coordinator {
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), CommitError> {
         let wall = step.wall;
-        let image = Arc::clone(&self.image);
         self.change(id, step, |change| {
             match member {
                 Some((member, presented)) => {
@@ -214,17 +231,10 @@ impl Coordinator {
             if change.group.epoch.is_none() {
                 change.emit(GroupRecord::Epoch { value: Some(0), owner: None });
             }
-            let topics = commits.iter().filter_map(|(id, commit)| image.topic(commit.partition.topic.as_str()).filter(|it| it.id == *id));
-            let new_topics = topics.filter(|topic| change.group.offsets_in(&topic.name).next().is_none());
-            let new_topics: BTreeMap<_, _> = new_topics.map(|topic| (topic.id, topic)).collect();
-
             for (topic_id, commit) in commits {
                 let (topic, partition) = (&commit.partition.topic, commit.partition.partition);
                 let position = Position { topic: *topic_id, partition, next_offset: commit.next_offset, leader_epoch: commit.leader_epoch };
                 change.commit(topic, position, commit.metadata.clone(), wall);
-            }
-            for topic in new_topics.into_values() {
-                change.begin_partitions(topic, wall);
             }
             Ok(())
         })

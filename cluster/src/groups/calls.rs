@@ -151,7 +151,8 @@ impl Coordinator {
                 let may_leave = !is_fenced || self.is_held(&group, &member);
                 GroupReply::Left(may_leave && if holds { self.hold(step, &group, &member) } else { self.leave(step, &group, &member) })
             }
-            GroupCall::Commit { group, member, commits, caller } => {
+            GroupCall::Commit { group, member, mut commits, caller } => {
+                commits.extend(self.left_out(&group, &commits));
                 let offsets = commits.iter().map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str())).collect();
                 self.with_room(step, &group, &Addition { caller, member: None, offsets }, |groups, step| {
                     groups.commit_offsets(step, (&group, member.as_ref()), &commits)?;

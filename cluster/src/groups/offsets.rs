@@ -56,7 +56,7 @@ impl GroupChange<'_> {
     }
 
     /// Stores offset 0 for the partitions of a topic that have no offset, so that the group reads all of their records.
-    pub(super) fn begin_partitions(&mut self, topic: &Topic, wall: Timestamp) {
+    fn begin_partitions(&mut self, topic: &Topic, wall: Timestamp) {
         for partition in (0..topic.partition_count()).map(PartitionIndex::new) {
             if self.group.committed(&topic.name, topic.id, partition).is_none() {
                 let start = Position { topic: topic.id, partition, next_offset: Offset::ZERO, leader_epoch: None };
