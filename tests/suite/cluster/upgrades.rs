@@ -110,13 +110,18 @@ fn the_previous_program_works_beside_this_one() {
     let current = std::mem::replace(&mut nodes.program, previous.clone());
     nodes.start_all().unwrap();
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
-    for program in [current.clone(), previous, current] {
+    for program in [current.clone(), previous.clone(), current] {
         nodes.program = program;
         for node in 1..=3 {
             nodes.signal(node, Signal::TERM).unwrap();
             assert!(nodes.ended(node).unwrap().success());
             nodes.start_all().unwrap();
             load.progresses(&nodes).unwrap();
+            if nodes.program != previous {
+                // This needs the new version, and the controller may be unable to read its command.
+                let refusal = call(&nodes, node, "DELETE", "/v1/security/producers?principal=User:a", &Value::Null);
+                assert_eq!(refusal.code(), "cluster-change-refused");
+            }
         }
     }
 

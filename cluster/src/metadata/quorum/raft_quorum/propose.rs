@@ -30,6 +30,14 @@ impl RaftQuorum {
     pub(super) async fn write(&self, command: Command) -> Result<CommandResult, QuorumError> {
         let command = &command;
         let written = async {
+            // The leader may be an older program, which cannot read the command. This node may also lag behind an upgrade.
+            if self.refuse_too_new(command).is_some() {
+                self.catch_up().await?;
+                if let Some(refusal) = self.refuse_too_new(command) {
+                    return Ok(refusal.result);
+                }
+            }
+
             let decided = self.on_leader(|leader| self.write_by(leader, command)).await?;
             self.published.clone().wait_for(|published| published.version >= decided.version).await.map_err(stopped)?;
             Ok(decided.result)
@@ -108,22 +116,23 @@ impl RaftQuorum {
         Ok(json(&self.write_here(parse(&request.body)?).await))
     }
 
+    /// The refusal of a command that needs a higher cluster version than this node has applied.
+    fn refuse_too_new(&self, command: &Command) -> Option<Decided> {
+        let published = self.published.borrow();
+        let needed = command.cluster_version();
+        let result = CommandResult::Refused(CommandRejection::VersionTooLow { needed });
+        (needed > published.image.cluster_version.max(version::FIRST)).then_some(Decided { result, version: published.version })
+    }
+
     async fn write_by(&self, leader: NodeId, command: &Command) -> Result<Decided, QuorumError> {
         if leader == self.me.node_id { self.write_here(command.clone()).await } else { self.pass_on(leader, Kind::Propose, command).await }
     }
 
     async fn write_here(&self, command: Command) -> Result<Decided, QuorumError> {
         self.check_leading()?;
-        let (version, cluster_version) = {
-            let published = self.published.borrow();
-            (published.version, published.image.cluster_version.max(version::FIRST))
-        };
         // Not even as a rejected command may it reach the log: an older program could not read the entry.
-        if command.cluster_version() > cluster_version {
-            return Ok(Decided {
-                result: CommandResult::Refused(CommandRejection::VersionTooLow { needed: command.cluster_version() }),
-                version,
-            });
+        if let Some(refusal) = self.refuse_too_new(&command) {
+            return Ok(refusal);
         }
         let start = Instant::now();
         let response = self.raft.client_write(command).await.map_err(|error| match error {
