@@ -195,6 +195,7 @@ test('the page of access lists, checks and revokes', async ({ page, open, guarde
   await open('access');
   await expect(rows(page, 'Users').filter({ hasText: 'User:erik' })).toContainText('Set');
   await expect(rows(page, 'ACLs').filter({ hasText: 'User:erik' })).toContainText(`allow readtopic ${TOPIC}`);
+  await expect(rows(page, 'Shares').filter({ hasText: 'User:erik' })).toContainText('token_bytes');
   await field(page, 'Principal').fill('User:erik');
   for (const [topic, verdict] of Object.entries({ [TOPIC]: /^Allowed/, [OTHER_TOPIC]: /^Refused/ })) {
     await field(page, 'Name').fill(topic);
