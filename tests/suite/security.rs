@@ -1,5 +1,6 @@
 //! Accounts on real nodes: credentials, rights, tokens, quotas and the audit topic.
 
+mod audit;
 mod credentials;
 mod endpoints;
 mod figures;
@@ -82,4 +83,18 @@ fn audited(admin: &Caller, partition: u32, fields: &Value) -> Vec<Value> {
         events.extend(page["records"].as_array().into_iter().flatten().map(|record| record["value"].clone()));
     }
     events
+}
+
+fn outbox_events(admin: &Caller) -> usize {
+    let page = admin.call("GET", "/metrics", &NULL).unwrap().text();
+    page.lines().find_map(|line| line.strip_prefix("tidegate_audit_outbox_events ")).unwrap().parse().unwrap()
+}
+
+/// Waits until the audit outbox is empty. Until then, the node changes the metadata by itself.
+fn until_audit_is_written(admin: &Caller) {
+    let begun = Instant::now();
+    while outbox_events(admin) > 0 {
+        assert!(begun.elapsed() < Duration::from_secs(60), "the audit outbox keeps its events");
+        std::thread::sleep(Duration::from_millis(2));
+    }
 }

@@ -100,6 +100,7 @@ pub const DEFINITIONS: &[MetricDefinition] = &[
     counter("tidegate_live_encoded_records_total", &[], Unit::Count, "Records that were encoded for subscriptions. Subscriptions at the same position share them."),
     counter("tidegate_access_refusals_total", &[Label { name: "code", values: &["unauthenticated", "forbidden", "origin-not-allowed", "quota-exceeded"] }], Unit::Count, "Requests and frames that were refused for their credential, rights, origin or quota, on a node that needs credentials."),
     counter("tidegate_audit_events_dropped_total", &[Label { name: "kind", values: &["change", "refusal", "token"] }], Unit::Count, "Events that were not written to the audit topic: refusals beyond 100 in a second, and events for which the topic was not available."),
+    gauge("tidegate_audit_outbox_events", &[], Unit::Count, "Changes of the accounts that wait in the metadata until the audit topic has them."),
     // Identity providers.
     counter("tidegate_jwks_fetches_total", &[Label { name: "outcome", values: &["ok", "failed"] }], Unit::Count, "Fetches of the keys of identity providers, by outcome; the log has the issuer and the reason of a failure."),
     counter("tidegate_jwt_signature_checks_total", &[], Unit::Count, "JWTs whose signature was checked because they were not in the cache of verified tokens."),

@@ -100,24 +100,27 @@ impl Audited<'_> {
         if let Some(error) = self.error.filter(|_| kind == AuditKind::Refusal) {
             metrics::counter!("tidegate_access_refusals_total", "code" => error.code().as_str()).increment(1);
         }
-        node.audit(kind, || {
-            let identity = self.caller.map(Gateway::identity);
-            let others = [
-                ("principal", identity.as_ref().map(|it| it.principal.name().into())),
-                ("credential", identity.as_ref().map(|it| it.method.as_str().into())),
-                ("token_id", identity.as_ref().and_then(|it| Some(it.token?.to_string().into()))),
-                ("detail", self.error.map(|error| error.detail().into())),
-                ("body", self.body.and_then(|body| body.kept.get().cloned())),
-                ("created_token_id", self.created.map(|CreatedToken(id)| id.to_string().into())),
-            ];
-            Fields {
-                operation: self.operation,
-                path: self.path.chars().take(PATH_CHARACTERS_MAX).collect(),
-                request_id: self.request_id,
-                host: self.host,
-                outcome: self.error.map_or("ok", |error| error.code().as_str()),
-                others: others.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
-            }
-        });
+        node.audit(kind, || self.fields());
+    }
+
+    /// The fields of the event.
+    pub(crate) fn fields(self) -> impl Serialize {
+        let identity = self.caller.map(Gateway::identity);
+        let others = [
+            ("principal", identity.as_ref().map(|it| it.principal.name().into())),
+            ("credential", identity.as_ref().map(|it| it.method.as_str().into())),
+            ("token_id", identity.as_ref().and_then(|it| Some(it.token?.to_string().into()))),
+            ("detail", self.error.map(|error| error.detail().into())),
+            ("body", self.body.and_then(|body| body.kept.get().cloned())),
+            ("created_token_id", self.created.map(|CreatedToken(id)| id.to_string().into())),
+        ];
+        Fields {
+            operation: self.operation,
+            path: self.path.chars().take(PATH_CHARACTERS_MAX).collect(),
+            request_id: self.request_id,
+            host: self.host,
+            outcome: self.error.map_or("ok", |error| error.code().as_str()),
+            others: others.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
+        }
     }
 }

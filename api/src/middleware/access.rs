@@ -8,11 +8,11 @@ use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CACHE_CONTROL, ORIGIN
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
 use axum::response::Response;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{AuditKind, CredentialFault, InFlight};
+use tidegate_cluster::security::{AuditKind, AuditedRequest, CredentialFault, InFlight};
 use tidegate_types::{ErrorCode, SideEffects};
 
 use super::host_check::HostAndOriginCheck;
-use crate::auth::audit::{Audited, AuditedBody, NothingChanged, is_refusal};
+use crate::auth::audit::{Audited, AuditedBody, CreatedToken, NothingChanged, is_refusal};
 use crate::auth::authenticate::{authenticate, redeem};
 use crate::auth::credential::{Credential, has_token_parameter, take_ticket};
 use crate::auth::metered;
@@ -39,6 +39,7 @@ pub(super) struct Visit {
     pub(super) caller: Option<Gateway>,
     in_flight: InFlight,
     body: Option<AuditedBody>,
+    audited: Option<Arc<AuditedRequest>>,
     /// Whether the page of the request may use the credentials that its browser adds.
     has_listed_origin: bool,
 }
@@ -47,6 +48,34 @@ impl Visit {
     /// Whether its outcome has to be recorded.
     pub(super) fn is_audited(&self) -> bool {
         self.rule.audit.is_some()
+    }
+
+    /// The gateway for the handler. That of an audited request stores the event together with a change of the accounts.
+    pub(super) fn gateway(&mut self, operation: &str, uri: &Uri, request_id: &HeaderValue) -> Option<Gateway> {
+        let caller = self.caller.clone()?;
+        let Some(kind) = self.rule.audit else { return Some(caller) };
+
+        let operation = operation.to_owned();
+        let path = uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+        let request_id = request_id.to_str().unwrap_or_default().to_owned();
+        let host = self.client.address;
+        let body = self.body.clone();
+        let request = AuditedRequest::new(kind, move |created| {
+            let event = Audited {
+                operation: &operation,
+                path: &path,
+                request_id: &request_id,
+                host,
+                caller: Some(&caller),
+                error: None,
+                body: body.as_ref(),
+                created: created.map(CreatedToken),
+            };
+            serde_json::json!(event.fields())
+        });
+
+        let request = self.audited.insert(Arc::new(request));
+        Some(self.caller.as_ref()?.for_request(Arc::clone(request)))
     }
 }
 
@@ -69,7 +98,7 @@ impl AccessControl {
             |origin: &HeaderValue| self.config.cookie_origins.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes()));
         let has_listed_origin = !self.config.cookie_origins.is_empty() && request.headers().get(ORIGIN).is_some_and(is_listed);
         let (client, ticket) = (Arc::clone(client), take_ticket(request));
-        Visit { rule, client, ticket, caller: None, in_flight: InFlight::default(), body, has_listed_origin }
+        Visit { rule, client, ticket, caller: None, in_flight: InFlight::default(), body, audited: None, has_listed_origin }
     }
 
     /// Finds the caller, and checks its quota and its right.
@@ -150,6 +179,7 @@ impl AccessControl {
             Some(error) if is_refusal(error) => (Some(AuditKind::Refusal), uri.path()),
             Some(error) if error.side_effects() == SideEffects::None => (None, ""),
             None if response.extensions().get::<NothingChanged>().is_some() => (None, ""),
+            None if visit.audited.as_ref().is_some_and(|request| request.is_recorded()) => (None, ""),
             // The query says whether it was a dry run. That of a refusal could hold a token.
             _ => (visit.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
         };

@@ -115,7 +115,7 @@ impl MiddlewareLayer {
             };
             let mut response = match demands {
                 Ok(None) if visit.is_none() => context.measure(handle(request, None)).await,
-                Ok(demands) => match config.admit(demands, visit.as_mut(), &mut request, context.started).await {
+                Ok(demands) => match config.admit(demands, visit.as_mut(), &mut request, &context).await {
                     Ok(caller) => context.measure(handle(request, caller)).await,
                     Err(error) => error.into_response(),
                 },
@@ -230,7 +230,7 @@ impl MiddlewareConfig {
         demands: Option<Box<Demands>>,
         visit: Option<&mut Visit>,
         request: &mut Request,
-        now: Instant,
+        context: &RequestContext,
     ) -> Result<Option<Gateway>, ApiError> {
         // The demanded version may have the caller's token or ACL.
         if let Some(demands) = &demands {
@@ -238,8 +238,8 @@ impl MiddlewareConfig {
         }
         let mut caller = None;
         if let Some((access, visit)) = self.access.as_ref().zip(visit) {
-            access.admit(visit, request, now).await?;
-            caller.clone_from(&visit.caller);
+            access.admit(visit, request, context.started).await?;
+            caller = visit.gateway(context.metrics.api(), &context.uri, &context.id);
         }
         demands.map_or(Ok(()), |demands| demands.check_leader(caller.as_ref().or(self.state.started())))?;
         Ok(caller)

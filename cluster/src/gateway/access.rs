@@ -32,7 +32,7 @@ const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 impl Gateway {
     /// The gateway of a caller whose credential was verified. `host` is its address.
     pub fn on_behalf_of(&self, identity: Identity, host: IpAddr) -> Self {
-        Self { broker: self.broker.clone(), caller: self.broker.caller(identity, Some(host)) }
+        Self { broker: self.broker.clone(), caller: self.broker.caller(identity, Some(host)), request: None }
     }
 
     /// The caller's identity.

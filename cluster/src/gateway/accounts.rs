@@ -12,13 +12,13 @@ use tidegate_types::Timestamp;
 use super::Gateway;
 use super::topics::violation;
 use crate::error::Error;
-use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::command::CommandRejection;
 use crate::principal::Principal;
 use crate::security::identity::Subject;
 use crate::security::password::Password;
 use crate::security::{
-    AccessError, AccountChange, AccountRejection, Accounts, Acl, CredentialFault, Explanation, Identity, Operation, Rate, Resource, Scope,
-    Token, TokenId, TokenKind, TokenSecret, User,
+    AUDIT_TOPIC, AccessError, AccountChange, AccountRejection, Accounts, Acl, AuditKind, AuditedRequest, CredentialFault, Explanation,
+    Identity, Operation, Rate, Resource, Scope, Token, TokenId, TokenKind, TokenSecret, User,
 };
 
 /// The time for using a ticket.
@@ -103,7 +103,7 @@ impl Gateway {
     }
 
     async fn change_accounts(&self, change: AccountChange) -> Result<(), Error> {
-        let rejection = match self.broker.propose(Command::Accounts(Box::new(change))).await? {
+        let rejection = match self.propose_audited(change).await? {
             Ok(_) => return Ok(()),
             Err(CommandRejection::Accounts(rejection)) => rejection,
             Err(other) => return Err(Error::ClusterChangeRefused(other.to_string())),
@@ -162,7 +162,15 @@ impl Gateway {
     pub async fn create_admin(&self, secret: &TokenSecret, is_first: bool) -> Result<bool, Error> {
         self.authorize_administrator()?;
         let key = NewToken { name: Some("admin.token".to_owned()), ..NewToken::default() }.key(Principal::ADMIN, secret, self.now());
-        match self.broker.propose(Command::Accounts(Box::new(AccountChange::CreateAdmin { key, is_first }))).await? {
+
+        // The first key of a cluster has no event. That would create the audit topic while the cluster is being founded.
+        let is_founding = is_first && self.broker.topic(AUDIT_TOPIC).is_err();
+        let id = key.id().to_string();
+        let fields = serde_json::json!({"operation": "createAdmin", "outcome": "ok", "principal": self.caller(), "created_token_id": id});
+        let request = Arc::new(AuditedRequest::new(AuditKind::Change, move |_| fields.clone()));
+        let gateway = if is_founding { self.clone() } else { self.for_request(request) };
+
+        match gateway.propose_audited(AccountChange::CreateAdmin { key, is_first }).await? {
             Ok(_) | Err(CommandRejection::Accounts(_)) => Ok(self.accounts().token_with(&secret.hash()).is_some()),
             Err(other) => Err(Error::ClusterChangeRefused(other.to_string())),
         }

@@ -3,6 +3,7 @@
 mod access;
 mod accounts;
 mod audit;
+mod audit_outbox;
 mod cluster_config;
 mod cpu;
 mod description;
@@ -75,7 +76,7 @@ use crate::partition::Partition;
 use crate::pools::Pool;
 use crate::principal::Principal;
 use crate::security::caller::Caller;
-use crate::security::{Identity, Method, Operation, Resource};
+use crate::security::{AuditedRequest, Identity, Method, Operation, Resource};
 
 /// How long a request waits for the metadata that its client has seen on another node.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
@@ -88,12 +89,14 @@ const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 pub struct Gateway {
     broker: Broker,
     caller: Arc<Caller>,
+    /// The one request that this gateway serves, if that is audited.
+    request: Option<Arc<AuditedRequest>>,
 }
 
 impl Gateway {
     /// Creates the gateway of a trusted caller, which may do everything. [`Gateway::on_behalf_of`] makes those of other callers.
     pub fn new(broker: &Broker, caller: Principal) -> Self {
-        Self { broker: broker.clone(), caller: broker.caller(Identity::new(Method::None, caller, Vec::new(), None), None) }
+        Self { broker: broker.clone(), caller: broker.caller(Identity::new(Method::None, caller, Vec::new(), None), None), request: None }
     }
 
     /// The caller of the operations.
@@ -197,6 +200,7 @@ impl Gateway {
     /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
     pub fn show_health(&self) {
         self.broker.show_health();
+        self.show_audit_outbox();
     }
 
     /// Checks that a topic with this name can be created, changed, deleted, written to and trimmed.

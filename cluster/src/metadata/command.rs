@@ -17,7 +17,7 @@ use super::node::NodeProcess;
 use super::secret::ClusterSecret;
 use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS};
 use crate::principal::Principal;
-use crate::security::AccountChange;
+use crate::security::{AccountChange, AuditEvent, AuditKind};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,6 +224,20 @@ pub enum Command {
     },
     /// Changes users, tokens, ACLs or quotas.
     Accounts(Box<AccountChange>),
+    /// Changes the accounts and puts an event into the audit outbox: both, or neither.
+    AuditedAccounts {
+        /// The change.
+        change: Box<AccountChange>,
+        /// Its event.
+        event: AuditEvent,
+    },
+    /// Removes events from the audit outbox, because the audit topic has them.
+    AuditWritten {
+        /// Their kind.
+        kind: AuditKind,
+        /// The metadata version of the last one.
+        through: u64,
+    },
     /// Tells where the logs of a node end, in partitions without a leader.
     ReportLogs {
         /// The node.
@@ -281,6 +295,7 @@ impl Command {
             | Self::CancelReassignment { .. } => NODES,
             Self::UnbindProducers { .. } => OWNERS,
             Self::Accounts(_) => ACCOUNTS,
+            Self::AuditedAccounts { .. } | Self::AuditWritten { .. } => version::OWNERS,
             Self::ReportLogs { .. } | Self::DiscardReplicas { .. } | Self::AcceptLoss { .. } | Self::RecoverFrom { .. } => EVIDENCE,
         }
     }

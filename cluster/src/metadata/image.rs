@@ -14,7 +14,7 @@ pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub(crate) use super::producers::{owner_and_name, stored_name};
 pub use super::secret::ClusterSecret;
-use crate::security::Accounts;
+use crate::security::{Accounts, AuditOutbox};
 
 /// An image, and its position in the metadata log (`Metadata-Version` in HTTP).
 #[derive(Debug, Clone, Default, PartialEq)]
@@ -50,6 +50,8 @@ pub struct MetadataImage {
     pub topics: BTreeMap<TopicName, Arc<Topic>>,
     /// Assigned producer ids, and the names that are bound to them.
     pub producers: Producers,
+    /// The changes of the accounts that the audit topic does not have yet.
+    pub audit_outbox: AuditOutbox,
     /// Users, tokens, ACLs and quotas.
     pub accounts: Arc<Accounts>,
 }

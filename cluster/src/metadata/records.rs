@@ -14,6 +14,7 @@ use super::image::{
 };
 use super::version;
 use crate::security::accounts::AccountRecord;
+use crate::security::outbox::WaitingEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ClusterRecord {
@@ -118,6 +119,8 @@ pub(super) struct StateRecord {
     pub(super) producers: Vec<ProducerRecord>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) accounts: Vec<AccountRecord>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) audit_outbox: Vec<WaitingEvent>,
 }
 
 impl StateRecord {
@@ -128,6 +131,7 @@ impl StateRecord {
             topics: image.topics.values().map(|topic| TopicRecord::from(topic.as_ref())).collect(),
             producers: image.producers.iter().map(|(name, producer)| ProducerRecord::of(name, producer)).collect(),
             accounts: image.accounts.keys().filter_map(|key| image.accounts.record(&key)).collect(),
+            audit_outbox: image.audit_outbox.all().cloned().collect(),
         }
     }
 }

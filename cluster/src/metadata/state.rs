@@ -4,6 +4,7 @@
 //! This is the controller's state machine. A command changes nodes, topics or configs; then the rules of
 //! [`election`](super::election) give each partition concerned its in-sync replicas and its leader.
 
+mod audit;
 mod nodes;
 mod partitions;
 mod stored;
@@ -80,10 +81,7 @@ impl MetadataState {
             Command::InitCluster { cluster_id, secret, version } => changes.add(self.init_cluster(*cluster_id, *secret, *version)?),
             Command::FinalizeVersion { version } => changes.add(self.finalize_version(*version)?),
             Command::SeedClusterConfig { config } => changes.add(self.seed_cluster_config(config)?),
-            Command::AlterClusterConfig { set, unset } => {
-                changes.add(self.alter_cluster_config(set, unset)?);
-                self.settle_all(changes, |_, _, _| {});
-            }
+            Command::AlterClusterConfig { set, unset } => self.reconfigure(set, unset, changes)?,
             Command::RegisterNode { node_id, client_address, peer_address, rack, directory_id, process } => {
                 let node = Node {
                     node_id: *node_id,
@@ -141,6 +139,8 @@ impl MetadataState {
             Command::UnbindProducers { owner } => self.unbind_producers(owner, changes),
             Command::UnbindProducer { name, retired_epoch } => self.unbind_producer(name, *retired_epoch, changes)?,
             Command::Accounts(change) => self.change_accounts(change, changes)?,
+            Command::AuditedAccounts { change, event } => self.change_audited(index, change, event, changes)?,
+            Command::AuditWritten { kind, through } => self.remove_written(*kind, *through, changes),
         }
         Ok(())
     }
@@ -168,6 +168,18 @@ impl MetadataState {
             return Err(CommandRejection::ClusterConfigExists);
         }
         self.alter_cluster_config(config, &BTreeSet::new())
+    }
+
+    /// Changes the cluster's configs, which can change the leader of any partition.
+    fn reconfigure(
+        &mut self,
+        set: &BTreeMap<String, String>,
+        unset: &BTreeSet<String>,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
+        changes.add(self.alter_cluster_config(set, unset)?);
+        self.settle_all(changes, |_, _, _| {});
+        Ok(())
     }
 
     fn alter_cluster_config(&mut self, set: &BTreeMap<String, String>, unset: &BTreeSet<String>) -> Result<MetadataKey, CommandRejection> {

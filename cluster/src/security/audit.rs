@@ -1,10 +1,16 @@
-//! The events that wait to be written to the audit topic. Requests never wait for them.
+//! The events that wait in memory to be written to the audit topic. Requests never wait for them.
 
 use std::collections::VecDeque;
+use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use tokio::sync::Notify;
+
+use super::token::TokenId;
 
 /// The internal topic with the events, as JSON.
 pub const AUDIT_TOPIC: &str = "__audit";
@@ -16,7 +22,8 @@ const WRITE_BYTES_MAX: usize = 256 << 10;
 const REFUSALS_PER_SECOND: u32 = 100;
 
 /// The kind of an event. Each has its own partition, so that a flood of refusals pushes out no change.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum AuditKind {
     /// A request to change topics, groups, the cluster or accounts. Partition 0.
     Change = 0,
@@ -27,6 +34,9 @@ pub enum AuditKind {
 }
 
 impl AuditKind {
+    /// All kinds, by partition.
+    pub const ALL: [Self; 3] = [Self::Change, Self::Refusal, Self::Token];
+
     /// The name in events and metrics.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -34,6 +44,35 @@ impl AuditKind {
             Self::Refusal => "refusal",
             Self::Token => "token",
         }
+    }
+}
+
+/// A request whose event is stored together with its change of the accounts, if it makes one.
+pub struct AuditedRequest {
+    pub(crate) kind: AuditKind,
+    pub(crate) describe: Box<dyn Fn(Option<TokenId>) -> Value + Send + Sync>,
+    is_recorded: AtomicBool,
+}
+
+impl AuditedRequest {
+    /// `describe` returns a JSON object with the fields of a success. It gets the token that the change creates, if any.
+    pub fn new(kind: AuditKind, describe: impl Fn(Option<TokenId>) -> Value + Send + Sync + 'static) -> Self {
+        Self { kind, describe: Box::new(describe), is_recorded: AtomicBool::new(false) }
+    }
+
+    /// Whether the metadata has the event. If not, the protocol queues one with [`Gateway::audit`](crate::Gateway::audit).
+    pub fn is_recorded(&self) -> bool {
+        self.is_recorded.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_recorded(&self) {
+        self.is_recorded.store(true, Ordering::Relaxed);
+    }
+}
+
+impl fmt::Debug for AuditedRequest {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("AuditedRequest").field("kind", &self.kind).finish_non_exhaustive()
     }
 }
 
@@ -77,9 +116,7 @@ impl AuditQueue {
     /// Takes the oldest events for one write; changes come first.
     pub(crate) fn take(&self) -> Option<(AuditKind, Vec<Vec<u8>>)> {
         let mut state = self.state();
-        let kind = [AuditKind::Change, AuditKind::Refusal, AuditKind::Token]
-            .into_iter()
-            .find(|kind| !state.events[*kind as usize].0.is_empty())?;
+        let kind = AuditKind::ALL.into_iter().find(|kind| !state.events[*kind as usize].0.is_empty())?;
         let ((events, bytes), mut taken, mut size) = (&mut state.events[kind as usize], Vec::new(), 0);
         while let Some(event) = events.pop_front_if(|event| size == 0 || size + event.len() <= WRITE_BYTES_MAX) {
             size += event.len();

@@ -13,6 +13,7 @@
 //! | [`caller`] | an identity on a connection |
 //! | [`quota`] | rates, and their meters |
 //! | [`audit`] | the queue of events for the audit topic |
+//! | [`outbox`] | the events that wait in the metadata |
 //! | [`error`] | why a caller is refused |
 
 pub mod accounts;
@@ -22,6 +23,7 @@ pub mod audit;
 pub mod caller;
 pub mod error;
 pub mod identity;
+pub mod outbox;
 pub mod password;
 pub mod quota;
 pub mod revision;
@@ -30,9 +32,10 @@ pub mod token;
 
 pub use accounts::{AccountChange, AccountRejection, Accounts, User};
 pub use acl::{Acl, Operation, PatternType, Permission, Resource, ResourceType, Template};
-pub use audit::{AUDIT_TOPIC, AuditKind};
+pub use audit::{AUDIT_TOPIC, AuditKind, AuditedRequest};
 pub use error::{AccessError, CredentialFault};
 pub use identity::{Explanation, Identity, Method, Verdict};
+pub use outbox::{AuditEvent, AuditOutbox};
 pub use quota::{Direction, InFlight, QuotaKind, Rate};
 pub use revision::Revision;
 pub use scope::{NamePattern, Scope};

@@ -144,6 +144,7 @@ impl Table {
         let access = description.rsplit_once("Access: ").unwrap().1.trim_matches('`');
         let ((without, with), cursor) = (self.users(id, access), self.prepare(id, route.1));
         let [existing, missing] = [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
+        super::until_audit_is_written(&self.node.admin);
         let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();
         let (before, is_public, has_right) = (version(), PUBLIC.contains(&id), access.contains(' ') || access == "administrator");
         assert_eq!(has_right, !is_public && !FOR_EVERY_USER.split(' ').any(|known| known == id), "{id}: {access}");

@@ -107,6 +107,9 @@ pub enum CommandRejection {
         /// The partition.
         partition: PartitionIndex,
     },
+    /// The audit outbox has no room for the event.
+    #[error("the audit outbox is full")]
+    AuditOutboxFull,
     /// A change of the accounts was refused.
     #[error(transparent)]
     Accounts(#[from] AccountRejection),

@@ -9,6 +9,7 @@ use crate::metadata::codec::{self, CodecError};
 use crate::metadata::image::MetadataImage;
 use crate::metadata::records::{self, NodeRecord, ProducerRecord, StateRecord, TopicRecord};
 use crate::metadata::version;
+use crate::security::AuditOutbox;
 
 impl MetadataState {
     /// The record of `key`; `None` if there is none.
@@ -20,6 +21,7 @@ impl MetadataState {
             MetadataKey::Producer(name) => {
                 self.image.producers.get(name).map(|producer| codec::encode(&ProducerRecord::of(name, producer)))
             }
+            MetadataKey::Account(key) if AuditOutbox::is_key(key) => self.image.audit_outbox.record(key).map(codec::encode),
             MetadataKey::Account(key) => self.image.accounts.record(key).map(|record| codec::encode(&record)),
         }
     }
@@ -30,7 +32,8 @@ impl MetadataState {
         let nodes = self.image.nodes.keys().copied().map(MetadataKey::Node);
         let producers = self.image.producers.iter().map(|(name, _)| MetadataKey::Producer(name.clone()));
         let (topics, accounts) = (self.names.keys().copied().map(MetadataKey::Topic), self.image.accounts.keys().map(MetadataKey::Account));
-        cluster.into_iter().chain(nodes).chain(topics).chain(producers).chain(accounts).collect()
+        let events = self.image.audit_outbox.all().map(|waiting| MetadataKey::Account(waiting.key()));
+        cluster.into_iter().chain(nodes).chain(topics).chain(producers).chain(accounts).chain(events).collect()
     }
 
     /// Restores the state from its records.
@@ -53,6 +56,9 @@ impl MetadataState {
                 MetadataKey::Producer(_) => {
                     let record: ProducerRecord = codec::decode("a producer's record", record)?;
                     state.put_producer(&record);
+                }
+                MetadataKey::Account(key) if AuditOutbox::is_key(key) => {
+                    state.image_mut().audit_outbox.insert(codec::decode("an audit event's record", record)?);
                 }
                 MetadataKey::Account(_) => {
                     Arc::make_mut(&mut state.image_mut().accounts).restore(codec::decode("an account's record", record)?)
@@ -85,6 +91,9 @@ impl MetadataState {
         }
         for producer in &record.producers {
             state.put_producer(producer);
+        }
+        for waiting in record.audit_outbox {
+            state.image_mut().audit_outbox.insert(waiting);
         }
         for account in record.accounts {
             Arc::make_mut(&mut state.image_mut().accounts).restore(account);
