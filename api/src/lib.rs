@@ -76,6 +76,7 @@ use listener::ListenerConfig;
 use middleware::MiddlewareLayer;
 
 pub use auth::jwt::{IssuerConfig, IssuerFile, Issuers, JwtError, Verified};
+pub use auth::proxies::TrustedProxies;
 pub use error::ApiError;
 pub use listener::listen;
 pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};

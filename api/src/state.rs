@@ -14,6 +14,7 @@ use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, Limits};
 
 use crate::auth::jwt::Issuers;
+use crate::auth::proxies::TrustedProxies;
 use crate::error::ApiError;
 use crate::live::cache::LiveCache;
 use crate::tls::Tls;
@@ -31,6 +32,8 @@ pub struct AuthConfig {
     pub cookie_name: String,
     /// Other sites whose pages may use the credentials that browsers add by themselves: the cookie, `Basic` and certificates.
     pub cookie_origins: Vec<String>,
+    /// The proxies that name the address of their client.
+    pub trusted_proxies: TrustedProxies,
 }
 
 /// Configuration of the API.

@@ -38,7 +38,7 @@ use crate::pools::Pools;
 use crate::rates::RateHistory;
 use crate::security::audit::AuditQueue;
 use crate::security::caller::{Caller, Context};
-use crate::security::password::PasswordChecks;
+use crate::security::password_checks::PasswordChecks;
 use crate::security::quota::Meters;
 use crate::security::{Accounts, Identity};
 use crate::standing::Standing;

@@ -1,5 +1,6 @@
 //! Accounts on real nodes: credentials, rights, tokens, quotas and the audit topic.
 
+mod addresses;
 mod audit;
 mod credentials;
 mod endpoints;

@@ -123,6 +123,21 @@ impl AccessControl {
         Ok(())
     }
 
+    /// Replaces the address of a trusted proxy by that of its client, for the visit and for the handler.
+    ///
+    /// # Errors
+    /// 400 `malformed-header`.
+    pub(super) fn find_address(&self, visit: &mut Visit, request: &mut Request) -> Result<(), ApiError> {
+        let address = self.config.trusted_proxies.client_of(visit.client.address, request.headers())?;
+        if address != visit.client.address {
+            visit.client = Arc::new(visit.client.forwarded_for(address));
+            if let Some(client) = request.extensions_mut().get_mut::<Arc<Client>>() {
+                client.clone_from(&visit.client);
+            }
+        }
+        Ok(())
+    }
+
     /// The credential of a request, if its page may use it.
     fn credential<'r>(&self, visit: &'r Visit, head: Head<'r>) -> Result<Credential<'r>, ApiError> {
         let credential = Credential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;

@@ -1,7 +1,7 @@
 //! What applies to every request and response, in one tower layer.
 //!
 //! ```text
-//!   request  ─ id ─ size of the head ─ host ─ origin ─ CORS preflight ─ standing ─ metadata version
+//!   request  ─ id ─ address ─ size of the head ─ host ─ origin ─ CORS preflight ─ standing ─ metadata version
 //!            ─ caller, quota, right ─ route ─ handler
 //!   response ─ audit ─ body of a problem ─ ignored fields ─ compression ─ quota ─ headers ─ metrics, log
 //! ```
@@ -101,7 +101,7 @@ impl MiddlewareLayer {
         // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the id themselves.
         let span = tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
         // Rare steps are boxed, here and below. Otherwise each request would copy their large futures.
-        let demands = match config.refuse(&request) {
+        let demands = match config.refuse(&mut request, visit.as_mut()) {
             Some(refusal) => Err(Box::new(refusal)),
             None => Demands::of(&request, template).map(|it| it.map(Box::new)).map_err(|error| Box::new(error.into_response())),
         };
@@ -262,8 +262,10 @@ impl MiddlewareConfig {
     }
 
     /// The response to a request that is not passed to a handler.
-    fn refuse(&self, request: &Request) -> Option<Response> {
-        let checked = self.check_head(request).and_then(|()| self.host_and_origin.check(request, &self.cors));
+    fn refuse(&self, request: &mut Request, visit: Option<&mut Visit>) -> Option<Response> {
+        // The address comes first, because the audit event of a refused origin names it.
+        let addressed = self.access.as_ref().zip(visit).map_or(Ok(()), |(access, visit)| access.find_address(visit, request));
+        let checked = addressed.and_then(|()| self.check_head(request)).and_then(|()| self.host_and_origin.check(request, &self.cors));
         match checked {
             Err(error) => Some(error.into_response()),
             Ok(()) => self.cors.preflight(request).or_else(|| webhook::permission(request)),

@@ -16,6 +16,7 @@ use crate::groups::compile;
 use crate::metadata::command::{Command, CommandRejection};
 use crate::principal::Principal;
 use crate::security::caller::{Context, Standing};
+use crate::security::logins::{Attempt, FailedLogins, Login};
 use crate::security::password::Password;
 use crate::security::{
     AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation, QuotaKind, Resource,
@@ -111,22 +112,46 @@ impl Gateway {
     pub async fn verify_password(&self, name: &str, text: &str, host: IpAddr) -> Result<Identity, Error> {
         let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
         let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::UNKNOWN);
+        let login = Login::new(host, Principal::local_user(name));
+        let guess = password.fingerprint(name, text);
         let checks = self.broker.password_checks();
-        let (counter, fingerprint) = (checks.counter(name, host.to_canonical()), password.fingerprint(name, text));
-        let admitted = checks.attempt(counter, &fingerprint, self.broker.fetch_context().clock.monotonic());
-        admitted.map_err(|retry_after| AccessError::QuotaExceeded { quota: QuotaKind::FailedLogins, retry_after })?;
-        if !checks.is_correct(&fingerprint) {
-            let (broker, text) = (self.broker.clone(), text.to_owned());
-            let check = move || {
-                // An earlier check in the queue may have had the same password.
-                if !broker.password_checks().is_correct(&fingerprint) && password.matches(&text) {
-                    broker.password_checks().remember(counter, fingerprint);
-                }
-            };
-            checks.run(check).await.ok_or(Error::Overloaded { what: "checks of passwords" })?;
+        let now = self.broker.fetch_context().clock.monotonic();
+
+        let attempt = checks.logins().attempt(&login, &guess, now);
+        let is_correct = match attempt {
+            Attempt::Throttled(retry_after) => {
+                return Err(AccessError::QuotaExceeded { quota: QuotaKind::FailedLogins, retry_after }.into());
+            }
+            Attempt::Correct => true,
+            Attempt::Unknown => {
+                let broker = self.broker.clone();
+                let text = text.to_owned();
+                let checked = checks.check(login.clone(), move || {
+                    let matches = password.matches(&text);
+                    if matches {
+                        broker.password_checks().logins().remember(&login, guess, now);
+                    }
+                    matches
+                });
+                checked.await.ok_or(Error::Overloaded { what: "checks of passwords" })?
+            }
+        };
+        Ok(Identity::of_user(&user.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?))
+    }
+
+    /// The wrong passwords that this node still counts, the most failures first.
+    ///
+    /// # Errors
+    /// [`AccessError`] without `describe` on the cluster.
+    pub fn failed_logins(&self) -> Result<Vec<FailedLogins>, Error> {
+        let accounts = self.describe_accounts()?;
+        let mut failed = self.broker.password_checks().logins().failed(self.broker.fetch_context().clock.monotonic());
+        for entry in &mut failed {
+            // An unknown name may be a password that was typed into the wrong field.
+            entry.user.take_if(|user| accounts.user(user).is_none());
         }
-        let user = user.filter(|_| checks.is_correct(&fingerprint));
-        Ok(Identity::of_user(&user.ok_or(CredentialFault::Invalid)?))
+        failed.sort_by_key(|entry| std::cmp::Reverse(entry.failures));
+        Ok(failed)
     }
 
     pub(super) fn accounts(&self) -> Arc<Accounts> {

@@ -131,8 +131,13 @@ impl Gateway {
     ) -> Result<(User, bool), Error> {
         self.authorize_administrator()?;
         let (salt, is_new) = (random()?, self.accounts().user(&principal).is_none());
-        let hash = move || password.map(|text| Password::new(&text, salt));
-        let password = self.broker.password_checks().run(hash).await.ok_or(Error::Overloaded { what: "checks of passwords" })?;
+        let password = match password {
+            Some(text) => {
+                let hashed = self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, salt));
+                Some(hashed.await.ok_or(Error::Overloaded { what: "checks of passwords" })?)
+            }
+            None => None,
+        };
         self.change_accounts(AccountChange::PutUser { principal: principal.clone(), groups, password, now: self.now() }).await?;
         Ok((self.accounts().user(&principal).cloned().ok_or(AccessError::UserNotFound)?, is_new))
     }

@@ -6,7 +6,9 @@
 //! | [`acl_index`] | all ACLs, and those that match a resource |
 //! | [`scope`] | the part of a principal's rights that a token has |
 //! | [`token`] | API keys, tokens and tickets, and their secrets |
-//! | [`password`] | stored passwords, and the limits on checking them |
+//! | [`password`] | stored passwords |
+//! | [`logins`] | the limits on guessing them |
+//! | [`password_checks`] | the thread that hashes them, and its fair queue |
 //! | [`accounts`] | users, tokens, ACLs and quotas as part of the metadata |
 //! | [`revision`] | whether a change concerns existing callers |
 //! | [`identity`] | what a credential proves, and what that allows |
@@ -23,8 +25,10 @@ pub mod audit;
 pub mod caller;
 pub mod error;
 pub mod identity;
+pub mod logins;
 pub mod outbox;
 pub mod password;
+pub mod password_checks;
 pub mod quota;
 pub mod revision;
 pub mod scope;
@@ -35,6 +39,7 @@ pub use acl::{Acl, Operation, PatternType, Permission, Resource, ResourceType, T
 pub use audit::{AUDIT_TOPIC, AuditKind, AuditedRequest};
 pub use error::{AccessError, CredentialFault};
 pub use identity::{Explanation, Identity, Method, Verdict};
+pub use logins::FailedLogins;
 pub use outbox::{AuditEvent, AuditOutbox};
 pub use quota::{Direction, InFlight, QuotaKind, Rate};
 pub use revision::Revision;

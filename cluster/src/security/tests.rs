@@ -12,7 +12,7 @@ use tidegate_types::Timestamp;
 
 use super::accounts::AccountRecord;
 use super::identity::Subject;
-use super::password::{Password, PasswordChecks};
+use super::password::Password;
 use super::quota::{Meters, admit, charge};
 use super::*;
 use crate::principal::Principal;
@@ -235,22 +235,6 @@ fn passwords_are_stored_as_in_scram() {
     assert_eq!(stored["stored_key"], serde_json::json!(decode("WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=")));
     assert_eq!(stored["server_key"], serde_json::json!(decode("wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=")));
     assert!(password.matches("pencil") && !password.matches("pencils"));
-}
-
-/// Ten guesses pass at once, and then one in six seconds, even if they are never checked. Meanwhile the right password is refused too.
-#[test]
-fn failures_are_forgotten_slowly() {
-    let (checks, now) = (PasswordChecks::default(), Duration::from_secs(100));
-    let counter = checks.counter("a", "2001:db8::1".parse().unwrap());
-    assert_eq!(counter, checks.counter("a", "2001:db8::2".parse().unwrap()));
-    assert!(BTreeSet::from_iter((0..1_000).map(|user| checks.counter(&user.to_string(), [10, 0, 0, 1].into()))).len() <= 64);
-    let attempt = |guess: u8, later| checks.attempt(counter, &[guess; 32], now + Duration::from_secs(later)).map_err(|wait| wait.as_secs());
-    assert_eq!(attempt(100, 0), Ok(()));
-    checks.remember(counter, [100; 32]);
-    for guess in 0..10 {
-        assert_eq!([attempt(100, 0), attempt(guess, 0), attempt(guess, 0)], [Ok(()); 3]);
-    }
-    assert_eq!([attempt(10, 0), attempt(100, 0), attempt(10, 6), attempt(11, 6)], [Err(6), Err(6), Ok(()), Err(6)]);
 }
 
 /// Over time a rate admits its number of requests and one burst. A refusal by one meter uses up nothing in another.

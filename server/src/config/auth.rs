@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use tidegate_api::AuthConfig;
+use tidegate_api::{AuthConfig, TrustedProxies};
 use tidegate_cluster::Principal;
 use tidegate_cluster::security::TokenSecret;
 use tidegate_storage::io::read_config_file;
@@ -38,7 +38,7 @@ impl AccessConfig {
             parsed.ok_or_else(|| format!("super.users: '{text}' is not User:NAME or Group:NAME"))
         };
         let super_users = values.text("super.users").split(';').map(str::trim).filter(|text| !text.is_empty()).map(principal);
-        let auth = Some(cookie(values)?).filter(|_| is_required);
+        let auth = Some(auth_config(values)?).filter(|_| is_required);
         Ok(Self {
             auth,
             super_users: super_users.collect::<Result<_, _>>()?,
@@ -55,14 +55,15 @@ fn admin_key(path: &str) -> Result<TokenSecret, String> {
     key.ok_or_else(|| format!("auth.admin.token.file: {path} has no API key; make one with: echo tg_$(openssl rand -hex 28)"))
 }
 
-fn cookie(values: &Values<'_>) -> Result<AuthConfig, String> {
+fn auth_config(values: &Values<'_>) -> Result<AuthConfig, String> {
     let (name, origins, cors) = (values.text("auth.cookie.name"), values.list("auth.cookie.origins"), values.list("cors.origins"));
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
         return Err("auth.cookie.name: a name has letters, digits, '_' and '-'".to_owned());
     }
+    let trusted_proxies = TrustedProxies::parse(&values.list("trusted.proxies")).map_err(|error| format!("trusted.proxies: {error}"))?;
     let is_allowed = |origin: &&String| *origin != "*" && cors.iter().any(|known| known == "*" || known.eq_ignore_ascii_case(origin));
     match origins.iter().find(|origin| !is_allowed(origin)) {
         Some(origin) => Err(format!("auth.cookie.origins: '{origin}' is not one origin that cors.origins allows")),
-        None => Ok(AuthConfig { cookie_name: name.to_owned(), cookie_origins: origins }),
+        None => Ok(AuthConfig { cookie_name: name.to_owned(), cookie_origins: origins, trusted_proxies }),
     }
 }

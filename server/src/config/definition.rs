@@ -184,6 +184,7 @@ pub const DEFINITIONS: &[Definition] = &[
     define("tls.peer.certificate.file", Kind::Text, "", "A PEM file with the certificate that the node shows to other nodes, as a server and as a client. It must have the host of the node's peer address."),
     define("tls.peer.key.file", Kind::Text, "", "A PEM file with the private key of tls.peer.certificate.file, without a password."),
     define("tls.reload.interval.ms", int(10, DAY_MS), "5000", "Time between two checks of the TLS files for new contents, in ms."),
+    define("trusted.proxies", Kind::List, "", "The addresses or networks (10.0.0.0/24) of proxies that append their client's address to X-Forwarded-For. That address then counts for logins, ACLs and the audit topic."),
 ];
 
 /// Kafka's older names of keys.

@@ -1,0 +1,102 @@
+//! Finds the address of a client behind trusted proxies.
+//!
+//! Each proxy appends the address of its own client to `X-Forwarded-For`. A client can send that header too. So the node reads it from
+//! the end, and believes an entry only if a trusted proxy has appended it.
+
+use std::net::{IpAddr, SocketAddr};
+
+use axum::http::HeaderMap;
+use ipnet::IpNet;
+
+use crate::error::ApiError;
+
+/// No other header counts. A proxy passes on those that it does not set, such as `Forwarded`, as the client has sent them.
+const FORWARDED_FOR: &str = "x-forwarded-for";
+
+/// The networks of the proxies whose `X-Forwarded-For` is believed.
+#[derive(Debug, Clone, Default)]
+pub struct TrustedProxies(Vec<IpNet>);
+
+impl TrustedProxies {
+    /// Reads addresses (`10.0.0.7`, `::1`) and networks (`10.0.0.0/24`).
+    ///
+    /// # Errors
+    /// A sentence that names the first wrong entry.
+    pub fn parse(entries: &[impl AsRef<str>]) -> Result<Self, String> {
+        let read = |text: &str| match text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
+            Err(_) => Err(format!("'{text}' is not an IP address or a network such as 10.0.0.0/24")),
+            Ok(network) if network.prefix_len() == 0 => Err(format!("'{text}' would let every client choose its address")),
+            Ok(network) if network.addr() != network.addr().to_canonical() => Err(format!("'{text}' must be written as IPv4")),
+            Ok(network) => Ok(network),
+        };
+        entries.iter().map(|entry| read(entry.as_ref())).collect::<Result<_, _>>().map(Self)
+    }
+
+    fn contains(&self, address: IpAddr) -> bool {
+        self.0.iter().any(|network| network.contains(&address))
+    }
+
+    /// The client of a request that has come from `peer`: the nearest address that is no trusted proxy, or else the farthest.
+    ///
+    /// # Errors
+    /// 400 `malformed-header` if a trusted proxy has appended no address. The proxy's own address might have more rights than the client.
+    pub(crate) fn client_of(&self, peer: IpAddr, headers: &HeaderMap) -> Result<IpAddr, ApiError> {
+        if !self.contains(peer) {
+            return Ok(peer);
+        }
+        let malformed = || ApiError::malformed_header(FORWARDED_FOR, "a proxy in trusted.proxies must append the IP address of its client");
+        let lines = headers.get_all(FORWARDED_FOR).iter().rev();
+
+        let mut client = peer;
+        for entry in lines.flat_map(|line| line.as_bytes().rsplit(|byte| *byte == b',')) {
+            client = read_address(entry).ok_or_else(malformed)?;
+            if !self.contains(client) {
+                break;
+            }
+        }
+        Ok(client)
+    }
+}
+
+/// Some load balancers add the client's port.
+fn read_address(entry: &[u8]) -> Option<IpAddr> {
+    let text = std::str::from_utf8(entry.trim_ascii()).ok()?;
+    let address = text.parse::<IpAddr>().or_else(|_| text.parse::<SocketAddr>().map(|it| it.ip()));
+    Some(address.ok()?.to_canonical())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Nothing that the client has written counts.
+    #[test]
+    fn only_entries_of_trusted_proxies_count() {
+        let proxies = TrustedProxies::parse(&["10.0.0.0/24", "fd00::1"]).unwrap();
+        for (peer, lines, expected) in [
+            ("10.0.1.1", &["192.0.2.1"][..], Some("10.0.1.1")),
+            ("10.0.1.1", &["nonsense"], Some("10.0.1.1")),
+            ("10.0.0.1", &[], Some("10.0.0.1")),
+            ("10.0.0.1", &["192.0.2.9, 10.0.0.2, 192.0.2.1"], Some("192.0.2.1")),
+            ("10.0.0.1", &["192.0.2.9", "192.0.2.1"], Some("192.0.2.1")),
+            ("10.0.0.1", &["\"ünreadable,, 192.0.2.1:4711"], Some("192.0.2.1")),
+            ("fd00::1", &["192.0.2.9,2001:db8::1, ::ffff:10.0.0.2", "10.0.0.3"], Some("2001:db8::1")),
+            ("fd00::1", &["[2001:db8::1]:4711"], Some("2001:db8::1")),
+            ("10.0.0.1", &["10.0.0.3, 10.0.0.2"], Some("10.0.0.3")),
+            ("10.0.0.1", &["192.0.2.9, unknown"], None),
+            ("10.0.0.1", &["192.0.2.9,"], None),
+        ] {
+            let headers = lines.iter().map(|line| (FORWARDED_FOR.parse().unwrap(), line.as_bytes().try_into().unwrap())).collect();
+            let client = proxies.client_of(peer.parse().unwrap(), &headers).ok();
+            assert_eq!(client.map(|it| it.to_string()).as_deref(), expected, "{peer} {lines:?}");
+        }
+    }
+
+    /// An entry that would match no proxy, or every client, is refused.
+    #[test]
+    fn wrong_entries_are_refused() {
+        for entry in ["proxy.internal", "*", "10.0.0.1:80", "10.0.0.0/33", "0.0.0.0/0", "::/0", "::ffff:10.0.0.1"] {
+            assert!(TrustedProxies::parse(&[entry]).unwrap_err().contains(entry));
+        }
+    }
+}
