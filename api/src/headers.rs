@@ -18,3 +18,5 @@ pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("pr
 pub(crate) fn has_any(headers: &HeaderMap, names: &[HeaderName]) -> bool {
     headers.keys().any(|name| names.contains(name))
 }
+/// The media type of server-sent events.
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";

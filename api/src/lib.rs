@@ -126,7 +126,7 @@ async fn serve_until(listener: TcpListener, state: ApiState, shutdown: BoxFuture
     let config = ListenerConfig {
         connections_max: state.limits().connections,
         // A handshake would cost what the limit is meant to save.
-        refusal: if state.config().tls.is_some() { b"" } else { connection::TOO_MANY },
+        refusal: if state.config().tls.is_some() { None } else { Some(connection::refusal) },
         open: metrics::gauge!("tidegate_connections"),
         refused: metrics::counter!("tidegate_connections_refused_total"),
         linger: state.config().drain_linger,

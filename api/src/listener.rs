@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use metrics::{Counter, Gauge};
 use socket2::{SockRef, TcpKeepalive};
+use tokio::io::AsyncReadExt;
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::task::TaskTracker;
@@ -30,6 +31,13 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(15);
 const KEEPALIVE_PROBES: u32 = 4;
 /// How long to wait before the next accept if the process has no file handle left and no connection ends.
 const EXHAUSTED_PAUSE: Duration = Duration::from_millis(100);
+/// So many connections beyond the limit wait for their first bytes, each for so long. Further ones are closed at once.
+const REFUSING_MAX: usize = 32;
+const REFUSAL_WAIT: Duration = Duration::from_secs(1);
+const REFUSAL_READ_BYTES: usize = 16 << 10;
+
+/// Chooses the answer to a connection beyond the limit by its first bytes.
+pub(crate) type Refusal = fn(&[u8]) -> &'static [u8];
 
 /// Binds an address with a long queue for new connections.
 ///
@@ -59,8 +67,8 @@ fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
 pub(crate) struct ListenerConfig {
     /// Connections at a time.
     pub(crate) connections_max: usize,
-    /// Written to a connection beyond the limit before it is closed.
-    pub(crate) refusal: &'static [u8],
+    /// `None` closes a connection beyond the limit at once.
+    pub(crate) refusal: Option<Refusal>,
     /// Counts the open connections.
     pub(crate) open: Gauge,
     /// Counts the connections beyond the limit.
@@ -126,6 +134,7 @@ pub(crate) async fn run<F: Future<Output = ()> + Send + 'static>(
     let acceptor = Acceptor {
         serve,
         refusal: config.refusal,
+        refusing: Arc::new(Semaphore::new(REFUSING_MAX)),
         slots: Arc::new(Semaphore::new(config.connections_max)),
         ended: Arc::new(Notify::new()),
         tracker: TaskTracker::new(),
@@ -161,7 +170,8 @@ pub(crate) async fn run<F: Future<Output = ()> + Send + 'static>(
 
 struct Acceptor<S> {
     serve: S,
-    refusal: &'static [u8],
+    refusal: Option<Refusal>,
+    refusing: Arc<Semaphore>,
     slots: Arc<Semaphore>,
     /// Notified when a connection ends, which frees a file handle.
     ended: Arc<Notify>,
@@ -188,7 +198,9 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
     fn begin(&self, stream: TcpStream) {
         let Ok(permit) = Arc::clone(&self.slots).try_acquire_owned() else {
             self.refused.increment(1);
-            refuse(stream, self.refusal);
+            if let Some((refusal, permit)) = self.refusal.zip(Arc::clone(&self.refusing).try_acquire_owned().ok()) {
+                tokio::spawn(refuse(stream, refusal, permit));
+            }
             return;
         };
         // Responses are small, and clients wait for them. If the socket refuses an option, its first read fails as well.
@@ -207,8 +219,11 @@ fn is_of_one_connection(error: &io::Error) -> bool {
 }
 
 /// Writes as much of the refusal as the socket takes at once.
-fn refuse(stream: TcpStream, refusal: &[u8]) {
+async fn refuse(mut stream: TcpStream, refusal: Refusal, _permit: OwnedSemaphorePermit) {
+    let mut first = Vec::with_capacity(REFUSAL_READ_BYTES);
+    let _ = tokio::time::timeout(REFUSAL_WAIT, stream.read_buf(&mut first)).await;
+
     if let Ok(mut stream) = stream.into_std() {
-        let _ = io::Write::write(&mut stream, refusal);
+        let _ = io::Write::write(&mut stream, refusal(&first));
     }
 }

@@ -69,7 +69,9 @@ pub use gateway::{
     ProduceResponse, RecordError, RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy,
     TopicChange, TopicDescription, TopicOverview, TopicStats, Work,
 };
-pub use gateway::{ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription};
+pub use gateway::{
+    ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription, ReusableTicket,
+};
 pub use groups::assignor::Assignor;
 pub use groups::{
     CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,

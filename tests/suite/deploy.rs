@@ -2,6 +2,7 @@
 //! file with the flags, keys and metrics of the binary. [`proxies`] does run the proxies.
 
 mod health_checks;
+mod pages;
 mod proxies;
 mod query;
 

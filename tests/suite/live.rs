@@ -170,8 +170,11 @@ async fn a_stopping_node_sends_its_clients_away() {
     assert_eq!((events.frame().unwrap()["op"].as_str(), events.line().ok()), (Some("reconnect"), None));
     expect(&mut socket, "reconnect");
     assert_eq!(expect(&mut socket, "close")["code"], 1012);
-    let again = http::get(node.address(), "/v1/topics/t/stream").unwrap();
-    assert_eq!((again.status, again.header("content-type"), again.text().as_str()), (200, Some("text/event-stream"), "retry: 1000\n\n"));
+    let again = Request::get("/v1/topics/t/stream").header("accept", "text/event-stream").send(node.address()).unwrap();
+    assert_eq!(
+        (again.status, again.header("content-type"), again.text().as_str()),
+        (200, Some("text/event-stream"), "retry: 1000\n: draining\n\n")
+    );
     assert_eq!(http::get(node.address(), "/v1/topics/t/stream?format=ndjson").unwrap().code(), "draining");
     drop((events, socket));
     node.stop().await.unwrap();

@@ -8,6 +8,7 @@ mod figures;
 mod live;
 mod names;
 mod nodes;
+mod pages;
 mod quotas;
 mod shares;
 mod tokens;

@@ -38,7 +38,7 @@ pub(crate) async fn authenticate(state: &ApiState, client: &Client, credential: 
     caller(node, identity, client)
 }
 
-/// Uses up a ticket for `path`, and returns the gateway of the caller that has made it.
+/// Uses a ticket for `path`, and returns the gateway of the caller that has made it.
 ///
 /// # Errors
 /// 401 `unauthenticated`, also for a token in the place of a ticket; the errors of the metadata quorum.

@@ -43,9 +43,9 @@ const CHANGE: Option<AuditKind> = Some(AuditKind::Change);
 const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (Need::Public, None, "getLiveness getOpenApi"),
     (Need::Optional, None, "getReadiness openSocket"),
-    (Need::Authenticated, None, "getLimits listNodes getNode getCaller listTokens createTicket"),
+    (Need::Authenticated, None, "getLimits listNodes getNode getCaller listTokens"),
     (Need::Authenticated, None, "listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats"),
-    (Need::Authenticated, Some(AuditKind::Token), "createToken revokeToken createSession deleteSession"),
+    (Need::Authenticated, Some(AuditKind::Token), "createToken createTicket revokeToken createSession deleteSession"),
     (topic(Operation::Describe), None, "getTopic getTopicStats getOffsets"),
     (topic(Operation::Describe), CHANGE, "ensureTopic alterTopic"),
     (topic(Operation::Create), CHANGE, "createTopic"),

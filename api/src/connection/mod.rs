@@ -44,6 +44,7 @@ use self::service::HttpService;
 pub(crate) use self::service::Shortcut;
 use self::socket::Socket;
 pub(crate) use self::stream::Stream;
+use crate::headers::EVENT_STREAM;
 use crate::listener::{ConnectionGuard, ShutdownStage};
 use crate::response::stored_batches::sendfile_bytes;
 use crate::tls::Tls;
@@ -69,7 +70,7 @@ const BUFFER_BYTES_MORE: usize = 8 << 10;
 const HEADERS_MAX: usize = 256;
 
 /// The response to a connection beyond the limit. It belongs to no request, so it has no request id.
-pub(crate) const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\ncontent-type: application/problem+json\r\n\
+const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\nretry-after: 1\r\ncontent-type: application/problem+json\r\n\
 content-length: 213\r\n\r\n{\"type\":\"https://tidegate.dev/problems/overloaded\",\"title\":\"Overloaded\",\"status\":503,\
 \"detail\":\"the node has no room for another connection\",\"code\":\"overloaded\",\"retryable\":true,\"side_effects\":\"none\",\"instance\":\"\"}";
 
@@ -77,6 +78,12 @@ content-length: 213\r\n\r\n{\"type\":\"https://tidegate.dev/problems/overloaded\
 const USE_HTTPS: &str = "This port speaks TLS: use https:// instead of http://.\n";
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
+
+/// The answer to a connection beyond the limit. An `EventSource` gets none: it connects again after a broken connection, not after a 503.
+pub(crate) fn refusal(first_bytes: &[u8]) -> &'static [u8] {
+    let asks_for_events = first_bytes.starts_with(b"GET ") && memchr::memmem::find(first_bytes, EVENT_STREAM.as_bytes()).is_some();
+    if asks_for_events { b"" } else { TOO_MANY }
+}
 
 /// Serves the connections of one listener.
 pub(crate) struct HttpServer {

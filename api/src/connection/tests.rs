@@ -23,7 +23,7 @@ async fn start(app: Router, idle_timeout: Duration) -> (std::net::SocketAddr, on
             open: metrics::Gauge::noop(),
             refused: metrics::Counter::noop(),
             connections_max: 1,
-            refusal: TOO_MANY,
+            refusal: Some(refusal),
             linger,
             drain_timeout,
         };

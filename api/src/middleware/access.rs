@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use axum::extract::Request;
 use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CACHE_CONTROL, ORIGIN, UPGRADE, USER_AGENT, WWW_AUTHENTICATE, X_FRAME_OPTIONS};
-use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Uri};
+use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::Response;
 use tidegate_cluster::Gateway;
 use tidegate_cluster::security::{AuditKind, AuditedRequest, CredentialFault, InFlight};
@@ -21,7 +21,7 @@ use crate::connection::Client;
 use crate::error::ApiError;
 use crate::state::{ApiState, AuthConfig};
 
-const NO_TOKEN_IN_URL: &str = "a URL carries only a ticket, once, in a GET to the path that it was made for (POST /v1/security/tickets)";
+const NO_TOKEN_IN_URL: &str = "a URL carries only a ticket, in a GET to the path that it was made for (POST /v1/security/tickets)";
 
 #[derive(Debug)]
 pub(super) struct AccessControl {
@@ -223,8 +223,8 @@ fn with_challenge(error: ApiError, headers: &HeaderMap) -> ApiError {
 }
 
 impl Visit {
-    /// Counts the response in the caller's quota, and keeps it out of shared caches.
-    pub(super) fn finish(self, response: &mut Response, method: &Method) {
+    /// Counts the response in the caller's quota unless that has refused it, and keeps it out of shared caches.
+    pub(super) fn finish(self, response: &mut Response, method: &Method, is_over_quota: bool) {
         if self.has_listed_origin {
             response.headers_mut().insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
         }
@@ -238,7 +238,7 @@ impl Visit {
             // Without TLS, browsers send no `Sec-Fetch-Site`. An `object` on a page of the same site would then tell 200 from 404.
             response.headers_mut().insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
         }
-        if method != Method::HEAD && response.status() != StatusCode::TOO_MANY_REQUESTS {
+        if method != Method::HEAD && !is_over_quota {
             metered::count_response(response.body_mut(), caller, self.in_flight);
         }
     }

@@ -42,13 +42,13 @@ use self::host_check::HostAndOriginCheck;
 use self::request_id::RequestIds;
 use self::request_metrics::{OperationMetrics, RequestMetrics};
 use self::routing::Demands;
-use self::standing::Doubted;
 use crate::auth::credential::take_ticket;
 use crate::connection::Client;
 use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
 use crate::hints;
 use crate::request::{ContentCoding, IgnoredFields, accepted_coding};
+use crate::routes::follow::{is_from_event_source, reconnect_later};
 use crate::state::ApiState;
 
 const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
@@ -107,10 +107,10 @@ impl MiddlewareLayer {
         };
         let is_audited = visit.as_ref().is_some_and(Visit::is_audited);
         let in_doubt = config.state.started().filter(|gateway| !gateway.is_confirmed_at(context.started) && demands.is_ok());
-        let doubted = in_doubt.and_then(|gateway| Doubted::of(&request, gateway));
+        let doubted = in_doubt.filter(|gateway| standing::needs_confirmation(&request, gateway)).cloned();
         let finished = async move {
             let demands = match doubted {
-                Some(doubted) => Box::pin(doubted.wait()).await.and(demands),
+                Some(gateway) => Box::pin(standing::confirm(gateway)).await.and(demands),
                 None => demands,
             };
             let mut response = match demands {
@@ -124,10 +124,11 @@ impl MiddlewareLayer {
             if let Some((access, visit)) = config.access.as_ref().zip(visit.as_ref()) {
                 access.audit(visit, &response, (context.metrics.api(), &context.uri, &context.id));
             }
+            let is_over_quota = response.status() == StatusCode::TOO_MANY_REQUESTS;
             if !response.status().is_success() || !response.extensions().is_empty() || compress::applies_to(&response) {
                 response = Box::pin(finish_body(response, &context)).await;
             }
-            visit.into_iter().for_each(|visit| visit.finish(&mut response, &context.method));
+            visit.into_iter().for_each(|visit| visit.finish(&mut response, &context.method, is_over_quota));
             config.finish(context, &mut response);
             Ok(response)
         };
@@ -204,6 +205,7 @@ struct RequestContext {
     uri: Uri,
     version: Version,
     method: Method,
+    is_from_event_source: bool,
     body: BodyWatcher,
     /// How long the request waited for new records.
     waited: Duration,
@@ -253,6 +255,7 @@ impl MiddlewareConfig {
             uri: request.uri().clone(),
             version: request.version(),
             method: request.method().clone(),
+            is_from_event_source: is_from_event_source(request, template),
             body,
             waited: Duration::ZERO,
             coding: accepted_coding(headers),
@@ -320,6 +323,11 @@ impl MiddlewareConfig {
 async fn finish_body(response: Response, context: &RequestContext) -> Response {
     let mut response = as_problem(response);
     if let Some(error) = response.extensions_mut().remove::<ApiError>() {
+        error.log(context.id.to_str().unwrap_or_default(), context.metrics.api());
+        if context.is_from_event_source && error.code().is_retryable() {
+            return reconnect_later(&error);
+        }
+
         let path = context.uri.path();
         let error = hints::on_path(error, &context.method, path).with_kafka_rest_fields(path);
         write_problem(&mut response, &error, context);
@@ -355,7 +363,6 @@ fn as_problem(response: Response) -> Response {
 
 fn write_problem(response: &mut Response, error: &ApiError, context: &RequestContext) {
     let id = context.id.to_str().unwrap_or_default();
-    error.log(id, context.metrics.api());
     let mut json = error.to_json(id, context.uri.path());
     json.push(b'\n');
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(PROBLEM_JSON));

@@ -49,7 +49,7 @@ pub fn serve(
 ) -> BoxFuture<'static, ()> {
     let config = ListenerConfig {
         connections_max: CONNECTIONS_MAX,
-        refusal: b"",
+        refusal: None,
         open: metrics::Gauge::noop(),
         refused: metrics::counter!("tidegate_peer_refusals_total"),
         linger: Duration::ZERO,

@@ -12,19 +12,18 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, VARY};
 use axum::http::{HeaderMap, HeaderName, Method, Uri, Version};
-use axum::response::{IntoResponse, Redirect, Response};
+use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::{Error, Gateway};
-use tidegate_types::ErrorCode;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::error::ApiError;
 use crate::filter::FilterFields;
-use crate::headers::REQUEST_ID;
+use crate::headers::{EVENT_STREAM, REQUEST_ID};
 use crate::live::cache::admit_message;
 use crate::live::chunk::{Credit, Format};
 use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
@@ -42,8 +41,7 @@ const EVENT_BYTES_DEFAULT: usize = 60_000;
 const HEARTBEAT: Duration = Duration::from_secs(3);
 /// Some clients count comments as part of the next event. After so many, a blank line ends that event.
 const COMMENTS_MAX: u32 = 1_000;
-const RETRY: &str = "retry: 1000\n";
-const EVENT_STREAM: &str = "text/event-stream";
+const RETRY_MS: u64 = 1_000;
 /// TCP is the flow control: hyper asks for a frame only when it can write.
 const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
 
@@ -121,13 +119,13 @@ struct FollowQuery {
 /// `caught_up`, `gap`, `ping`, `reconnect` or `error`. To continue after a frame, send its `cursor`. It is also the id of the event, and
 /// `Last-Event-ID` takes precedence over the position in the query.
 ///
-/// Clients of server-sent events give up after a 503. So they get 307 to another node, or 200 with only `retry: 1000`, in its place.
+/// Clients of server-sent events give up after an error status. So with `Accept: text/event-stream`, each retryable error becomes a 200
+/// with only `retry:` and the code as a comment.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/stream", operation_id = "followTopic", tag = "live",
     params(TopicPath, FollowQuery, ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event")),
     responses(
         (status = 200, description = "The frames", body = FrameStream, content_type = "text/event-stream"),
-        (status = 307, description = "The node is stopping; `Location` names another one"),
     )
 )]
 async fn follow_topic(
@@ -142,13 +140,7 @@ async fn follow_topic(
     let accepts_lines = header(ACCEPT.as_str()).split([',', ';']).any(|accepted| is_json_lines(accepted.trim()));
     let (is_event, follows) = (query.format.map_or(!accepts_lines, |syntax| syntax == Syntax::Sse), query.follow != Some(false));
     let head = head(is_event);
-    let mut feed = match query.open(&state, &path, header("last-event-id"), is_event).await {
-        Err(error) if is_event && error.code().is_retryable() => {
-            let other = state.gateway_of_admitted().ok().filter(|_| error.code() == ErrorCode::Draining).and_then(Gateway::other_node);
-            return Ok(other.map_or_else(|| (head, format!("{RETRY}\n")).into_response(), |address| redirect(&address, &uri)));
-        }
-        opened => opened?,
-    };
+    let mut feed = query.open(&state, &path, header("last-event-id"), is_event).await?;
     let (gateway, request_id, cursor) = (state.gateway_of_admitted()?.clone(), header(REQUEST_ID.as_str()), feed.cursor(false));
     let follower = Follower {
         feed: Some(feed),
@@ -163,7 +155,8 @@ async fn follow_topic(
     };
     // The first event has an id. So a client that began at the end and reconnects before the first record misses nothing.
     let ok = follower.wrap(frames::encode(&OkFrame { id: None, sub: None, cursor: Some(cursor.clone()) }, false), &cursor);
-    let first = Bytes::from([if is_event { RETRY.as_bytes() } else { b"" }, &ok].concat());
+    let retry = if is_event { format!("retry: {RETRY_MS}\n") } else { String::new() };
+    let first = Bytes::from([retry.as_bytes(), &ok].concat());
     let frames = stream::unfold((Some(first), follower), async |(first, mut follower)| {
         let bytes = if let Some(first) = first { first } else { follower.next().await? };
         Some((Ok::<_, Infallible>(bytes), (None, follower)))
@@ -180,16 +173,17 @@ fn head(is_event: bool) -> [(HeaderName, &'static str); 4] {
     ]
 }
 
-/// The response that makes an `EventSource` connect again, if the request is from one. After a status other than 200 it never does.
-pub(crate) fn reconnect_later(request: &Request) -> Option<Response> {
-    let is_event_source = request.uri().path().ends_with("/stream") && request.headers().get(ACCEPT).is_some_and(|it| it == EVENT_STREAM);
-    (is_event_source && request.method() == Method::GET).then(|| (head(true), format!("{RETRY}\n")).into_response())
+/// Whether a request is from a client of server-sent events. `template` is the path of its route.
+pub(crate) fn is_from_event_source(request: &Request, template: Option<&str>) -> bool {
+    let accepts_events = || request.headers().get_all(ACCEPT).iter().any(|it| it.to_str().is_ok_and(|it| it.contains(EVENT_STREAM)));
+    template == Some("/v1/topics/{topic}/stream") && request.method() == Method::GET && accepts_events()
 }
 
-/// The same request to the node at `address`, with the client's scheme unless the address has one.
-fn redirect(address: &str, uri: &Uri) -> Response {
-    let start = if address.contains("://") { "" } else { "//" };
-    Redirect::temporary(&format!("{start}{address}{}", uri.path_and_query().map_or("", |target| target.as_str()))).into_response()
+/// What such a client gets in place of a retryable error. After any status but 200, an `EventSource` never connects again (HTML Standard,
+/// "Server-sent events"). The comment names the error for people.
+pub(crate) fn reconnect_later(error: &ApiError) -> Response {
+    let wait_ms = error.extras().get("retry_after_ms").and_then(serde_json::Value::as_u64).unwrap_or(0).max(RETRY_MS);
+    (head(true), format!("retry: {wait_ms}\n: {}\n\n", error.code().as_str())).into_response()
 }
 
 impl FollowQuery {
@@ -314,14 +308,5 @@ mod tests {
         for wrong in ["", "1,", "-1", "3-2", "1-2-3", "0-3,2", "0-99999", "a"] {
             assert_eq!(parse_partitions(wrong), None, "{wrong}");
         }
-    }
-
-    /// A redirect keeps the position and the filter.
-    #[test]
-    fn redirects_keep_the_query() {
-        let response = redirect("n2:8080", &Uri::from_static("http://n1/v1/topics/t/stream?key=a"));
-        assert_eq!(response.status(), 307);
-        assert_eq!(response.headers()["location"], "//n2:8080/v1/topics/t/stream?key=a");
-        assert_eq!(redirect("https://n2:8080", &Uri::from_static("/a")).headers()["location"], "https://n2:8080/a");
     }
 }

@@ -103,7 +103,7 @@ pub(super) struct TokenDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     token: Option<String>,
-    /// `key` or `token`.
+    /// `key`, `token`, or `ticket` for a reusable ticket. The name of a ticket is its path.
     kind: &'static str,
     /// Its user.
     principal: String,
@@ -137,7 +137,11 @@ impl TokenDetail {
         Self {
             id: token.id().to_string(),
             token: secret.map(|secret| secret.reveal().to_owned()),
-            kind: if token.kind == TokenKind::Key { "key" } else { "token" },
+            kind: match token.kind {
+                TokenKind::Key => "key",
+                TokenKind::Token => "token",
+                TokenKind::Ticket { .. } | TokenKind::ReusableTicket { .. } => "ticket",
+            },
             principal: token.principal.to_string(),
             name: token.name.clone(),
             parent_id: token.parent.map(|id| id.to_string()),

@@ -16,8 +16,8 @@ use utoipa_axum::routes;
 
 use super::security_json::{CreateToken, end_page, read_limit, read_principal, wrong_page_token};
 use super::token_json::{ScopeDetail, TokenDetail};
-use crate::auth::audit::CreatedToken;
-use crate::auth::credential::cookie;
+use crate::auth::audit::{CreatedToken, NothingChanged};
+use crate::auth::credential::{Credential, cookie};
 use crate::connection::Client;
 use crate::error::ApiError;
 use crate::request::{Json, NoParameters, Query, TokenPath};
@@ -161,6 +161,10 @@ struct CreateTicket {
     /// The path of the request, as the node receives it, without a query.
     #[schema(max_length = 1024, pattern = "^/[!-~]*$")]
     path: String,
+    /// Whether it opens the path any number of times, until the caller's credential ends. An `EventSource` needs that to reconnect. The
+    /// path must begin with `/v1/topics/`, and the credential must have an end.
+    #[serde(default)]
+    reusable: bool,
 }
 
 /// A ticket.
@@ -169,7 +173,7 @@ struct CreateTicket {
 struct Ticket {
     /// The value for the query parameter `ticket`.
     ticket: String,
-    /// The latest time for the request, in ms since 1970-01-01 UTC.
+    /// The latest time for a request, in ms since 1970-01-01 UTC.
     #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     expires_at: i64,
 }
@@ -178,18 +182,51 @@ struct Ticket {
 ///
 /// A ticket is the only credential for a URL. As `?ticket=…`, it stands for the caller in one GET to one path within 30 seconds, on any
 /// node. The stream or socket that it opens lasts as long as the caller's credential.
+///
+/// A `reusable` ticket works until that credential ends or is revoked. It is listed and revoked as a token is.
 #[utoipa::path(
     post, path = "/v1/security/tickets", operation_id = "createTicket", tag = "security", request_body = CreateTicket,
     responses((status = 201, description = "The ticket", body = Ticket))
 )]
-async fn create_ticket(state: ApiState, _: Query<NoParameters>, body: Json<CreateTicket>) -> Result<Response, ApiError> {
+async fn create_ticket(
+    state: ApiState,
+    headers: HeaderMap,
+    _: Query<NoParameters>,
+    body: Json<CreateTicket>,
+) -> Result<Response, ApiError> {
     let path = body.value.path;
     if !path.starts_with('/') || path.len() > TICKET_PATH_BYTES_MAX || !path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'?') {
         return Err(ApiError::invalid("/path", "path", "a path begins with '/', has at most 1024 visible ASCII characters, and no query"));
     }
-    let (end, secret) = state.gateway()?.create_ticket(path).await?;
+    // With `/v1/ws`, one path would give all rights of the caller.
+    if body.value.reusable && !path.starts_with("/v1/topics/") {
+        return Err(ApiError::invalid(
+            "/path",
+            "path",
+            "a reusable ticket is for a path below /v1/topics/; a socket presents its token in `hello`",
+        ));
+    }
+
+    let gateway = state.gateway()?;
+    let mut created = None;
+    let (end, secret) = if body.value.reusable {
+        let ticket = gateway.create_reusable_ticket(path, presented_token(&state, &headers)).await?;
+        created = ticket.is_new.then(|| Extension(CreatedToken(ticket.secret.id())));
+        (ticket.expires_at, ticket.secret)
+    } else {
+        gateway.create_ticket(path).await?
+    };
+
+    let unchanged = created.is_none().then_some(Extension(NothingChanged));
     let ticket = Ticket { ticket: secret.reveal().to_owned(), expires_at: end.millis() };
-    Ok((StatusCode::CREATED, body.ignored, [(CACHE_CONTROL, "no-store")], JsonBody(ticket)).into_response())
+    Ok((StatusCode::CREATED, body.ignored, created, unchanged, [(CACHE_CONTROL, "no-store")], JsonBody(ticket)).into_response())
+}
+
+fn presented_token(state: &ApiState, headers: &HeaderMap) -> Option<TokenSecret> {
+    match Credential::of(headers, &state.config().auth.as_ref()?.cookie_name, None).ok()? {
+        Credential::Bearer(text) | Credential::Cookie(text) => TokenSecret::parse(text),
+        Credential::Basic(_) | Credential::Certificate(_) => None,
+    }
 }
 
 /// The header that sets the cookie for so many seconds; none on a node that needs no credentials.

@@ -76,7 +76,7 @@ pub struct NewToken {
 pub struct TokenInfo {
     /// The id: 16 hexadecimal digits. It is no secret.
     pub id: String,
-    /// `key` or `token`.
+    /// `key`, `token`, or `ticket` for a reusable ticket.
     pub kind: String,
     /// The principal that it acts as.
     pub principal: String,
@@ -111,7 +111,7 @@ pub struct CreatedToken {
     pub token: Secret,
 }
 
-/// A credential for one `GET` request, as the query parameter `ticket`.
+/// A credential for `GET` requests to one path, as the query parameter `ticket`.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ticket {
     /// The parameter's value.
@@ -180,6 +180,14 @@ impl Client {
     /// A problem `validation-failed`; else as any call.
     pub async fn create_ticket(&self, path: &str) -> Result<Ticket, Error> {
         self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path}))?).await?.json()
+    }
+
+    /// Creates a ticket for a path below `/v1/topics/` that is valid as long as the client's token. An `EventSource` reconnects with it.
+    ///
+    /// # Errors
+    /// A problem `validation-failed`, also if the client's credential never ends; else as any call.
+    pub async fn create_reusable_ticket(&self, path: &str) -> Result<Ticket, Error> {
+        self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path, "reusable": true}))?).await?.json()
     }
 
     /// Creates a session of the caller's principal, which lasts up to 12 hours.

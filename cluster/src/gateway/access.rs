@@ -69,17 +69,18 @@ impl Gateway {
     /// # Errors
     /// [`CredentialFault::Invalid`], also for a ticket.
     pub async fn verify_token(&self, secret: &TokenSecret) -> Result<Identity, Error> {
-        let token = self.find_token(secret).await.filter(|token| !matches!(token.kind, TokenKind::Ticket { .. }));
+        let token = self.find_token(secret).await.filter(|token| token.kind.path().is_none());
         Ok(Identity::of_token(&token.ok_or(CredentialFault::Invalid)?))
     }
 
-    /// Uses up a ticket for `path`, and returns the identity that has made it. Of several uses on any nodes, one succeeds.
+    /// Returns the identity that has made a ticket for `path`. Unless the ticket is reusable, only one use on any node succeeds.
     ///
     /// # Errors
     /// [`CredentialFault`], or the error of the quorum.
     pub async fn redeem_ticket(&self, secret: &TokenSecret, path: &str) -> Result<Identity, Error> {
         let ticket = self.find_token(secret).await.ok_or(CredentialFault::Invalid)?;
         match &ticket.kind {
+            TokenKind::ReusableTicket { path: own } if own == path => return Ok(Identity::of_token(&ticket)),
             TokenKind::Ticket { redeem_by, .. } if *redeem_by <= self.now() => return Err(CredentialFault::Expired.into()),
             TokenKind::Ticket { path: own, .. } if own == path => {}
             _ => return Err(CredentialFault::Invalid.into()),

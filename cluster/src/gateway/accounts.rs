@@ -13,6 +13,7 @@ use super::Gateway;
 use super::topics::violation;
 use crate::error::Error;
 use crate::metadata::command::CommandRejection;
+use crate::metadata::version::OWNERS;
 use crate::principal::Principal;
 use crate::security::identity::Subject;
 use crate::security::password::Password;
@@ -37,6 +38,17 @@ pub struct NewToken {
     pub rate: Rate,
     /// Whether it may mint tokens. By default it may unless it has a scope.
     pub can_mint: Option<bool>,
+}
+
+/// A ticket for any number of requests to one path.
+#[derive(Debug, Clone)]
+pub struct ReusableTicket {
+    /// What the URL carries.
+    pub secret: TokenSecret,
+    /// The end of the credential that has made it.
+    pub expires_at: Timestamp,
+    /// Whether this call has made it.
+    pub is_new: bool,
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Error> {
@@ -216,7 +228,57 @@ impl Gateway {
         let (secret, now) = (self.new_secret()?, self.now());
         let token = NewToken { can_mint: Some(false), ..NewToken::default() }.minted_by(&self.identity(), &secret, now);
         let redeem_by = token.expires_at.into_iter().fold(later(now, TICKET_LIFETIME), Timestamp::min);
-        Ok((redeem_by, self.store_token(Token { kind: TokenKind::Ticket { path, redeem_by }, ..token }, secret).await?.1))
+
+        // Such a ticket is one request, and has no audit event.
+        let unaudited = Self { request: None, ..self.clone() };
+        Ok((redeem_by, unaudited.store_token(Token { kind: TokenKind::Ticket { path, redeem_by }, ..token }, secret).await?.1))
+    }
+
+    /// Makes a ticket that stands for the caller in all requests to `path`, until the caller's credential ends.
+    ///
+    /// A token that may not mint has few tickets, and its page may be loaded often. So if `presented` is its secret, it gets its earlier
+    /// ticket for the path again.
+    ///
+    /// # Errors
+    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential without an end; [`Error::ClusterChangeRefused`] before cluster
+    /// version 6.
+    pub async fn create_reusable_ticket(&self, path: String, presented: Option<TokenSecret>) -> Result<ReusableTicket, Error> {
+        self.check_credential()?;
+        let origin = self.identity();
+        let Some(expires_at) = origin.expires_at else {
+            return Err(violation(
+                "/reusable",
+                "endless",
+                "this credential never ends; mint a token, and ask for the ticket with that".to_owned(),
+            ));
+        };
+        // A controller of the previous version could not even read the command.
+        if self.metadata().image.cluster_version < OWNERS {
+            return Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: OWNERS }.to_string()));
+        }
+
+        let parent = presented.filter(|secret| !origin.can_mint && origin.token == Some(secret.id()));
+        if let Some(secret) = parent.as_ref().and_then(|parent| self.earlier_ticket(parent, &path)) {
+            return Ok(ReusableTicket { secret, expires_at, is_new: false });
+        }
+
+        let now = self.now();
+        let secret = parent.as_ref().map_or_else(|| self.new_secret(), |parent| Ok(parent.ticket_for(&path, now)))?;
+        let token = NewToken { name: Some(path.clone()), can_mint: Some(false), ..NewToken::default() }.minted_by(&origin, &secret, now);
+        match self.store_token(Token { kind: TokenKind::ReusableTicket { path: path.clone() }, ..token }, secret).await {
+            Ok((_, secret)) => Ok(ReusableTicket { secret, expires_at, is_new: true }),
+            Err(error) => {
+                // Concurrent requests of the same token may have made the ticket.
+                let secret = parent.and_then(|parent| self.earlier_ticket(&parent, &path)).ok_or(error)?;
+                Ok(ReusableTicket { secret, expires_at, is_new: false })
+            }
+        }
+    }
+
+    fn earlier_ticket(&self, parent: &TokenSecret, path: &str) -> Option<TokenSecret> {
+        let accounts = self.accounts();
+        let mut tickets = accounts.children(parent.id()).filter_map(|id| accounts.token(id));
+        tickets.find_map(|ticket| Some(parent.ticket_for(path, ticket.created_at)).filter(|secret| secret.hash() == ticket.hash))
     }
 
     async fn store_token(&self, token: Token, secret: TokenSecret) -> Result<(Token, TokenSecret), Error> {

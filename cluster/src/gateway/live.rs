@@ -96,12 +96,4 @@ impl Gateway {
         let lists = self.pool(Pool::KeyLists).clone();
         self.compute(Work::Bytes(index.len() * 64), move || index.offsets(from, with_tombstones, &lists).map(Some)).await?
     }
-
-    /// The address (`host:port`) of another node for the clients of this one, if the cluster has one.
-    pub fn other_node(&self) -> Option<String> {
-        let (image, own) = (self.metadata().image, self.broker.config().node_id);
-        let others = image.nodes.values().filter(|node| node.node_id != own);
-        // The next id, so that the clients of different nodes go to different ones.
-        others.min_by_key(|node| (node.node_id < own, node.node_id)).map(|node| node.client_address.clone())
-    }
 }

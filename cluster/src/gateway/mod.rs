@@ -43,7 +43,7 @@ use std::time::Duration;
 
 use tidegate_types::{PartitionIndex, Timestamp, TopicName};
 
-pub use self::accounts::NewToken;
+pub use self::accounts::{NewToken, ReusableTicket};
 pub use self::cpu::Work;
 pub use self::description::{
     ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeStanding, PartitionDescription, TopicChange, TopicDescription,

@@ -17,7 +17,7 @@ use super::node::NodeProcess;
 use super::secret::ClusterSecret;
 use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS};
 use crate::principal::Principal;
-use crate::security::{AccountChange, AuditEvent, AuditKind};
+use crate::security::{AccountChange, AuditEvent, AuditKind, TokenKind};
 
 /// A change of the metadata.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -294,11 +294,16 @@ impl Command {
             | Self::Reassign { .. }
             | Self::CancelReassignment { .. } => NODES,
             Self::UnbindProducers { .. } => OWNERS,
+            Self::Accounts(change) if creates_reusable_ticket(change) => OWNERS,
             Self::Accounts(_) => ACCOUNTS,
-            Self::AuditedAccounts { .. } | Self::AuditWritten { .. } => version::OWNERS,
+            Self::AuditedAccounts { .. } | Self::AuditWritten { .. } => OWNERS,
             Self::ReportLogs { .. } | Self::DiscardReplicas { .. } | Self::AcceptLoss { .. } | Self::RecoverFrom { .. } => EVIDENCE,
         }
     }
+}
+
+fn creates_reusable_ticket(change: &AccountChange) -> bool {
+    matches!(change, AccountChange::CreateToken(token) if matches!(token.kind, TokenKind::ReusableTicket { .. }))
 }
 
 /// A partition, by the id of its topic.

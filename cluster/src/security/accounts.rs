@@ -28,7 +28,7 @@ const PRINCIPAL_TOKEN_BYTES_MAX: usize = 64 << 20;
 const TOKEN_BYTES_MAX: usize = 512 << 20;
 /// The length of a chain of tokens that have minted each other.
 const GENERATIONS_MAX: usize = 8;
-/// The unused tickets of a token that may not mint.
+/// The unused and the reusable tickets of a token that may not mint.
 const TICKETS_MAX: usize = 16;
 /// The expired tokens that the creation of one token removes.
 const REMOVALS_MAX: usize = 100;
@@ -292,7 +292,7 @@ impl Accounts {
         self.weights.get(principal).copied().unwrap_or(0)
     }
 
-    fn children(&self, id: TokenId) -> impl Iterator<Item = TokenId> {
+    pub(crate) fn children(&self, id: TokenId) -> impl Iterator<Item = TokenId> {
         self.tokens_by_parent.range((id, TokenId(0))..=(id, TokenId(u64::MAX))).map(|(_, child)| *child)
     }
 

@@ -207,6 +207,7 @@ fn accounts_keep_their_bytes() {
         r#"{"delete_user":"User:a"}"#.to_owned(),
         format!(r#"{{"create_admin":{{"key":{token},"is_first":true}}}}"#),
         format!(r#"{{"create_token":{token}}}"#),
+        format!(r#"{{"create_token":{}}}"#, token.replace(r#""ticket":{"path":"/","redeem_by":3}"#, r#""reusable_ticket":{"path":"/"}"#)),
         r#"{"revoke_token":7}"#.to_owned(),
         format!(r#"{{"alter_acls":{{"add":[{acl}],"remove":[]}}}}"#),
         r#"{"set_quota":["User:*",{"in_flight":4}]}"#.to_owned(),

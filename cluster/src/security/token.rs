@@ -2,6 +2,7 @@
 
 use std::fmt::{self, Write as _};
 
+use ring::hmac;
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 
@@ -53,6 +54,13 @@ impl TokenSecret {
         Self(text)
     }
 
+    /// The secret of this token's reusable ticket. Only the token's holder can compute it, and it says nothing about the token.
+    pub(crate) fn ticket_for(&self, path: &str, created_at: Timestamp) -> Self {
+        let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
+        let tag = hmac::sign(&key, format!("ticket {} {path}", created_at.millis()).as_bytes());
+        Self::new(created_at, std::array::from_fn(|index| tag.as_ref()[index]))
+    }
+
     /// `None` if the text has another form.
     pub fn parse(text: &str) -> Option<Self> {
         let digits = text.strip_prefix(PREFIX).filter(|digits| digits.len() == TIME_DIGITS + 2 * RANDOM_BYTES)?;
@@ -101,6 +109,21 @@ pub enum TokenKind {
         /// The latest time for that request.
         redeem_by: Timestamp,
     },
+    /// It stands for its caller in any number of requests to one path. Cluster version 6 has it.
+    ReusableTicket {
+        /// The path of those requests.
+        path: String,
+    },
+}
+
+impl TokenKind {
+    /// The only path that a ticket opens; `None` for a key or a token.
+    pub fn path(&self) -> Option<&str> {
+        match self {
+            Self::Ticket { path, .. } | Self::ReusableTicket { path } => Some(path),
+            Self::Key | Self::Token => None,
+        }
+    }
 }
 
 /// A key, a token or a ticket, as the metadata stores it.
@@ -148,15 +171,16 @@ impl Token {
     pub(super) fn removed_at(&self) -> Option<Timestamp> {
         match self.kind {
             TokenKind::Ticket { redeem_by, .. } => Some(redeem_by),
-            TokenKind::Key | TokenKind::Token => self.expires_at.map(|end| Timestamp::from_millis(end.millis().saturating_add(KEPT_MS))),
+            TokenKind::Key | TokenKind::Token | TokenKind::ReusableTicket { .. } => {
+                self.expires_at.map(|end| Timestamp::from_millis(end.millis().saturating_add(KEPT_MS)))
+            }
         }
     }
 
     /// About its memory, in bytes. All nodes refuse a token by this number, so it is part of the cluster version.
     pub(super) fn weight(&self) -> usize {
         let patterns = self.scope.iter().flat_map(|scope| scope.topics.iter().chain(&scope.groups)).map(|pattern| pattern.text());
-        let path = if let TokenKind::Ticket { path, .. } = &self.kind { Some(path.as_str()) } else { None };
-        let texts = patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(path);
+        let texts = patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(self.kind.path());
         TOKEN_BYTES + 2 * self.principal.name().len() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
     }
 }

@@ -7,13 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
+use tidegate_tests::guarded::{Guarded, acl};
 use tidegate_tests::http;
 use tidegate_tests::ports::ReservedPort;
 use tidegate_tests::process::Process;
 use tidegate_tests::skip::installed;
 
 /// The name in the guide.
-const NAME: &str = "log.example.com";
+pub(super) const NAME: &str = "log.example.com";
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The block of this language on the page, with each of `changes` made.
@@ -43,9 +44,9 @@ fn certificate(folder: &Path) -> PathBuf {
 }
 
 /// A running proxy.
-struct Proxy {
+pub(super) struct Proxy {
     child: Child,
-    port: u16,
+    pub(super) port: u16,
     certificate: PathBuf,
 }
 
@@ -120,6 +121,53 @@ fn use_through(proxy: &Proxy, node: SocketAddr, folder: &Path) {
     assert_eq!(answer["committed_records"], 2, "{answer}");
 }
 
+/// Starts nginx in front of `node`, with its files in `folder`.
+pub(super) fn nginx(program: &Path, node: SocketAddr, folder: &Path) -> Proxy {
+    let reserved = ReservedPort::new().unwrap();
+    let port = reserved.address().port();
+    let certificate = certificate(folder);
+    let file = certificate.to_str().unwrap();
+    let server = example(
+        "nginx",
+        &[
+            ("listen 443 ssl", &format!("listen 127.0.0.1:{port} ssl")),
+            ("/etc/ssl/log.example.com.pem", file),
+            ("/etc/ssl/log.example.com.key", file),
+            ("127.0.0.1:8080", &node.to_string()),
+        ],
+    );
+    let temporary: String =
+        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].iter().map(|name| format!("{name}_temp_path {name};\n")).collect();
+    let text = format!(
+        "daemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr;\nevents {{}}\nhttp {{\naccess_log off;\n{temporary}{server}}}\n"
+    );
+    let config = folder.join("nginx.conf");
+    std::fs::write(&config, text).unwrap();
+    let mut command = Command::new(program);
+    command.arg("-p").arg(folder).arg("-c").arg(&config).args(["-e", "stderr"]);
+    Proxy::start(&mut command, port, certificate)
+}
+
+/// Starts HAProxy in front of `node`, with its files and the socket `stats` in `folder`.
+pub(super) fn haproxy(program: &Path, node: SocketAddr, folder: &Path) -> Proxy {
+    let reserved = ReservedPort::new().unwrap();
+    let port = reserved.address().port();
+    let certificate = certificate(folder);
+    let changed = example(
+        "haproxy",
+        &[
+            ("bind :443 ssl", &format!("bind 127.0.0.1:{port} ssl")),
+            ("/etc/ssl/log.example.com.pem", certificate.to_str().unwrap()),
+            ("127.0.0.1:8080", &node.to_string()),
+        ],
+    );
+    let (config, stats) = (folder.join("haproxy.cfg"), folder.join("stats"));
+    std::fs::write(&config, format!("global\n    stats socket {}\n\n{changed}", stats.display())).unwrap();
+    let mut command = Command::new(program);
+    command.arg("-db").arg("-f").arg(&config);
+    Proxy::start(&mut command, port, certificate)
+}
+
 fn start_node(data: &Path) -> Process {
     Process::start_with(data, &["--set", &format!("allowed.hosts={NAME}")]).unwrap()
 }
@@ -130,29 +178,7 @@ fn nginx_as_in_the_guide() {
     let Some(program) = installed("nginx") else { return };
     let folder = tempfile::tempdir().unwrap();
     let node = start_node(&folder.path().join("data"));
-    let reserved = ReservedPort::new().unwrap();
-    let port = reserved.address().port();
-    let certificate = certificate(folder.path());
-    let file = certificate.to_str().unwrap();
-    let server = example(
-        "nginx",
-        &[
-            ("listen 443 ssl", &format!("listen 127.0.0.1:{port} ssl")),
-            ("/etc/ssl/log.example.com.pem", file),
-            ("/etc/ssl/log.example.com.key", file),
-            ("127.0.0.1:8080", &node.address().to_string()),
-        ],
-    );
-    let temporary: String =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].iter().map(|name| format!("{name}_temp_path {name};\n")).collect();
-    let text = format!(
-        "daemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr;\nevents {{}}\nhttp {{\naccess_log off;\n{temporary}{server}}}\n"
-    );
-    let config = folder.path().join("nginx.conf");
-    std::fs::write(&config, text).unwrap();
-    let mut command = Command::new(program);
-    command.arg("-p").arg(folder.path()).arg("-c").arg(&config).args(["-e", "stderr"]);
-    use_through(&Proxy::start(&mut command, port, certificate), node.address(), folder.path());
+    use_through(&nginx(&program, node.address(), folder.path()), node.address(), folder.path());
 }
 
 /// The status of the last health check of HAProxy's only server, such as `L7OK`, as soon as there is one that differs from `before`.
@@ -187,25 +213,39 @@ fn haproxy_as_in_the_guide() {
     let Some(program) = installed("haproxy") else { return };
     let folder = tempfile::tempdir().unwrap();
     let node = start_node(&folder.path().join("data"));
-    let reserved = ReservedPort::new().unwrap();
-    let port = reserved.address().port();
-    let certificate = certificate(folder.path());
-    let changed = example(
-        "haproxy",
-        &[
-            ("bind :443 ssl", &format!("bind 127.0.0.1:{port} ssl")),
-            ("/etc/ssl/log.example.com.pem", certificate.to_str().unwrap()),
-            ("127.0.0.1:8080", &node.address().to_string()),
-        ],
-    );
-    let (config, stats) = (folder.path().join("haproxy.cfg"), folder.path().join("stats"));
-    std::fs::write(&config, format!("global\n    stats socket {}\n\n{changed}", stats.display())).unwrap();
-    let mut command = Command::new(program);
-    command.arg("-db").arg("-f").arg(&config);
-    let proxy = Proxy::start(&mut command, port, certificate);
+    let stats = folder.path().join("stats");
+    let proxy = haproxy(&program, node.address(), folder.path());
     assert_eq!(checked(&stats, ""), "L7OK");
     use_through(&proxy, node.address(), folder.path());
     let _refusing = node.port();
     node.kill().unwrap();
     assert_eq!(checked(&stats, "L7OK"), "L4CON");
+}
+
+/// Both proxies name their client, whatever that claims. While the node is down, only an `EventSource` gets a 200 from them.
+#[test]
+fn proxies_name_their_client_and_hide_no_failure() {
+    for (name, start) in [("nginx", nginx as fn(&Path, SocketAddr, &Path) -> Proxy), ("haproxy", haproxy)] {
+        let Some(program) = installed(name) else { return };
+        let folder = tempfile::tempdir().unwrap();
+        let node = Guarded::start(&["--set", &format!("allowed.hosts={NAME}"), "--set", "trusted.proxies=127.0.0.1"]).unwrap();
+        let proxy = start(&program, node.admin.address, folder.path());
+
+        let key = node.admin.user("alice", &[]).unwrap().token;
+        let mut from_office = acl("User:alice", "allow describe cluster");
+        from_office["host"] = "127.0.0.7".into();
+        node.admin.must("PATCH", "/v1/security/acls", &serde_json::json!({"add": [from_office]})).unwrap();
+        let status = |path: &str, arguments: &[&str]| -> u16 {
+            let output = proxy.curl(path, arguments).args(["--oauth2-bearer", &key, "-o", "/dev/null", "-w", "%{http_code}"]).output();
+            String::from_utf8(output.unwrap().stdout).unwrap().parse().unwrap()
+        };
+        let from = |address| status("/v1/cluster", &["--interface", address, "-H", "x-forwarded-for: 127.0.0.7"]);
+        assert_eq!(["127.0.0.7", "127.0.0.8"].map(from), [200, 403], "{name}");
+
+        let _refusing = node.process.port();
+        node.process.kill().unwrap();
+        assert!(status("/v1/topics/t/stream", &[]) >= 502, "{name}");
+        assert!(status("/v1/topics/t/raw", &["-H", "accept: text/event-stream", "-d", "x"]) >= 502, "{name}");
+        assert_eq!(status("/v1/topics/t/stream", &["-H", "accept: text/event-stream"]), 200, "{name}");
+    }
 }
