@@ -70,6 +70,7 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .merge(routes::tokens::router())
         .merge(routes::usage::router())
         .merge(routes::users::router())
+        .merge(routes::logins::router())
         .merge(routes::acls::router())
         .merge(routes::stats::router())
         .merge(routes::limits::router())

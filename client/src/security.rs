@@ -16,4 +16,4 @@ pub use acls::{
 pub use quotas::{Quota, Rate};
 pub use tokens::{BrowserSession, Caller, CreatedToken, NewToken, Scope, Ticket, TokenInfo};
 pub use usage::{ProducerName, Usage};
-pub use users::{User, UserChange};
+pub use users::{FailedLogins, User, UserChange};

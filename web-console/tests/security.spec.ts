@@ -189,6 +189,15 @@ test('a refused request is not repeated, and a refused change names its right', 
   await expect(page.getByRole('alert')).toContainText(`You need the right "write" on the topic ${TOPIC}.`);
 });
 
+test('the page of access shows who guesses passwords', async ({ page, open, guarded }) => {
+  await addUser(guarded, 'gwen');
+  await startSession(page, guarded.url, guarded.key);
+  for (let guess = 0; guess < 10; guess++)
+    await fetch(`${guarded.direct}/v1/security/whoami`, { headers: { Authorization: `Basic ${btoa(`gwen:${guess}`)}` } });
+  await open('access');
+  await expect(rows(page, 'Failed logins on this node').filter({ hasText: '127.0.0.1' })).toContainText('gwen');
+});
+
 test('the page of access lists, checks and revokes', async ({ page, open, guarded }) => {
   const key = await addUser(guarded, 'erik', [TOPIC]);
   await startSession(page, guarded.url, guarded.key);

@@ -58,7 +58,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (group(Operation::Read), None, "resetOffsets"),
     (group(Operation::Delete), CHANGE, "deleteGroup deleteOffsets"),
     (cluster(Operation::Describe), None, "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment"),
-    (cluster(Operation::Describe), None, "listUsers getUser listAcls checkAcl listQuotas listUsage listProducerNames"),
+    (cluster(Operation::Describe), None, "listUsers getUser listFailedLogins listAcls checkAcl listQuotas listUsage listProducerNames"),
     (cluster(Operation::DescribeConfigs), None, "getClusterConfig"),
     (cluster(Operation::AlterConfigs), CHANGE, "alterClusterConfig"),
     (cluster(Operation::Alter), CHANGE, "addNode removeNode replaceNode drainNode undrainNode finalizeUpgrade"),

@@ -18,6 +18,7 @@ pub(crate) mod health_json;
 pub(crate) mod kafka_rest;
 pub(crate) mod limits;
 mod line_form;
+pub(crate) mod logins;
 pub(crate) mod members;
 pub(crate) mod offsets;
 pub(crate) mod produce;

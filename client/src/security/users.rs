@@ -35,7 +35,28 @@ pub struct UserChange {
     pub groups: Option<Vec<String>>,
 }
 
+/// The wrong passwords from one address that a node still counts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailedLogins {
+    /// An IPv4 address, or an IPv6 network such as `2001:db8::/64`.
+    pub address: String,
+    /// Their number.
+    pub failures: u32,
+    /// Whether the address is refused now for some name.
+    pub throttled: bool,
+    /// The existing users that it has tried.
+    pub users: Vec<String>,
+}
+
 impl Client {
+    /// Returns the 1,000 addresses with the most wrong passwords on the node that answers.
+    ///
+    /// # Errors
+    /// Errors of any call.
+    pub async fn list_failed_logins(&self) -> Result<Vec<FailedLogins>, Error> {
+        self.pages(|| Call::new(Method::GET, ["security", "failed-logins"]).query("limit", &PAGE_ITEMS)).await
+    }
+
     /// Returns all users, by name.
     ///
     /// # Errors

@@ -149,7 +149,7 @@ impl Gateway {
         let mut failed = self.broker.password_checks().logins().failed(self.broker.fetch_context().clock.monotonic());
         for entry in &mut failed {
             // An unknown name may be a password that was typed into the wrong field.
-            entry.user.take_if(|user| accounts.user(user).is_none());
+            entry.users.retain(|user| accounts.user(user).is_some());
         }
         failed.sort_by_key(|entry| std::cmp::Reverse(entry.failures));
         Ok(failed)

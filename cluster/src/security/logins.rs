@@ -25,7 +25,7 @@ type Fingerprint = [u8; 32];
 pub(super) fn network(address: IpAddr, bits: u32) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() & !(u128::MAX >> bits)).into(),
-        address => address,
+        IpAddr::V4(address) => address.into(),
     }
 }
 
@@ -44,17 +44,17 @@ impl Login {
     }
 }
 
-/// The wrong passwords from one address for one user that this node has not forgotten yet.
+/// The wrong passwords from one address that this node has not forgotten yet.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct FailedLogins {
     /// An IPv4 address, or the first address of an IPv6 network of 64 bits.
     pub address: IpAddr,
-    /// The user; `None` if there is no user with the name.
-    pub user: Option<Principal>,
-    /// Their number, at most 10. One is forgotten in six seconds.
+    /// The users whose passwords it has tried.
+    pub users: Vec<Principal>,
+    /// The wrong passwords. For each name, one is forgotten in six seconds.
     pub failures: u32,
-    /// The time until the next guess is admitted; zero if it is admitted now.
-    pub retry_after: Duration,
+    /// Whether it is refused now for some name.
+    pub is_throttled: bool,
 }
 
 /// What happens to a guess.
@@ -76,6 +76,10 @@ struct Counter {
 }
 
 impl Counter {
+    fn failures(&self, now: Duration) -> u32 {
+        u32::try_from(self.end.saturating_sub(now).as_nanos().div_ceil(FAILURE_INTERVAL.as_nanos())).unwrap_or(FAILURES_MAX)
+    }
+
     fn wait(&self, now: Duration) -> Duration {
         self.end.saturating_sub(now + FAILURE_INTERVAL * (FAILURES_MAX - 1))
     }
@@ -134,14 +138,19 @@ impl Logins {
         self.correct.insert(guess);
     }
 
-    /// All counters with failures, by address and user.
+    /// The addresses with failures.
     pub(crate) fn failed(&self, now: Duration) -> Vec<FailedLogins> {
-        let describe = |(login, counter): (&Login, &Counter)| {
-            let intervals = counter.end.saturating_sub(now).as_nanos().div_ceil(FAILURE_INTERVAL.as_nanos());
-            let failures = u32::try_from(intervals).unwrap_or(FAILURES_MAX);
-            FailedLogins { address: login.address, user: login.user.clone(), failures, retry_after: counter.wait(now) }
+        let counters = Vec::from_iter(self.counters.iter().filter(|(_, counter)| counter.end > now));
+        let describe = |of_address: &[(&Login, &Counter)]| {
+            let (first, _) = of_address[0];
+            FailedLogins {
+                address: first.address,
+                users: of_address.iter().filter_map(|(login, _)| login.user.clone()).collect(),
+                failures: of_address.iter().map(|(_, counter)| counter.failures(now)).sum(),
+                is_throttled: of_address.len() >= USERS_PER_ADDRESS || of_address.iter().any(|(_, counter)| !counter.wait(now).is_zero()),
+            }
         };
-        self.counters.iter().map(describe).filter(|it| it.failures > 0).collect()
+        counters.chunk_by(|(one, _), (next, _)| one.address == next.address).map(describe).collect()
     }
 }
 
@@ -190,6 +199,7 @@ mod tests {
         }
         assert_eq!(logins.attempt(&other, &RIGHT, NOW), Unknown);
         assert_eq!(logins.counters.len(), COUNTERS_MAX);
+        assert!(logins.failed(NOW).iter().all(|it| it.is_throttled && it.failures == 64));
 
         assert_eq!(logins.attempt(&other, &RIGHT, NOW + FAILURE_INTERVAL), Correct);
         assert!(logins.counters.is_empty());

@@ -1,6 +1,7 @@
 //! The address of a client behind a proxy, and logins beside a guesser.
 
 use std::io::Write as _;
+use std::process::Command;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -8,6 +9,7 @@ use serde_json::json;
 use tidegate_tests::guarded::acl;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::live::Socket;
+use tidegate_tests::process::binary;
 use tokio_tungstenite::tungstenite::client::{IntoClientRequest as _, client};
 
 use super::{Caller, Guarded, audited, node_with, until};
@@ -73,13 +75,24 @@ fn other_clients_are_not_believed() {
     audited(&node.admin, 1, &json!({"operation": "getTopic", "host": "127.0.0.1"}));
 }
 
-/// A guesser throttles only its own address, whatever it writes into the header.
+/// A guesser throttles only its own address, whatever it writes into the header. Administrators see it.
 #[test]
 fn a_guesser_behind_the_proxy_blocks_only_itself() {
     let (node, _) = site(&TRUSTING);
     let from = |chain: &str, credentials: &str| login(credentials).header(FORWARDED_FOR, chain).send(node.admin.address).unwrap().status;
     assert!((0..200).any(|n| from(&format!("192.0.2.{n}, 2001:db8::{n}"), &format!("alice:wrong {n}")) == 429));
     assert_eq!(from(OFFICE, ALICE), 200);
+
+    // A failure is forgotten every six seconds, so the guesser goes on until the list has caught it.
+    let list = ["user", "failed-logins", "--server", &node.process.url()];
+    let throttled = (0..20).find_map(|n| {
+        from("2001:db8::1", &format!("alice:again {n}"));
+        from("2001:db8::1", "a-password-as-name:x");
+        let output = Command::new(binary().unwrap()).args(list).env("TIDEGATE_TOKEN", &node.admin.token).output().unwrap();
+        String::from_utf8(output.stdout).ok().filter(|table| table.contains("yes"))
+    });
+    let table = throttled.unwrap();
+    assert!(matches!(Vec::from_iter(table.split_whitespace())[4..], ["2001:db8::/64", _, "yes", "alice"]), "{table}");
 }
 
 /// While one client has more checks waiting than it may, other users log in and administrators set passwords.

@@ -2,7 +2,19 @@
 
 import { Alert, Badge, Button, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useMutation, useQuery } from '@tanstack/react-query';
-import { call, checkAcl, type CheckAclData, listAcls, listTokens, listUsage, listUsers, revokeToken, useCaller, useChange } from '../api';
+import {
+  call,
+  checkAcl,
+  type CheckAclData,
+  listAcls,
+  listFailedLogins,
+  listTokens,
+  listUsage,
+  listUsers,
+  revokeToken,
+  useCaller,
+  useChange,
+} from '../api';
 import { bytes, count, time } from '../lib/format';
 import { t } from '../lib/text';
 import { useDialog } from '../lib/url';
@@ -26,6 +38,7 @@ export function AccessPage() {
           <Tokens />
           <Users />
           <Acls />
+          <FailedLogins />
           <Check />
           <Usage />
         </>
@@ -116,6 +129,21 @@ function RevokeDialog({ id }: { id: string }) {
     <Dialog title={`${t('Revoke')} · ${id}`} action={t('Revoke')} change={change} size="md">
       <Text size="sm">{t('This also ends the tokens and sessions that were made with it. It cannot be undone.')}</Text>
     </Dialog>
+  );
+}
+
+function FailedLogins() {
+  return (
+    <List
+      title={t('Failed logins on this node')}
+      name="failed-logins"
+      load={() => call(listFailedLogins({ query }))}
+      columns={[
+        { title: t('Address'), cell: (row) => <span className="breaks">{row.address}</span> },
+        { title: t('Users'), cell: (row) => <span className="breaks">{row.users.join(', ') || '–'}</span> },
+        { title: t('Failures'), isNumber: true, cell: (row) => (row.throttled ? `${row.failures} · ${t('Throttled')}` : row.failures) },
+      ]}
+    />
   );
 }
 

@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 use tidegate_client::Client;
-use tidegate_client::security::{Acl, AclFilter, TokenInfo, User, UserChange};
+use tidegate_client::security::{Acl, AclFilter, FailedLogins, TokenInfo, User, UserChange};
 
 use super::token::{TokenArguments, show_created};
 use super::words::{listed, safe};
@@ -30,6 +30,9 @@ pub(crate) enum UserCommand {
     /// List the users
     #[command(after_help = "Examples:\n  tidegate user list")]
     List,
+    /// List the addresses whose wrong passwords still count on this node, and whether they are throttled
+    #[command(after_help = "Examples:\n  tidegate user failed-logins")]
+    FailedLogins,
     /// Show a user with its ACLs, tokens and API keys
     #[command(after_help = "Examples:\n  tidegate user describe anna")]
     Describe {
@@ -92,6 +95,10 @@ pub(crate) fn run(command: &UserCommand, session: &Session) -> Result<(), Failur
             UserCommand::List => {
                 let users = session.watched(session.read_client()?.list_users()).await?;
                 output.list(&users, |user| safe(&user.name), |look| table(look, &users))
+            }
+            UserCommand::FailedLogins => {
+                let failed = session.watched(session.read_client()?.list_failed_logins()).await?;
+                output.list(&failed, |entry| safe(&entry.address), |look| failures_table(look, &failed))
             }
             UserCommand::Describe { user } => {
                 let details = session.watched(Details::of(&session.read_client()?, user)).await?;
@@ -157,4 +164,12 @@ fn table(look: Look, users: &[User]) -> String {
         [safe(&user.name), listed(&user.groups), password, shown(user.created_at)].map(Field::from).into()
     };
     styled_table(look, &["USER", "GROUPS", "PASSWORD", "CREATED"], users.iter().map(row))
+}
+
+fn failures_table(look: Look, failed: &[FailedLogins]) -> String {
+    let row = |entry: &FailedLogins| {
+        let throttled = if entry.throttled { "yes" } else { "no" }.to_owned();
+        [safe(&entry.address), entry.failures.to_string(), throttled, listed(&entry.users)].map(Field::from).into()
+    };
+    styled_table(look, &["ADDRESS", "FAILURES", "THROTTLED", "USERS"], failed.iter().map(row))
 }
