@@ -253,8 +253,10 @@ impl Session {
     pub fn block_on<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         self.block_on_to_end(async {
             tokio::select! {
-                result = work => result,
+                // The first poll installs the handler. Without it, Ctrl-C at a prompt would leave the terminal without echo.
+                biased;
                 _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),
+                result = work => result,
             }
         })
     }
