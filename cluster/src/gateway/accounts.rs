@@ -13,7 +13,6 @@ use super::Gateway;
 use super::topics::violation;
 use crate::error::Error;
 use crate::metadata::command::CommandRejection;
-use crate::metadata::version::OWNERS;
 use crate::principal::Principal;
 use crate::security::identity::Subject;
 use crate::security::password::Password;
@@ -252,10 +251,6 @@ impl Gateway {
                 "this credential never ends; mint a token, and ask for the ticket with that".to_owned(),
             ));
         };
-        // A controller of the previous version could not even read the command.
-        if self.metadata().image.cluster_version < OWNERS {
-            return Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: OWNERS }.to_string()));
-        }
 
         let parent = presented.filter(|secret| !origin.can_mint && origin.token == Some(secret.id()));
         if let Some(secret) = parent.as_ref().and_then(|parent| self.earlier_ticket(parent, &path)) {

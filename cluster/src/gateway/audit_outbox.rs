@@ -18,7 +18,6 @@ use super::audit::{RETRY_PAUSE, WRITE_TIMEOUT};
 use crate::error::Error;
 use crate::metadata::command::{Command, CommandRejection};
 use crate::metadata::image::MetadataImage;
-use crate::metadata::version::OWNERS;
 use crate::security::{AUDIT_TOPIC, AccountChange, AuditEvent, AuditKind, AuditedRequest};
 
 /// A round ends after so many events or bytes. Both are below the limits of a partition's queue.
@@ -38,7 +37,7 @@ impl Gateway {
     /// that repairs the audit topic.
     pub(super) async fn propose_audited(&self, change: AccountChange) -> Result<Result<u64, CommandRejection>, Error> {
         let change = Box::new(change);
-        if let Some(request) = self.request.as_ref().filter(|_| self.metadata().image.cluster_version >= OWNERS) {
+        if let Some(request) = self.request.as_ref().filter(|_| self.metadata().image.has_owners()) {
             let id = Uuid::new_v4();
             let created = if let AccountChange::CreateToken(token) = &*change { Some(token.id()) } else { None };
             let json = self.encode_event(request.kind, id, (request.describe)(created));
