@@ -3,7 +3,7 @@ SHELL := /bin/bash
 .DEFAULT_GOAL := help
 .PHONY: help setup setup-python setup-test node run cluster dist demo test test-fast test-suite test-outside verify fix openapi contract clients docs \
 	crash chaos faults churn console-test stream-clients identity-providers autobahn fuzz \
-	bench bench-kafka bench-baseline bench-replicas bench-accounts bench-tls bench-journal bench-journal-nodes bench-groups bench-live bench-console
+	bench bench-kafka bench-baseline bench-backup bench-replicas bench-accounts bench-tls bench-journal bench-journal-nodes bench-groups bench-live bench-console
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -116,6 +116,9 @@ bench-kafka: setup ## Measure beside Kafka, which it fetches (ARGS="one-node man
 
 bench-baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
 	@exec tests/bench-baseline.py $(BIN)/tidegate $(BASELINE)
+
+bench-backup: node ## Measure backup and restore beside an earlier build (BASELINE=path MIB=512 ROUNDS=5)
+	@exec tests/bench-backup.py $(BIN)/tidegate $(BASELINE)
 
 bench-replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
 	@exec tests/bench-replicas.sh $(BIN)/tidegate

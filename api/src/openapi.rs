@@ -61,6 +61,8 @@ pub(crate) fn routes() -> OpenApiRouter<ApiState> {
         .merge(routes::group_admin::router())
         .merge(routes::group_offsets::router())
         .merge(routes::trim::router())
+        .merge(routes::account_backup::router())
+        .merge(routes::restore::router())
         .merge(routes::cluster::router())
         .merge(routes::cluster_config::router())
         .merge(routes::members::router())

@@ -19,6 +19,7 @@ mod text_start;
 
 pub use body::read_body;
 pub(crate) use decode::ContentCoding;
+pub(crate) use json::Unaudited;
 pub use json::{Handling, IgnoredFields, Json, parse_json, parse_json_as};
 pub use lines::{BodyLines, Cut, Lines};
 pub(crate) use lines::{ROOM_WAIT_MAX, ROOM_WAIT_STEP};

@@ -32,6 +32,9 @@ pub struct TopicDescription {
     pub config: BTreeMap<String, ConfigEntry>,
     /// Whether the cluster uses the topic itself.
     pub internal: bool,
+    /// Whether a restore of the topic has begun and not finished.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub restoring: bool,
     /// Faults of the topic's partitions and of the disk.
     #[serde(default)]
     pub health: Health,

@@ -19,7 +19,8 @@ const RECORDS: u64 = 1 << 20;
 pub enum Followed {
     /// Records of one partition, in order.
     Records(Vec<Record>),
-    /// The partition continues at another offset: a later one after a deletion, an earlier one if the log has lost its end.
+    /// The partition continues at another offset: a later one after a deletion, an earlier one if the log has lost its end. If both
+    /// offsets are equal, compaction has removed later tombstones.
     Gap {
         /// The partition.
         partition: u32,

@@ -58,10 +58,12 @@
 //! | [`consumer`] | reading partitions in order, with prefetch |
 //! | [`group_consumer`], [`group`] | a member of a consumer group; groups from outside |
 //! | [`follower`], `socket` | following a topic; a WebSocket and its token |
+//! | [`backup`] | what a backup saves besides records |
 //! | [`serializer`] | typed keys and values |
 
 mod address;
 mod backoff;
+pub mod backup;
 pub mod batch;
 mod call;
 pub mod client;

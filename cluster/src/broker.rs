@@ -2,6 +2,7 @@
 
 mod changes;
 mod cluster_config;
+mod compaction;
 mod health;
 mod registration;
 

@@ -3,14 +3,19 @@
 //! ```text
 //!   kind (1 byte) │ flags (1 byte) │ for each partition: distance from the one before, next offset, leader epoch (LEB128) │ checksum (4)
 //! ```
+//!
+//! With the flag [`HAS_FLOORS`], each partition also has the distance from its next offset up to its tombstone floor.
 
-use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId};
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
 use twox_hash::XxHash3_64;
+
+use crate::metadata::image::Topic;
 
 /// The first byte of a [`TopicCursor`]. That of a member's cursor is 1.
 const KIND: u8 = 2;
 const IS_WHOLE: u8 = 1;
 const IS_IN_STATE: u8 = 2;
+const HAS_FLOORS: u8 = 4;
 const CHECKSUM_BYTES: usize = 4;
 
 /// The cursor was changed, or belongs to another reader.
@@ -29,6 +34,52 @@ pub struct LogPosition {
     pub next_offset: Offset,
     /// The leader epoch in which the reader was there.
     pub epoch: LeaderEpoch,
+    /// The reader needs no tombstone below this offset: it has not got the values that they delete, or it was told of their removal.
+    pub tombstone_floor: Offset,
+}
+
+/// Why a reader does not simply go on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum GapReason {
+    /// Records were deleted before the reader has got them.
+    Retention,
+    /// The log has lost records that the reader has got.
+    Truncation,
+    /// Tombstones were removed before the reader has got them. Its position stays.
+    Compaction,
+}
+
+impl GapReason {
+    /// Its name for clients.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Retention => "retention",
+            Self::Truncation => "truncation",
+            Self::Compaction => "compaction",
+        }
+    }
+}
+
+/// A change of a partition that concerns a reader.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Gap {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offset that was next.
+    pub from: Offset,
+    /// The offset at which the reader goes on.
+    pub to: Offset,
+    /// What has happened.
+    pub reason: GapReason,
+}
+
+/// A cursor in the present logs of its topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ResumedCursor {
+    /// The positions.
+    pub cursor: TopicCursor,
+    /// What the reader has got before a restore, and the backup did not have. These partitions need not exist.
+    pub gaps: Vec<Gap>,
 }
 
 /// How far a reader is in the partitions of one topic.
@@ -46,30 +97,63 @@ impl TopicCursor {
     /// The bytes of the cursor.
     pub fn encode(&self, topic: TopicId) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(32 + 8 * self.positions.len());
-        bytes.extend([KIND, u8::from(self.is_whole) * IS_WHOLE + u8::from(self.is_in_state) * IS_IN_STATE]);
+        let has_floors = self.positions.iter().any(|at| at.tombstone_floor > at.next_offset);
+        let flags = u8::from(self.is_whole) * IS_WHOLE + u8::from(self.is_in_state) * IS_IN_STATE + u8::from(has_floors) * HAS_FLOORS;
+        bytes.extend([KIND, flags]);
+
         let mut expected = 0;
         for at in &self.positions {
             put(&mut bytes, u64::from(at.partition.get() - expected));
             put(&mut bytes, at.next_offset.get());
             put(&mut bytes, u64::from(at.epoch.get().unsigned_abs()));
+            if has_floors {
+                put_floor(&mut bytes, at.tombstone_floor, at.next_offset);
+            }
             expected = at.partition.get() + 1;
         }
         seal(bytes, topic.get().as_bytes())
     }
 
-    /// Reads a cursor of `topic`. Its partitions need not exist.
+    /// Reads a cursor of `topic`, or of a topic from which that one was restored.
     ///
     /// # Errors
     /// [`InvalidCursor`].
-    pub fn decode(bytes: &[u8], topic: TopicId) -> Result<Self, InvalidCursor> {
-        let [KIND, flags @ 0..4, rest @ ..] = unseal(bytes, topic.get().as_bytes())? else { return Err(InvalidCursor) };
+    pub fn resume(bytes: &[u8], topic: &Topic) -> Result<ResumedCursor, InvalidCursor> {
+        if let Ok(cursor) = Self::decode(bytes, topic.id) {
+            return Ok(ResumedCursor { cursor, gaps: Vec::new() });
+        }
+        let history = &topic.history;
+        let found = history.sources.iter().find_map(|source| Some((source, Self::decode(bytes, source.id).ok()?)));
+        let (source, mut cursor) = found.ok_or(InvalidCursor)?;
+
+        let mut gaps = Vec::new();
+        for at in &mut cursor.positions {
+            let index = at.partition.get() as usize;
+            let kept = |offset| source.partitions.get(index).map_or(Offset::ZERO, |saved| saved.resume_at(offset, at.epoch));
+            let next_offset = kept(at.next_offset);
+            // The largest offset stands for the end of an epoch.
+            if next_offset < at.next_offset && at.next_offset != Offset::MAX {
+                let partition = TopicPartition { topic: topic.name.clone(), partition: at.partition };
+                gaps.push(Gap { partition, from: at.next_offset, to: next_offset, reason: GapReason::Truncation });
+            }
+
+            let epoch = history.restored_in.get(index).copied().unwrap_or(LeaderEpoch::ZERO);
+            *at = LogPosition { topic: topic.id, partition: at.partition, next_offset, epoch, tombstone_floor: kept(at.tombstone_floor) };
+        }
+        Ok(ResumedCursor { cursor, gaps })
+    }
+
+    /// Reads a cursor that is sealed with `topic`. Its partitions need not exist.
+    fn decode(bytes: &[u8], topic: TopicId) -> Result<Self, InvalidCursor> {
+        let [KIND, flags @ 0..8, rest @ ..] = unseal(bytes, topic.get().as_bytes())? else { return Err(InvalidCursor) };
         let (mut rest, mut positions, mut expected) = (rest, Vec::new(), 0_u16);
         while !rest.is_empty() {
             let index = expected.checked_add(number(&mut rest)?).ok_or(InvalidCursor)?;
             expected = index.checked_add(1).ok_or(InvalidCursor)?;
             let next_offset = Offset::new(take(&mut rest)?).ok_or(InvalidCursor)?;
             let epoch = LeaderEpoch::new(number(&mut rest)?);
-            positions.push(LogPosition { topic, partition: PartitionIndex::new(index.into()), next_offset, epoch });
+            let tombstone_floor = if flags & HAS_FLOORS == 0 { Offset::ZERO } else { take_floor(&mut rest, next_offset)? };
+            positions.push(LogPosition { topic, partition: PartitionIndex::new(index.into()), next_offset, epoch, tombstone_floor });
         }
         Ok(Self { is_whole: flags & IS_WHOLE != 0, is_in_state: flags & IS_IN_STATE != 0, positions })
     }
@@ -117,6 +201,18 @@ pub(crate) fn take(rest: &mut &[u8]) -> Result<u64, InvalidCursor> {
     Err(InvalidCursor)
 }
 
+/// A floor that the reader has passed means nothing, and is read back as 0.
+pub(crate) fn put_floor(bytes: &mut Vec<u8>, floor: Offset, next: Offset) {
+    put(bytes, floor.get().saturating_sub(next.get()));
+}
+
+pub(crate) fn take_floor(rest: &mut &[u8], next: Offset) -> Result<Offset, InvalidCursor> {
+    match take(rest)? {
+        0 => Ok(Offset::ZERO),
+        distance => next.checked_add(distance).ok_or(InvalidCursor),
+    }
+}
+
 pub(crate) fn number<N: TryFrom<u64>>(rest: &mut &[u8]) -> Result<N, InvalidCursor> {
     N::try_from(take(rest)?).map_err(|_| InvalidCursor)
 }
@@ -132,7 +228,7 @@ mod tests {
 
     fn position(partition: u32, offset: u64, epoch: i32) -> LogPosition {
         let (partition, next_offset) = (PartitionIndex::new(partition), Offset::new(offset).unwrap());
-        LogPosition { topic: TOPIC, partition, next_offset, epoch: LeaderEpoch::new(epoch) }
+        LogPosition { topic: TOPIC, partition, next_offset, epoch: LeaderEpoch::new(epoch), tombstone_floor: Offset::ZERO }
     }
 
     /// Any 256 partitions fit into 4,000 characters of base64, with offsets below 2^49 and epochs below 2^21.
@@ -149,10 +245,13 @@ mod tests {
         #[test]
         fn cursors_come_back(
             (is_whole, is_in_state) in any::<(bool, bool)>(),
-            at in prop::collection::btree_map(0..10_000_u32, (0..1_u64 << 53, 0..i32::MAX), 0..9),
+            at in prop::collection::btree_map(0..10_000_u32, (0..1_u64 << 53, 0..i32::MAX, 0..1_u64 << 53), 0..9),
         ) {
-            let positions = at.into_iter().map(|(partition, (offset, epoch))| position(partition, offset, epoch)).collect();
-            let cursor = TopicCursor { is_whole, is_in_state, positions };
+            let positions = at.into_iter().map(|(partition, (offset, epoch, floor))| {
+                let tombstone_floor = Offset::new(floor).filter(|_| floor > offset).unwrap_or_default();
+                LogPosition { tombstone_floor, ..position(partition, offset, epoch) }
+            });
+            let cursor = TopicCursor { is_whole, is_in_state, positions: positions.collect() };
             let bytes = cursor.encode(TOPIC);
             prop_assert_eq!(TopicCursor::decode(&bytes, TOPIC), Ok(cursor));
             prop_assert_eq!(TopicCursor::decode(&bytes, TopicId::new(Uuid::nil())), Err(InvalidCursor));

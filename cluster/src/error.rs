@@ -57,6 +57,9 @@ pub enum Error {
     /// The name is taken.
     #[error("topic '{0}' already exists")]
     TopicExists(TopicName),
+    /// A restore of the topic has not finished; nothing was written.
+    #[error("topic '{0}' is being restored from a backup; if that was interrupted, run `tidegate backup restore` again")]
+    TopicRestoring(TopicName),
     /// `ensure` found another topic than it asked for.
     #[error("topic '{topic}' exists and differs in {} of the fields asked for", .differences.len())]
     TopicDiffers {
@@ -243,6 +246,7 @@ impl Error {
             Self::TopicNotFound(_) => ErrorCode::TopicNotFound,
             Self::PartitionNotFound { .. } => ErrorCode::PartitionNotFound,
             Self::TopicExists(_) => ErrorCode::TopicAlreadyExists,
+            Self::TopicRestoring(_) => ErrorCode::TopicRestoring,
             Self::TopicDiffers { .. } => ErrorCode::TopicDiffers,
             Self::Invalid(_) => ErrorCode::ValidationFailed,
             Self::UnknownConfig(_) | Self::UnknownClusterConfig(_) => ErrorCode::UnknownConfig,

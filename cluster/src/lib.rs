@@ -58,12 +58,12 @@ pub use config::{
     BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, MENDING_BACKOFF, PRODUCER_EXPIRATION,
     RETENTION_CHECK_INTERVAL,
 };
-pub use cursor::{InvalidCursor, LogPosition, TopicCursor};
+pub use cursor::{Gap, GapReason, InvalidCursor, LogPosition, ResumedCursor, TopicCursor};
 pub use error::Error;
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{BoundName, Usage};
 pub use gateway::{
-    ClusterDescription, EnsureOutcome, FetchRequest, Gap, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupStart, GroupStats,
+    ClusterDescription, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupStart, GroupStats,
     KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite,
     PartitionDescription, PartitionLag, PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions,
     ProduceResponse, RecordError, RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy,

@@ -20,6 +20,11 @@ pub struct Caller {
 }
 
 impl Caller {
+    /// A caller without a credential.
+    pub fn anonymous(address: SocketAddr) -> Self {
+        Self { address, token: String::new() }
+    }
+
     /// The administrator of the node with this data directory.
     pub fn admin(address: SocketAddr, data: &Path) -> anyhow::Result<Self> {
         Ok(Self { address, token: std::fs::read_to_string(data.join("admin.token"))?.trim().to_owned() })

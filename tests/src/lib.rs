@@ -43,5 +43,6 @@ pub mod oracle;
 pub mod ports;
 pub mod process;
 pub mod proxy;
+pub mod reading;
 pub mod skip;
 pub mod usage;

@@ -1,5 +1,8 @@
 //! Backup and restore over HTTP while producers write. Restored records have the same offsets, timestamps, headers and encodings.
 
+pub(crate) mod accounts;
+mod positions;
+
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};

@@ -3,6 +3,7 @@
 mod any_node;
 mod damage;
 mod dev;
+mod gaps;
 mod groups;
 mod health;
 mod histories;
@@ -12,6 +13,7 @@ mod members;
 mod partitions;
 mod power_cuts;
 mod replicas;
+mod restores;
 mod standing;
 mod unknown_end;
 mod upgrades;

@@ -94,7 +94,8 @@ fn deleted_records_are_reported() {
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["orders"]}));
     produce(&node, "orders", 0, 10);
     trim(8);
-    let gap = |from: u64, to: u64| json!([{"topic": "orders", "partition": 0, "from_offset": from, "to_offset": to}]);
+    let gap =
+        |from: u64, to: u64| json!([{"topic": "orders", "partition": 0, "from_offset": from, "to_offset": to, "reason": "retention"}]);
     let answer = member.poll(25_000);
     assert_eq!((places(&answer), &answer["skipped"]), (vec!["orders-0@8".to_owned(), "orders-0@9".to_owned()], &gap(0, 8)));
     // All records are deleted, and the client is another one.

@@ -1,12 +1,14 @@
 //! Live streams on a real node: WebSocket, server-sent events and NDJSON.
 
 mod bad_frames;
+pub(crate) mod history;
 mod members;
 mod resume;
 mod selection;
 mod sockets;
 
 use serde_json::{Value, json};
+use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::process::Process;
@@ -34,6 +36,10 @@ impl Site {
         let answer = Request::new(method, target).body(body.to_string()).send(self.node.address()).unwrap();
         assert!(answer.status < 300, "{method} {target}: {}", answer.text());
         answer.json()
+    }
+
+    pub(crate) fn caller(&self) -> Caller {
+        Caller::anonymous(self.node.address())
     }
 
     pub(crate) fn get(&self, target: &str) -> Value {

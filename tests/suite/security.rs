@@ -93,7 +93,7 @@ fn outbox_events(admin: &Caller) -> usize {
 }
 
 /// Waits until the audit outbox is empty. Until then, the node changes the metadata by itself.
-fn until_audit_is_written(admin: &Caller) {
+pub(crate) fn until_audit_is_written(admin: &Caller) {
     let begun = Instant::now();
     while outbox_events(admin) > 0 {
         assert!(begun.elapsed() < Duration::from_secs(60), "the audit outbox keeps its events");

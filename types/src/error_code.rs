@@ -248,6 +248,9 @@ error_codes! {
     /// The node is fenced, or cut off from the majority of the voters. It serves no requests, because its answers might be out of date.
     NodeUnconfirmed = "node-unconfirmed", "Node unconfirmed", retryable: true, side_effects: None,
         advice: "Repeat the request on another node. If all nodes answer so, start a majority of the voters.";
+    /// The topic is being restored from a backup. It can be neither read nor written until the restore has finished.
+    TopicRestoring = "topic-restoring", "Topic is being restored", retryable: true, side_effects: None,
+        advice: "Repeat the request later. If the restore was interrupted, run `tidegate backup restore` again.";
     /// The requests in progress exceed the node's memory limits.
     Overloaded = "overloaded", "Overloaded", retryable: true, side_effects: None,
         advice: "Repeat the request after `Retry-After` seconds. If the error persists, send fewer or smaller requests at a time.";

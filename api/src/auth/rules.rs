@@ -46,9 +46,9 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (Need::Authenticated, None, "getLimits listNodes getNode getCaller listTokens"),
     (Need::Authenticated, None, "listTopics listTopicStats kafkaRestListTopics listGroups listGroupStats"),
     (Need::Authenticated, Some(AuditKind::Token), "createToken createTicket revokeToken createSession deleteSession"),
-    (topic(Operation::Describe), None, "getTopic getTopicStats getOffsets"),
+    (topic(Operation::Describe), None, "getTopic getTopicStats getTopicHistory getOffsets"),
     (topic(Operation::Describe), CHANGE, "ensureTopic alterTopic"),
-    (topic(Operation::Create), CHANGE, "createTopic"),
+    (topic(Operation::Create), CHANGE, "createTopic beginRestore finishRestore"),
     (topic(Operation::Delete), CHANGE, "deleteTopic trimPartition"),
     (topic(Operation::Write), None, "produceRecords produceToPartition produceRaw produceValues produceStream produceBatches"),
     (topic(Operation::Write), None, "kafkaRestProduce kafkaRestProduceToPartition initProducer bindProducer unbindProducer"),
@@ -63,7 +63,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (cluster(Operation::AlterConfigs), CHANGE, "alterClusterConfig"),
     (cluster(Operation::Alter), CHANGE, "addNode removeNode replaceNode drainNode undrainNode finalizeUpgrade"),
     (cluster(Operation::Alter), CHANGE, "electLeaders createReassignment cancelReassignment"),
-    (Need::Administrator, CHANGE, "putUser deleteUser createKey alterAcls setQuota unbindProducerNames"),
+    (Need::Administrator, CHANGE, "putUser deleteUser createKey alterAcls setQuota unbindProducerNames exportAccounts importAccounts"),
 ];
 
 /// Routes that are not in the OpenAPI document, and have no data of the cluster.

@@ -18,7 +18,7 @@ impl From<tidegate_cluster::Error> for ApiError {
         let problem = Self::new(error.code(), error.to_string());
         match error {
             Error::TopicNotFound(topic) => Self::topic_not_found(&topic),
-            Error::TopicExists(topic) => problem.with("topic", topic.as_str()),
+            Error::TopicExists(topic) | Error::TopicRestoring(topic) => problem.with("topic", topic.as_str()),
             Error::PartitionNotFound { topic, partition, partitions } => {
                 problem.with("topic", topic.as_str()).with("partition", partition.get()).with("partition_count", partitions)
             }

@@ -62,6 +62,7 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         ErrorCode::Starting
         | ErrorCode::Draining
         | ErrorCode::NodeUnconfirmed
+        | ErrorCode::TopicRestoring
         | ErrorCode::Overloaded
         | ErrorCode::IssuerUnavailable
         | ErrorCode::LeaderUnavailable

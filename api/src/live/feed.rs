@@ -16,7 +16,7 @@ use super::job::Job;
 use super::member::{Member, MemberEvent};
 use super::reader::{Event, ReadOptions, Reader};
 use super::schemas::{AckedFrame, AssignFrame, CaughtUpFrame, GapFrame};
-use super::start::{LiveStart, LogStart};
+use super::start::{LiveStart, LogStart, RestoreGaps};
 use crate::error::ApiError;
 use crate::routes::group_json::{PartitionName, PartitionPosition};
 
@@ -71,6 +71,7 @@ enum Origin {
 pub(crate) struct Feed {
     reader: Reader,
     origin: Origin,
+    restore_gaps: RestoreGaps,
     framing: Framing,
     /// The bytes that records can take in a frame.
     room: u64,
@@ -94,7 +95,9 @@ impl Feed {
         let start = from.resolve(&options.gateway, options.gateway.topic(topic)?, chosen).await?;
         let (id, name, is_whole) = (start.topic.id, start.topic.name.clone(), start.is_whole);
         let growth = if is_whole { Job::start(added_logs(options.gateway.clone(), start.topic)) } else { Job::Idle };
-        Self::new(Reader::new(options, start.logs, start.snapshot)?, Origin::Topic { id, name, is_whole, growth }, framing)
+        let mut feed = Self::new(Reader::new(options, start.logs, start.snapshot)?, Origin::Topic { id, name, is_whole, growth }, framing)?;
+        feed.restore_gaps = start.restore_gaps;
+        Ok(feed)
     }
 
     /// Follows the partitions of a group's member.
@@ -112,7 +115,8 @@ impl Feed {
 
         let open = metrics::gauge!("tidegate_live_subscriptions");
         open.increment(1.0);
-        let mut feed = Self { reader, origin, framing, room: 0, memory, _filter_memory: filter_memory, open };
+        let mut feed =
+            Self { reader, origin, restore_gaps: RestoreGaps::default(), framing, room: 0, memory, _filter_memory: filter_memory, open };
         feed.make_room()?;
         Ok(feed)
     }
@@ -156,6 +160,7 @@ impl Feed {
             return Err(ApiError::invalid("/to/offsets", "not-subscribed", "the subscription lacks one of the partitions"));
         }
         self.reader = Reader::new(options, logs, start.snapshot)?;
+        self.restore_gaps = start.restore_gaps;
         Ok(())
     }
 
@@ -180,6 +185,7 @@ impl Feed {
     pub(crate) fn cursor(&mut self, needs_ack: bool) -> String {
         match &mut self.origin {
             Origin::Group(member) => member.cursor(&self.reader, needs_ack),
+            Origin::Topic { .. } if !self.restore_gaps.unsent.is_empty() => self.restore_gaps.cursor.clone(),
             Origin::Topic { id, is_whole, .. } => {
                 let (is_in_state, positions) = (self.reader.is_in_state(), self.reader.positions().collect());
                 URL_SAFE_NO_PAD.encode(TopicCursor { is_whole: *is_whole, is_in_state, positions }.encode(*id))
@@ -189,6 +195,9 @@ impl Feed {
 
     /// The next frame, within `credit`. An error ends the subscription.
     pub(crate) fn poll_frame(&mut self, context: &mut Context<'_>, credit: Credit) -> Poll<Result<Frame, ApiError>> {
+        if let Some(gap) = self.restore_gaps.unsent.pop_front() {
+            return Poll::Ready(Ok(self.frame(Event::Gap(gap), credit)));
+        }
         while let Origin::Topic { growth, .. } = &mut self.origin
             && let Poll::Ready(Some((topic, logs))) = growth.poll(context)?
         {
@@ -225,10 +234,17 @@ impl Feed {
                 let at = self.reader.log(delivery.part).id();
                 (frames::records(&delivery, at, sub.map(|sub| (sub, credit)), &cursor, is_binary), Effect::Spent(delivery.cost))
             }
-            Event::Gap { part, from, to } => {
-                let (at, reason) = (self.reader.log(part).id(), if from < to { "retention" } else { "truncation" });
-                let (topic, partition, from, to) = (at.topic.to_string(), at.partition.get(), from.get(), to.get());
-                (frames::encode(&GapFrame { sub, topic, partition, from, to, reason, cursor: cursor.clone() }, is_binary), Effect::None)
+            Event::Gap(gap) => {
+                let frame = GapFrame {
+                    sub,
+                    topic: gap.partition.topic.to_string(),
+                    partition: gap.partition.partition.get(),
+                    from: gap.from.get(),
+                    to: gap.to.get(),
+                    reason: gap.reason.as_str(),
+                    cursor: cursor.clone(),
+                };
+                (frames::encode(&frame, is_binary), Effect::None)
             }
             Event::CaughtUp => (frames::encode(&CaughtUpFrame { sub, cursor: cursor.clone() }, is_binary), Effect::CaughtUp),
             Event::Starved(bytes) => (Vec::new(), Effect::Starved(bytes)),

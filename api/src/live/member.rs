@@ -209,8 +209,7 @@ impl Member {
         for start in &mut logs {
             let at = start.log.position(start.next);
             match before.remove(&(at.topic, at.partition)) {
-                Some((_, known)) if start.awaited.is_some() => start.awaited = Some(known),
-                Some((_, known)) => start.next = start.log.resume_at(known).unwrap_or(known.next_offset),
+                Some((_, known)) => *start = LogStart::resumed(start.log.clone(), known)?,
                 None => add.push((start.log.id().clone(), start.next)),
             }
         }
@@ -228,7 +227,6 @@ impl Member {
 const GAP_PAUSE: Duration = Duration::from_millis(200);
 
 async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<Answer, ApiError> {
-    let gaps: BTreeMap<_, _> = member.gaps.iter().map(|gap| (&gap.partition, gap.from)).collect();
     let mut logs = Vec::with_capacity(member.assignment.len());
     for at in &member.assignment {
         // The next answer lacks a deleted topic.
@@ -236,11 +234,8 @@ async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<Answer, ApiE
         let named = |error: Error| ApiError::from(error).with("topic", topic.name.as_str()).with("partition", at.partition.partition.get());
         let log = gateway.open_or_await_log(&topic, at.partition.partition).await.map_err(named)?;
 
-        // The reader reports the gap.
-        let next = gaps.get(&at.partition).copied().unwrap_or(at.next_offset);
-        let position = log.position(next);
-        let awaited = (!log.is_known()).then(|| LogPosition { epoch: at.leader_epoch.unwrap_or(position.epoch), ..position });
-        logs.push(LogStart { awaited, ..LogStart::at(log, next) });
+        let position = at.before_gaps(&log);
+        logs.push(LogStart::resumed(log, position).map_err(named)?);
     }
     Ok(Answer { member, logs })
 }

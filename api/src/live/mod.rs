@@ -22,6 +22,7 @@ pub(crate) mod feed;
 pub(crate) mod frames;
 mod job;
 pub(crate) mod member;
+mod part;
 pub(crate) mod reader;
 pub(crate) mod rights;
 pub(crate) mod schemas;

@@ -6,13 +6,14 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use tidegate_cluster::{Error, Gateway, LatestOffsets, LogChanges, LogHandle, LogPosition};
+use tidegate_cluster::{Error, Gap, Gateway, LatestOffsets, LogChanges, LogHandle, LogPosition};
 use tidegate_types::{Codec, Offset};
 use tokio::time::{Sleep, sleep_until};
 
 use super::cache::{LiveCache, Source};
 use super::chunk::{Chunk, Credit, Entry, Format, Run, Selection};
 use super::job::{Job, pause_on_overload};
+use super::part::Part;
 use super::snapshot::{Snapshot, SnapshotStep, Window};
 use super::start::LogStart;
 use crate::error::ApiError;
@@ -34,15 +35,10 @@ pub(crate) struct ReadOptions {
     pub(crate) accepted: Vec<Codec>,
 }
 
-/// What a reader has for its client. `part` is an index of [`Reader::log`].
+/// What a reader has for its client.
 pub(super) enum Event {
     Records(Delivery),
-    /// The reader was at `from` and continues at `to`.
-    Gap {
-        part: usize,
-        from: Offset,
-        to: Offset,
-    },
+    Gap(Gap),
     /// The reader has reached the ends that the partitions had at its start.
     CaughtUp,
     /// The next record needs a credit of so many bytes.
@@ -51,6 +47,7 @@ pub(super) enum Event {
 
 /// The records of one frame.
 pub(super) struct Delivery {
+    /// An index of [`Reader::log`].
     pub(super) part: usize,
     pub(super) runs: Vec<(Arc<Chunk>, Run)>,
     /// In place of runs: a record that fits into no frame, and its size.
@@ -60,45 +57,6 @@ pub(super) struct Delivery {
     pub(super) high_watermark: Offset,
     /// What a filter has seen since the last frame.
     pub(super) tally: Option<Tally>,
-}
-
-struct Part {
-    source: Arc<Source>,
-    next: Offset,
-    /// The high watermark at the reader's start.
-    target: Offset,
-    /// Whether the leader knew the end of its log when the target was set.
-    is_target_final: bool,
-    rewound_from: Option<LogPosition>,
-    /// As [`LogStart::awaited`].
-    awaited: Option<LogPosition>,
-    is_queued: bool,
-}
-
-impl Part {
-    /// Whether the partition has its place in its log. It gets one when the log is known.
-    fn is_placed(&mut self) -> Result<bool, Error> {
-        if let Some(position) = self.awaited {
-            let LogStart { log, next, rewound_from, awaited } = LogStart::resumed(self.source.log.clone(), position)?;
-            self.is_target_final = log.known_end().is_some();
-            self.target = log.readable()?.end;
-            self.next = next;
-            self.rewound_from = rewound_from;
-            self.awaited = awaited;
-        }
-        Ok(self.awaited.is_none())
-    }
-
-    /// Whether all records are read that were acknowledged before the reader's start.
-    fn is_caught_up(&mut self) -> bool {
-        if !self.is_target_final
-            && let Some(end) = self.source.log.known_end()
-        {
-            self.target = end;
-            self.is_target_final = true;
-        }
-        self.is_target_final && self.next >= self.target && self.awaited.or(self.rewound_from).is_none()
-    }
 }
 
 /// The result of a job for the partition whose turn it is.
@@ -142,14 +100,12 @@ impl Reader {
         Ok(reader)
     }
 
-    pub(super) fn add(&mut self, LogStart { log, next, rewound_from, awaited }: LogStart) -> Result<(), ApiError> {
-        let is_target_final = log.known_end().is_some();
-        let target = log.readable()?.end;
+    pub(super) fn add(&mut self, start: LogStart) -> Result<(), ApiError> {
         // A shared source may have another handle of the log. Only that one stays open.
-        let source = self.source(log, None);
-        self.changes.add(self.parts.len(), &source.log);
+        let part = Part::new(self.source(start.log.clone(), None), start)?;
+        self.changes.add(self.parts.len(), &part.source.log);
         self.queue.push_back(self.parts.len());
-        self.parts.push(Part { source, next, target, is_target_final, rewound_from, awaited, is_queued: true });
+        self.parts.push(part);
         Ok(())
     }
 
@@ -161,15 +117,13 @@ impl Reader {
         &self.parts[part].source.log
     }
 
-    /// A rewound partition keeps the client's position until the gap is reported. So a client that reconnects before that gets the gap.
     pub(super) fn positions(&self) -> impl ExactSizeIterator<Item = LogPosition> {
-        self.parts.iter().map(|part| part.awaited.or(part.rewound_from).unwrap_or_else(|| part.source.log.position(part.next)))
+        self.parts.iter().map(Part::position)
     }
 
     /// The start with which another reader continues this one in a partition.
     pub(super) fn restart(&self, part: usize) -> LogStart {
-        let Part { source, next, rewound_from, awaited, .. } = &self.parts[part];
-        LogStart { log: source.log.clone(), next: *next, rewound_from: *rewound_from, awaited: *awaited }
+        self.parts[part].restart()
     }
 
     pub(super) fn is_in_state(&self) -> bool {
@@ -197,13 +151,12 @@ impl Reader {
                 continue;
             }
             let readable = part.source.log.readable()?;
+            let has_values = self.snapshot.as_ref().is_none_or(|snapshot| snapshot.has_values(part.next));
             // A reader without credit gets one gap when it continues, not one for each deletion.
             if credit.records > 0
-                && let Some(from) =
-                    part.rewound_from.take().map(|at| at.next_offset).or(Some(part.next).filter(|next| *next < readable.start))
+                && let Some(gap) = part.take_gap(readable.start, has_values)
             {
-                part.next = part.next.max(readable.start);
-                return Poll::Ready(Ok(Event::Gap { part: index, from, to: part.next }));
+                return Poll::Ready(Ok(Event::Gap(gap)));
             }
             // A reader without credit takes no list of offsets.
             let needs_credit = part.next < readable.start || credit.records == 0 && part.next < part.target;
@@ -265,6 +218,11 @@ impl Reader {
             Some(Loaded::Chunk(chunk)) => return Poll::Ready(Ok(Some(chunk))),
             Some(Loaded::Index(latest)) => {
                 self.snapshot = self.snapshot.take().map(|mut snapshot| {
+                    let part = &mut self.parts[snapshot.part];
+                    if !snapshot.has_values(part.next) && part.source.log.has_tombstone_floor() {
+                        part.tombstone_floor = part.tombstone_floor.max(latest.indexed_end);
+                    }
+
                     let latest = Arc::new(latest);
                     let source = self.source(self.log(snapshot.part).clone(), Some(Arc::clone(&latest)));
                     snapshot.window = Some(Window { latest, source, found: 0 });

@@ -118,7 +118,7 @@ pub(crate) struct CaughtUpFrame {
     pub(crate) cursor: String,
 }
 
-/// The subscription continues at another offset than the next one.
+/// The log has changed in a way that concerns this reader. A client that keeps a map of keys begins again with `at=state`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "gap")]
 pub(crate) struct GapFrame {
@@ -137,7 +137,8 @@ pub(crate) struct GapFrame {
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) to: u64,
     /// `retention`: the records between were deleted unread, by retention or a trim. `truncation`: `to` is below `from`, because the log
-    /// has lost records that were already sent. Other records get their offsets.
+    /// has lost records that were already sent. Other records get their offsets. `compaction`: tombstones after `from`
+    /// were removed unread, and `to` equals `from`. Later versions may add reasons.
     #[schema(value_type = String)]
     pub(crate) reason: &'static str,
     /// The position after this frame.

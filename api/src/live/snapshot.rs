@@ -42,6 +42,11 @@ impl Snapshot {
         Self { part: 0, is_resumed, window: None }
     }
 
+    /// Whether the reader may have values of the partition that is being read.
+    pub(super) fn has_values(&self, next: Offset) -> bool {
+        self.window.is_some() || self.is_resumed && next > Offset::ZERO
+    }
+
     /// Moves `next` to the next record to send. `target` is the high watermark at the beginning of the subscription.
     pub(super) fn step(&mut self, next: &mut Offset, target: Offset) -> SnapshotStep {
         let mut is_incomplete = false;

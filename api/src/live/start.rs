@@ -1,12 +1,12 @@
 //! Where a subscription to a topic begins.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
-use tidegate_cluster::{Error, Gateway, InvalidCursor, LogHandle, LogPosition, StartPosition, Topic, TopicCursor};
+use tidegate_cluster::{Error, Gap, Gateway, InvalidCursor, LogHandle, LogPosition, ResumedCursor, StartPosition, Topic};
 use tidegate_types::{Offset, PartitionIndex};
 use utoipa::ToSchema;
 
@@ -61,6 +61,8 @@ pub(crate) struct LiveOffset {
 pub(super) struct LogStart {
     pub(super) log: LogHandle,
     pub(super) next: Offset,
+    /// As [`LogPosition::tombstone_floor`].
+    pub(super) tombstone_floor: Offset,
     /// Where the reader was, if the log has lost its end since.
     pub(super) rewound_from: Option<LogPosition>,
     /// Where the reader was, if the log is not known yet. `next` then means nothing.
@@ -69,7 +71,8 @@ pub(super) struct LogStart {
 
 impl LogStart {
     pub(super) fn at(log: LogHandle, next: Offset) -> Self {
-        Self { log, next, rewound_from: None, awaited: None }
+        let tombstone_floor = log.position(next).tombstone_floor;
+        Self { log, next, tombstone_floor, rewound_from: None, awaited: None }
     }
 
     /// The start of a reader that was at `position`. The offset [`Offset::MAX`] stands for the end of its epoch.
@@ -82,7 +85,7 @@ impl LogStart {
         }
         let next = log.resume_at(position)?;
         let rewound_from = Some(position).filter(|was| was.next_offset > next && was.next_offset != Offset::MAX);
-        Ok(Self { rewound_from, ..Self::at(log, next) })
+        Ok(Self { rewound_from, tombstone_floor: position.tombstone_floor, ..Self::at(log, next) })
     }
 
     /// Opens a partition. With `may_await`, one without a leader is opened too, if its position needs no look at its records.
@@ -121,13 +124,22 @@ pub(super) struct TopicStart {
     pub(super) is_whole: bool,
     pub(super) logs: Vec<LogStart>,
     pub(super) snapshot: Option<Snapshot>,
+    pub(super) restore_gaps: RestoreGaps,
+}
+
+/// The gaps of a cursor from before a restore. They come before all records.
+#[derive(Default)]
+pub(super) struct RestoreGaps {
+    pub(super) unsent: VecDeque<Gap>,
+    /// The client's cursor. Frames have it until the last gap is sent, so a client that reconnects misses none.
+    pub(super) cursor: String,
 }
 
 /// # Errors
-/// 400 `invalid-cursor`.
-pub(crate) fn read_cursor(text: &str, topic: &Topic) -> Result<TopicCursor, ApiError> {
-    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| InvalidCursor);
-    Ok(bytes.and_then(|bytes| TopicCursor::decode(&bytes, topic.id)).map_err(Error::from)?)
+/// 400 `invalid-cursor`, 503 `topic-restoring`.
+pub(crate) fn read_cursor(gateway: &Gateway, text: &str, topic: &Topic) -> Result<ResumedCursor, ApiError> {
+    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| Error::from(InvalidCursor))?;
+    Ok(gateway.read_cursor(&bytes, topic)?)
 }
 
 impl LiveStart {
@@ -142,7 +154,15 @@ impl LiveStart {
         if plain.iter().flatten().count() + usize::from(self.cursor.is_some()) + usize::from(self.offsets.is_some()) > 1 {
             return Err(ApiError::invalid("", "at-most-one-of", "at most one of at, cursor, offset, offsets, timestamp and tail is given"));
         }
-        let cursor = self.cursor.map(|cursor| read_cursor(&cursor, &topic)).transpose()?;
+        let mut cursor = None;
+        let mut restore_gaps = RestoreGaps::default();
+        if let Some(text) = self.cursor {
+            let resumed = read_cursor(gateway, &text, &topic)?;
+            let is_chosen = |gap: &Gap| chosen.as_ref().is_none_or(|chosen| chosen.contains(&gap.partition.partition.get()));
+            restore_gaps = RestoreGaps { unsent: resumed.gaps.into_iter().filter(is_chosen).collect(), cursor: text };
+            cursor = Some(resumed.cursor);
+        }
+
         let resumed: BTreeMap<_, _> = cursor.iter().flat_map(|cursor| &cursor.positions).map(|at| (at.partition.get(), *at)).collect();
         let offsets: BTreeMap<_, _> = self.offsets.iter().flatten().map(|at| (at.partition, StartPosition::Offset(at.offset))).collect();
         let implied = match (&cursor, &self.offsets) {
@@ -178,6 +198,6 @@ impl LiveStart {
         if logs.is_empty() {
             return Err(ApiError::invalid("", "out-of-range", "a subscription has at least one partition"));
         }
-        Ok(TopicStart { topic, is_whole, logs, snapshot })
+        Ok(TopicStart { topic, is_whole, logs, snapshot, restore_gaps })
     }
 }

@@ -89,6 +89,19 @@ impl<T: DeserializeOwned> FromRequest<ApiState> for Json<T> {
     }
 }
 
+/// A body that stays out of its request's audit event, because it is large or has secrets.
+#[derive(Debug)]
+pub(crate) struct Unaudited<T>(pub(crate) Json<T>);
+
+impl<T: DeserializeOwned> FromRequest<ApiState> for Unaudited<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(mut request: Request<Body>, state: &ApiState) -> Result<Self, ApiError> {
+        request.extensions_mut().remove::<AuditedBody>();
+        Json::from_request(request, state).await.map(Self)
+    }
+}
+
 /// Reads one JSON value and refuses unknown fields.
 ///
 /// # Errors

@@ -2,6 +2,7 @@
 //!
 //! The request holds the position, so a client can repeat it if the response was lost.
 
+mod cursor;
 mod page;
 pub(crate) mod partitions;
 pub(super) mod query;
@@ -15,15 +16,15 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use tidegate_cluster::error::RangeReason;
 use tidegate_cluster::{Error, FetchLimits, FetchRequest, Fetched, Gateway, OffsetReset, StartPosition, Topic, Work};
-use tidegate_types::{ErrorCode, Offset, PartitionIndex};
+use tidegate_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
+use self::cursor::CursorStart;
 use self::query::{FetchBatchesQuery, FetchQuery};
 use super::partition_of;
 use super::produce_batches::BATCHES;
 use crate::error::ApiError;
-use crate::live;
 use crate::records::schemas::{FetchResponse, RawBytes};
 use crate::records::write_value;
 use crate::request::{NoParameters, PartitionPath, Query, RecordPath, etag_matches};
@@ -74,15 +75,13 @@ async fn fetch_records(
     let (mut fetch, page_limits) = query.into_request(state.limits())?;
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
-    if let Some(cursor) = cursor {
-        let cursor = live::start::read_cursor(&cursor, &topic)?;
-        let next = match cursor.positions.iter().find(|at| at.partition == path.partition) {
-            Some(at) => gateway.open_log(&topic, path.partition).await?.resume_at(*at)?,
-            // The partition was added later.
-            None if cursor.is_whole => Offset::ZERO,
-            None => return Err(ApiError::new(ErrorCode::InvalidCursor, "the cursor has no position in this partition")),
-        };
-        fetch.position = StartPosition::Offset(next.get());
+    let start = match cursor {
+        Some(text) => Some(CursorStart::find(gateway, &topic, path.partition, &text).await?),
+        None => None,
+    };
+    if let Some(start) = &start {
+        start.check(fetch.reset, start.next)?;
+        fetch.position = StartPosition::Offset(start.next.get());
     }
     // Each offset is then one record of the page. Later batches would be verified for nothing.
     if page_limits.filter.is_none() && !topic.config.cleanup_policy.compact {
@@ -95,6 +94,9 @@ async fn fetch_records(
         move || page::write(&fetched, &page_limits, poll_after_ms, &in_flight)
     };
     let page = gateway.compute(work, write).await??;
+    if let Some(start) = &start {
+        start.check(fetch.reset, page.next_offset)?;
+    }
     let mut headers = position_headers(&topic, &fetched, page.next_offset);
     headers.extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
     if is_known(request.headers(), &headers) {
@@ -136,7 +138,7 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
         limits: FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None },
     };
     let fetched = gateway.fetch(&topic, path.partition, one_batch).await?;
-    let Fetched { batches, log_start: earliest, high_watermark: latest, is_end_known, .. } = fetched;
+    let Fetched { batches, log_start: earliest, high_watermark: latest, is_end_known, leader_epoch, .. } = fetched;
     let Some(offset) = Offset::new(path.offset).filter(|offset| *offset < latest) else {
         let future = Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future };
         return Err(if is_end_known { future } else { Error::LeaderUnavailable }.into());
@@ -147,7 +149,7 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
         found.ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "no record stands at that offset").with("offset", offset.get()))?;
     let mut headers = write_value::headers(&found);
     headers.insert(CACHE_CONTROL, REVALIDATE);
-    headers.insert(ETAG, tag(&topic, &format!("{}-{offset}", path.partition)));
+    headers.insert(ETAG, tag(&topic, leader_epoch, &format!("{}-{offset}", path.partition)));
     if is_known(request.headers(), &headers) {
         headers.remove(CONTENT_TYPE);
         return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
@@ -254,13 +256,14 @@ fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset)
         return headers;
     }
     headers.insert(CACHE_CONTROL, REVALIDATE);
-    headers.insert(ETAG, tag(topic, &format!("{}-{}-{next_offset}", fetched.partition.partition, fetched.start)));
+    headers.insert(ETAG, tag(topic, fetched.leader_epoch, &format!("{}-{}-{next_offset}", fetched.partition.partition, fetched.start)));
     headers
 }
 
 /// A weak tag: the same records may come with other headers, such as the high watermark.
-fn tag(topic: &Topic, records: &str) -> HeaderValue {
-    let tag = format!("W/\"{}-{records}\"", topic.id.get().simple());
+/// In another epoch, other records may have the same offsets.
+fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
+    let tag = format!("W/\"{}-{epoch}-{records}\"", topic.id.get().simple());
     HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\"")) // It has digits, letters and hyphens only.
 }
 

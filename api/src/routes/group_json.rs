@@ -183,7 +183,7 @@ pub(super) struct MemberState {
     pub(super) assignment: Vec<PartitionPosition>,
     /// Partitions whose offsets were not committed, because the member no longer has them.
     pub(super) rejected: Vec<PartitionName>,
-    /// Records that were deleted before the group has read them.
+    /// The gaps: records that the group will not get, or that the log has lost.
     pub(super) skipped: Vec<SkippedRecords>,
     /// The cursor for the next call.
     pub(super) cursor: String,
@@ -210,7 +210,7 @@ pub(super) struct PollResponse {
     assignment: Vec<PartitionPosition>,
     /// Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have them.
     rejected: Vec<PartitionName>,
-    /// Records that were deleted before the group has read them.
+    /// The gaps: records that the group will not get, or that the log has lost.
     skipped: Vec<SkippedRecords>,
 }
 
@@ -302,9 +302,9 @@ impl From<&TopicPartition> for PartitionName {
     }
 }
 
-/// Records that retention or a trim has deleted before the group has read them.
+/// A change of a partition that concerns the group.
 #[derive(Debug, Serialize, ToSchema)]
-#[schema(example = json!({"topic": "orders", "partition": 3, "from_offset": 100, "to_offset": 250}))]
+#[schema(example = json!({"topic": "orders", "partition": 3, "from_offset": 100, "to_offset": 250, "reason": "retention"}))]
 pub(super) struct SkippedRecords {
     /// The topic.
     topic: String,
@@ -316,11 +316,21 @@ pub(super) struct SkippedRecords {
     /// The offset at which the group goes on.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     to_offset: u64,
+    /// `retention`: the records between were deleted unread. `truncation`: the log has lost records that the group has read, and the group
+    /// goes back. `compaction`: later tombstones were removed unread, and both offsets are equal. Later versions may add reasons.
+    #[schema(value_type = String)]
+    reason: &'static str,
 }
 
 impl From<&Gap> for SkippedRecords {
     fn from(gap: &Gap) -> Self {
         let TopicPartition { topic, partition } = &gap.partition;
-        Self { topic: topic.to_string(), partition: partition.get(), from_offset: gap.from.get(), to_offset: gap.to.get() }
+        Self {
+            topic: topic.to_string(),
+            partition: partition.get(),
+            from_offset: gap.from.get(),
+            to_offset: gap.to.get(),
+            reason: gap.reason.as_str(),
+        }
     }
 }

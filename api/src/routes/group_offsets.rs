@@ -154,14 +154,15 @@ struct PlannedOffset {
 
 /// Get the offsets of a group
 ///
-/// Returns the committed offsets, also those of partitions that are not available.
+/// Returns the committed offsets, also those of partitions that are not available. If a log has lost records that the group has
+/// read, the offset is that at which the group continues.
 #[utoipa::path(
     get, path = "/v1/groups/{group}/offsets", operation_id = "getGroupOffsets", tag = "groups", params(GroupPath),
     responses((status = 200, description = "The offsets", body = GroupOffsets))
 )]
 async fn get_group_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
-    let group = state.gateway()?.describe_group(&path.group).await?;
-    let offsets = group.offsets.into_iter().map(|(at, committed)| CommittedOffset {
+    let offsets = state.gateway()?.export_offsets(&path.group).await?;
+    let offsets = offsets.into_iter().map(|(at, committed)| CommittedOffset {
         topic: at.topic.to_string(),
         partition: at.partition.get(),
         next_offset: committed.next_offset.get(),

@@ -1,5 +1,6 @@
 //! Handlers, each with its entry in the OpenAPI document. A handler reads the request, calls the gateway, and writes the response.
 
+pub(crate) mod account_backup;
 pub(crate) mod acls;
 pub(crate) mod cluster;
 pub(crate) mod cluster_config;
@@ -30,6 +31,7 @@ mod produce_tally;
 pub(crate) mod producers;
 pub(crate) mod quorum;
 pub(crate) mod reassignments;
+pub(crate) mod restore;
 pub(crate) mod search;
 mod security_json;
 pub(crate) mod stats;

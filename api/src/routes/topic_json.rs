@@ -138,7 +138,7 @@ pub(super) fn config_change(
 pub(crate) struct TopicDetail {
     /// The topic's name.
     name: String,
-    /// The topic's id. A topic that is deleted and created again gets a new id.
+    /// The topic's id. A topic that is deleted and created again gets a new id. A restore keeps the id, unless another topic has it.
     topic_id: uuid::Uuid,
     /// The partitions, ordered by number.
     partitions: Vec<PartitionDetail>,
@@ -148,6 +148,10 @@ pub(crate) struct TopicDetail {
     config: BTreeMap<String, ConfigValue>,
     /// Whether the topic is for Tidegate's internal use.
     internal: bool,
+    /// `true` until a restore of the topic has finished, else absent.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    #[schema(required = false)]
+    restoring: bool,
     /// Faults of the topic's partitions and of the disk.
     health: Health,
 }
@@ -217,11 +221,12 @@ impl From<&TopicDescription> for TopicDetail {
         });
         Self {
             name: topic.name.to_string(),
-            topic_id: topic.id.get(),
+            topic_id: topic.public_id().get(),
             partitions: partitions.collect(),
             replication_factor: topic.replication_factor,
             config: configs(topic, &description.defaults),
             internal: topic.name.is_internal(),
+            restoring: topic.history.is_restoring,
             health: Health::from(&description.health),
         }
     }

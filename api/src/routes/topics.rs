@@ -176,6 +176,7 @@ mod tests {
                 config: TopicConfig::default(),
                 created_at: Timestamp::from_millis(0),
                 growth: tidegate_cluster::Growth::default(),
+                history: Arc::default(),
             };
             (name, Arc::new(topic))
         };

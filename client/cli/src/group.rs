@@ -3,6 +3,7 @@
 mod lag;
 mod offsets_file;
 
+use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
@@ -74,6 +75,18 @@ pub(crate) struct SeekArguments {
     yes: bool,
 }
 
+/// A group with the offsets at which it continues. They are below the committed ones if a log has lost its end.
+async fn exported(client: &Client, name: &str) -> Result<GroupDescription, Failure> {
+    let mut group = client.describe_group(name).await?;
+    let offsets = client.export_offsets(name).await?;
+
+    let offsets: HashMap<_, _> = offsets.iter().map(|at| ((at.topic.clone(), at.partition), at.next_offset)).collect();
+    for at in &mut group.partitions {
+        at.next_offset = offsets.get(&(at.topic.clone(), at.partition)).copied().or(at.next_offset);
+    }
+    Ok(group)
+}
+
 pub(crate) fn run(command: &GroupCommand, session: &Session) -> Result<(), Failure> {
     let output = &session.output;
     session.block_on(async {
@@ -87,7 +100,7 @@ pub(crate) fn run(command: &GroupCommand, session: &Session) -> Result<(), Failu
             GroupCommand::Lag(arguments) => lag::run(arguments, session).await,
             GroupCommand::Seek(arguments) => session.watched(seek(&client, arguments, output)).await,
             GroupCommand::Export { group } => {
-                let group = session.watched(client.describe_group(group)).await?;
+                let group = session.watched(exported(&client, group)).await?;
                 let name = |at: &GroupPartition| format!("{}-{}", at.topic, at.partition);
                 output.list(&group.partitions, name, |_| offsets_file::write(&group.partitions))
             }

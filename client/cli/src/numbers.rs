@@ -1,5 +1,7 @@
 //! Formats numbers for people.
 
+use std::cmp::Ordering;
+
 /// Formats a number with separators: `12,345`.
 pub fn count(number: u64) -> String {
     let digits = number.to_string();
@@ -16,6 +18,15 @@ pub fn count(number: u64) -> String {
 /// Formats a number of records: `1 record`, `2 records`.
 pub fn records(number: u64) -> String {
     things(number, "record")
+}
+
+/// Describes the gap of a reader that was at offset `from` and continues at `to`.
+pub(crate) fn gap(from: u64, to: u64) -> String {
+    match from.cmp(&to) {
+        Ordering::Less => format!("{} from offset {from} on were deleted unread", records(to - from)),
+        Ordering::Greater => format!("{} from offset {to} on were read, and the log has lost them", records(from - to)),
+        Ordering::Equal => format!("tombstones from offset {from} on were removed unread"),
+    }
 }
 
 /// Formats a number of things: `1 member`, `2 members`.

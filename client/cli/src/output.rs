@@ -191,6 +191,11 @@ impl Output {
         }
     }
 
+    /// Writes a warning to standard error, also with `--quiet`.
+    pub(crate) fn warning(&self, text: &str) {
+        self.write_message(&format!("warning: {text}"));
+    }
+
     /// Writes an error to standard error.
     pub(crate) fn failure(&self, failure: &Failure) {
         let colour = self.colour && std::io::stderr().is_terminal();

@@ -8,7 +8,7 @@ use tidegate_client::{Client, Followed, Follower, Record};
 
 use crate::consume::{copy, finish};
 use crate::failure::Failure;
-use crate::numbers::{count, records};
+use crate::numbers::{count, gap};
 use crate::record::read::{Event, ReadOptions, Reader, known};
 use crate::record::show::{Show, record_format};
 use crate::record::span::{Known, Span};
@@ -101,14 +101,7 @@ async fn follow(mut follower: Follower, session: &Session, show: &mut Show<'_>) 
         let was_retrying = std::mem::replace(&mut is_retrying, followed.is_err());
         match followed {
             Ok(Followed::Records(records)) => records.iter().try_for_each(|record| show.record(record))?,
-            Ok(Followed::Gap { partition, from, to }) => {
-                let what = if from < to { "deleted unread" } else { "lost by the node" };
-                session.output.note(&format!(
-                    "partition {partition}: {} from offset {} on: {what}",
-                    records(from.abs_diff(to)),
-                    from.min(to)
-                ));
-            }
+            Ok(Followed::Gap { partition, from, to }) => session.output.note(&format!("partition {partition}: {}", gap(from, to))),
             Err(error) if error.may_pass() => {
                 if !was_retrying {
                     session.output.note(&format!("{error}; trying again"));

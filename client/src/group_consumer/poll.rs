@@ -23,7 +23,8 @@ pub struct GroupGap {
     pub partition: GroupTopicPartition,
     /// The offset that was next.
     pub from_offset: u64,
-    /// The offset at which the group goes on.
+    /// The offset at which the group goes on: a later one after a deletion, an earlier one if the log has lost its end, and the same one
+    /// if compaction has removed later tombstones.
     pub to_offset: u64,
 }
 
@@ -48,7 +49,7 @@ pub struct GroupPoll {
     pub removed: Vec<GroupTopicPartition>,
     /// Whether the group has removed this member. The offsets of `removed` can then no longer be committed.
     pub is_lost: bool,
-    /// Records that were deleted before the group has read them.
+    /// Records that the group will not get, or that the log has lost.
     pub skipped: Vec<GroupGap>,
 }
 

@@ -59,6 +59,9 @@ impl Broker {
         if image.cluster_version < version::NODES && !image.topics.is_empty() {
             self.propose(Command::RaiseLeaderEpochs { leader: config.node_id, above: LeaderEpoch::ZERO }).await?.map_err(refused)?;
         }
+        if image.cluster_version >= version::OWNERS && image.nodes.len() == 1 && !image.topics.is_empty() {
+            self.propose_patiently(Command::AgeLeaderEpochs { now: self.now() }).await?.map_err(refused)?;
+        }
         Ok(())
     }
 
@@ -74,11 +77,11 @@ impl Broker {
 
         self.inner.partitions.spawn(|_| self.clone().keep_reporting());
         self.inner.partitions.spawn(|_| self.clone().report_health());
+        self.inner.partitions.spawn(|_| self.clone().run_compaction());
+        self.inner.partitions.spawn(|_| self.clone().resign());
         if self.config().peer_address.is_some() {
-            let (online, in_sync, resigning) = (self.clone(), self.clone(), self.clone());
-            self.inner.partitions.spawn(|_| resigning.resign());
-            self.inner.partitions.spawn(|_| online.stay_online());
-            self.inner.partitions.spawn(|_| in_sync.propose_in_sync());
+            self.inner.partitions.spawn(|_| self.clone().stay_online());
+            self.inner.partitions.spawn(|_| self.clone().propose_in_sync());
         }
         Ok(())
     }
@@ -172,8 +175,13 @@ impl Broker {
                     partitions = partitions.len(),
                     "the node gives up the leadership of partitions whose logs are damaged, failed, stalled or full"
                 );
+                let command = if self.metadata().image.cluster_version < version::NODES {
+                    Command::RaiseLeaderEpochs { leader: self.config().node_id, above: LeaderEpoch::ZERO }
+                } else {
+                    Command::Resign { partitions }
+                };
                 // A failed proposal is made again in the next round.
-                let _ = self.quorum().propose(Command::Resign { partitions }).await;
+                let _ = self.quorum().propose(command).await;
             }
             if self.metadata().image.has_evidence() {
                 self.discard_damaged().await;

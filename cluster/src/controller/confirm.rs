@@ -193,14 +193,14 @@ impl Controller {
         }
     }
 
-    /// Waits briefly until all online nodes have the metadata of `version`.
-    pub(crate) async fn spread(&self, version: u64) {
+    /// Waits briefly until all online nodes have the metadata of `version`. Returns whether they have.
+    pub(crate) async fn spread(&self, version: u64) -> bool {
         let image = self.metadata().image;
         let call = ConfirmCall { awaited: Some(version) };
         let others = image.nodes.keys().filter(|node| **node != self.identity().node_id && image.online_since(**node).is_some());
         let clients: Vec<_> = others.filter_map(|node| self.quorum.client(*node)).collect();
-        join_all(clients.iter().map(|client| client.call_json::<ConfirmReply>(Kind::Confirm, &call, SPREAD_WAIT)).collect::<Vec<_>>())
-            .await;
+        let calls: Vec<_> = clients.iter().map(|client| client.call_json::<ConfirmReply>(Kind::Confirm, &call, SPREAD_WAIT)).collect();
+        join_all(calls).await.iter().all(|reply| reply.as_ref().is_ok_and(|reply| reply.version >= version))
     }
 
     /// Why the metadata of this node is not that of the others, if it is not.

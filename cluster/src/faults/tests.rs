@@ -19,6 +19,7 @@ fn topic(name: &str, id: u128) -> Arc<Topic> {
         config: TopicConfig::default(),
         created_at: Timestamp::from_millis(0),
         growth: crate::Growth::default(),
+        history: Arc::default(),
     })
 }
 

@@ -22,7 +22,7 @@ pub(crate) struct LogState {
     pub(crate) size_bytes: u64,
     pub(super) repairs: u32,
     /// The first offset of each epoch that has begun, the leader's own included.
-    pub(super) epochs: Vec<(LeaderEpoch, Offset)>,
+    pub(crate) epochs: Vec<(LeaderEpoch, Offset)>,
 }
 
 impl LogState {

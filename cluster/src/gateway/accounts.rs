@@ -113,7 +113,7 @@ impl Gateway {
         }
     }
 
-    async fn change_accounts(&self, change: AccountChange) -> Result<(), Error> {
+    pub(super) async fn change_accounts(&self, change: AccountChange) -> Result<(), Error> {
         let rejection = match self.propose_audited(change).await? {
             Ok(_) => return Ok(()),
             Err(CommandRejection::Accounts(rejection)) => rejection,
@@ -124,6 +124,8 @@ impl Gateway {
             AccountRejection::TokenNotFound => AccessError::TokenNotFound.into(),
             AccountRejection::OriginRevoked => CredentialFault::Revoked.into(),
             AccountRejection::UserExists | AccountRejection::TokenExists => Error::ClusterChangeRefused(rejection.to_string()),
+            AccountRejection::ImportedBefore => violation("/export_id", "imported-before", rejection.to_string()),
+            AccountRejection::ImportHasGap => violation("/first", "out-of-range", rejection.to_string()),
             AccountRejection::TooManyGenerations | AccountRejection::TooManyTokens | AccountRejection::TooMany => {
                 violation("", "too-many", rejection.to_string())
             }

@@ -7,6 +7,7 @@ use tidegate_types::{PartitionIndex, TopicPartition};
 use tokio::time::timeout;
 
 use super::Gateway;
+use super::restore::check_restored;
 use crate::error::Error;
 use crate::forward::Log;
 use crate::metadata::command::Command;
@@ -30,6 +31,14 @@ pub struct FetchRequest {
     pub limits: FetchLimits,
 }
 
+impl FetchRequest {
+    /// A single batch can be read during a restore, which compares it with that of its backup.
+    fn check_restored(self, topic: &Topic) -> Result<(), Error> {
+        let is_single = matches!(self.position, StartPosition::Offset(_)) && self.limits.max_bytes == 1 && self.reset == OffsetReset::Error;
+        if is_single { Ok(()) } else { check_restored(topic) }
+    }
+}
+
 impl Gateway {
     /// Reads on from a position in each of the partitions. If a log does not hold the next offset, now or later, `reset` applies.
     ///
@@ -51,7 +60,11 @@ impl Gateway {
         let logs = self.broker.logs().open(&Vec::from_iter(from.iter().map(|(id, _)| id.clone()))).await;
         let mut opened = Vec::with_capacity(from.len());
         for ((id, position), log) in from.into_iter().zip(logs) {
-            let log = async { self.confirmed(log?, position).await }.await;
+            let log = async {
+                check_restored(&*self.broker.topic(id.topic.as_str())?)?;
+                self.confirmed(log?, position).await
+            };
+            let log = log.await;
             opened.push((log.map_err(|error| FetchError { partition: Some(id), error })?, position));
         }
         Ok(opened)
@@ -117,6 +130,7 @@ impl Gateway {
     pub async fn fetch(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched, Error> {
         let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
         self.authorize_reading(name)?;
+        request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
         // The node may have lost its standing during the wait, and the caller its right.
         self.confirm().await?;
@@ -149,6 +163,7 @@ impl Gateway {
     pub async fn fetch_files(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched<FileRanges>, Error> {
         let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
         self.authorize_reading(name)?;
+        request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
         // The node may have lost its standing during the wait, and the caller its right.
         self.confirm().await?;

@@ -114,6 +114,20 @@ impl Gateway {
         join_all(all.into_iter().map(lag)).await.into_iter().flatten().collect()
     }
 
+    /// The committed offsets of a group, for another place. An offset is lowered if its log has lost the records before it, because
+    /// nothing would show that without its leader epoch.
+    ///
+    /// # Errors
+    /// As [`Gateway::describe_group`].
+    pub async fn export_offsets(&self, group: &GroupId) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
+        let mut offsets = self.describe_group(group).await?.offsets;
+        let logs = self.broker.logs().describe(offsets.iter().map(|(at, _)| at.clone()).collect(), Patience::None).await;
+        for (at, committed) in &mut offsets {
+            committed.next_offset = logs.resume_at(&at.topic, at.partition, committed.next_offset, committed.leader_epoch);
+        }
+        Ok(offsets)
+    }
+
     /// Commits all offsets, or none: those of a member with its cursor, or of a group without members.
     ///
     /// # Errors

@@ -190,7 +190,8 @@ impl Gateway {
                 let (requested, reason) = (next_offset.get(), RangeReason::Future);
                 return Err(Error::OffsetOutOfRange { requested, earliest: log.log_start, latest: log.log_end, reason });
             }
-            known.insert((topic.id, at.partition), CursorPosition { next_offset: *next_offset, leader_epoch: None });
+            let tombstone_floor = topic.history.tombstone_floor(at.partition);
+            known.insert((topic.id, at.partition), CursorPosition { next_offset: *next_offset, leader_epoch: None, tombstone_floor });
         }
         Ok(known)
     }
@@ -248,7 +249,7 @@ impl Gateway {
             // The node may have lost its standing during the wait, and the caller a right.
             self.confirm().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
-            now.note_gaps(&fetched);
+            now.note_gaps(&fetched, &self.metadata().image);
             guard.answer(!fetched.is_empty());
             return Ok((now, fetched));
         }

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use tidegate_types::{Offset, PartitionIndex, TopicPartition};
 
+use super::restore::check_restored;
 use super::{Gateway, Work};
+use crate::cursor::{ResumedCursor, TopicCursor};
 use crate::error::Error;
 use crate::forward::is_closed_log;
 use crate::metadata::image::Topic;
@@ -15,6 +17,15 @@ use crate::subscription::{LatestOffsets, LogHandle};
 const INDEX_STEP_BYTES: usize = 1 << 20;
 
 impl Gateway {
+    /// Reads the cursor of a topic's reader.
+    ///
+    /// # Errors
+    /// [`Error::Cursor`]; [`Error::TopicRestoring`], because the cursor may be valid after the restore.
+    pub fn read_cursor(&self, bytes: &[u8], topic: &Topic) -> Result<ResumedCursor, Error> {
+        check_restored(topic)?;
+        Ok(TopicCursor::resume(bytes, topic)?)
+    }
+
     /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created. The handle checks no rights:
     /// a reader that keeps it for long uses [`Gateway::until_rights_change`].
     ///
@@ -22,11 +33,12 @@ impl Gateway {
     /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], or why the partition is closed.
     pub async fn open_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
         self.authorize_reading([topic.name.as_str()])?;
+        check_restored(topic)?;
         if let Err(Error::LeaderUnavailable) = self.broker.partition(topic, partition) {
             self.broker.partitions().wait_for_version(self.metadata().version).await;
         }
         let log = Box::pin(self.broker.logs().follow(&TopicPartition { topic: topic.name.clone(), partition })).await?;
-        Ok(LogHandle::new(topic.id, log, None, Arc::clone(self.broker.fetch_context())))
+        Ok(LogHandle::new(topic, log, None, Arc::clone(self.broker.fetch_context())))
     }
 
     /// As [`Gateway::open_log`], but a partition without a leader, or whose log is closed, is opened at once.
@@ -36,12 +48,13 @@ impl Gateway {
     /// As [`Gateway::open_log`].
     pub async fn open_or_await_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
         self.authorize_reading([topic.name.as_str()])?;
+        check_restored(topic)?;
         let name = TopicPartition { topic: topic.name.clone(), partition };
         let mut metadata = self.broker.fetch_context().metadata.clone();
         let offline = async {
             loop {
                 if let Some((log, epoch)) = self.broker.logs().await_leader(&name) {
-                    return Ok(LogHandle::new(topic.id, log, Some(epoch), Arc::clone(self.broker.fetch_context())));
+                    return Ok(LogHandle::new(topic, log, Some(epoch), Arc::clone(self.broker.fetch_context())));
                 }
                 metadata.changed().await.map_err(|_| Error::LeaderUnavailable)?;
             }
@@ -52,7 +65,7 @@ impl Gateway {
             opened = self.open_log(topic, partition) => match opened {
                 Err(error) if is_closed_log(&error) => {
                     let (log, epoch) = self.broker.logs().await_opening(&name)?;
-                    Ok(LogHandle::new(topic.id, log, Some(epoch), Arc::clone(self.broker.fetch_context())))
+                    Ok(LogHandle::new(topic, log, Some(epoch), Arc::clone(self.broker.fetch_context())))
                 }
                 opened => opened,
             },

@@ -29,6 +29,7 @@ mod produce_response;
 mod producers;
 mod replicas;
 mod request_identity;
+mod restore;
 mod sampling;
 mod stats;
 mod stored_batches;
@@ -51,7 +52,7 @@ pub use self::description::{
 pub use self::fetch::FetchRequest;
 pub use self::group_admin::PartitionLag;
 pub use self::group_lag::{GroupLag, GroupStats};
-pub use self::group_member::{Gap, GroupMember, MemberPosition};
+pub use self::group_member::{GroupMember, MemberPosition};
 pub use self::group_reset::{OffsetChange, ResetTarget};
 pub use self::groups::{GroupPoll, GroupStart};
 pub use self::nodes::QuorumDescription;

@@ -17,6 +17,7 @@ use super::produce_options::{KeyRouting, ProduceOptions};
 use super::produce_part::Part;
 use super::produce_response::RecordPlacement;
 use super::request_identity::{RequestIdentity, RequestStamp};
+use super::restore::check_restored;
 use super::topic_rules::{NewRecord, RecordError, RecordErrors, TopicRules, limit_error};
 use crate::append::{Acks, BatchStamps, Payload};
 use crate::error::Error;
@@ -178,6 +179,9 @@ impl<'g> Produce<'g> {
         }
         if self.record_count == 0 && self.batches.count == 0 {
             return Err(ProduceError::Empty);
+        }
+        if self.batches.batches.first().and_then(RecordBatch::kept_offset).is_none() {
+            check_restored(&self.topic)?;
         }
         self.check_batch_producers()?;
         self.check_batch_sizes();

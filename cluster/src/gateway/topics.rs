@@ -26,6 +26,11 @@ impl Gateway {
     /// [`Error::TopicExists`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], why a partition could not be
     /// opened, or the error of the quorum. No topic is left behind.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Arc<Topic>, Error> {
+        self.create(new, None).await
+    }
+
+    /// As [`Gateway::create_topic`]. With the id that the topic has in a backup, its restore begins.
+    pub(super) async fn create(&self, new: NewTopic, saved_id: Option<TopicId>) -> Result<Arc<Topic>, Error> {
         self.authorize(Operation::Create, Resource::topic(new.name.as_str()))?;
         if self.is_draining() {
             return Err(Error::Draining);
@@ -47,6 +52,7 @@ impl Gateway {
             assignments,
             replication_factor,
             overrides: new.config,
+            saved_id,
         };
         match self.broker.propose(command).await? {
             Ok(version) => {

@@ -216,13 +216,16 @@ impl Coordinator {
         commits: &[(TopicId, OffsetCommit)],
     ) -> Result<(), CommitError> {
         let wall = step.wall;
+        // No member reads a topic during its restore.
+        let is_restoring = |name: &TopicName| self.image.topic(name.as_str()).is_some_and(|topic| topic.history.is_restoring);
+        let is_restore = commits.iter().all(|(_, commit)| is_restoring(&commit.partition.topic));
         self.change(id, step, |change| {
             match member {
                 Some((member, presented)) => {
                     change.check(member, *presented)?;
                     check_owner(change.group, member, commits)?;
                 }
-                None if !change.group.subscriptions.is_empty() => {
+                None if !is_restore && !change.group.subscriptions.is_empty() => {
                     return Err(CommitError::GroupNotEmpty { members: change.group.subscriptions.len() });
                 }
                 None => {}

@@ -11,9 +11,11 @@ use uuid::Uuid;
 
 use super::membership::Presented;
 use super::state::CommittedOffset;
-use crate::cursor::{InvalidCursor, LogPosition, number, put, seal, take, unseal};
+use crate::cursor::{InvalidCursor, LogPosition, number, put, put_floor, seal, take, take_floor, unseal};
 
 const VERSION: u8 = 1;
+/// The first byte of a cursor that has a tombstone floor for each partition.
+const VERSION_WITH_FLOORS: u8 = 3;
 
 /// The next offset in a partition.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -21,11 +23,20 @@ pub(crate) struct CursorPosition {
     pub(crate) next_offset: Offset,
     /// The leader epoch in which the offset was read.
     pub(crate) leader_epoch: Option<LeaderEpoch>,
+    /// As [`LogPosition::tombstone_floor`]. Only a cursor has it.
+    #[serde(skip)]
+    pub(crate) tombstone_floor: Offset,
+}
+
+impl CursorPosition {
+    pub(crate) const fn new(next_offset: Offset, leader_epoch: Option<LeaderEpoch>) -> Self {
+        Self { next_offset, leader_epoch, tombstone_floor: Offset::ZERO }
+    }
 }
 
 impl From<&CommittedOffset> for CursorPosition {
     fn from(committed: &CommittedOffset) -> Self {
-        Self { next_offset: committed.next_offset, leader_epoch: committed.leader_epoch }
+        Self::new(committed.next_offset, committed.leader_epoch)
     }
 }
 
@@ -40,8 +51,12 @@ impl GroupCursor {
     /// The same cursor with other positions.
     #[must_use]
     pub fn at(&self, positions: impl Iterator<Item = LogPosition>) -> Self {
-        let entry =
-            |at: LogPosition| ((at.topic, at.partition), CursorPosition { next_offset: at.next_offset, leader_epoch: Some(at.epoch) });
+        let entry = |at: LogPosition| {
+            (
+                (at.topic, at.partition),
+                CursorPosition { next_offset: at.next_offset, leader_epoch: Some(at.epoch), tombstone_floor: at.tombstone_floor },
+            )
+        };
         Self { presented: self.presented, positions: positions.map(entry).collect() }
     }
 
@@ -69,7 +84,8 @@ impl GroupCursor {
 
     /// The bytes of the cursor.
     pub fn encode(&self, group: &GroupId, member: &MemberId) -> Vec<u8> {
-        let mut bytes = vec![VERSION];
+        let has_floors = self.positions.values().any(|at| at.tombstone_floor > at.next_offset);
+        let mut bytes = vec![if has_floors { VERSION_WITH_FLOORS } else { VERSION }];
         put(&mut bytes, u64::from(self.presented.epoch.unsigned_abs()));
         put(&mut bytes, u64::from(self.presented.revocation.unsigned_abs()));
         let mut last = None;
@@ -85,6 +101,9 @@ impl GroupCursor {
             put(&mut bytes, u64::from(partition.get()) + 1);
             put(&mut bytes, position.next_offset.get());
             put(&mut bytes, position.leader_epoch.map_or(0, |epoch| u64::from(epoch.get().unsigned_abs()) + 1));
+            if has_floors {
+                put_floor(&mut bytes, position.tombstone_floor, position.next_offset);
+            }
         }
         seal(bytes, &owner(group, member))
     }
@@ -95,7 +114,8 @@ impl GroupCursor {
     /// [`InvalidCursor`].
     pub fn decode(bytes: &[u8], group: &GroupId, member: &MemberId) -> Result<Self, InvalidCursor> {
         let fields = unseal(bytes, &owner(group, member))?;
-        let mut rest = fields.strip_prefix(&[VERSION]).ok_or(InvalidCursor)?;
+        let (&version, mut rest) =
+            fields.split_first().filter(|(version, _)| [VERSION, VERSION_WITH_FLOORS].contains(version)).ok_or(InvalidCursor)?;
         let rest = &mut rest;
         let presented = Presented { epoch: number(rest)?, revocation: number(rest)? };
         let mut positions = BTreeMap::new();
@@ -107,7 +127,8 @@ impl GroupCursor {
                 let Some(partition) = number::<u32>(rest)?.checked_sub(1) else { break };
                 let next_offset = Offset::new(take(rest)?).ok_or(InvalidCursor)?;
                 let leader_epoch = number::<i32>(rest)?.checked_sub(1).filter(|epoch| *epoch >= 0).map(LeaderEpoch::new);
-                positions.insert((topic, PartitionIndex::new(partition)), CursorPosition { next_offset, leader_epoch });
+                let tombstone_floor = if version == VERSION { Offset::ZERO } else { take_floor(rest, next_offset)? };
+                positions.insert((topic, PartitionIndex::new(partition)), CursorPosition { next_offset, leader_epoch, tombstone_floor });
             }
         }
         Ok(Self { presented, positions })
@@ -138,7 +159,7 @@ mod tests {
         ) {
             let (group, member) = names();
             let positions = positions.into_iter().map(|((topic, partition), (offset, epoch))| {
-                let position = CursorPosition { next_offset: Offset::new(offset).unwrap(), leader_epoch: epoch.map(LeaderEpoch::new) };
+                let position = CursorPosition::new(Offset::new(offset).unwrap(), epoch.map(LeaderEpoch::new));
                 ((TopicId::new(Uuid::from_u128(topic)), PartitionIndex::new(partition)), position)
             });
             let cursor = GroupCursor { presented: Presented { epoch, revocation }, positions: positions.collect() };

@@ -273,7 +273,8 @@ pub(super) fn subscribed<'i>(
         })
     });
     let names = subscription.topics.iter().chain(matching.into_iter().flatten().copied());
-    names.filter_map(|name| Some(image.topic(name.as_str())?.id)).collect()
+    // Members get a restored topic when it has all its records, and their group has its offsets.
+    names.filter_map(|name| image.topic(name.as_str())).filter(|topic| !topic.history.is_restoring).map(|topic| topic.id).collect()
 }
 
 impl Subscription {

@@ -104,7 +104,7 @@ impl GroupChange<'_> {
     pub(super) fn acknowledge(&mut self, topic: &TopicName, position: Position, resume_at: ResumeAt<'_>, wall: Timestamp) {
         let Position { partition, next_offset, leader_epoch, .. } = position;
         let committed = self.group.committed(topic, position.topic, partition).map(|at| resume_at(topic, partition, at.into()));
-        if committed < Some(resume_at(topic, partition, CursorPosition { next_offset, leader_epoch })) {
+        if committed < Some(resume_at(topic, partition, CursorPosition::new(next_offset, leader_epoch))) {
             self.commit(topic, position, String::new(), wall);
         }
     }

@@ -48,7 +48,7 @@ impl OffsetsByTopic {
         &'a self,
         topic: &TopicName,
     ) -> impl Iterator<Item = (&'a GroupId, impl Iterator<Item = (PartitionIndex, CursorPosition)> + use<'a>)> + use<'a> {
-        let position = |&(partition, next_offset, leader_epoch): &Position| (partition, CursorPosition { next_offset, leader_epoch });
+        let position = |&(partition, next_offset, leader_epoch): &Position| (partition, CursorPosition::new(next_offset, leader_epoch));
         self.0.get(topic).into_iter().flatten().map(move |(group, positions)| (group, positions.iter().map(position)))
     }
 }

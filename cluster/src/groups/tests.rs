@@ -116,6 +116,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
         config: TopicConfig::default(),
         created_at: Timestamp::from_millis(0),
         growth: crate::Growth::default(),
+        history: Arc::default(),
     };
     Arc::new(MetadataImage {
         topics: BTreeMap::from([(name, Arc::new(topic))]),

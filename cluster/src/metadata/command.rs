@@ -13,6 +13,7 @@ use uuid::Uuid;
 
 pub use self::result::{CommandRejection, CommandResult};
 use super::evidence::LogTip;
+use super::history::HistoryChange;
 use super::node::NodeProcess;
 use super::secret::ClusterSecret;
 use super::version::{self, ACCOUNTS, EVIDENCE, FIRST, NODES, OWNERS};
@@ -76,6 +77,9 @@ pub enum Command {
         /// different values.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         overrides: BTreeMap<String, String>,
+        /// The topic's id in a backup. With it, the topic begins as after [`HistoryChange::BeginRestore`].
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        saved_id: Option<TopicId>,
     },
     /// Changes a topic.
     AlterTopic {
@@ -95,6 +99,19 @@ pub enum Command {
         /// Configs to reset to their default.
         #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
         unset: BTreeSet<String>,
+    },
+    /// Changes the history of a topic.
+    AlterHistory {
+        /// The topic.
+        id: TopicId,
+        /// The change.
+        change: HistoryChange,
+    },
+    /// Raises the epoch of each partition without a leader to the age of its topic in seconds. The only node of a cluster does this at
+    /// each start. So an older copy of its data directory uses no epoch a second time.
+    AgeLeaderEpochs {
+        /// The time of the start.
+        now: Timestamp,
     },
     /// Deletes a topic.
     DeleteTopic {
@@ -271,6 +288,7 @@ impl Command {
     /// The lowest cluster version in which the command may be written to the log. Programs of lower versions cannot read it.
     pub fn cluster_version(&self) -> u8 {
         match self {
+            Self::CreateTopic { saved_id: Some(_), .. } | Self::AlterHistory { .. } | Self::AgeLeaderEpochs { .. } => OWNERS,
             Self::InitCluster { .. }
             | Self::RegisterNode { .. }
             | Self::RaiseLeaderEpochs { .. }
@@ -295,6 +313,7 @@ impl Command {
             | Self::CancelReassignment { .. } => NODES,
             Self::UnbindProducers { .. } => OWNERS,
             Self::Accounts(change) if creates_reusable_ticket(change) => OWNERS,
+            Self::Accounts(change) if matches!(**change, AccountChange::Import(_)) => OWNERS,
             Self::Accounts(_) => ACCOUNTS,
             Self::AuditedAccounts { .. } | Self::AuditWritten { .. } => OWNERS,
             Self::ReportLogs { .. } | Self::DiscardReplicas { .. } | Self::AcceptLoss { .. } | Self::RecoverFrom { .. } => EVIDENCE,

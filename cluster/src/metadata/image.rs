@@ -10,6 +10,7 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, 
 
 use super::evidence::Evidence;
 pub use super::growth::Growth;
+use super::history::TopicHistory;
 pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub(crate) use super::producers::{owner_and_name, stored_name};
@@ -155,7 +156,7 @@ pub struct PartitionMove {
 /// A topic.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Topic {
-    /// The id, which no other topic ever gets.
+    /// The id of its logs, which no other topic ever gets, not even a restored one.
     pub id: TopicId,
     /// The name.
     pub name: TopicName,
@@ -171,9 +172,16 @@ pub struct Topic {
     pub created_at: Timestamp,
     /// Its earlier numbers of partitions.
     pub growth: Growth,
+    /// What its logs do not show of their past.
+    pub history: Arc<TopicHistory>,
 }
 
 impl Topic {
+    /// The id that clients see. A restore keeps it.
+    pub fn public_id(&self) -> TopicId {
+        self.history.kept_id.unwrap_or(self.id)
+    }
+
     /// The number of partitions.
     pub fn partition_count(&self) -> u32 {
         u32::try_from(self.partitions.len()).unwrap_or(u32::MAX)

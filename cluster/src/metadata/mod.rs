@@ -17,6 +17,7 @@
 //! | [`placement`] | the nodes for new replicas |
 //! | [`image`], [`node`] | the metadata that brokers read |
 //! | `growth` | the earlier numbers of a topic's partitions |
+//! | [`history`] | removed tombstones, and the logs from which a topic was restored |
 //! | [`version`] | cluster versions |
 //! | [`rebuild`] | restoring lost metadata from the partition directories |
 //! | [`producers`] | assigned producer ids, and the names that are bound to them |
@@ -32,6 +33,7 @@ mod contacts;
 pub mod election;
 pub mod evidence;
 mod growth;
+pub mod history;
 pub mod image;
 mod log_store;
 mod network;

@@ -3,17 +3,19 @@
 //! Each key of `storage::kv` has one record. A snapshot contains all of them. New fields get a default; fields are never renamed.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicConfig, TopicId, TopicName, topic_config};
 use uuid::Uuid;
 
 use super::evidence::Evidence;
+use super::history::TopicHistory;
 use super::image::{
     ClusterSecret, Growth, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
 };
 use super::version;
-use crate::security::accounts::AccountRecord;
+use crate::security::entry::AccountRecord;
 use crate::security::outbox::WaitingEvent;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -87,6 +89,8 @@ pub(super) struct TopicRecord {
     overrides: BTreeMap<String, String>,
     #[serde(default, skip_serializing_if = "is_default")]
     growth: Growth,
+    #[serde(default, skip_serializing_if = "is_default")]
+    history: Arc<TopicHistory>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -175,6 +179,7 @@ impl From<&Topic> for TopicRecord {
             partitions: topic.partitions.iter().map(PartitionRecord::from).collect(),
             overrides: topic.overrides.clone(),
             growth: topic.growth.clone(),
+            history: Arc::clone(&topic.history),
         }
     }
 }
@@ -191,6 +196,7 @@ impl TopicRecord {
             overrides: self.overrides,
             created_at: self.created_at,
             growth: self.growth,
+            history: self.history,
         }
     }
 }

@@ -5,6 +5,7 @@
 //! [`election`](super::election) give each partition concerned its in-sync replicas and its leader.
 
 mod audit;
+mod history;
 mod nodes;
 mod partitions;
 mod stored;
@@ -18,6 +19,7 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, Timestamp, TopicId, TopicNa
 
 use super::command::{Command, CommandRejection, CommandResult};
 use super::election::Effect;
+use super::history::HistoryChange;
 use super::image::{ClusterSecret, Growth, MetadataImage, Node, NodeState, PartitionState, Producer, Topic};
 use super::records::{self, ClusterRecord, ProducerRecord};
 use crate::principal::Principal;
@@ -104,22 +106,16 @@ impl MetadataState {
             Command::UnregisterNode { node_id } => changes.add(self.unregister_node(*node_id)?),
             Command::RecoverFrom { node_id } => self.recover_from(index, *node_id, changes),
             Command::RaiseLeaderEpochs { leader, above } => changes.keys.extend(self.raise_leader_epochs(*leader, *above)),
-            Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides } => {
-                let (config, overrides) = (records::typed(&self.image.topic_defaults, overrides), overrides.clone());
-                let (id, name, created_at, replication_factor) = (*id, name.clone(), *created_at, *replication_factor);
-                let partitions = self.new_partitions(assignments, &config)?;
-                let growth = Growth::default();
-                changes.add(self.create_topic(Topic {
-                    id,
-                    name,
-                    partitions,
-                    replication_factor,
-                    overrides,
-                    config,
-                    created_at,
-                    growth,
-                })?);
+            Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides, saved_id } => {
+                let topic = self.new_topic(*id, name, *created_at, overrides);
+                let partitions = self.new_partitions(assignments, &topic.config)?;
+                changes.add(self.create_topic(Topic { partitions, replication_factor: *replication_factor, ..topic })?);
+                if let Some(saved_id) = *saved_id {
+                    self.alter_history(*id, &HistoryChange::BeginRestore { saved_id })?;
+                }
             }
+            Command::AlterHistory { id, change } => changes.add(self.alter_history(*id, change)?),
+            Command::AgeLeaderEpochs { now } => self.age_leader_epochs(*now, changes),
             Command::AlterTopic { id, partition_count, added, added_at, set, unset } => {
                 self.alter_topic(*id, *partition_count, (added, *added_at), (set, unset))?;
                 self.settle_topic(*id, changes, |_, _, _| None);
@@ -220,6 +216,21 @@ impl MetadataState {
             changed.push(MetadataKey::Topic(topic.id));
         }
         changed
+    }
+
+    /// A topic without partitions.
+    fn new_topic(&self, id: TopicId, name: &TopicName, created_at: Timestamp, overrides: &BTreeMap<String, String>) -> Topic {
+        Topic {
+            id,
+            name: name.clone(),
+            partitions: Vec::new(),
+            replication_factor: 0,
+            overrides: overrides.clone(),
+            config: records::typed(&self.image.topic_defaults, overrides),
+            created_at,
+            growth: Growth::default(),
+            history: Arc::default(),
+        }
     }
 
     fn create_topic(&mut self, topic: Topic) -> Result<MetadataKey, CommandRejection> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use tidegate_storage::{Compacted, CompactionResult, CompactionRun};
-use tidegate_types::ErrorCode;
+use tidegate_types::{ErrorCode, Offset};
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -27,10 +27,13 @@ impl Partition {
 
     /// Compacts the log. Each replacement of files needs a permit of `turns`. Once polled, the compaction runs to its end, or until the
     /// partition is closed.
-    pub(crate) async fn compact(
+    ///
+    /// `announce` gets the tombstone floor before tombstones are removed. If it returns false, the compaction is cancelled.
+    pub(crate) async fn compact<F: Future<Output = bool>>(
         self: &Arc<Self>,
         run: CompactionRun,
         turns: Arc<Semaphore>,
+        announce: impl Fn(Offset) -> F + Send + 'static,
     ) -> Result<CompactionResult, CompactionFailure> {
         let (partition, runtime) = (Arc::clone(self), Handle::current());
         let compact = move || {
@@ -39,6 +42,9 @@ impl Partition {
             }
             let mut is_installed = true;
             let result = partition.compactor.round(&run, &mut |compacted| {
+                if compacted.tombstone_floor.is_some_and(|floor| !runtime.block_on(announce(floor))) {
+                    return Ok(false);
+                }
                 is_installed = false;
                 let has_installed = runtime.block_on(partition.install(compacted, &turns))?;
                 is_installed = true;

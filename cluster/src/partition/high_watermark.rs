@@ -113,11 +113,10 @@ impl HighWatermark {
     pub(super) fn reset(&mut self, log_end: Offset) {
         let high_watermark = self.offsets.high_watermark.min(log_end);
         let role_start = self.offsets.role_start.min(log_end);
+        // Followers or readers may have the removed records. Other records at their offsets need another epoch.
+        let seen_end = if self.followers.has_any() { self.offsets.log_end } else { self.offsets.high_watermark };
         let role = match self.offsets.role {
-            // Followers may have the removed records. Other records at their offsets need another epoch.
-            RoleChange::Leading { epoch } if log_end < self.offsets.log_end && self.followers.has_any() => {
-                RoleChange::Following { leader: None, epoch }
-            }
+            RoleChange::Leading { epoch } if log_end < seen_end => RoleChange::Following { leader: None, epoch },
             role => role,
         };
         let repairs = self.offsets.repairs + u32::from(log_end < self.offsets.log_end);
@@ -282,18 +281,20 @@ mod tests {
         assert_eq!((replicated.get(), replicated.offsets().is_ready()), (offset(12), true));
     }
 
-    /// A leader whose log a repair has shortened goes on alone, and resigns if it has followers.
+    /// A leader whose log a repair has shortened resigns if a follower or a reader can have the removed records.
     #[test]
     fn a_shortened_log_ends_the_epoch() {
         let epoch = LeaderEpoch::new(1);
-        for (followers, role) in
-            [(&[][..], RoleChange::Leading { epoch }), (&[NodeId::new(2)], RoleChange::Following { leader: None, epoch })]
-        {
+        let leading = RoleChange::Leading { epoch };
+        let resigned = RoleChange::Following { leader: None, epoch };
+        for (followers, log_end, role) in [(&[][..], 5, leading), (&[], 3, resigned), (&[NodeId::new(2)], 5, resigned)] {
             let mut repaired = alone(Durability::Fsync, offset(5));
-            repaired.begin(&assignment(RoleChange::Leading { epoch }, followers));
+            repaired.begin(&assignment(leading, followers));
             repaired.reset(offset(5));
-            assert_eq!(repaired.offsets().role, RoleChange::Leading { epoch });
-            repaired.reset(offset(3));
+            assert_eq!(repaired.offsets().role, leading);
+
+            repaired.advance(offset(9), offset(5));
+            repaired.reset(offset(log_end));
             assert_eq!((repaired.offsets().role, repaired.offsets().is_ready()), (role, true));
         }
     }

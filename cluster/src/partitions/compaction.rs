@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidegate_storage::{CompactionPolicy, CompactionResult, CompactionRun, DirtyRatio};
-use tidegate_types::{PartitionIndex, TopicId};
+use tidegate_types::{Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use super::registry::PartitionRegistry;
@@ -13,9 +13,9 @@ use crate::metadata::image::Topic;
 use crate::partition::{CompactionFailure, Partition};
 
 /// A log that may be compacted.
-struct Candidate {
-    topic: Arc<Topic>,
-    partition: Arc<Partition>,
+pub(crate) struct Candidate {
+    pub(crate) topic: Arc<Topic>,
+    pub(crate) partition: Arc<Partition>,
 }
 
 impl Candidate {
@@ -25,23 +25,10 @@ impl Candidate {
 }
 
 impl PartitionRegistry {
-    pub(super) async fn run_compaction(self: Arc<Self>) {
-        loop {
-            tokio::time::sleep(self.config.compaction_backoff).await;
-            self.compact_all().await;
-        }
-    }
-
-    /// Compacts each log that needs it once, one after the other.
-    pub(crate) async fn compact_all(&self) {
-        for candidate in self.compaction_candidates() {
-            self.compact(&candidate).await;
-        }
-    }
-
     /// The logs that need compaction: first those that have reached `max.compaction.lag.ms`, then by their uncompacted share.
-    fn compaction_candidates(&self) -> Vec<Candidate> {
-        let compacted = self.all_open().into_iter().filter(|(topic, _)| topic.config.cleanup_policy.compact);
+    pub(crate) fn compaction_candidates(&self) -> Vec<Candidate> {
+        // An interrupted restore compares the last batch with that of its backup.
+        let compacted = self.all_open().into_iter().filter(|(topic, _)| topic.config.cleanup_policy.compact && !topic.history.is_restoring);
         let candidates: Vec<_> = compacted.map(|(topic, partition)| Candidate { topic, partition }).collect();
         let ids: BTreeSet<_> = candidates.iter().map(Candidate::id).collect();
         let failed = self.faults.retain(FaultKind::CompactionFailed, &ids);
@@ -61,7 +48,8 @@ impl PartitionRegistry {
         dirty.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
-    async fn compact(&self, candidate: &Candidate) {
+    /// Compacts one log. `announce` is that of [`Partition::compact`].
+    pub(crate) async fn compact<F: Future<Output = bool>>(&self, candidate: &Candidate, announce: impl Fn(Offset) -> F + Send + 'static) {
         // The topic may have been altered or deleted while other logs were compacted.
         let image = Arc::clone(&self.metadata.borrow().image);
         let topic = image.topic(candidate.topic.name.as_str());
@@ -80,7 +68,7 @@ impl PartitionRegistry {
             stop: candidate.partition.stop_compaction(),
         };
         let (partition, start) = (candidate.partition.id(), std::time::Instant::now());
-        match candidate.partition.compact(run, Arc::clone(&self.trims)).await {
+        match candidate.partition.compact(run, Arc::clone(&self.trims), announce).await {
             Ok(CompactionResult::Done(report)) => {
                 let seconds = start.elapsed();
                 metrics::counter!("tidegate_compaction_rounds_total").increment(1);

@@ -44,7 +44,6 @@ impl PartitionRegistry {
         self.spawn(Self::write_checkpoints);
         self.spawn(Self::maintain_journal);
         self.spawn(Self::run_retention);
-        self.spawn(Self::run_compaction);
         self.spawn(Self::watch_health);
         self.spawn(Self::retry_failed);
         self.spawn(Self::run_scans);

@@ -2,6 +2,8 @@
 //!
 //! The maps are persistent, so a change of one entry does not copy the others.
 
+mod import;
+
 use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -11,6 +13,7 @@ use tidegate_types::Timestamp;
 
 use super::acl::Acl;
 use super::acl_index::{AclIndex, key_of};
+use super::entry::{AccountRecord, IMPORT, ImportPart, ImportProgress, User};
 use super::password::{Password, Salt};
 use super::quota::Rate;
 use super::revision::Revision;
@@ -32,21 +35,6 @@ const GENERATIONS_MAX: usize = 8;
 const TICKETS_MAX: usize = 16;
 /// The expired tokens that the creation of one token removes.
 const REMOVALS_MAX: usize = 100;
-
-/// A user that the cluster knows itself.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct User {
-    /// Its name.
-    pub principal: Principal,
-    /// Its groups.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub groups: Vec<Principal>,
-    /// Its password, if it has one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub password: Option<Password>,
-    /// The time of its creation.
-    pub created_at: Timestamp,
-}
 
 /// A change of the accounts. It is an entry of the metadata log, so its fields and variants are never renamed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -85,6 +73,8 @@ pub enum AccountChange {
     },
     /// Sets the quota of a principal. An empty rate removes it.
     SetQuota(Principal, Rate),
+    /// Adds entries of a backup.
+    Import(ImportPart),
 }
 
 /// Why a change of the accounts was refused.
@@ -106,6 +96,12 @@ pub enum AccountRejection {
     /// The token or the password that mints a token is not valid any more.
     #[error("the credential was revoked")]
     OriginRevoked,
+    /// The cluster has taken the accounts of another backup.
+    #[error("the cluster has restored accounts before; another backup could bring back keys that were revoked since")]
+    ImportedBefore,
+    /// Earlier entries of the backup are missing.
+    #[error("earlier entries of the backup are missing; begin with the first one")]
+    ImportHasGap,
     /// The chain of tokens is too long.
     #[error("at most {GENERATIONS_MAX} tokens can mint each other in a row")]
     TooManyGenerations,
@@ -117,17 +113,6 @@ pub enum AccountRejection {
         "a cluster has at most {USERS_MAX} users, {QUOTAS_MAX} quotas and {ACLS_MAX} ACLs, {ACLS_PER_NAME_MAX} for one principal and name"
     )]
     TooMany,
-}
-
-/// The stored form of one entry.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub(crate) enum AccountRecord {
-    User(User),
-    Token(Token),
-    /// Those with one key of the index.
-    Acls(Vec<Acl>),
-    Quota(Principal, Rate),
 }
 
 /// The key of a record in the store: a letter for its kind, and its name.
@@ -142,6 +127,7 @@ pub struct Accounts {
     tokens: Map<TokenId, Token>,
     acls: AclIndex,
     quotas: Map<Principal, Rate>,
+    import: Option<ImportProgress>,
     tokens_by_principal: Set<(Principal, TokenId)>,
     tokens_by_parent: Set<(TokenId, TokenId)>,
     tokens_by_removal: Set<(Timestamp, TokenId)>,
@@ -235,6 +221,7 @@ impl Accounts {
                 }
             }
             AccountChange::SetQuota(principal, rate) => next.set_quota(principal, *rate),
+            AccountChange::Import(part) => next.import(part)?,
         }
         let Changing { mut accounts, keys } = next;
         let is_ticket = |id: &TokenId| self.token(*id).is_some_and(|token| matches!(token.kind, TokenKind::Ticket { .. }));
@@ -252,7 +239,11 @@ impl Accounts {
         let users = self.users.keys().map(|user| key(b'u', user.name()));
         let tokens = self.tokens.keys().map(|id| key(b't', id.to_string()));
         let quotas = self.quotas.keys().map(|user| key(b'q', user.name()));
-        users.chain(tokens).chain(self.acls.entries().map(|(name, _)| key(b'a', name))).chain(quotas)
+        users
+            .chain(tokens)
+            .chain(self.acls.entries().map(|(name, _)| key(b'a', name)))
+            .chain(quotas)
+            .chain(self.import.map(|_| key(IMPORT, "")))
     }
 
     /// The record with this key, if there is one.
@@ -264,6 +255,7 @@ impl Accounts {
             b't' => self.token(TokenId::parse(text)?).cloned().map(AccountRecord::Token),
             b'a' => Some(self.acls.at(name).to_vec()).filter(|acls| !acls.is_empty()).map(AccountRecord::Acls),
             b'q' => Principal::parse(text).and_then(|principal| Some(AccountRecord::Quota(principal.clone(), self.quota(&principal)?))),
+            &IMPORT => self.import.map(AccountRecord::Import),
             _ => None,
         }
     }
@@ -275,6 +267,7 @@ impl Accounts {
             AccountRecord::Token(token) => self.insert_token(token),
             AccountRecord::Acls(acls) => self.acls.replace(acls.first().map(key_of).unwrap_or_default(), acls),
             AccountRecord::Quota(principal, rate) => self.quotas.insert_mut(principal, rate),
+            AccountRecord::Import(progress) => self.import = Some(progress),
         }
     }
 

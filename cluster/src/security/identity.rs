@@ -7,8 +7,9 @@ use std::net::IpAddr;
 
 use tidegate_types::Timestamp;
 
-use super::accounts::{Accounts, User};
+use super::accounts::Accounts;
 use super::acl::{Acl, Operation, Operations, Permission, Resource, ResourceType};
+use super::entry::User;
 use super::password::Salt;
 use super::scope::{NamePattern, Scope};
 use super::token::{Token, TokenId, TokenKind};

@@ -12,6 +12,7 @@
 //! | [`accounts`] | users, tokens, ACLs and quotas as part of the metadata |
 //! | [`revision`] | whether a change concerns existing callers |
 //! | [`identity`] | what a credential proves, and what that allows |
+//! | [`entry`] | the stored forms of accounts |
 //! | [`caller`] | an identity on a connection |
 //! | [`quota`] | rates, and their meters |
 //! | [`audit`] | the queue of events for the audit topic |
@@ -23,6 +24,7 @@ pub mod acl;
 pub mod acl_index;
 pub mod audit;
 pub mod caller;
+pub mod entry;
 pub mod error;
 pub mod identity;
 pub mod logins;
@@ -34,9 +36,10 @@ pub mod revision;
 pub mod scope;
 pub mod token;
 
-pub use accounts::{AccountChange, AccountRejection, Accounts, User};
+pub use accounts::{AccountChange, AccountRejection, Accounts};
 pub use acl::{Acl, Operation, PatternType, Permission, Resource, ResourceType, Template};
 pub use audit::{AUDIT_TOPIC, AuditKind, AuditedRequest};
+pub use entry::{AccountEntry, ImportPart, User};
 pub use error::{AccessError, CredentialFault};
 pub use identity::{Explanation, Identity, Method, Verdict};
 pub use logins::FailedLogins;

@@ -38,6 +38,11 @@ impl Password {
         Self { salt, iterations, stored_key: sha256(hmac::sign(&key, b"Client Key").as_ref()), server_key }
     }
 
+    /// Whether a check takes no longer than that of a password which was set here.
+    pub(super) fn has_usual_cost(&self) -> bool {
+        self.iterations <= ITERATIONS
+    }
+
     /// Whether `text` is the password. This takes milliseconds. The time of the comparison depends only on a salted hash.
     pub(crate) fn matches(&self, text: &str) -> bool {
         Self::derive(text, self.salt, self.iterations).stored_key == self.stored_key

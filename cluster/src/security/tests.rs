@@ -10,7 +10,7 @@ use std::time::Duration;
 use proptest::prelude::*;
 use tidegate_types::Timestamp;
 
-use super::accounts::AccountRecord;
+use super::entry::AccountRecord;
 use super::identity::Subject;
 use super::password::Password;
 use super::quota::{Meters, admit, charge};

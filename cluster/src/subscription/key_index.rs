@@ -26,6 +26,8 @@ pub struct LatestOffsets {
     pub offsets: Vec<Offset>,
     /// The offset after the part.
     pub end: Offset,
+    /// None of their keys has a later record below this offset.
+    pub indexed_end: Offset,
     _memory: Permit,
 }
 
@@ -119,7 +121,7 @@ impl KeyIndex {
         let end = offsets.get(LIST_OFFSETS_MAX).copied().unwrap_or(self.end);
         offsets.truncate(LIST_OFFSETS_MAX);
         offsets.shrink_to_fit();
-        Ok(LatestOffsets { _memory: lists.admit(size_of_val(&*offsets))?, offsets, end })
+        Ok(LatestOffsets { _memory: lists.admit(size_of_val(&*offsets))?, offsets, end, indexed_end: self.end })
     }
 }
 

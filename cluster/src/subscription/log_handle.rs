@@ -11,9 +11,12 @@ use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartitio
 use super::changes::PartitionChanges;
 use super::context::FetchContext;
 use super::position::{OffsetReset, StartPosition, resolve};
-use crate::cursor::LogPosition;
+use crate::cursor::{InvalidCursor, LogPosition};
 use crate::error::Error;
 use crate::forward::Log;
+use crate::metadata::history::TopicHistory;
+use crate::metadata::image::Topic;
+use crate::metadata::version;
 use crate::partition::Found;
 
 /// Identifies a log for as long as each of its offsets keeps its record.
@@ -23,6 +26,8 @@ pub struct LogVersion {
     partition: PartitionIndex,
     epoch: LeaderEpoch,
     repairs: u32,
+    /// What was read before tombstones were removed may have the values that they delete, so later readers do not share it.
+    tombstone_floor: Offset,
 }
 
 /// One version of a partition's log. Cheap to clone.
@@ -31,15 +36,19 @@ pub struct LogHandle {
     partition: Log,
     context: Arc<FetchContext>,
     version: LogVersion,
+    /// That of the topic when the log was opened.
+    history: Arc<TopicHistory>,
     /// The epoch of the last leader, if the log was opened without one.
     opened_after: Option<LeaderEpoch>,
 }
 
 impl LogHandle {
-    pub(crate) fn new(topic: TopicId, partition: Log, opened_after: Option<LeaderEpoch>, context: Arc<FetchContext>) -> Self {
+    pub(crate) fn new(topic: &Topic, partition: Log, opened_after: Option<LeaderEpoch>, context: Arc<FetchContext>) -> Self {
         let (epoch, repairs) = partition.generation().unwrap_or((partition.epoch(), u32::MAX));
-        let version = LogVersion { topic, partition: partition.id().partition, epoch, repairs };
-        Self { partition, context, version, opened_after }
+        let index = partition.id().partition;
+        let history = Arc::clone(&topic.history);
+        let version = LogVersion { topic: topic.id, partition: index, epoch, repairs, tombstone_floor: history.tombstone_floor(index) };
+        Self { partition, context, version, history, opened_after }
     }
 
     /// The partition.
@@ -69,20 +78,42 @@ impl LogHandle {
         }
     }
 
-    /// The position of a reader at `next_offset`.
+    /// The position of a reader that begins at `next_offset`.
     pub fn position(&self, next_offset: Offset) -> LogPosition {
         // A routed log takes a new epoch only if it has kept all records.
         let epoch = if let Log::Routed(_) = self.partition { self.partition.epoch() } else { self.version.epoch };
-        LogPosition { topic: self.version.topic, partition: self.version.partition, next_offset, epoch }
+        let LogVersion { topic, partition, tombstone_floor, .. } = self.version;
+        LogPosition { topic, partition, next_offset, epoch, tombstone_floor }
+    }
+
+    /// The offset after the last tombstone that was removed up to now. A reader compares it with its position after each read.
+    pub fn tombstone_floor(&self) -> Offset {
+        let image = &self.context.metadata.borrow().image;
+        image.topic(self.id().topic.as_str()).map_or(Offset::ZERO, |topic| topic.history.tombstone_floor(self.version.partition))
+    }
+
+    /// Whether [`LogHandle::tombstone_floor`] can rise. Nodes before cluster version 6 cannot read a cursor with a floor.
+    pub fn has_tombstone_floor(&self) -> bool {
+        let image = &self.context.metadata.borrow().image;
+        let is_compacted = image.topic(self.id().topic.as_str()).is_some_and(|topic| topic.config.cleanup_policy.compact);
+        is_compacted && image.cluster_version >= version::OWNERS
+    }
+
+    /// The end of the hole that has `offset`, else `offset`.
+    pub fn after_hole(&self, offset: Offset) -> Offset {
+        let hole = self.history.holes(self.version.partition, offset).first();
+        hole.filter(|hole| hole.start <= offset).map_or(offset, |hole| hole.end)
     }
 
     /// Where a reader continues. This is below its position if the log has lost its end since.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows.
+    /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows. [`Error::Cursor`] if there is no other
+    /// node that could know it.
     pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
-        if matches!(self.partition, Log::Routed(_)) && position.epoch > self.partition.epoch() {
-            return Err(Error::LeaderUnavailable);
+        if position.epoch > self.partition.epoch() {
+            self.readable()?;
+            return Err(if matches!(self.partition, Log::Routed(_)) { Error::LeaderUnavailable } else { InvalidCursor.into() });
         }
         Ok(self.partition.resume_at(position.next_offset, Some(position.epoch)))
     }
@@ -118,11 +149,13 @@ impl LogHandle {
     }
 
     /// Reads up to `max_bytes` of acknowledged batches, but at least one, and the offset after them. `None` if `from` has been deleted.
+    /// A read ends before the next hole.
     ///
     /// # Errors
     /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or the disk's.
     pub async fn read(&self, from: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
-        let end = self.readable()?.end;
+        let hole = self.history.holes(self.version.partition, from).iter().find(|hole| hole.start > from);
+        let end = self.readable()?.end.min(hole.map_or(Offset::MAX, |hole| hole.start));
         let found = self.partition.read::<Bytes>(from, end, max_bytes, &self.context.leaders).await;
         // Without batches, compaction has removed all records up to the end.
         let to_end =

@@ -21,11 +21,13 @@ impl KeepRule {
         if record.offset >= self.end {
             return true;
         }
-        // Records without a key are older than the topic's compaction. No later record can replace them.
-        let Some(key) = record.key else { return false };
-        let is_latest = self.latest.latest(key).is_none_or(|latest| latest <= record.offset);
         // A batch gets its horizon when it is first compacted. From then on there are no older records of the tombstone's key.
-        is_latest && (record.value.is_some() || horizon.is_none_or(|horizon| self.now <= horizon))
+        self.is_latest(record) && (record.value.is_some() || horizon.is_none_or(|horizon| self.now <= horizon))
+    }
+
+    /// Whether `record` is the last one of its key. Records without a key are older than the topic's compaction, and do not count.
+    pub(crate) fn is_latest(&self, record: &Record<'_>) -> bool {
+        record.key.is_some_and(|key| self.latest.latest(key).is_none_or(|latest| latest <= record.offset))
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidegate_types::batch::Retained;
-use tidegate_types::{BatchError, StoredBatch, Timestamp};
+use tidegate_types::{BatchError, Offset, Record, StoredBatch, Timestamp};
 
 use super::keep_rule::KeepRule;
 use super::rate_limiter::RateLimiter;
@@ -33,6 +33,8 @@ pub struct Compacted {
     pub(crate) indexes: IndexFiles,
     /// The path of the file until it is installed.
     pub(crate) path: PathBuf,
+    /// The offset after the last tombstone that it lacks although no later record has replaced it.
+    pub tombstone_floor: Option<Offset>,
 }
 
 impl Compacted {
@@ -88,6 +90,7 @@ pub(crate) fn rewrite(
     let mut is_changed = group.len() > 1;
     // The last removed batch, if none was kept after it.
     let mut dropped: Option<StoredBatch> = None;
+    let mut tombstone_floor = None;
     let mut pins = Vec::with_capacity(group.len());
     for segment in group {
         let opened = segment.open()?;
@@ -97,7 +100,14 @@ pub(crate) fn rewrite(
             let left = if header.first_offset() >= rule.end || header.is_control() {
                 Retained::Whole
             } else {
-                batch.retain(horizon, |record| rule.keeps(record, header.delete_horizon())).map_err(ScanError::Batch)?
+                let keeps = |record: &Record<'_>| {
+                    let stays = rule.keeps(record, header.delete_horizon());
+                    if !stays && rule.is_latest(record) {
+                        tombstone_floor = Some(record.offset.next());
+                    }
+                    stays
+                };
+                batch.retain(horizon, keeps).map_err(ScanError::Batch)?
             };
             // This batch follows the removed one, which is therefore not the last of the group and can go, even if it had no records.
             is_changed |= dropped.is_some();
@@ -136,7 +146,7 @@ pub(crate) fn rewrite(
     for (old, opened) in group.iter().zip(pins) {
         old.pin(opened);
     }
-    Ok(RewriteResult::Compacted(Compacted { replaces: group.to_vec(), segment: sealed, manifest_entry, indexes, path }))
+    Ok(RewriteResult::Compacted(Compacted { replaces: group.to_vec(), segment: sealed, manifest_entry, indexes, path, tombstone_floor }))
 }
 
 struct Writer<'a> {

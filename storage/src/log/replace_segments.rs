@@ -77,7 +77,7 @@ impl PartitionLog {
     pub fn install(&mut self, compacted: Compacted) -> Result<Option<ReplacedSegments>, Error> {
         self.check_poison()?;
         let mut segments = Vec::clone(&self.shared.segments.load());
-        let Compacted { replaces, segment, mut manifest_entry, indexes, path } = compacted;
+        let Compacted { replaces, segment, mut manifest_entry, indexes, path, .. } = compacted;
         let Some(at) = segments.iter().position(|old| Arc::ptr_eq(old, &replaces[0])) else { return Ok(None) };
         let has_all = segments.len() > at + replaces.len() && segments[at..].iter().zip(&replaces).all(|(a, b)| Arc::ptr_eq(a, b));
         if !has_all {

@@ -3,6 +3,7 @@
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_tests::failover::load::{Load, TOPIC};
+use tidegate_tests::guarded::Caller;
 use tidegate_tests::nodes::Nodes;
 
 use super::{call, command, must, values, write};
@@ -92,6 +93,8 @@ fn only_an_unclean_election_loses_records() {
     nodes.shows(1, "/v1/nodes/5", |node| node["state"] == "online").unwrap();
     must(&nodes, 1, "PATCH", "/v1/topics/t", &json!({"config": {"min.insync.replicas": "1"}}));
     write(&nodes, 1, "t", &json!("lost"));
+    let reader = Caller::anonymous(nodes.at.client(1));
+    let away = nodes.until("the stream is read", || reader.stream("").ok()).unwrap().end();
     nodes.kill(4).unwrap();
     has(&nodes, 5, None, &[]);
     assert_eq!(nodes.at.call(5, "POST", "/v1/topics/t/records", &record).unwrap().status, 503);
@@ -103,6 +106,8 @@ fn only_an_unclean_election_loses_records() {
     must(&nodes, 1, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
     has(&nodes, 1, Some(4), &[4, 5]);
     assert_eq!(values(&nodes, 1, "t"), ["kept", "new"], "the old leader has removed its record too");
+    let resumed = nodes.until("the stream is read", || reader.stream(&away).ok()).unwrap();
+    assert!(resumed.events[0].starts_with("truncation") && resumed.events[1] == "new", "{resumed:?}");
     assert!((1..=3).any(|node| nodes.log(node).contains("unclean election")));
     // Node 5 is online and in sync, but still cannot reach node 4.
     write(&nodes, 1, "t", &json!("last"));

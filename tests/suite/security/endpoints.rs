@@ -12,6 +12,7 @@ use super::{Caller, Guarded, NULL, create, node_with, until};
 
 const TOPIC: &str = "flights";
 const GROUP: &str = "billing";
+const ANY_ID: &str = "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60";
 const EVERYTHING: [&str; 3] = ["allow all topic *", "allow all group *", "allow all cluster"];
 /// The only operations that need no credential.
 const PUBLIC: [&str; 3] = ["getLiveness", "getOpenApi", "getReadiness"];
@@ -62,6 +63,7 @@ impl Table {
         match id {
             // A producer id needs `write` on any topic.
             _ if id.ends_with("Producer") => others = vec!["allow read topic *".to_owned()],
+            "beginRestore" => own.push(format!("allow delete topic {TOPIC}")),
             "alterTopic" => own.push(format!("allow alter_configs topic {TOPIC}")),
             "deleteOffsets" => own.push(format!("allow describe topic {TOPIC}")),
             _ if access == "read group" => own.push(format!("allow read topic {TOPIC}")),
@@ -76,6 +78,7 @@ impl Table {
     /// Makes the state in which the request of an operation succeeds. Returns the cursor of the group's member.
     fn prepare(&self, id: &str, template: &str) -> Value {
         let admin = &self.node.admin;
+        admin.call("POST", &format!("/v1/topics/{TOPIC}/restore/finish"), &json!({"logs": [], "removed": []})).unwrap();
         create(admin, TOPIC);
         admin.must("PUT", "/v1/security/users/alice", &json!({})).unwrap();
         if id == "createTopic" {
@@ -120,6 +123,9 @@ impl Table {
             _ if id.to_lowercase().contains("produce") => json!({"records": [{"value": 1}]}),
             "createTopic" => json!({"name": topic, "partitions": 1}),
             "alterTopic" | "alterClusterConfig" => json!({"config": {}}),
+            "beginRestore" => json!({"topic_id": ANY_ID, "partitions": 1}),
+            "finishRestore" => json!({"logs": [], "removed": []}),
+            "importAccounts" => json!({"export_id": ANY_ID, "first": 0, "last": true, "entries": []}),
             "trimPartition" => json!({"before_offset": 0}),
             "fetchPartitions" => json!({"partitions": offsets}),
             "joinGroup" => json!({"topics": [topic]}),

@@ -11,6 +11,7 @@ export const zh = {
   'Change configs': '修改配置',
   'Add partitions': '增加分区',
   'Clone the topic': '克隆主题',
+  'The topic is closed until its restore has finished.': '恢复完成之前，该主题不可读写。',
   'Trim the topic': '裁剪主题',
   'Delete the topic': '删除主题',
   'Reset offsets': '重置偏移量',

@@ -1,6 +1,6 @@
 // The frame of a topic's tabs, with its figures and its actions.
 
-import { Button, Menu } from '@mantine/core';
+import { Alert, Button, Menu } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
 import { Link, Outlet, useParams } from '@tanstack/react-router';
 import { ChevronDown, Send } from 'lucide-react';
@@ -51,6 +51,7 @@ export function TopicPage() {
       <Loaded query={query}>
         {(topic) => (
           <TopicContext value={topic} key={topic.topic_id}>
+            {topic.restoring && <Alert color="yellow">{t('The topic is closed until its restore has finished.')}</Alert>}
             <Faults health={topic.health} limit={3} />
             <nav aria-label={t('Topic')}>
               <Link to="/topics/$topic" {...tab}>

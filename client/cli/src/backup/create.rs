@@ -1,32 +1,28 @@
-//! `backup create`: reads each partition up to its end at the start of the run, while producers and consumers go on.
+//! `backup create`: saves the offsets of groups, fixes the ends of the logs, and copies the records below them.
 //!
-//! A run continues where the last one ended, finished or not. A compacted topic is read completely each time: a tombstone may have replaced
-//! older records and be deleted by now, and without it a restore would bring deleted keys back.
+//! In this order, no group is ahead of the backup. A group has also not passed a record whose results in another topic are missing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use serde::Serialize;
-use tidegate_client::{Client, Error, Fetch, OffsetQuery, PartitionDescription, TopicDescription};
+use tidegate_client::backup::{HistoryPartition, TopicHistory};
+use tidegate_client::{Client, PartitionDescription, TopicDescription};
 use tidegate_types::time::SystemClock;
-use tidegate_types::{Clock, ErrorCode, StoredBatch};
+use tidegate_types::{Clock, ErrorCode};
 
-use super::folder::{Folder, Writer};
-use super::manifest::{Backup, PartitionBackup, TopicBackup, partition_name};
-use super::retry::RetryLimit;
-use super::selection::matching;
+use super::accounts::{self, AccountOptions};
+use super::download::{Download, offsets};
+use super::folder::Folder;
+use super::manifest::{Access, GroupOffsets, PartitionBackup, TopicBackup, partition_name};
+use super::retry::{RetryLimit, unless};
+use super::seal::Key;
+use super::selection::{brokers, matching};
+use super::{groups, history};
 use crate::failure::Failure;
-use crate::output::{Field, styled_table};
+use crate::output::{Field, Output, styled_table};
 use crate::record::progress::Progress;
 use crate::session::Session;
-
-/// The size at which a file is finished. After an interrupted run, at most this much is read again.
-const FILE_BYTES: u64 = 256 << 20;
-/// Bytes requested in one fetch.
-const FETCH_BYTES: u64 = 8 << 20;
-/// A compacted partition is read on until at most so many records were written meanwhile. They are read at once, before they can be
-/// compacted.
-const CAUGHT_UP_RECORDS: u64 = 1_000;
 
 /// The result for one topic.
 #[derive(Debug, Serialize)]
@@ -39,90 +35,75 @@ struct TopicResult {
     /// In the whole backup.
     records: u64,
     bytes: u64,
+    /// The groups with offsets in the topic.
+    groups: usize,
+}
+
+/// A topic at the start of the run.
+struct Source {
+    description: TopicDescription,
+    log_id: String,
 }
 
 struct Run<'r> {
-    client: Client,
-    folder: &'r Folder,
+    client: &'r Client,
     retry: RetryLimit<'r>,
-    progress: Progress,
-    /// The last finished backup. Its files stay until this run is finished.
-    finished: Backup,
-    /// The progress of this run.
-    backup: Backup,
-    /// Bytes in files that the progress on disk does not name yet.
-    unsaved_bytes: u64,
-    records: u64,
-}
-
-/// The partition that is read.
-#[derive(Clone, Copy)]
-struct Target<'t> {
-    topic: &'t str,
-    partition: usize,
-    /// The partition is copied completely; the old files stay until the new copy is complete.
-    is_full_copy: bool,
+    output: &'r Output,
+    download: Download<'r>,
+    /// The offsets of groups by topic; `None` if they cannot be read.
+    groups: Option<BTreeMap<String, GroupOffsets>>,
+    default_replicas: u16,
+    /// What has failed without stopping the run.
+    failures: Vec<Failure>,
 }
 
 /// Backs up the topics that match `patterns`, or all, into the folder `path`.
-pub(super) async fn run(session: &Session, path: &Path, patterns: &[String]) -> Result<(), Failure> {
-    let client = session.client()?;
-    let cluster_id = session.watched(client.describe_cluster()).await?.cluster_id;
+pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], options: &AccountOptions) -> Result<(), Failure> {
+    let key = options.key()?;
+    let client = &session.client()?;
+    let output = &session.output;
     let retry = RetryLimit::new(session);
+    let cluster = session.watched(client.describe_cluster()).await?;
+
+    let started_at = now();
+    let groups = groups::read(client, retry).await;
     let topics = retry.call(async || client.list_topics("").await).await?;
     let names = matching(topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.as_str()), patterns, "of the node")?;
-    let mut descriptions = Vec::with_capacity(names.len());
-    for name in &names {
-        descriptions.push(retry.call(async || client.describe_topic(name).await).await?);
-    }
+
     let folder = Folder::for_writing(path)?;
-    let finished = folder.finished()?.unwrap_or_default();
-    let mut backup = folder.progress()?.unwrap_or_else(|| finished.clone());
-    (backup.cluster_id, backup.started_at, backup.finished_at) = (cluster_id, now(), None);
-    let progress = Progress::new(None, !session.output.is_quiet());
-    let mut run = Run { client, folder: &folder, retry, progress, finished, backup, unsaved_bytes: 0, records: 0 };
-    // All topics are checked before anything is written. A topic that cannot be backed up does not stop the others.
-    let (mut accepted, mut refused) = (Vec::with_capacity(descriptions.len()), Vec::new());
-    for description in descriptions {
-        match run.check(&description).await {
-            Ok(()) => accepted.push(description),
-            Err(failure @ (Failure::Local(_) | Failure::TooLate(_))) => refused.push(failure),
-            Err(failure) => return Err(failure),
-        }
+    let mut download = Download::new(client.clone(), &folder, retry, Progress::new(None, !output.is_quiet()))?;
+    download.backup.cluster_id.clone_from(&cluster.cluster_id);
+    download.backup.started_at = started_at;
+    download.backup.finished_at = None;
+    download.backup.left_out.clear();
+
+    let mut run = Run { client, retry, output, download, groups: None, default_replicas: brokers(&cluster).min(3), failures: Vec::new() };
+    match groups {
+        Ok(groups) => run.groups = Some(groups),
+        Err(failure) => run.fail("the present offsets of groups", failure),
     }
-    run.save()?;
-    let mut copied = Vec::with_capacity(accepted.len());
-    for description in &accepted {
-        let result = run.topic(description).await;
-        if result.is_err() {
-            run.progress.end();
-            // The next run continues from here. If this fails too, the first failure is reported.
-            let _ = run.save();
-        }
-        copied.push(result?);
+    let sources = run.sources(&names).await?;
+    run.download.save()?;
+    run.cluster().await?;
+    run.accounts(&folder, key.as_ref(), options).await?;
+
+    let copied = run.topics(&sources).await;
+    run.download.progress.end();
+    // The next run continues from here. If this fails too, the first failure is reported.
+    let copied = copied.inspect_err(|_| drop(run.download.save()))?;
+    run.download.backup.finished_at = Some(now());
+    folder.finish(&run.download.backup)?;
+
+    if names.is_empty() {
+        output.note("there are no topics");
     }
-    run.progress.end();
-    run.backup.finished_at = Some(now());
-    folder.finish(&run.backup)?;
-    if copied.is_empty() && refused.is_empty() {
-        session.output.note("there are no topics");
+    for name in run.download.backup.topics.keys().filter(|name| topics.iter().all(|topic| topic.name != **name)) {
+        output.note(&format!("topic {name} no longer exists on the node; its records stay in the backup"));
     }
-    for name in run.backup.topics.keys().filter(|name| topics.iter().all(|topic| topic.name != **name)) {
-        session.output.note(&format!("topic {name} no longer exists on the node; its records stay in the backup"));
-    }
-    session.output.list(
-        &copied,
-        |topic| topic.topic.clone(),
-        |look| {
-            let row = |topic: &TopicResult| {
-                let numbers = [topic.new_records, topic.new_bytes, topic.records, topic.bytes].map(Field::count);
-                [topic.topic.as_str().into(), Field::number(topic.partitions)].into_iter().chain(numbers).collect()
-            };
-            styled_table(look, &["TOPIC", "PARTITIONS", "NEW RECORDS", "NEW BYTES", "RECORDS", "BYTES"], copied.iter().map(row))
-        },
-    )?;
-    let last = refused.pop();
-    refused.iter().for_each(|failure| session.output.failure(failure));
+    show(&copied, output)?;
+
+    let last = run.failures.pop();
+    run.failures.iter().for_each(|failure| output.failure(failure));
     last.map_or(Ok(()), Err)
 }
 
@@ -130,260 +111,164 @@ fn now() -> String {
     jiff::Timestamp::from_millisecond(SystemClock::new().wall().millis()).unwrap_or_default().to_string()
 }
 
-/// Whether a topic is copied completely: it is compacted, or was at the last run.
-fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool {
-    let now = topic.config.get("cleanup.policy").map(|entry| &entry.value);
-    let then = before.and_then(|before| before.config.get("cleanup.policy"));
-    [now, then].into_iter().flatten().any(|policy| policy.contains("compact"))
-}
-
-/// The earliest and latest offset of a partition.
-fn offsets(topic: &TopicDescription, partition: &PartitionDescription) -> Result<(u64, u64), Failure> {
-    let reason = if partition.earliest_offset.is_some() { "too few replicas to know its end" } else { "no leader that responds" };
-    let unknown = || Failure::TooLate(format!("partition {} of topic {} has {reason}: try again later", partition.partition, topic.name));
-    partition.earliest_offset.zip(partition.latest_offset).ok_or_else(unknown)
+fn show(copied: &[TopicResult], output: &Output) -> Result<(), Failure> {
+    let head = ["TOPIC", "PARTITIONS", "NEW RECORDS", "NEW BYTES", "RECORDS", "BYTES", "GROUPS"];
+    let row = |topic: &TopicResult| {
+        let numbers = [topic.new_records, topic.new_bytes, topic.records, topic.bytes, topic.groups as u64].map(Field::count);
+        [topic.topic.as_str().into(), Field::number(topic.partitions)].into_iter().chain(numbers).collect()
+    };
+    output.list(copied, |topic| topic.topic.clone(), |look| styled_table(look, &head, copied.iter().map(row)))
 }
 
 impl Run<'_> {
-    /// Refuses a topic that does not continue the one in the backup.
-    async fn check(&mut self, topic: &TopicDescription) -> Result<(), Failure> {
-        let known = self.backup.topics.get(&topic.name).cloned();
-        for (index, partition) in topic.partitions.iter().enumerate() {
-            let (_, latest) = offsets(topic, partition)?;
-            let Some(known) = &known else { continue };
-            let Some(before) = known.partitions.get(index) else { continue };
-            let is_same = known.topic_id == topic.topic_id;
-            let goes_on = latest >= before.end_offset
-                && (is_same && is_full_copy(topic, Some(known))
-                    || self.has_last_of(&topic.name, partition.partition, before).await?.unwrap_or(is_same));
-            if !goes_on {
-                return Err(Failure::Local(format!(
-                    "topic {} is not the one that {} has a backup of: its partition {index} does not go on from offset {}. \
-                     Back it up into another folder",
-                    topic.name,
-                    self.folder.path().display(),
-                    before.end_offset
-                )));
-            }
-        }
-        if known.is_some_and(|known| known.partitions.len() > topic.partitions.len()) {
-            let path = self.folder.path().display();
-            return Err(Failure::Local(format!(
-                "topic {} has fewer partitions than in {path}: back it up to another directory",
-                topic.name
-            )));
-        }
-        Ok(())
+    /// Warns of something that is missing. A restore names it again.
+    fn leave_out(&mut self, what: String) {
+        self.output.warning(&format!("not in the backup: {what}"));
+        self.download.backup.left_out.push(what);
     }
 
-    /// Whether the partition still holds the last batch of the backup. It does not if it lost records in a crash and others have their
-    /// offsets. `None` if that batch was trimmed.
-    async fn has_last_of(&mut self, topic: &str, partition: u32, before: &PartitionBackup) -> Result<Option<bool>, Failure> {
-        let Some(file) = before.files.last() else { return Ok(Some(true)) };
-        let reader = self.folder.open(&partition_name(topic, partition as usize), &file.name);
-        let last = reader.ok().and_then(|reader| reader.flatten().last());
-        let Some(last) = last else {
-            return Err(Failure::Local(format!(
-                "the file {} of the backup of topic {topic} is lost or damaged: back up to another directory (`tidegate backup verify` names all such files)",
-                file.name
-            )));
+    fn fail(&mut self, what: &str, failure: Failure) {
+        self.leave_out(format!("{what}, because of an error"));
+        self.failures.push(failure);
+    }
+
+    /// Fixes the ends of all topics. A topic that cannot be backed up does not stop the others.
+    async fn sources(&mut self, names: &[String]) -> Result<Vec<Source>, Failure> {
+        let mut descriptions = Vec::with_capacity(names.len());
+        for name in names {
+            descriptions.push(self.retry.call(async || self.client.describe_topic(name).await).await?);
+        }
+
+        let mut sources = Vec::with_capacity(names.len());
+        for description in descriptions {
+            match self.check(&description).await {
+                Ok(log_id) => sources.push(Source { description, log_id }),
+                Err(failure @ (Failure::Local(_) | Failure::TooLate(_))) => {
+                    self.fail(&format!("the present state of topic {}", description.name), failure);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        Ok(sources)
+    }
+
+    /// Returns the id of the topic's log.
+    async fn check(&mut self, topic: &TopicDescription) -> Result<String, Failure> {
+        if topic.restoring {
+            return Err(Failure::TooLate(format!("topic {} is being restored: try again later", topic.name)));
+        }
+        topic.partitions.iter().try_for_each(|partition| offsets(topic, partition).map(drop))?;
+
+        let history = history::read(self.client, self.retry, &topic.name).await?;
+        let log_id = history::log_id(&history, &topic.topic_id);
+        self.download.check(topic, log_id).await?;
+        Ok(log_id.to_owned())
+    }
+
+    /// Saves the configs of the cluster, and whom it serves.
+    async fn cluster(&mut self) -> Result<(), Failure> {
+        let Self { client, retry, .. } = *self;
+        match unless(&[ErrorCode::Forbidden], retry.call(async || client.cluster_config().await).await)? {
+            Some(config) => {
+                let set = config.into_iter().filter(|(_, entry)| entry.source != "default");
+                self.download.backup.cluster_config = set.map(|(name, entry)| (name, entry.value)).collect();
+            }
+            None => self.leave_out("the configs of the cluster, because the caller lacks describe_configs on it".to_owned()),
+        }
+
+        let access = if !accounts::is_open(client, retry).await? {
+            Access::Closed
+        } else if retry.call(async || client.list_users().await).await?.is_empty() {
+            Access::Open
+        } else {
+            Access::OpenWithAccounts
         };
-        let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(last.header.last_offset().get()) };
-        match self.client.fetch_batches(topic, partition, &fetch).await {
-            Ok(found) => Ok(Some(found.batches().flatten().next().is_some_and(|found| found.is_copy_of(&last)))),
-            Err(error) if trimmed_to(&error).is_some() => Ok(None),
-            Err(error) => Err(error.into()),
+        if access == Access::Closed && !groups::sees_all(client).await {
+            self.leave_out("the groups that the caller may not describe".to_owned());
         }
-    }
-
-    async fn topic(&mut self, topic: &TopicDescription) -> Result<TopicResult, Failure> {
-        let config: BTreeMap<_, _> = topic
-            .config
-            .iter()
-            // Includes the cluster's defaults: the cluster of a restore may have others, and could delete records because of them.
-            .filter(|(_, entry)| entry.source != "default")
-            .map(|(name, entry)| (name.clone(), entry.value.clone()))
-            .collect();
-        let before = self.backup.topics.get(&topic.name);
-        let is_full_copy = is_full_copy(topic, before);
-        let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();
-        for partition in topic.partitions.iter().skip(partitions.len()) {
-            partitions.push(PartitionBackup::from(offsets(topic, partition)?.0));
-        }
-        let entry = TopicBackup { topic_id: topic.topic_id.clone(), config, partitions };
-        self.backup.topics.insert(topic.name.clone(), entry);
-        let (mut new_records, mut new_bytes) = (0, 0);
-        for (partition, described) in topic.partitions.iter().enumerate() {
-            let (earliest, latest) = offsets(topic, described)?;
-            let target = Target { topic: &topic.name, partition, is_full_copy };
-            let before = self.known(target);
-            // An empty answer: compaction has removed these records, which is no damage.
-            if before.end_offset == latest {
-                continue;
-            }
-            let start = if is_full_copy { PartitionBackup::from(earliest) } else { before.clone() };
-            let old = (start.records(), start.bytes());
-            self.partition(target, start, earliest, latest).await?;
-            if is_full_copy {
-                self.catch_up(target, earliest, latest).await?;
-            }
-            let now = self.known(target);
-            new_records += now.records() - old.0;
-            new_bytes += now.bytes() - old.1;
-        }
-        let all = &self.backup.topics[&topic.name].partitions;
-        Ok(TopicResult {
-            topic: topic.name.clone(),
-            partitions: all.len(),
-            new_records,
-            new_bytes,
-            records: all.iter().map(PartitionBackup::records).sum(),
-            bytes: all.iter().map(PartitionBackup::bytes).sum(),
-        })
-    }
-
-    /// The partition's entry in the backup.
-    fn known(&self, target: Target<'_>) -> PartitionBackup {
-        self.backup.topics.get(target.topic).and_then(|topic| topic.partitions.get(target.partition)).cloned().unwrap_or_default()
-    }
-
-    fn update(&mut self, target: Target<'_>, found: &PartitionBackup) {
-        if let Some(known) = self.backup.topics.get_mut(target.topic).and_then(|topic| topic.partitions.get_mut(target.partition)) {
-            known.clone_from(found);
-        }
-    }
-
-    /// Reads from the end of `found` up to `latest`. If that fails, complete batches are kept, unless they would replace a finished copy.
-    async fn partition(&mut self, target: Target<'_>, mut found: PartitionBackup, earliest: u64, latest: u64) -> Result<(), Failure> {
-        let mut next = found.end_offset.max(earliest);
-        let mut writer = None;
-        while next < latest {
-            let result = self.read_more(target, &found, &mut writer, &mut next, latest).await;
-            let is_full = writer.as_ref().is_some_and(|writer: &Writer| writer.bytes() >= FILE_BYTES);
-            if (is_full || next >= latest || result.is_err())
-                && let Some(writer) = writer.take()
-            {
-                self.finish_file(target, &mut found, writer)?;
-            }
-            result?;
-        }
-        found.end_offset = found.end_offset.max(latest);
-        self.update(target, &found);
-        Ok(())
-    }
-
-    /// Reads on up to the log's present end. While a compacted partition was read, compaction may have removed the latest record of a key,
-    /// because a later one had been written behind `end`.
-    async fn catch_up(&mut self, target: Target<'_>, earliest: u64, mut end: u64) -> Result<(), Failure> {
-        let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
-        loop {
-            let client = &self.client;
-            let latest =
-                self.retry.call(async || client.offsets(target.topic, partition, Some(OffsetQuery::Latest)).await).await?.latest_offset;
-            if latest > end {
-                let found = self.known(target);
-                self.partition(target, found, earliest, latest).await?;
-            }
-            if latest.saturating_sub(end) <= CAUGHT_UP_RECORDS {
-                return Ok(());
-            }
-            end = latest;
-        }
-    }
-
-    fn finish_file(&mut self, target: Target<'_>, found: &mut PartitionBackup, writer: Writer) -> Result<(), Failure> {
-        let file = writer.finish()?;
-        self.unsaved_bytes += file.bytes;
-        found.end_offset = file.end_offset;
-        found.files.push(file);
-        if !target.is_full_copy {
-            self.update(target, found);
-            if self.unsaved_bytes >= FILE_BYTES {
-                self.save()?;
-            }
+        // Earlier runs may have saved the records of a cluster with accounts.
+        if access != Access::Open || self.download.backup.access.is_none() {
+            self.download.backup.access = Some(access);
         }
         Ok(())
     }
 
-    fn save(&mut self) -> Result<(), Failure> {
-        self.unsaved_bytes = 0;
-        self.folder.save_progress(&self.backup)
-    }
-
-    /// Fetches batches from `next` on, and writes those below `latest`.
-    async fn read_more(
-        &mut self,
-        target: Target<'_>,
-        found: &PartitionBackup,
-        writer: &mut Option<Writer>,
-        next: &mut u64,
-        latest: u64,
-    ) -> Result<(), Failure> {
-        let fetch = Fetch { max_bytes: Some(FETCH_BYTES), ..Fetch::from_offset(*next) };
-        let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
-        let client = &self.client;
-        let fetched = self.retry.call(async || match client.fetch_batches(target.topic, partition, &fetch).await {
-            // The partition was trimmed meanwhile. The trimmed records are missing in the backup.
-            Err(error) => trimmed_to(&error).map_or(Err(error), |earliest| Ok(Err(earliest))),
-            Ok(fetched) => Ok(Ok(fetched)),
-        });
-        let fetched = match fetched.await? {
-            Ok(fetched) => fetched,
-            Err(earliest) => {
-                *next = earliest.max(*next + 1);
-                return Ok(());
+    async fn accounts(&mut self, folder: &Folder, key: Option<&Key>, options: &AccountOptions) -> Result<(), Failure> {
+        let backup = &mut self.download.backup;
+        if let Some(key) = key {
+            match self.retry.call(async || self.client.export_accounts().await).await {
+                Ok(export) => backup.accounts = Some(accounts::save(&export, key, folder, backup)?),
+                Err(failure) => self.fail("the present accounts", failure),
             }
-        };
-        let before = *next;
-        for batch in fetched.batches() {
-            let wrong =
-                |error| Failure::Local(format!("topic {}, partition {partition}: the node gave a damaged batch: {error}", target.topic));
-            let batch = batch.map_err(wrong)?;
-            batch.verify().map_err(wrong)?;
-            if batch.header.first_offset().get() >= latest {
-                *next = latest;
-                break;
-            }
-            self.write(target, found, writer, &batch)?;
-            *next = batch.header.last_offset().get() + 1;
-        }
-        if *next == before {
-            // These records were readable when the run began.
-            return Err(Failure::Local(format!(
-                "topic {}, partition {partition}: nothing can be read from offset {before} on",
-                target.topic
-            )));
+        } else if backup.access != Some(Access::Open) && !options.without_accounts {
+            self.output.warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
         }
         Ok(())
     }
 
-    fn write(
-        &mut self,
-        target: Target<'_>,
-        found: &PartitionBackup,
-        writer: &mut Option<Writer>,
-        batch: &StoredBatch,
-    ) -> Result<(), Failure> {
-        let writer = match writer {
-            Some(writer) => writer,
-            None => {
-                let known = [&self.finished, &self.backup].map(|backup| backup.topics.get(target.topic)?.partitions.get(target.partition));
-                let in_use =
-                    |name: &str| known.iter().flatten().chain([&found]).any(|known| known.files.iter().any(|file| file.name == name));
-                let directory = partition_name(target.topic, target.partition);
-                writer.insert(self.folder.begin(&directory, batch.header.first_offset().get(), in_use)?)
-            }
-        };
-        writer.push(batch)?;
-        self.records += u64::from(batch.header.record_count.unsigned_abs());
-        self.progress.read(batch.bytes().len() as u64, self.records);
-        Ok(())
+    async fn topics(&mut self, sources: &[Source]) -> Result<Vec<TopicResult>, Failure> {
+        let mut copied = Vec::with_capacity(sources.len());
+        for source in sources {
+            copied.extend(self.topic(source).await?);
+        }
+        Ok(copied)
+    }
+
+    async fn topic(&mut self, source: &Source) -> Result<Option<TopicResult>, Failure> {
+        let topic = &source.description;
+        let name = &topic.name;
+        let before = self.download.backup.topics.get(name).cloned();
+        let added = self.download.topic(topic).await?;
+
+        let history = history::read(self.client, self.retry, name).await?;
+        if !source.is_start_of(&history) {
+            let topics = &mut self.download.backup.topics;
+            topics.remove(name);
+            topics.extend(before.map(|before| (name.clone(), before)));
+            let failure = Failure::Local(format!("topic {name} has lost records or was replaced during the backup: run it again"));
+            self.fail(&format!("the present state of topic {name}"), failure);
+            return Ok(None);
+        }
+
+        let saved = self.download.backup.topics.entry(name.clone()).or_default();
+        saved.history = history;
+        saved.replication_factor = Some(topic.replication_factor).filter(|replicas| *replicas != self.default_replicas);
+        if let Some(groups) = &mut self.groups {
+            saved.groups = groups.remove(name).unwrap_or_default();
+        }
+        warn_of_holes(name, saved, &before.unwrap_or_default(), self.output);
+
+        Ok(Some(TopicResult {
+            topic: name.clone(),
+            partitions: saved.partitions.len(),
+            new_records: added.records,
+            new_bytes: added.bytes,
+            records: saved.partitions.iter().map(PartitionBackup::records).sum(),
+            bytes: saved.partitions.iter().map(PartitionBackup::bytes).sum(),
+            groups: saved.groups.len(),
+        }))
     }
 }
 
-/// The earliest offset, if `error` says that the requested one was trimmed.
-fn trimmed_to(error: &Error) -> Option<u64> {
-    let problem = error.problem().filter(|problem| problem.known_code() == Some(ErrorCode::OffsetOutOfRange))?;
-    problem.extras.get("reason").filter(|reason| *reason == "trimmed")?;
-    problem.extras.get("earliest_offset")?.as_u64()
+impl Source {
+    /// Whether the log still has the records that it had at the start of the run.
+    fn is_start_of(&self, history: &TopicHistory) -> bool {
+        let is_kept = |(then, now): (&PartitionDescription, &HistoryPartition)| {
+            now.epochs.iter().all(|ended| ended.leader_epoch < then.leader_epoch || Some(ended.end_offset) >= then.latest_offset)
+        };
+        history
+            .logs
+            .first()
+            .is_none_or(|log| log.log_id == self.log_id && self.description.partitions.iter().zip(&log.partitions).all(is_kept))
+    }
+}
+
+/// Names the records that were deleted since the last run without being copied.
+fn warn_of_holes(name: &str, now: &TopicBackup, before: &TopicBackup, output: &Output) {
+    for (index, copy) in now.partitions.iter().enumerate().filter(|_| !now.is_compacted()) {
+        let known_end = before.partitions.get(index).map_or(0, |before| before.end_offset);
+        for hole in history::between_files(copy).filter(|hole| hole.to_offset > known_end) {
+            output.warning(&format!("not in the backup: {}", history::describe(&partition_name(name, index), hole)));
+        }
+    }
 }

@@ -10,7 +10,8 @@ use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::{BatchHeader, StoredBatch};
 use twox_hash::XxHash3_64;
 
-use super::manifest::{Backup, BatchFile, PartitionBackup, file_name, hex, is_file_name};
+use super::manifest::{AccountsFile, Backup, BatchFile, PartitionBackup, file_name, hex, is_file_name};
+use super::seal::{KEY_BYTES_MAX, Key};
 use crate::failure::Failure;
 
 /// The manifest of the last finished run.
@@ -48,6 +49,17 @@ fn sync_directory(path: &Path) -> Result<(), Failure> {
 
 fn create(path: &Path) -> Result<File, Failure> {
     OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path).map_err(failed("write", path))
+}
+
+fn accounts_name(xxh3: &str) -> String {
+    format!("accounts-{xxh3}.sealed")
+}
+
+/// Reads the operator's key.
+pub(super) fn read_key(path: &Path) -> Result<Key, Failure> {
+    let mut bytes = Vec::new();
+    File::open(path).and_then(|file| file.take(KEY_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)).map_err(failed("read", path))?;
+    Key::new(&bytes).map_err(|reason| Failure::Usage(format!("{}: {reason}", path.display())))
 }
 
 impl Folder {
@@ -134,14 +146,53 @@ impl Folder {
         for (directory, partition) in backup.partitions() {
             self.remove_unused(&self.path.join(directory), partition)?;
         }
+        self.remove_old_accounts(backup)
+    }
+
+    /// Stores encrypted accounts. Returns their hash.
+    pub(super) fn write_accounts(&self, sealed: &[u8]) -> Result<String, Failure> {
+        let xxh3 = hex(XxHash3_64::oneshot(sealed));
+        self.write(&accounts_name(&xxh3), sealed)?;
+        Ok(xxh3)
+    }
+
+    /// Returns the encrypted accounts.
+    ///
+    /// # Errors
+    /// [`Failure::Local`] if the file is lost or damaged.
+    pub(super) fn read_accounts(&self, file: &AccountsFile) -> Result<Vec<u8>, Failure> {
+        let path = self.path.join(accounts_name(&file.xxh3));
+        let reason = match fs::read(&path) {
+            Ok(sealed) if hex(XxHash3_64::oneshot(&sealed)) == file.xxh3 => return Ok(sealed),
+            Ok(_) => "its checksum does not match".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Err(Failure::Local(format!("the backup is damaged:\n  {}: {reason}", path.display())))
+    }
+
+    fn remove_old_accounts(&self, backup: &Backup) -> Result<(), Failure> {
+        let current = backup.accounts.as_ref().map(|file| accounts_name(&file.xxh3));
+        for entry in fs::read_dir(&self.path).map_err(failed("list", &self.path))? {
+            let path = entry.map_err(failed("list", &self.path))?.path();
+            let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            let is_ours = name.starts_with("accounts-") && name.trim_end_matches(&format!(".{PART}")).ends_with(".sealed");
+            if is_ours && Some(name) != current {
+                fs::remove_file(&path).map_err(failed("remove", &path))?;
+            }
+        }
         Ok(())
     }
 
     fn replace(&self, name: &str, backup: &Backup) -> Result<(), Failure> {
-        let (path, temporary) = (self.path.join(name), self.path.join(format!("{name}.{PART}")));
         let text = backup.to_text().map_err(|error| Failure::Local(error.to_string()))?;
+        self.write(name, text.as_bytes())
+    }
+
+    fn write(&self, name: &str, bytes: &[u8]) -> Result<(), Failure> {
+        let path = self.path.join(name);
+        let temporary = self.path.join(format!("{name}.{PART}"));
         let mut file = create(&temporary)?;
-        file.write_all(text.as_bytes()).and_then(|()| file.sync_all()).map_err(failed("write", &temporary))?;
+        file.write_all(bytes).and_then(|()| file.sync_all()).map_err(failed("write", &temporary))?;
         fs::rename(&temporary, &path).map_err(failed("write", &path))?;
         sync_directory(&self.path)
     }
@@ -203,6 +254,11 @@ impl Writer {
     /// The number of written bytes.
     pub(super) fn bytes(&self) -> u64 {
         self.found.bytes
+    }
+
+    /// The offset after the last batch.
+    pub(super) fn end_offset(&self) -> u64 {
+        self.found.end_offset
     }
 
     /// Appends a batch.

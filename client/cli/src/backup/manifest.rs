@@ -1,4 +1,7 @@
-//! The manifest of a backup: topics with their configs, and the files of each partition. The format never changes without a new version.
+//! The manifest of a backup: topics with their configs and groups, and the files of each partition and of the accounts.
+//!
+//! The format never changes without a new version, so no program restores a backup without a part that it does not know. Version 1 has
+//! only topics, their configs and their records.
 //!
 //! `xxh3` is XXH3-64 as 16 hex digits: of a file's bytes, and of the text of `backup`, so that a damaged manifest is noticed too.
 
@@ -6,11 +9,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tidegate_client::backup::TopicHistory;
 use tidegate_types::{Offset, TopicName};
 use twox_hash::XxHash3_64;
 
 const FORMAT: &str = "tidegate-backup";
-const VERSION: u32 = 1;
+const VERSION: u32 = 2;
 
 /// The manifest with its version and hash.
 #[derive(Serialize, Deserialize)]
@@ -40,10 +44,57 @@ pub(super) struct Backup {
     pub(super) finished_at: Option<String>,
     /// The topics by name.
     pub(super) topics: BTreeMap<String, TopicBackup>,
+    /// Whom the cluster has served; `None` in version 1.
+    #[serde(default)]
+    pub(super) access: Option<Access>,
+    /// The configs that are set on the cluster.
+    #[serde(default)]
+    pub(super) cluster_config: BTreeMap<String, String>,
+    /// The accounts of the last run that had a key.
+    #[serde(default)]
+    pub(super) accounts: Option<AccountsFile>,
+    /// What the last run could not save, each with its reason.
+    #[serde(default)]
+    pub(super) left_out: Vec<String>,
+}
+
+/// Whom a cluster has served.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Access {
+    /// Everybody. It had no accounts.
+    Open,
+    /// It had accounts, but the node of the backup needed no credential.
+    OpenWithAccounts,
+    /// Only callers with a credential.
+    Closed,
+}
+
+/// The file with the encrypted accounts.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct AccountsFile {
+    /// The cluster that had them.
+    pub(super) cluster_id: String,
+    /// When the run began that has saved them, as RFC 3339.
+    pub(super) saved_at: String,
+    /// It is also in the name of the file.
+    pub(super) xxh3: String,
+}
+
+/// The offsets of groups in one topic, by group.
+pub(super) type GroupOffsets = BTreeMap<String, Vec<OffsetBackup>>;
+
+/// A committed offset.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct OffsetBackup {
+    pub(super) partition: u32,
+    pub(super) next_offset: u64,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(super) metadata: String,
 }
 
 /// One topic.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct TopicBackup {
     /// The topic's id in the cluster. Another id means that the topic was deleted and created again.
     pub(super) topic_id: String,
@@ -51,6 +102,21 @@ pub(super) struct TopicBackup {
     pub(super) config: BTreeMap<String, String>,
     /// The partitions by index.
     pub(super) partitions: Vec<PartitionBackup>,
+    /// The number of replicas, unless it was the cluster's default.
+    #[serde(default)]
+    pub(super) replication_factor: Option<u16>,
+    /// The offsets that groups had before the ends of the partitions were fixed.
+    #[serde(default)]
+    pub(super) groups: GroupOffsets,
+    /// The history as the node has returned it after the records.
+    #[serde(default)]
+    pub(super) history: TopicHistory,
+}
+
+impl TopicBackup {
+    pub(super) fn is_compacted(&self) -> bool {
+        self.config.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"))
+    }
 }
 
 /// One partition: `[start_offset, end_offset)`. Offsets that no file has are without records.
@@ -125,14 +191,17 @@ impl Backup {
         if head.format != FORMAT {
             return Err("it is not a backup's manifest".to_owned());
         }
-        if head.version != VERSION {
-            return Err(format!("the backup has format version {}, and this program reads version {VERSION}", head.version));
+        if !(1..=VERSION).contains(&head.version) {
+            return Err(format!("the backup has format version {}, and this program reads versions 1 to {VERSION}", head.version));
         }
         let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|error| format!("it is damaged: {error}"))?;
         if envelope.xxh3 != hex(XxHash3_64::oneshot(envelope.backup.get().as_bytes())) {
             return Err("it is damaged: its checksum does not match".to_owned());
         }
         let backup: Self = serde_json::from_str(envelope.backup.get()).map_err(|error| format!("it is damaged: {error}"))?;
+        if backup.accounts.as_ref().is_some_and(|file| !file.xxh3.bytes().all(|byte| byte.is_ascii_hexdigit())) {
+            return Err("it names an invalid file of accounts".to_owned());
+        }
         for (name, topic) in &backup.topics {
             TopicName::new(name).map_err(|error| format!("it names a topic '{name}': {error}"))?;
             for (partition, found) in topic.partitions.iter().enumerate() {
@@ -201,9 +270,10 @@ mod tests {
             topic_id: "x".to_owned(),
             config: BTreeMap::from([("retention.ms".to_owned(), "-1".to_owned())]),
             partitions: vec![partition, PartitionBackup::from(7)],
+            ..TopicBackup::default()
         };
         let topics = BTreeMap::from([("orders".to_owned(), topic)]);
-        Backup { cluster_id: "c".to_owned(), started_at: "then".to_owned(), finished_at: None, topics }
+        Backup { cluster_id: "c".to_owned(), started_at: "then".to_owned(), finished_at: None, topics, ..Backup::default() }
     }
 
     /// A manifest is the same after writing and reading. Any changed character is found.
@@ -220,8 +290,8 @@ mod tests {
         for end in [0, 1, text.len() / 2, text.len() - 3] {
             assert!(Backup::read(&text[..end]).is_err(), "cut at {end}");
         }
-        let later = text.replace("\"version\": 1", "\"version\": 2");
-        assert!(Backup::read(&later).unwrap_err().contains("format version 2"));
+        let later = text.replace("\"version\": 2", "\"version\": 3");
+        assert!(Backup::read(&later).unwrap_err().contains("format version 3"));
     }
 
     /// A manifest cannot contradict itself or name files outside its folder.

@@ -1,28 +1,31 @@
-//! `backup restore`: writes batches at their old offsets. The end of a partition shows the progress of its restore, so an interrupted
-//! restore continues there.
+//! `backup restore`. Each step can be repeated, so the same command continues an interrupted restore.
+//!
+//! ```text
+//!   check all ─> close the topics ─> accounts, configs ─> records ─> offsets of groups ─> open the topics
+//! ```
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use bytes::{Bytes, BytesMut};
 use serde::Serialize;
-use tidegate_client::{Client, Error, Fetch, NewTopic};
-use tidegate_types::batch::COPIED_OFFSETS_MAX;
-use tidegate_types::{ErrorCode, Offset, StoredBatch};
+use tidegate_client::backup::AccountExport;
+use tidegate_client::{Client, ClusterDescription, NewTopic, TopicDescription};
+use tidegate_types::ErrorCode;
 
+use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
-use super::manifest::{Backup, PartitionBackup, TopicBackup, partition_name};
-use super::retry::RetryLimit;
-use super::selection::matching;
-use super::verify;
+use super::groups::OffsetRestore;
+use super::manifest::{Access, Backup, partition_name};
+use super::retry::{RetryLimit, unless};
+use super::selection::{brokers, matching};
+use super::upload::{Target, Upload};
+use super::{history, verify};
 use crate::failure::Failure;
-use crate::output::{Field, styled_table};
+use crate::output::{Field, Output, styled_table};
 use crate::record::progress::Progress;
 use crate::session::Session;
 
-/// The size of a request, unless a single batch is larger.
-const REQUEST_BYTES: usize = 4 << 20;
-/// Batches in one request.
-const REQUEST_BATCHES: usize = 1_000;
+const NEVER_SAVED: &str = "a backup has no members of groups, producer names, idempotency keys, audit events or configs of nodes";
 
 /// The result for one topic.
 #[derive(Debug, Serialize)]
@@ -36,87 +39,82 @@ struct Restored {
     /// Written by this run.
     written_records: u64,
     written_bytes: u64,
+    /// The groups that have got their offsets.
+    groups: usize,
+    #[serde(skip)]
+    found: Found,
 }
 
-/// A topic in the backup, and its name on the node.
-struct Target<'b> {
-    from: &'b str,
-    name: &'b str,
-    backup: &'b TopicBackup,
-    exists: bool,
+/// What the cluster has of a topic.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Found {
+    Nothing,
+    /// A topic with some records of the backup, or with none.
+    Part,
+    /// The topic that was backed up, which has lost its last records.
+    ShortOriginal,
+    /// The topic that was backed up, or its finished restore.
+    All,
 }
 
-/// A partition in the backup, and its target.
-#[derive(Clone, Copy)]
-struct Place<'t> {
-    folder: &'t Folder,
-    /// The partition's folder in the backup.
-    directory: &'t str,
-    backup: &'t PartitionBackup,
-    topic: &'t str,
-    partition: u32,
+struct Plan<'b> {
+    target: Target<'b>,
+    found: Found,
+    /// Whether this run has closed the topic.
+    is_closed: bool,
 }
 
 struct Run<'r> {
-    client: Client,
+    client: &'r Client,
     retry: RetryLimit<'r>,
-    progress: Progress,
-    /// Batches in one request. The number decreases if the node refuses a request as too large after decompression.
-    request_batches: usize,
-    records: u64,
-    bytes: u64,
+    output: &'r Output,
+    folder: &'r Folder,
+    backup: &'r Backup,
+    /// `None` if the caller may not describe the cluster.
+    cluster: Option<ClusterDescription>,
+    upload: Upload<'r>,
 }
 
 /// Restores the topics that match `patterns`, or all. With `new_name`, a single topic gets that name.
-pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], new_name: Option<&str>) -> Result<(), Failure> {
-    let folder = Folder::existing(path)?;
-    let backup = verify::finished(&folder, &session.output)?;
+pub(super) async fn run(
+    session: &Session,
+    path: &Path,
+    patterns: &[String],
+    new_name: Option<&str>,
+    options: &AccountOptions,
+) -> Result<(), Failure> {
+    let output = &session.output;
+    let folder = &Folder::existing(path)?;
+    let backup = &verify::finished(folder, output)?;
     let names = matching(backup.topics.keys().map(String::as_str), patterns, "in the backup")?;
     if let (Some(new_name), true) = (new_name, names.len() != 1) {
         return Err(Failure::Usage(format!("{} topics cannot all be restored as {new_name}: name one", names.len())));
     }
-    let client = session.client()?;
+    let is_whole = patterns.is_empty() && new_name.is_none();
+
+    let client = &session.client()?;
+    let retry = RetryLimit::new(session);
     let known = session.watched(client.list_topics("")).await?;
-    let mut targets = Vec::with_capacity(names.len());
-    for (from, topic) in backup.topics.iter().filter(|(name, _)| names.contains(name)) {
-        let name = new_name.unwrap_or(from);
-        targets.push(Target { from, name, backup: topic, exists: known.iter().any(|known| known.name == name) });
+    let cluster = unless(&[ErrorCode::Forbidden], retry.call(async || client.describe_cluster().await).await)?;
+    let upload = Upload::new(client.clone(), retry, Progress::new(None, !output.is_quiet()));
+    let mut run = Run { client, retry, output, folder, backup, cluster, upload };
+
+    // All is checked before anything is written.
+    run.check_access().await?;
+    let export = run.chosen_accounts(options, is_whole)?;
+    check_files(folder, backup, &names)?;
+    let targets = names.iter().map(|from| Target { from, name: new_name.unwrap_or(from), backup: &backup.topics[from] });
+    let mut plans = run.plan(targets, |name| known.iter().any(|known| known.name == name)).await?;
+
+    let is_alone = is_whole && known.iter().all(|topic| topic.internal || names.contains(&topic.name));
+    let restored = run.carry_out(&mut plans, export.as_ref(), is_alone).await;
+    run.upload.progress.end();
+    if restored.is_err() && plans.iter().any(|plan| plan.is_closed) {
+        output.note("the restore is not complete, and its topics stay closed; the same command continues it");
     }
-    check_files(&folder, &backup, &names)?;
-    let progress = Progress::new(None, !session.output.is_quiet());
-    let mut run = Run { client, retry: RetryLimit::new(session), progress, request_batches: REQUEST_BATCHES, records: 0, bytes: 0 };
-    // All topics are checked before anything is written.
-    for target in targets.iter().filter(|target| target.exists) {
-        run.check(&folder, target).await?;
-    }
-    let mut restored = Vec::with_capacity(targets.len());
-    for target in &targets {
-        let result = run.topic(&folder, target).await;
-        if result.is_err() {
-            run.progress.end();
-        }
-        restored.push(result?);
-    }
-    run.progress.end();
-    session.output.list(
-        &restored,
-        |topic| topic.topic.clone(),
-        |look| {
-            let row = |one: &Restored| {
-                let state = if one.created {
-                    "restored"
-                } else if one.written_records > 0 {
-                    "completed"
-                } else {
-                    "was there"
-                };
-                let numbers = [one.written_records, one.written_bytes].map(Field::count);
-                let columns = [one.topic.as_str().into(), Field::number(one.partitions)].into_iter().chain(numbers);
-                columns.chain([state.into()]).collect()
-            };
-            styled_table(look, &["TOPIC", "PARTITIONS", "RECORDS", "BYTES", ""], restored.iter().map(row))
-        },
-    )
+    show(&restored?, output)?;
+    run.name_missing(&plans);
+    Ok(())
 }
 
 /// Reads all files, so that a damaged backup is refused before anything is written.
@@ -130,245 +128,236 @@ fn check_files(folder: &Folder, backup: &Backup, names: &[String]) -> Result<(),
     verify::refuse(folder, findings.iter())
 }
 
-/// Returns the batch with a record at `offset`. `None` if there is no batch, or if it has no records.
-fn batch_at(place: Place<'_>, offset: u64) -> Result<Option<StoredBatch>, Failure> {
-    let Some(file) = place.backup.files.iter().find(|file| (file.base_offset..file.end_offset).contains(&offset)) else { return Ok(None) };
-    for batch in batches(place, &file.name)? {
-        let batch = batch?;
-        if batch.header.last_offset().get() >= offset {
-            let holds_it = batch.header.first_offset().get() <= offset && batch.header.record_count > 0;
-            return Ok(holds_it.then_some(batch));
-        }
-    }
-    Ok(None)
-}
-
-fn batches<'p>(place: Place<'p>, name: &'p str) -> Result<impl Iterator<Item = Result<StoredBatch, Failure>> + use<'p>, Failure> {
-    let path = place.folder.path().join(place.directory).join(name);
-    let failed = move |reason: String| Failure::Local(format!("cannot read {}: {reason}", path.display()));
-    let reader = place.folder.open(place.directory, name).map_err(&failed)?;
-    Ok(reader.map(move |batch| batch.map_err(&failed)))
+fn show(restored: &[Restored], output: &Output) -> Result<(), Failure> {
+    let head = ["TOPIC", "PARTITIONS", "RECORDS", "BYTES", "GROUPS", ""];
+    let row = |one: &Restored| {
+        let state = match one.found {
+            Found::Nothing => "restored",
+            Found::Part | Found::ShortOriginal => "completed",
+            Found::All => "was there",
+        };
+        let numbers = [one.written_records, one.written_bytes, one.groups as u64].map(Field::count);
+        let columns = [one.topic.as_str().into(), Field::number(one.partitions)].into_iter().chain(numbers);
+        columns.chain([state.into()]).collect()
+    };
+    output.list(restored, |topic| topic.topic.clone(), |look| styled_table(look, &head, restored.iter().map(row)))
 }
 
 impl Run<'_> {
-    /// Refuses a topic that has other records than the backup.
-    async fn check(&mut self, folder: &Folder, target: &Target<'_>) -> Result<(), Failure> {
-        let client = &self.client;
-        let found = self.retry.call(async || client.describe_topic(target.name).await).await?;
-        let (there, wanted) = (found.partitions.len(), target.backup.partitions.len());
-        if there != wanted {
-            let name = target.name;
-            return Err(Failure::Local(format!(
-                "topic {name} exists, and its number of partitions is {there}, not {wanted} as in the backup{}",
-                advice(name)
-            )));
-        }
-        for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
-            let there = found.partitions.iter().find(|one| one.partition == partition);
-            // Records are only written at a partition's end, so records that were deleted at its start cannot be restored.
-            if let Some(earliest) = there.and_then(|one| one.earliest_offset).filter(|earliest| *earliest > backup.start_offset) {
-                let name = target.name;
-                return Err(Failure::Local(format!(
-                    "topic {name} exists, and its partition {partition} no longer has the records before offset {earliest}{}",
-                    advice(name)
-                )));
-            }
-            let directory = partition_name(target.from, partition as usize);
-            self.reached(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
+    fn is_cluster(&self, cluster_id: &str) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.cluster_id == cluster_id)
+    }
+
+    fn leave_out(&self, what: &str) {
+        self.output.warning(&format!("not restored: {what}"));
+    }
+
+    /// Refuses to give protected records to a node that serves everybody.
+    async fn check_access(&self) -> Result<(), Failure> {
+        let is_protected = match self.backup.access {
+            Some(Access::Closed) => true,
+            Some(Access::OpenWithAccounts) => !self.is_cluster(&self.backup.cluster_id),
+            Some(Access::Open) | None => false,
+        };
+        if is_protected && accounts::is_open(self.client, self.retry).await? {
+            let reason = "the backup is of a cluster with accounts, and this node needs no credentials";
+            return Err(Failure::Local(format!("{reason}: start all nodes with auth.required=true, and restore with their first key")));
         }
         Ok(())
     }
 
-    async fn topic(&mut self, folder: &Folder, target: &Target<'_>) -> Result<Restored, Failure> {
-        if !target.exists {
-            let partitions = u32::try_from(target.backup.partitions.len()).ok();
-            let topic = NewTopic { partitions, config: target.backup.config.clone(), ..NewTopic::default() };
-            let client = &self.client;
-            // The call can be repeated.
-            self.retry.call(async || client.ensure_topic(target.name, &topic).await).await?;
+    /// The accounts to restore.
+    fn chosen_accounts(&self, options: &AccountOptions, is_whole: bool) -> Result<Option<AccountExport>, Failure> {
+        let export = options.key()?.map(|key| accounts::open(self.folder, self.backup, &key)).transpose()?;
+        let had_accounts = self.backup.access.is_some_and(|access| access != Access::Open);
+        let origin = self.backup.accounts.as_ref().map_or(&self.backup.cluster_id, |file| &file.cluster_id);
+
+        let reason = match export {
+            _ if !had_accounts && export.is_none() => return Ok(None),
+            // The backup may have keys that were revoked since.
+            _ if self.is_cluster(origin) => "this cluster has newer ones",
+            Some(export) => return Ok(Some(export)),
+            None if self.backup.accounts.is_none() => "the backup was made without --key-file",
+            None if options.without_accounts || !is_whole => "no --key-file is given",
+            None => {
+                return Err(Failure::Usage("the backup has accounts: give their key with --key-file, or --without-accounts".to_owned()));
+            }
+        };
+        self.leave_out(&format!("the accounts, because {reason}"));
+        Ok(None)
+    }
+
+    async fn plan<'b>(
+        &mut self,
+        targets: impl Iterator<Item = Target<'b>>,
+        exists: impl Fn(&str) -> bool,
+    ) -> Result<Vec<Plan<'b>>, Failure> {
+        let mut plans: Vec<_> = targets.map(|target| Plan { target, found: Found::Nothing, is_closed: false }).collect();
+        let mut present = Vec::new();
+        for plan in plans.iter_mut().filter(|plan| exists(plan.target.name)) {
+            present.push((self.describe(plan.target.name).await?, plan));
         }
-        let (records, bytes) = (self.records, self.bytes);
-        for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
-            let directory = partition_name(target.from, partition as usize);
-            self.partition(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
+
+        let was_interrupted = present.iter().any(|(topic, _)| topic.restoring);
+        for (topic, plan) in present {
+            plan.found = self.compare(plan.target, &topic, was_interrupted).await?;
         }
-        Ok(Restored {
-            topic: target.name.to_owned(),
-            from: target.from.to_owned(),
-            partitions: target.backup.partitions.len(),
-            created: !target.exists,
-            written_records: self.records - records,
-            written_bytes: self.bytes - bytes,
+        Ok(plans)
+    }
+
+    async fn describe(&self, name: &str) -> Result<TopicDescription, Failure> {
+        self.retry.call(async || self.client.describe_topic(name).await).await
+    }
+
+    async fn compare(&mut self, target: Target<'_>, topic: &TopicDescription, was_interrupted: bool) -> Result<Found, Failure> {
+        if topic.restoring {
+            return self.upload.check(self.folder, target, topic).await.map(|_| Found::Part);
+        }
+
+        let present = history::read(self.client, self.retry, target.name).await?;
+        let saved = history::of(target.backup);
+        let is_original = history::log_id(&present, &topic.topic_id) == history::log_id(&saved, &target.backup.topic_id);
+        let is_restored = present.logs.get(1) == saved.logs.first();
+        // The interrupted run has opened this topic, so it may have new records.
+        if is_restored && was_interrupted {
+            return Ok(Found::All);
+        }
+
+        let is_complete = self.upload.check(self.folder, target, topic).await?;
+        Ok(match (is_complete, is_original) {
+            (true, _) if is_original || is_restored => Found::All,
+            (_, true) => Found::ShortOriginal,
+            (_, false) => Found::Part,
         })
     }
 
-    /// Returns the offset up to which the partition is restored.
-    ///
-    /// # Errors
-    /// [`Failure::Local`] if the partition has other records.
-    async fn reached(&mut self, place: Place<'_>) -> Result<u64, Failure> {
-        let Place { topic, partition, backup, .. } = place;
-        let client = &self.client;
-        let offsets = self.retry.call(async || client.offsets(topic, partition, None).await).await?;
-        let (earliest, latest) = (offsets.earliest_offset, offsets.latest_offset);
-        if latest == 0 {
-            return Ok(0);
+    /// With `is_alone`, the cluster has no other topics than those of the backup.
+    async fn carry_out(
+        &mut self,
+        plans: &mut [Plan<'_>],
+        export: Option<&AccountExport>,
+        is_alone: bool,
+    ) -> Result<Vec<Restored>, Failure> {
+        let Self { client, retry, output, .. } = *self;
+        for plan in plans.iter_mut().filter(|plan| plan.found != Found::All) {
+            plan.is_closed = self.close(plan).await?;
         }
-        let foreign = || {
-            let what = format!("topic {topic} exists, and its partition {partition} holds records that are not in the backup");
-            Failure::Local(format!("{what}{}", advice(topic)))
+        if let Some((export, file)) = export.zip(self.backup.accounts.as_ref())
+            && accounts::restore(client, retry, export, output).await?
+        {
+            output.note(&format!("the accounts of {} are restored; revoke again what was revoked after that", file.saved_at));
+        }
+        self.cluster_config(is_alone).await?;
+
+        let mut restored = Vec::with_capacity(plans.len());
+        for plan in &*plans {
+            restored.push(self.fill(plan).await?);
+        }
+        for plan in plans.iter().filter(|plan| plan.is_closed) {
+            let history = history::of(plan.target.backup);
+            retry.call(async || client.finish_restore(plan.target.name, &history).await).await?;
+        }
+        Ok(restored)
+    }
+
+    /// Creates a topic if it is missing. Returns whether it is closed; an older cluster cannot do that.
+    async fn close(&self, plan: &Plan<'_>) -> Result<bool, Failure> {
+        let Self { client, retry, .. } = *self;
+        let Target { name, backup, .. } = plan.target;
+        let replicas_max = self.cluster.as_ref().map_or(u16::MAX, brokers);
+        let new = NewTopic {
+            partitions: u32::try_from(backup.partitions.len()).ok(),
+            replication_factor: backup.replication_factor.map(|replicas| replicas.min(replicas_max)),
+            config: backup.config.clone(),
         };
-        if latest > backup.end_offset {
-            return Err(foreign());
+
+        let begun = retry.call(async || client.begin_restore(name, &backup.topic_id, &new).await).await;
+        let is_closed = unless(&[ErrorCode::RouteNotFound, ErrorCode::ClusterChangeRefused], begun)?.is_some();
+        if !is_closed && plan.found == Found::Nothing {
+            retry.call(async || client.ensure_topic(name, &new).await).await?;
         }
-        let wanted = batch_at(place, latest - 1)?;
-        let ends_there = wanted.as_ref().is_none_or(|batch| batch.header.last_offset().get() + 1 == latest);
-        if earliest == latest {
-            // All its records were deleted.
-            return if ends_there { Ok(latest) } else { Err(foreign()) };
+
+        let topic = self.describe(name).await?;
+        if !is_closed {
+            self.leave_out(&format!("the id and the cursors of topic {name}, because they need cluster version 6"));
+        } else if topic.topic_id != backup.topic_id {
+            self.output.note(&format!("topic {name} has a new id, because another topic has that of the backup"));
         }
-        let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(latest - 1) };
-        let found = self.retry.call(async || client.fetch_batches(topic, partition, &fetch).await).await?;
-        let Some(last) = found.batches().flatten().next() else { return Err(foreign()) };
-        let is_ours = match &wanted {
-            Some(wanted) => ends_there && last.is_copy_of(wanted),
-            None => last.header.record_count == 0,
-        };
-        if is_ours { Ok(latest) } else { Err(foreign()) }
+        if let Some(replicas) = backup.replication_factor.filter(|replicas| *replicas != topic.replication_factor) {
+            self.leave_out(&format!("the replication factor {replicas} of topic {name}, which has {}", topic.replication_factor));
+        }
+        for (key, value) in backup.config.iter().filter(|(key, value)| topic.config.get(*key).is_none_or(|own| own.value != **value)) {
+            self.leave_out(&format!("{key}={value} of topic {name}, because the topic existed with another value"));
+        }
+        Ok(is_closed)
     }
 
-    async fn partition(&mut self, place: Place<'_>) -> Result<(), Failure> {
-        let Place { topic, partition, backup, .. } = place;
-        let mut reached = self.reached(place).await?;
-        let mut attempts = self.retry.attempts();
-        while reached < backup.end_offset {
-            let before = reached;
-            let Err(error) = self.write_from(place, &mut reached).await else { continue };
-            if reached > before {
-                attempts = self.retry.attempts();
-            }
-            let error = match error {
-                Stopped::Failed(failure) => return Err(failure),
-                Stopped::TooLarge => continue,
-                Stopped::Uncertain(error) => error,
-            };
-            // The batches may be written but not readable yet.
-            attempts.pause(error).await?;
-            reached = self.reached(place).await?.max(reached);
+    /// Sets the configs that a new cluster has not set itself. They could delete the records of other topics.
+    async fn cluster_config(&self, is_alone: bool) -> Result<(), Failure> {
+        let Self { client, retry, backup, .. } = *self;
+        if backup.cluster_config.is_empty() {
+            return Ok(());
         }
-        let client = &self.client;
-        let offsets = self.retry.call(async || client.offsets(topic, partition, None).await).await?;
-        if offsets.earliest_offset < backup.start_offset {
-            self.retry.call(async || client.trim(topic, partition, backup.start_offset).await).await?;
+        let present = unless(&[ErrorCode::Forbidden], retry.call(async || client.cluster_config().await).await)?.unwrap_or_default();
+        let is_new = is_alone && !self.is_cluster(&backup.cluster_id);
+
+        let mut change = BTreeMap::new();
+        for (key, value) in &backup.cluster_config {
+            match present.get(key) {
+                Some(own) if own.value == *value => {}
+                Some(own) if is_new && own.source == "default" => _ = change.insert(key.clone(), Some(value.clone())),
+                _ => self.leave_out(&format!("{key}={value} of the cluster; `tidegate cluster config` can set it")),
+            }
+        }
+        if !change.is_empty() {
+            retry.call(async || client.alter_cluster_config(&change).await).await?;
         }
         Ok(())
     }
 
-    /// Writes the batches from `next` on, and advances `next` with each acknowledgement.
-    async fn write_from(&mut self, place: Place<'_>, next: &mut u64) -> Result<(), Stopped> {
-        let mut request = Request::default();
-        let begun_at = *next;
-        for file in place.backup.files.iter().filter(|file| file.end_offset > begun_at) {
-            for batch in batches(place, &file.name)? {
-                let batch = batch?;
-                if batch.header.last_offset().get() < begun_at {
-                    continue;
-                }
-                let is_full = request.bytes.len() + batch.bytes().len() > REQUEST_BYTES || request.batches >= self.request_batches;
-                if request.batches > 0 && (is_full || reach(*next, &batch) > COPIED_OFFSETS_MAX) {
-                    self.send(place, next, std::mem::take(&mut request)).await?;
-                }
-                while reach(*next, &batch) > COPIED_OFFSETS_MAX {
-                    self.send_empty(place, next, batch.header.first_offset().get()).await?;
-                }
-                request.push(&batch);
+    /// Writes the records of a topic, and then the offsets of its groups.
+    async fn fill(&mut self, plan: &Plan<'_>) -> Result<Restored, Failure> {
+        let Self { client, retry, output, .. } = *self;
+        let Target { from, name, backup } = plan.target;
+        let records_before = self.upload.records;
+        let bytes_before = self.upload.bytes;
+        if plan.found != Found::All {
+            self.upload.topic(self.folder, plan.target).await?;
+        }
+
+        let keeps_present = !plan.is_closed || plan.found == Found::ShortOriginal;
+        let offsets = OffsetRestore { client, retry, output, topic: name, backup, keeps_present };
+        let groups = if from == name { offsets.run().await? } else { 0 };
+
+        Ok(Restored {
+            topic: name.to_owned(),
+            from: from.to_owned(),
+            partitions: backup.partitions.len(),
+            created: plan.found == Found::Nothing,
+            written_records: self.upload.records - records_before,
+            written_bytes: self.upload.bytes - bytes_before,
+            groups,
+            found: plan.found,
+        })
+    }
+
+    fn name_missing(&self, plans: &[Plan<'_>]) {
+        if self.backup.access.is_none() {
+            self.leave_out("the offsets of groups, the configs of the cluster and the accounts, because a backup of version 1 has none");
+            self.output.warning("set the offsets of groups before their members start, and auth.required=true if the cluster had accounts");
+        }
+        self.backup.left_out.iter().for_each(|what| self.leave_out(what));
+
+        for Target { from, name, backup } in plans.iter().map(|plan| plan.target) {
+            if from != name && !backup.groups.is_empty() {
+                let groups = Vec::from_iter(backup.groups.keys().map(String::as_str)).join(", ");
+                self.leave_out(&format!("the offsets of these groups, because they read {from} and not {name}: {groups}"));
+            }
+            for removed in history::of(backup).removed {
+                let partition = partition_name(name, removed.partition as usize);
+                removed.holes.iter().for_each(|hole| self.leave_out(&history::describe(&partition, *hole)));
             }
         }
-        if request.batches > 0 {
-            self.send(place, next, request).await?;
-        }
-        while *next < place.backup.end_offset {
-            self.send_empty(place, next, place.backup.end_offset).await?;
-        }
-        Ok(())
-    }
-
-    /// Writes an empty batch for offsets without records, up to `end` or the limit of a request.
-    async fn send_empty(&mut self, place: Place<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
-        let last = end.min(*next + COPIED_OFFSETS_MAX).saturating_sub(1);
-        let batch = Offset::new(*next).zip(Offset::new(last)).and_then(|(first, last)| StoredBatch::without_records(first, last));
-        let batch = batch.ok_or_else(|| Failure::Local(format!("there are no offsets from {next} to {last}")))?;
-        let mut request = Request::default();
-        request.push(&batch);
-        self.send(place, next, request).await
-    }
-
-    async fn send(&mut self, place: Place<'_>, next: &mut u64, request: Request) -> Result<(), Stopped> {
-        let Request { bytes, batches, records, end } = request;
-        let (length, body): (usize, Bytes) = (bytes.len(), bytes.freeze());
-        match self.client.copy_batches(place.topic, place.partition, *next, body).await {
-            Ok(_) => {}
-            Err(error) => {
-                let code = error.problem().and_then(|problem| problem.known_code());
-                return Err(match code {
-                    Some(ErrorCode::BodyTooLarge) if batches > 1 => {
-                        self.request_batches = batches / 2;
-                        Stopped::TooLarge
-                    }
-                    Some(ErrorCode::OffsetMismatch) => Stopped::Uncertain(error),
-                    _ if error.is_retryable() => Stopped::Uncertain(error),
-                    _ => Stopped::Failed(error.into()),
-                });
-            }
-        }
-        *next = end;
-        self.records += records;
-        self.bytes += length as u64;
-        self.progress.read(length as u64, self.records);
-        Ok(())
-    }
-}
-
-/// The number of offsets of a request that begins at `next` and ends with `batch`.
-fn reach(next: u64, batch: &StoredBatch) -> u64 {
-    (batch.header.last_offset().get() + 1).saturating_sub(next)
-}
-
-/// The advice for a topic that already exists.
-fn advice(topic: &str) -> String {
-    format!(": restore under another name (`--as NAME`), or delete it first (`tidegate topic delete {topic}`)")
-}
-
-#[derive(Debug, Default)]
-struct Request {
-    bytes: BytesMut,
-    batches: usize,
-    records: u64,
-    /// The offset behind the last batch.
-    end: u64,
-}
-
-impl Request {
-    fn push(&mut self, batch: &StoredBatch) {
-        self.bytes.extend_from_slice(batch.bytes());
-        self.batches += 1;
-        self.records += u64::from(batch.header.record_count.unsigned_abs());
-        self.end = batch.header.last_offset().get() + 1;
-    }
-}
-
-/// Why writing has stopped.
-enum Stopped {
-    /// A permanent error.
-    Failed(Failure),
-    /// It is not known whether the last request was written.
-    Uncertain(Error),
-    /// The request was too large. The next ones have fewer batches.
-    TooLarge,
-}
-
-impl From<Failure> for Stopped {
-    fn from(failure: Failure) -> Self {
-        Self::Failed(failure)
+        self.output.note(NEVER_SAVED);
     }
 }

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use tidegate_client::Error;
+use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
@@ -68,5 +69,13 @@ impl Attempts<'_> {
         tokio::time::sleep(self.pause.max(error.retry_after())).await;
         self.pause = (self.pause * 2).min(PAUSE_MAX);
         Ok(())
+    }
+}
+
+/// Makes `None` of a problem with one of these codes.
+pub(super) fn unless<T>(codes: &[ErrorCode], result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(Failure::Client(Error::Problem(problem))) if problem.known_code().is_some_and(|code| codes.contains(&code)) => Ok(None),
+        result => result.map(Some),
     }
 }

@@ -1,4 +1,6 @@
-//! The topics that the patterns on the command line select.
+//! The topics that the patterns on the command line select, and the nodes that can store them.
+
+use tidegate_client::ClusterDescription;
 
 use crate::failure::Failure;
 
@@ -22,4 +24,10 @@ pub(super) fn matching<'n>(names: impl Iterator<Item = &'n str> + Clone, pattern
     selected.sort_unstable();
     selected.dedup();
     Ok(selected)
+}
+
+/// The number of nodes that store partitions.
+pub(super) fn brokers(cluster: &ClusterDescription) -> u16 {
+    let brokers = cluster.nodes.iter().filter(|node| node.roles.iter().any(|role| role == "broker"));
+    u16::try_from(brokers.count()).unwrap_or(u16::MAX)
 }

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use serde::Serialize;
 
-use super::folder::Folder;
+use super::accounts;
+use super::folder::{Folder, read_key};
 use super::manifest::{Backup, BatchFile, PartitionBackup};
 use crate::failure::Failure;
 use crate::numbers::count;
@@ -32,7 +33,7 @@ struct Checked {
 }
 
 /// Checks the backup in `path`.
-pub(super) fn run(path: &Path, output: &Output) -> Result<(), Failure> {
+pub(super) fn run(path: &Path, key_file: Option<&Path>, output: &Output) -> Result<(), Failure> {
     let folder = Folder::existing(path)?;
     let backup = finished(&folder, output)?;
     let check = |(partition, found): (String, &PartitionBackup)| Checked {
@@ -58,7 +59,16 @@ pub(super) fn run(path: &Path, output: &Output) -> Result<(), Failure> {
             table(&["PARTITION", "START", "END", "FILES", "RECORDS", "BYTES", "STATE"], checked.iter().map(row))
         },
     )?;
-    refuse(&folder, checked.iter().flat_map(|one| &one.findings))
+    refuse(&folder, checked.iter().flat_map(|one| &one.findings))?;
+
+    for missing in &backup.left_out {
+        output.note(&format!("not in the backup: {missing}"));
+    }
+    match (key_file, &backup.accounts) {
+        (Some(key_file), _) => accounts::open(&folder, &backup, &read_key(key_file)?).map(drop),
+        (None, Some(file)) => folder.read_accounts(file).map(drop),
+        (None, None) => Ok(()),
+    }
 }
 
 /// Returns the last finished backup.

@@ -6,7 +6,7 @@ use tidegate_client::{Client, GroupConsumer, GroupGap};
 use tokio::time::{Instant, timeout};
 
 use crate::failure::Failure;
-use crate::numbers::records;
+use crate::numbers::gap;
 use crate::record::position::PositionArgument;
 use crate::record::show::Show;
 use crate::session::Session;
@@ -125,8 +125,7 @@ async fn copy(
         };
         failing_since = None;
         for GroupGap { partition: at, from_offset, to_offset } in &polled.skipped {
-            let lost = records(to_offset.saturating_sub(*from_offset));
-            session.output.note(&format!("{}-{}: {lost} from offset {from_offset} on were deleted unread", at.topic, at.partition));
+            session.output.note(&format!("{}-{}: {}", at.topic, at.partition, gap(*from_offset, *to_offset)));
         }
         for record in &polled.records {
             show.record(&record.record)?;

@@ -180,6 +180,9 @@ fn describe_text(look: Look, topic: &TopicDescription, arguments: &DescribeArgum
         count(topic.replication_factor.into(), "replica"),
         topic.topic_id
     )];
+    if topic.restoring {
+        parts.push("closed until `tidegate backup restore` has finished".to_owned());
+    }
     if !topic.health.faults.is_empty() {
         let of = |partition: Option<u32>| partition.map_or_else(String::new, |partition| format!(" partition {partition}"));
         let lines = topic.health.faults.iter().map(|fault| format!("\n  {}{}: {}", fault.code, of(fault.partition), fault.detail));

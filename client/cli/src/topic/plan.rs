@@ -277,6 +277,7 @@ mod tests {
         TopicDescription {
             name: "t".to_owned(),
             topic_id: String::new(),
+            restoring: false,
             partitions: vec![partition],
             replication_factor: 1,
             config,

@@ -99,10 +99,10 @@ async fn a_log_is_compacted_while_it_is_used() {
         })
         .collect();
     while !writer.is_finished() {
-        node.broker.inner.partitions.compact_all().await;
+        node.broker.compact_all().await;
     }
     writer.await.unwrap();
-    node.broker.inner.partitions.compact_all().await;
+    node.broker.compact_all().await;
     assert!(node.broker.health().is_healthy(), "{:?}", node.broker.health());
     let last: BTreeMap<u64, u64> = (RECORDS - KEYS..RECORDS).map(|n| (n % KEYS, n)).collect();
     for reader in readers {
@@ -133,7 +133,7 @@ async fn a_damaged_log_is_not_compacted() {
     node.disk.flip_bit(Path::new("/data/bad-0/00000000000000000000.log"), 500_000, 3).unwrap();
     let before = size(&node, "bad").await;
     for _ in 0..2 {
-        node.broker.inner.partitions.compact_all().await;
+        node.broker.compact_all().await;
         let health = node.broker.health();
         let found = &health.faults[0];
         let said =
@@ -144,7 +144,7 @@ async fn a_damaged_log_is_not_compacted() {
     assert!(size(&node, "good").await < before / 2);
     assert_eq!(put(&node, &bad, 120).await.unwrap(), 120);
     node.gateway.delete_topic("bad").await.unwrap();
-    node.broker.inner.partitions.compact_all().await;
+    node.broker.compact_all().await;
     assert!(node.broker.health().is_healthy());
     node.stop().await;
 }
@@ -163,7 +163,7 @@ async fn a_compaction_ends_with_its_topic() {
     let node = Arc::new(Node::start(Faulty::new()).await);
     let start = |node: &Arc<Node>| {
         let broker = node.broker.clone();
-        tokio::spawn(async move { broker.inner.partitions.compact_all().await })
+        tokio::spawn(async move { broker.compact_all().await })
     };
     for steps in [0, 3, 10, 12, 14, 16, 18, 25] {
         let topic = compacted(&node, "t").await;
@@ -208,7 +208,7 @@ async fn a_slow_compaction_ends_at_once() {
         let topic = compacted(&node, "t").await;
         fill(&node, &topic, 0..250).await;
         let broker = node.broker.clone();
-        let round = tokio::spawn(async move { broker.inner.partitions.compact_all().await });
+        let round = tokio::spawn(async move { broker.compact_all().await });
         let end = async {
             // There is no event when the compaction begins.
             for _ in 0..10_000 {

@@ -105,3 +105,34 @@ async fn a_full_disk_is_reported() {
     assert!(node.broker.health().is_healthy());
     node.stop().await;
 }
+
+/// With `durability=replicated`, a record is read before its sync. That sync fails, and another record takes the offset.
+#[tokio::test(flavor = "multi_thread")]
+async fn records_that_a_failed_sync_loses_end_the_epoch() {
+    let soon = |config: &mut BrokerConfig| config.mending_backoff = Duration::from_millis(60);
+    for seed in 0..20 {
+        let node = Node::start_as(Faulty::new(), tempfile::tempdir().unwrap(), soon).await;
+        let topic = node.topic("t", &[("durability", "replicated")]).await;
+        let partition = PartitionIndex::new(0);
+        let read = node.produce(&topic, &["read"]).await.unwrap().base_offset;
+        let position = node.gateway.open_log(&topic, partition).await.unwrap().position(read.next());
+
+        let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
+        node.disk.set_plan(FaultPlan { seed, failures: vec![failure], ..FaultPlan::default() });
+        node.broker.partition(&topic, partition).unwrap().with_log(|log| drop(log.sync())).await.unwrap();
+        let written = async {
+            while node.produce(&topic, &["next"]).await.is_err() {
+                tokio::time::sleep(Duration::from_millis(1)).await;
+            }
+        };
+        tokio::time::timeout(LONG, written).await.unwrap();
+
+        let resumed = node.gateway.open_log(&topic, partition).await.unwrap().resume_at(position).unwrap();
+        let is_lost = node.read_all(&topic).await[0] == "next";
+        node.stop().await;
+        if is_lost {
+            return assert_eq!(resumed, read);
+        }
+    }
+    panic!("no failed sync has lost the record");
+}

@@ -30,6 +30,7 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
                 assignments: vec![vec![node(1)], vec![node(1)]],
                 replication_factor: 1,
                 overrides: BTreeMap::from([text("retention.ms", "-1")]),
+                saved_id: None,
             },
             r#"{"create_topic":{"id":"00000000-0000-0000-0000-000000000002","name":"flights","created_at":1700000000000,"assignments":[[1],[1]],"replication_factor":1,"overrides":{"retention.ms":"-1"}}}"#,
         ),
@@ -137,5 +138,23 @@ fn outcomes_keep_their_bytes() {
     ] {
         assert_eq!(serde_json::to_string(&outcome).unwrap(), json);
         assert_eq!(serde_json::from_str::<CommandResult>(json).unwrap(), outcome);
+    }
+}
+
+/// The stored form of the commands for restores and gaps does not change, and none is written before cluster version 6.
+#[test]
+fn commands_of_histories_keep_their_bytes() {
+    for json in [
+        r#"{"create_topic":{"id":ID,"name":"t","created_at":1,"assignments":[[1]],"replication_factor":1,"saved_id":ID}}"#,
+        r#"{"alter_history":{"id":ID,"change":{"begin_restore":{"saved_id":ID}}}}"#,
+        r#"{"alter_history":{"id":ID,"change":{"finish_restore":{"logs":[{"id":ID,"partitions":[{"end":9,"epochs":[{"epoch":0,"end":4}]}]}],"removed":{"0":{"tombstone_floor":3,"holes":[{"start":5,"end":7}]}}}}}}"#,
+        r#"{"alter_history":{"id":ID,"change":{"remove_tombstones":{"partition":0,"floor":3}}}}"#,
+        r#"{"age_leader_epochs":{"now":1}}"#,
+        r#"{"accounts":{"import":{"export_id":ID,"first":0,"is_last":true,"entries":[{"user":{"principal":"User:a","created_at":1}}]}}}"#,
+    ] {
+        let json = json.replace("ID", r#""00000000-0000-0000-0000-000000000002""#);
+        let command: Command = serde_json::from_str(&json).unwrap();
+        assert_eq!(serde_json::to_string(&command).unwrap(), json);
+        assert_eq!(command.cluster_version(), OWNERS);
     }
 }

@@ -227,6 +227,7 @@ impl MetadataState {
                 config: before.config.clone(),
                 created_at: before.created_at,
                 growth: before.growth.clone(),
+                history: Arc::clone(&before.history),
             }));
             changes.keys.insert(MetadataKey::Topic(id));
         }

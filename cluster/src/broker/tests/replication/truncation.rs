@@ -122,7 +122,7 @@ async fn compacted_and_trimmed_logs_are_copied() {
         assert_eq!(cluster.write(A, &format!("{n:060000}")).await, Ok(n));
     }
     assert_eq!(cluster.gateway(A).trim(&cluster.topic, FIRST, 3).await.unwrap().get(), 3);
-    cluster.brokers[A].partitions().compact_all().await;
+    cluster.brokers[A].compact_all().await;
     let compacted = cluster.read(A, FIRST);
     assert!((2..30).contains(&compacted.len()), "{} batches", compacted.len());
     cluster.disks[C] = Faulty::new();

@@ -54,6 +54,7 @@ fn create(n: u128, name: &str) -> Command {
         assignments: vec![vec![NodeId::new(1)]; 4],
         replication_factor: 1,
         overrides: BTreeMap::new(),
+        saved_id: None,
     }
 }
 

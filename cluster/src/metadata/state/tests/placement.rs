@@ -10,7 +10,15 @@ fn add_topic(cluster: &mut Cluster, number: u128, partitions: usize, replication
     let assignments = Placement::new(cluster.state.image(), None).partitions(partitions, replication_factor);
     let (id, name) = (TopicId::new(Uuid::from_u128(number)), TopicName::new(&format!("t{number}")).unwrap());
     let (created_at, overrides) = (Timestamp::from_millis(0), BTreeMap::new());
-    cluster.must(&Command::CreateTopic { id, name, created_at, assignments: assignments.clone(), replication_factor, overrides });
+    cluster.must(&Command::CreateTopic {
+        id,
+        name,
+        created_at,
+        assignments: assignments.clone(),
+        replication_factor,
+        overrides,
+        saved_id: None,
+    });
     assignments
 }
 

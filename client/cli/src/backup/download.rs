@@ -1,0 +1,312 @@
+//! Copies records into a backup: each partition up to its end at the start of the run, while producers and consumers go on.
+//!
+//! A run continues where the last one ended, finished or not. A compacted topic is read completely each time: a tombstone may have replaced
+//! older records and be deleted by now, and without it a restore would bring deleted keys back.
+
+use std::collections::BTreeMap;
+
+use tidegate_client::{Client, Error, Fetch, OffsetQuery, PartitionDescription, TopicDescription};
+use tidegate_types::{ErrorCode, StoredBatch};
+
+use super::folder::{Folder, Writer};
+use super::history;
+use super::manifest::{Backup, PartitionBackup, TopicBackup, partition_name};
+use super::retry::RetryLimit;
+use crate::failure::Failure;
+use crate::record::progress::Progress;
+
+/// The size at which a file is finished. After an interrupted run, at most this much is read again.
+const FILE_BYTES: u64 = 256 << 20;
+/// Bytes requested in one fetch.
+const FETCH_BYTES: u64 = 8 << 20;
+/// A compacted partition is read on until at most so many records were written meanwhile. They are read at once, before they can be
+/// compacted.
+const CAUGHT_UP_RECORDS: u64 = 1_000;
+
+/// What a run has added to one topic.
+#[derive(Debug, Default)]
+pub(super) struct Added {
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+}
+
+pub(super) struct Download<'r> {
+    client: Client,
+    folder: &'r Folder,
+    retry: RetryLimit<'r>,
+    pub(super) progress: Progress,
+    /// The last finished backup. Its files stay until this run is finished.
+    finished: Backup,
+    /// The progress of this run.
+    pub(super) backup: Backup,
+    /// Bytes in files that the progress on disk does not name yet.
+    unsaved_bytes: u64,
+    records: u64,
+}
+
+/// The partition that is read.
+#[derive(Clone, Copy)]
+struct Target<'t> {
+    topic: &'t str,
+    partition: usize,
+    /// The partition is copied completely; the old files stay until the new copy is complete.
+    is_full_copy: bool,
+}
+
+/// Whether a topic is copied completely: it is compacted, or was at the last run.
+fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool {
+    topic.config.get("cleanup.policy").is_some_and(|policy| policy.value.contains("compact"))
+        || before.is_some_and(TopicBackup::is_compacted)
+}
+
+/// The earliest and latest offset of a partition.
+pub(super) fn offsets(topic: &TopicDescription, partition: &PartitionDescription) -> Result<(u64, u64), Failure> {
+    let reason = if partition.earliest_offset.is_some() { "too few replicas to know its end" } else { "no leader that responds" };
+    let unknown = || Failure::TooLate(format!("partition {} of topic {} has {reason}: try again later", partition.partition, topic.name));
+    partition.earliest_offset.zip(partition.latest_offset).ok_or_else(unknown)
+}
+
+impl<'r> Download<'r> {
+    /// Continues the last run in a folder.
+    pub(super) fn new(client: Client, folder: &'r Folder, retry: RetryLimit<'r>, progress: Progress) -> Result<Self, Failure> {
+        let finished = folder.finished()?.unwrap_or_default();
+        let backup = folder.progress()?.unwrap_or_else(|| finished.clone());
+        Ok(Self { client, folder, retry, progress, finished, backup, unsaved_bytes: 0, records: 0 })
+    }
+
+    /// Refuses a topic that does not continue the one in the backup.
+    pub(super) async fn check(&mut self, topic: &TopicDescription, log_id: &str) -> Result<(), Failure> {
+        let known = self.backup.topics.get(&topic.name).cloned();
+        for (index, partition) in topic.partitions.iter().enumerate() {
+            let (_, latest) = offsets(topic, partition)?;
+            let Some(known) = &known else { continue };
+            let Some(before) = known.partitions.get(index) else { continue };
+            let is_same = history::log_id(&known.history, &known.topic_id) == log_id;
+            let goes_on = latest >= before.end_offset
+                && (is_same && is_full_copy(topic, Some(known))
+                    || self.has_last_of(&topic.name, partition.partition, before).await?.unwrap_or(is_same));
+            if !goes_on {
+                return Err(Failure::Local(format!(
+                    "topic {} is not the one that {} has a backup of: its partition {index} does not go on from offset {}. \
+                     Back it up into another folder",
+                    topic.name,
+                    self.folder.path().display(),
+                    before.end_offset
+                )));
+            }
+        }
+        if known.is_some_and(|known| known.partitions.len() > topic.partitions.len()) {
+            let path = self.folder.path().display();
+            return Err(Failure::Local(format!(
+                "topic {} has fewer partitions than in {path}: back it up to another directory",
+                topic.name
+            )));
+        }
+        Ok(())
+    }
+
+    /// Whether the partition still holds the last batch of the backup. It does not if it lost records in a crash and others have their
+    /// offsets. `None` if that batch was trimmed.
+    async fn has_last_of(&mut self, topic: &str, partition: u32, before: &PartitionBackup) -> Result<Option<bool>, Failure> {
+        let Some(file) = before.files.last() else { return Ok(Some(true)) };
+        let reader = self.folder.open(&partition_name(topic, partition as usize), &file.name);
+        let last = reader.ok().and_then(|reader| reader.flatten().last());
+        let Some(last) = last else {
+            return Err(Failure::Local(format!(
+                "the file {} of the backup of topic {topic} is lost or damaged: back up to another directory (`tidegate backup verify` names all such files)",
+                file.name
+            )));
+        };
+        let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(last.header.last_offset().get()) };
+        match self.client.fetch_batches(topic, partition, &fetch).await {
+            Ok(found) => Ok(Some(found.batches().flatten().next().is_some_and(|found| found.is_copy_of(&last)))),
+            Err(error) if trimmed_to(&error).is_some() => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Copies the new records of a topic.
+    pub(super) async fn topic(&mut self, topic: &TopicDescription) -> Result<Added, Failure> {
+        let config: BTreeMap<_, _> = topic
+            .config
+            .iter()
+            // Includes the cluster's defaults: the cluster of a restore may have others, and could delete records because of them.
+            .filter(|(_, entry)| entry.source != "default")
+            .map(|(name, entry)| (name.clone(), entry.value.clone()))
+            .collect();
+        let before = self.backup.topics.get(&topic.name);
+        let is_full_copy = is_full_copy(topic, before);
+        let mut partitions = before.map(|before| before.partitions.clone()).unwrap_or_default();
+        for partition in topic.partitions.iter().skip(partitions.len()) {
+            partitions.push(PartitionBackup::from(offsets(topic, partition)?.0));
+        }
+        let entry = TopicBackup { topic_id: topic.topic_id.clone(), config, partitions, ..before.cloned().unwrap_or_default() };
+        self.backup.topics.insert(topic.name.clone(), entry);
+        let mut added = Added::default();
+        for (partition, described) in topic.partitions.iter().enumerate() {
+            let (earliest, latest) = offsets(topic, described)?;
+            let target = Target { topic: &topic.name, partition, is_full_copy };
+            let before = self.known(target);
+            // An empty answer: compaction has removed these records, which is no damage.
+            if before.end_offset == latest {
+                continue;
+            }
+            let start = if is_full_copy { PartitionBackup::from(earliest) } else { before.clone() };
+            let old = Added { records: start.records(), bytes: start.bytes() };
+            self.partition(target, start, earliest, latest).await?;
+            if is_full_copy {
+                self.catch_up(target, earliest, latest).await?;
+            }
+            let now = self.known(target);
+            added.records += now.records() - old.records;
+            added.bytes += now.bytes() - old.bytes;
+        }
+        Ok(added)
+    }
+
+    /// The partition's entry in the backup.
+    fn known(&self, target: Target<'_>) -> PartitionBackup {
+        self.backup.topics.get(target.topic).and_then(|topic| topic.partitions.get(target.partition)).cloned().unwrap_or_default()
+    }
+
+    fn update(&mut self, target: Target<'_>, found: &PartitionBackup) {
+        if let Some(known) = self.backup.topics.get_mut(target.topic).and_then(|topic| topic.partitions.get_mut(target.partition)) {
+            known.clone_from(found);
+        }
+    }
+
+    /// Reads from the end of `found` up to `latest`. If that fails, complete batches are kept, unless they would replace a finished copy.
+    async fn partition(&mut self, target: Target<'_>, mut found: PartitionBackup, earliest: u64, latest: u64) -> Result<(), Failure> {
+        let mut next = found.end_offset.max(earliest);
+        let mut writer = None;
+        while next < latest {
+            let result = self.read_more(target, &found, &mut writer, &mut next, latest).await;
+            // A file also ends before trimmed records, so that the manifest shows them.
+            let is_full = writer.as_ref().is_some_and(|writer: &Writer| writer.bytes() >= FILE_BYTES || writer.end_offset() < next);
+            if (is_full || next >= latest || result.is_err())
+                && let Some(writer) = writer.take()
+            {
+                self.finish_file(target, &mut found, writer)?;
+            }
+            result?;
+        }
+        found.end_offset = found.end_offset.max(latest);
+        self.update(target, &found);
+        Ok(())
+    }
+
+    /// Reads on up to the log's present end. While a compacted partition was read, compaction may have removed the latest record of a key,
+    /// because a later one had been written behind `end`.
+    async fn catch_up(&mut self, target: Target<'_>, earliest: u64, mut end: u64) -> Result<(), Failure> {
+        let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
+        loop {
+            let client = &self.client;
+            let latest =
+                self.retry.call(async || client.offsets(target.topic, partition, Some(OffsetQuery::Latest)).await).await?.latest_offset;
+            if latest > end {
+                let found = self.known(target);
+                self.partition(target, found, earliest, latest).await?;
+            }
+            if latest.saturating_sub(end) <= CAUGHT_UP_RECORDS {
+                return Ok(());
+            }
+            end = latest;
+        }
+    }
+
+    fn finish_file(&mut self, target: Target<'_>, found: &mut PartitionBackup, writer: Writer) -> Result<(), Failure> {
+        let file = writer.finish()?;
+        self.unsaved_bytes += file.bytes;
+        found.end_offset = file.end_offset;
+        found.files.push(file);
+        if !target.is_full_copy {
+            self.update(target, found);
+            if self.unsaved_bytes >= FILE_BYTES {
+                self.save()?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn save(&mut self) -> Result<(), Failure> {
+        self.unsaved_bytes = 0;
+        self.folder.save_progress(&self.backup)
+    }
+
+    /// Fetches batches from `next` on, and writes those below `latest`.
+    async fn read_more(
+        &mut self,
+        target: Target<'_>,
+        found: &PartitionBackup,
+        writer: &mut Option<Writer>,
+        next: &mut u64,
+        latest: u64,
+    ) -> Result<(), Failure> {
+        let fetch = Fetch { max_bytes: Some(FETCH_BYTES), ..Fetch::from_offset(*next) };
+        let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
+        let client = &self.client;
+        let fetched = self.retry.call(async || match client.fetch_batches(target.topic, partition, &fetch).await {
+            // The partition was trimmed meanwhile. The trimmed records are missing in the backup.
+            Err(error) => trimmed_to(&error).map_or(Err(error), |earliest| Ok(Err(earliest))),
+            Ok(fetched) => Ok(Ok(fetched)),
+        });
+        let fetched = match fetched.await? {
+            Ok(fetched) => fetched,
+            Err(earliest) => {
+                *next = earliest.max(*next + 1);
+                return Ok(());
+            }
+        };
+        let before = *next;
+        for batch in fetched.batches() {
+            let wrong =
+                |error| Failure::Local(format!("topic {}, partition {partition}: the node gave a damaged batch: {error}", target.topic));
+            let batch = batch.map_err(wrong)?;
+            batch.verify().map_err(wrong)?;
+            if batch.header.first_offset().get() >= latest {
+                *next = latest;
+                break;
+            }
+            self.write(target, found, writer, &batch)?;
+            *next = batch.header.last_offset().get() + 1;
+        }
+        if *next == before {
+            // These records were readable when the run began.
+            return Err(Failure::Local(format!(
+                "topic {}, partition {partition}: nothing can be read from offset {before} on",
+                target.topic
+            )));
+        }
+        Ok(())
+    }
+
+    fn write(
+        &mut self,
+        target: Target<'_>,
+        found: &PartitionBackup,
+        writer: &mut Option<Writer>,
+        batch: &StoredBatch,
+    ) -> Result<(), Failure> {
+        let writer = match writer {
+            Some(writer) => writer,
+            None => {
+                let known = [&self.finished, &self.backup].map(|backup| backup.topics.get(target.topic)?.partitions.get(target.partition));
+                let in_use =
+                    |name: &str| known.iter().flatten().chain([&found]).any(|known| known.files.iter().any(|file| file.name == name));
+                let directory = partition_name(target.topic, target.partition);
+                writer.insert(self.folder.begin(&directory, batch.header.first_offset().get(), in_use)?)
+            }
+        };
+        writer.push(batch)?;
+        self.records += u64::from(batch.header.record_count.unsigned_abs());
+        self.progress.read(batch.bytes().len() as u64, self.records);
+        Ok(())
+    }
+}
+
+/// The earliest offset, if `error` says that the requested one was trimmed.
+fn trimmed_to(error: &Error) -> Option<u64> {
+    let problem = error.problem().filter(|problem| problem.known_code() == Some(ErrorCode::OffsetOutOfRange))?;
+    problem.extras.get("reason").filter(|reason| *reason == "trimmed")?;
+    problem.extras.get("earliest_offset")?.as_u64()
+}

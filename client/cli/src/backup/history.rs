@@ -1,0 +1,74 @@
+//! The history with which a topic is restored: that of the node, limited to what the backup has.
+
+use tidegate_client::Client;
+use tidegate_client::backup::{HistoryHole, HistoryLog, HistoryPartition, RemovedRecords, TopicHistory};
+use tidegate_types::ErrorCode;
+
+use super::manifest::{PartitionBackup, TopicBackup};
+use super::retry::{RetryLimit, unless};
+use crate::failure::Failure;
+
+/// The history of a topic. That of an older node is empty.
+pub(super) async fn read(client: &Client, retry: RetryLimit<'_>, topic: &str) -> Result<TopicHistory, Failure> {
+    let history = retry.call(async || client.topic_history(topic).await).await;
+    Ok(unless(&[ErrorCode::RouteNotFound], history)?.unwrap_or_default())
+}
+
+/// The id of a topic's own log. Before cluster version 6 it was always that of the topic.
+pub(super) fn log_id<'h>(history: &'h TopicHistory, topic_id: &'h str) -> &'h str {
+    history.logs.first().map_or(topic_id, |log| &log.log_id)
+}
+
+/// The history of the records in the backup.
+pub(super) fn of(topic: &TopicBackup) -> TopicHistory {
+    let mut logs = topic.history.logs.clone();
+    if logs.is_empty() {
+        let partitions = topic.partitions.iter().map(|copy| HistoryPartition { end_offset: copy.end_offset, epochs: Vec::new() });
+        logs.push(HistoryLog { log_id: topic.topic_id.clone(), partitions: partitions.collect() });
+    }
+    for log in &mut logs {
+        log.partitions.truncate(topic.partitions.len());
+        for (partition, copy) in log.partitions.iter_mut().zip(&topic.partitions) {
+            partition.end_offset = partition.end_offset.min(copy.end_offset);
+        }
+    }
+
+    let mut removed = Vec::new();
+    for (partition, copy) in (0..).zip(&topic.partitions) {
+        let known = topic.history.removed.iter().find(|known| known.partition == partition);
+        let mut holes = known.map(|known| known.holes.clone()).unwrap_or_default();
+        if !topic.is_compacted() {
+            holes.extend(between_files(copy));
+        }
+
+        let tombstone_floor = known.map_or(0, |known| known.tombstone_floor);
+        if tombstone_floor > 0 || !holes.is_empty() {
+            removed.push(RemovedRecords { partition, tombstone_floor, holes: joined(holes) });
+        }
+    }
+    TopicHistory { logs, removed }
+}
+
+/// The offsets that no file has.
+pub(super) fn between_files(copy: &PartitionBackup) -> impl Iterator<Item = HistoryHole> {
+    let starts = [copy.start_offset].into_iter().chain(copy.files.iter().map(|file| file.end_offset));
+    let ends = copy.files.iter().map(|file| file.base_offset).chain([copy.end_offset]);
+    starts.zip(ends).filter(|(start, end)| start < end).map(|(from_offset, to_offset)| HistoryHole { from_offset, to_offset })
+}
+
+fn joined(mut holes: Vec<HistoryHole>) -> Vec<HistoryHole> {
+    holes.sort_unstable();
+    holes.dedup_by(|next, kept| {
+        let touches = next.from_offset <= kept.to_offset;
+        if touches {
+            kept.to_offset = kept.to_offset.max(next.to_offset);
+        }
+        touches
+    });
+    holes
+}
+
+/// Says what a hole is.
+pub(super) fn describe(partition: &str, hole: HistoryHole) -> String {
+    format!("the offsets {} to {} of {partition}, which were deleted before a backup copied them", hole.from_offset, hole.to_offset - 1)
+}

@@ -1,0 +1,282 @@
+//! Writes the batches of a backup at their old offsets. The end of a partition shows the progress of its restore, so an interrupted
+//! restore continues there.
+
+use bytes::{Bytes, BytesMut};
+use tidegate_client::{Client, Error, Fetch, TopicDescription};
+use tidegate_types::batch::COPIED_OFFSETS_MAX;
+use tidegate_types::{ErrorCode, Offset, StoredBatch};
+
+use super::folder::Folder;
+use super::manifest::{PartitionBackup, TopicBackup, partition_name};
+use super::retry::RetryLimit;
+use crate::failure::Failure;
+use crate::record::progress::Progress;
+
+/// The size of a request, unless a single batch is larger.
+const REQUEST_BYTES: usize = 4 << 20;
+/// Batches in one request.
+const REQUEST_BATCHES: usize = 1_000;
+
+/// A topic in the backup, and its name on the node.
+#[derive(Clone, Copy)]
+pub(super) struct Target<'b> {
+    pub(super) from: &'b str,
+    pub(super) name: &'b str,
+    pub(super) backup: &'b TopicBackup,
+}
+
+/// A partition in the backup, and its target.
+#[derive(Clone, Copy)]
+struct Place<'t> {
+    folder: &'t Folder,
+    /// The partition's folder in the backup.
+    directory: &'t str,
+    backup: &'t PartitionBackup,
+    topic: &'t str,
+    partition: u32,
+}
+
+pub(super) struct Upload<'r> {
+    client: Client,
+    retry: RetryLimit<'r>,
+    pub(super) progress: Progress,
+    /// Batches in one request. The number decreases if the node refuses a request as too large after decompression.
+    request_batches: usize,
+    /// Written so far.
+    pub(super) records: u64,
+    pub(super) bytes: u64,
+}
+
+/// Returns the batch with a record at `offset`. `None` if there is no batch, or if it has no records.
+fn batch_at(place: Place<'_>, offset: u64) -> Result<Option<StoredBatch>, Failure> {
+    let Some(file) = place.backup.files.iter().find(|file| (file.base_offset..file.end_offset).contains(&offset)) else { return Ok(None) };
+    for batch in batches(place, &file.name)? {
+        let batch = batch?;
+        if batch.header.last_offset().get() >= offset {
+            let holds_it = batch.header.first_offset().get() <= offset && batch.header.record_count > 0;
+            return Ok(holds_it.then_some(batch));
+        }
+    }
+    Ok(None)
+}
+
+fn batches<'p>(place: Place<'p>, name: &'p str) -> Result<impl Iterator<Item = Result<StoredBatch, Failure>> + use<'p>, Failure> {
+    let path = place.folder.path().join(place.directory).join(name);
+    let failed = move |reason: String| Failure::Local(format!("cannot read {}: {reason}", path.display()));
+    let reader = place.folder.open(place.directory, name).map_err(&failed)?;
+    Ok(reader.map(move |batch| batch.map_err(&failed)))
+}
+
+impl<'r> Upload<'r> {
+    pub(super) fn new(client: Client, retry: RetryLimit<'r>, progress: Progress) -> Self {
+        Self { client, retry, progress, request_batches: REQUEST_BATCHES, records: 0, bytes: 0 }
+    }
+
+    /// Refuses a topic that has other records than the backup. Returns whether it has them all.
+    pub(super) async fn check(&mut self, folder: &Folder, target: Target<'_>, found: &TopicDescription) -> Result<bool, Failure> {
+        let mut is_complete = true;
+        let (there, wanted) = (found.partitions.len(), target.backup.partitions.len());
+        if there != wanted {
+            let name = target.name;
+            return Err(Failure::Local(format!(
+                "topic {name} exists, and its number of partitions is {there}, not {wanted} as in the backup{}",
+                advice(name)
+            )));
+        }
+        for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
+            // Retention goes on during a restore.
+            let there = found.partitions.iter().find(|one| one.partition == partition && !found.restoring);
+            // Records are only written at a partition's end, so records that were deleted at its start cannot be restored.
+            if let Some(earliest) = there.and_then(|one| one.earliest_offset).filter(|earliest| *earliest > backup.start_offset) {
+                let name = target.name;
+                return Err(Failure::Local(format!(
+                    "topic {name} exists, and its partition {partition} no longer has the records before offset {earliest}{}",
+                    advice(name)
+                )));
+            }
+            let directory = partition_name(target.from, partition as usize);
+            let reached = self.reached(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
+            is_complete &= reached == backup.end_offset;
+        }
+        Ok(is_complete)
+    }
+
+    /// Writes the records that a topic lacks.
+    pub(super) async fn topic(&mut self, folder: &Folder, target: Target<'_>) -> Result<(), Failure> {
+        for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
+            let directory = partition_name(target.from, partition as usize);
+            self.partition(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
+        }
+        Ok(())
+    }
+
+    /// Returns the offset up to which the partition is restored.
+    ///
+    /// # Errors
+    /// [`Failure::Local`] if the partition has other records.
+    async fn reached(&mut self, place: Place<'_>) -> Result<u64, Failure> {
+        let Place { topic, partition, backup, .. } = place;
+        let client = &self.client;
+        let offsets = self.retry.call(async || client.offsets(topic, partition, None).await).await?;
+        let (earliest, latest) = (offsets.earliest_offset, offsets.latest_offset);
+        if latest == 0 {
+            return Ok(0);
+        }
+        let foreign = || {
+            let what = format!("topic {topic} exists, and its partition {partition} holds records that are not in the backup");
+            Failure::Local(format!("{what}{}", advice(topic)))
+        };
+        if latest > backup.end_offset {
+            return Err(foreign());
+        }
+        let wanted = batch_at(place, latest - 1)?;
+        let ends_there = wanted.as_ref().is_none_or(|batch| batch.header.last_offset().get() + 1 == latest);
+        if earliest == latest {
+            // All its records were deleted.
+            return if ends_there { Ok(latest) } else { Err(foreign()) };
+        }
+        let fetch = Fetch { max_bytes: Some(1), ..Fetch::from_offset(latest - 1) };
+        let found = self.retry.call(async || client.fetch_batches(topic, partition, &fetch).await).await?;
+        let Some(last) = found.batches().flatten().next() else { return Err(foreign()) };
+        let is_ours = match &wanted {
+            Some(wanted) => ends_there && last.is_copy_of(wanted),
+            None => last.header.record_count == 0,
+        };
+        if is_ours { Ok(latest) } else { Err(foreign()) }
+    }
+
+    async fn partition(&mut self, place: Place<'_>) -> Result<(), Failure> {
+        let Place { topic, partition, backup, .. } = place;
+        let mut reached = self.reached(place).await?;
+        let mut attempts = self.retry.attempts();
+        while reached < backup.end_offset {
+            let before = reached;
+            let Err(error) = self.write_from(place, &mut reached).await else { continue };
+            if reached > before {
+                attempts = self.retry.attempts();
+            }
+            let error = match error {
+                Stopped::Failed(failure) => return Err(failure),
+                Stopped::TooLarge => continue,
+                Stopped::Uncertain(error) => error,
+            };
+            // The batches may be written but not readable yet.
+            attempts.pause(error).await?;
+            reached = self.reached(place).await?.max(reached);
+        }
+        let client = &self.client;
+        let offsets = self.retry.call(async || client.offsets(topic, partition, None).await).await?;
+        if offsets.earliest_offset < backup.start_offset {
+            self.retry.call(async || client.trim(topic, partition, backup.start_offset).await).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the batches from `next` on, and advances `next` with each acknowledgement.
+    async fn write_from(&mut self, place: Place<'_>, next: &mut u64) -> Result<(), Stopped> {
+        let mut request = Request::default();
+        let begun_at = *next;
+        for file in place.backup.files.iter().filter(|file| file.end_offset > begun_at) {
+            for batch in batches(place, &file.name)? {
+                let batch = batch?;
+                if batch.header.last_offset().get() < begun_at {
+                    continue;
+                }
+                let is_full = request.bytes.len() + batch.bytes().len() > REQUEST_BYTES || request.batches >= self.request_batches;
+                if request.batches > 0 && (is_full || reach(*next, &batch) > COPIED_OFFSETS_MAX) {
+                    self.send(place, next, std::mem::take(&mut request)).await?;
+                }
+                while reach(*next, &batch) > COPIED_OFFSETS_MAX {
+                    self.send_empty(place, next, batch.header.first_offset().get()).await?;
+                }
+                request.push(&batch);
+            }
+        }
+        if request.batches > 0 {
+            self.send(place, next, request).await?;
+        }
+        while *next < place.backup.end_offset {
+            self.send_empty(place, next, place.backup.end_offset).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes an empty batch for offsets without records, up to `end` or the limit of a request.
+    async fn send_empty(&mut self, place: Place<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
+        let last = end.min(*next + COPIED_OFFSETS_MAX).saturating_sub(1);
+        let batch = Offset::new(*next).zip(Offset::new(last)).and_then(|(first, last)| StoredBatch::without_records(first, last));
+        let batch = batch.ok_or_else(|| Failure::Local(format!("there are no offsets from {next} to {last}")))?;
+        let mut request = Request::default();
+        request.push(&batch);
+        self.send(place, next, request).await
+    }
+
+    async fn send(&mut self, place: Place<'_>, next: &mut u64, request: Request) -> Result<(), Stopped> {
+        let Request { bytes, batches, records, end } = request;
+        let (length, body): (usize, Bytes) = (bytes.len(), bytes.freeze());
+        match self.client.copy_batches(place.topic, place.partition, *next, body).await {
+            Ok(_) => {}
+            Err(error) => {
+                let code = error.problem().and_then(|problem| problem.known_code());
+                return Err(match code {
+                    Some(ErrorCode::BodyTooLarge) if batches > 1 => {
+                        self.request_batches = batches / 2;
+                        Stopped::TooLarge
+                    }
+                    Some(ErrorCode::OffsetMismatch) => Stopped::Uncertain(error),
+                    _ if error.is_retryable() => Stopped::Uncertain(error),
+                    _ => Stopped::Failed(error.into()),
+                });
+            }
+        }
+        *next = end;
+        self.records += records;
+        self.bytes += length as u64;
+        self.progress.read(length as u64, self.records);
+        Ok(())
+    }
+}
+
+/// The number of offsets of a request that begins at `next` and ends with `batch`.
+fn reach(next: u64, batch: &StoredBatch) -> u64 {
+    (batch.header.last_offset().get() + 1).saturating_sub(next)
+}
+
+/// The advice for a topic that already exists.
+fn advice(topic: &str) -> String {
+    format!(": restore under another name (`--as NAME`), or delete it first (`tidegate topic delete {topic}`)")
+}
+
+#[derive(Debug, Default)]
+struct Request {
+    bytes: BytesMut,
+    batches: usize,
+    records: u64,
+    /// The offset behind the last batch.
+    end: u64,
+}
+
+impl Request {
+    fn push(&mut self, batch: &StoredBatch) {
+        self.bytes.extend_from_slice(batch.bytes());
+        self.batches += 1;
+        self.records += u64::from(batch.header.record_count.unsigned_abs());
+        self.end = batch.header.last_offset().get() + 1;
+    }
+}
+
+/// Why writing has stopped.
+enum Stopped {
+    /// A permanent error.
+    Failed(Failure),
+    /// It is not known whether the last request was written.
+    Uncertain(Error),
+    /// The request was too large. The next ones have fewer batches.
+    TooLarge,
+}
+
+impl From<Failure> for Stopped {
+    fn from(failure: Failure) -> Self {
+        Self::Failed(failure)
+    }
+}

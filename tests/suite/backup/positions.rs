@@ -1,0 +1,188 @@
+//! Readers go on after a restore, or are told what they have missed.
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+use tidegate_tests::process;
+use tidegate_tests::reading::events;
+
+use crate::live::Site;
+use crate::live::history::{fetch, remove_a_tombstone, table, without_other};
+
+const NULL: Value = Value::Null;
+
+/// Runs `backup VERB FOLDER …`, which has to succeed. Returns its messages.
+#[track_caller]
+fn backup(site: &Site, words: &str, folder: &TempDir) -> String {
+    let mut arguments: Vec<_> = words.split(' ').collect();
+    arguments.insert(1, folder.path().to_str().unwrap());
+    let (code, out, err) = super::run(&site.node.url(), &arguments);
+    assert_eq!(code, Some(0), "{words}: {out} {err}");
+    err
+}
+
+fn saved(site: &Site) -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    backup(site, "create", &folder);
+    folder
+}
+
+fn replace_by(site: &Site, folder: &TempDir) -> String {
+    site.call("DELETE", "/v1/topics/t", &NULL);
+    backup(site, "restore", folder)
+}
+
+/// On a new node, on one where a client has created the topic, and on the same one.
+#[test]
+fn groups_and_cursors_go_on() {
+    let site = Site::new(1);
+    site.call("PATCH", "/v1/cluster/config", &json!({"config": {"num.partitions": "7"}}));
+    site.caller().write(0, "a b").unwrap();
+    let offsets = json!({"offsets": [{"topic": "t", "partition": 0, "next_offset": 2, "metadata": "a text"}]});
+    site.call("PUT", "/v1/groups/g/offsets", &offsets);
+    let within = site.caller().stream("").unwrap().end();
+    site.caller().write(0, "c").unwrap();
+    let folder = saved(&site);
+
+    site.call("PATCH", "/v1/topics/t", &json!({"partitions": 2}));
+    (0..2).for_each(|partition| site.caller().write(partition, "lost").unwrap());
+    let beyond = site.caller().stream("").unwrap().end();
+    let id = site.get("/v1/topics/t")["topic_id"].take();
+
+    for (target, keeps_topic) in [(Site::new(1), false), (Site::new(1), true), (site, false)] {
+        let caller = target.caller();
+        let messages = if keeps_topic { backup(&target, "restore", &folder) } else { replace_by(&target, &folder) };
+        caller.write(0, "x y").unwrap();
+
+        assert_eq!(target.get("/v1/groups/g/offsets"), offsets);
+        assert_eq!(caller.consume("g").unwrap(), ["c", "x", "y"]);
+        assert_eq!(caller.stream(&within).unwrap().events, ["c", "x", "y"]);
+        assert_eq!(target.get("/v1/topics/t")["topic_id"], id);
+        assert_eq!(target.get("/v1/cluster/config")["config"]["num.partitions"]["value"], "7");
+        assert!(messages.contains("idempotency keys") && !messages.contains("warning"), "{messages}");
+
+        let resumed = caller.stream(&beyond).unwrap();
+        let after = |frame: usize| caller.stream(&format!("cursor={}", resumed.cursors[frame])).unwrap().events;
+        assert_eq!(resumed.events, ["truncation 0: 4 to 3", "truncation 1: 1 to 0", "x", "y"]);
+        assert_eq!(after(1), resumed.events, "a reader that reconnects between the gaps misses none");
+        assert_eq!(after(2), ["x", "y"]);
+        assert_eq!(fetch(&target, &beyond), json!([416, "truncated", 3]));
+    }
+}
+
+/// Cursors outlast a restore of a restore. Two restores of one backup have different records, so they refuse each other's cursors.
+#[test]
+fn each_restore_has_its_own_cursors() {
+    let site = Site::new(1);
+    let caller = site.caller();
+    caller.write(0, "a").unwrap();
+    let first = saved(&site);
+    caller.write(0, "lost").unwrap();
+    let of_original = caller.stream("").unwrap().end();
+
+    replace_by(&site, &first);
+    caller.write(0, "b").unwrap();
+    let of_restored = caller.stream("").unwrap().end();
+    caller.write(0, "c").unwrap();
+    replace_by(&site, &saved(&site));
+    assert_eq!(caller.stream(&of_original).unwrap().events, ["truncation 0: 2 to 1", "b", "c"]);
+    assert_eq!(caller.stream(&of_restored).unwrap().events, ["c"]);
+
+    replace_by(&site, &first);
+    caller.write(0, "x y").unwrap();
+    assert!(caller.stream(&of_restored).unwrap_err().to_string().contains("invalid-cursor"));
+    assert!(backup(&site, "restore t --as u", &first).contains("topic u has a new id"));
+    assert_ne!(site.get("/v1/topics/u")["topic_id"], site.get("/v1/topics/t")["topic_id"]);
+}
+
+/// Records are written and trimmed between two runs. The restored log has the records before and after them.
+#[test]
+fn records_that_no_run_has_copied_are_a_gap() {
+    const GAP: &str = "retention 0: 1 to 3";
+    let site = Site::new(1);
+    let caller = site.caller();
+    let away = caller.stream("").unwrap().end();
+    caller.consume("g").unwrap();
+    caller.write(0, "a").unwrap();
+    let folder = saved(&site);
+
+    caller.write(0, "lost lost b").unwrap();
+    site.call("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 3}));
+    let messages = [backup(&site, "create -q", &folder), replace_by(&site, &folder), replace_by(&site, &saved(&site))];
+
+    assert_eq!(caller.stream("at=earliest").unwrap().events, ["a", GAP, "b"]);
+    assert_eq!(caller.consume("g").unwrap(), [GAP, "a", "b"]);
+    assert_eq!(fetch(&site, &away), json!([416, "missing", 0]));
+    assert!(messages.iter().all(|text| text.contains("the offsets 1 to 2 of t-0")), "{messages:?}");
+}
+
+/// A tombstone that was removed before the backup is a gap after the restore too.
+#[test]
+fn removed_tombstones_stay_a_gap() {
+    let site = table();
+    let away = site.caller().stream("at=state").unwrap().end();
+    remove_a_tombstone(&site.caller());
+    replace_by(&site, &saved(&site));
+
+    assert_eq!(without_other(site.caller().stream(&away).unwrap().events), ["compaction 0: 2 to 2"]);
+}
+
+/// A topic that was trimmed, and is only compacted by now, begins at its old start.
+#[test]
+fn a_compacted_topic_keeps_its_start() {
+    let site = Site::new(1);
+    site.caller().write(0, "a b").unwrap();
+    site.call("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 1}));
+    site.call("PATCH", "/v1/topics/t", &json!({"config": {"cleanup.policy": "compact"}}));
+    replace_by(&site, &saved(&site));
+
+    assert_eq!(site.get("/v1/topics/t/partitions/0/offsets")["earliest_offset"], 1);
+}
+
+/// Clients that come before the end of a restore neither disturb it nor lose their positions.
+#[test]
+fn clients_wait_for_the_end_of_a_restore() {
+    let site = Site::new(1);
+    let caller = site.caller();
+    caller.write(0, "a").unwrap();
+    caller.consume("g").unwrap();
+    let away = caller.stream("").unwrap().end();
+    caller.write(0, "b").unwrap();
+    let folder = saved(&site);
+
+    let id = site.get("/v1/topics/t")["topic_id"].take();
+    site.call("DELETE", "/v1/topics/t", &NULL);
+    site.call("PUT", "/v1/topics/t/restore", &json!({"topic_id": id, "partitions": 1}));
+    let refused = [
+        ("POST", "/v1/topics/t/records".to_owned(), json!({"records": [{"value": 1}]})),
+        ("POST", "/v1/fetch".to_owned(), json!({"partitions": [{"topic": "t", "partition": 0}]})),
+        ("GET", "/v1/topics/t/partitions/0/records?offset=1&offset_reset=latest".to_owned(), NULL),
+        ("GET", "/v1/topics/t/partitions/0/batches".to_owned(), NULL),
+        ("GET", format!("/v1/topics/t/stream?format=ndjson&{away}"), NULL),
+    ];
+    for (method, target, body) in refused {
+        assert_eq!(caller.call(method, &target, &body).unwrap().code(), "topic-restoring", "{target}");
+    }
+    let mut answer = site.call("PUT", "/v1/groups/g/members/early", &json!({"topics": ["t"]}));
+    assert_eq!(answer["assignment"], json!([]));
+    assert!(process::run(&["topic", "describe", "t", "--server", &site.node.url()]).is_ok_and(|(_, out, _)| out.contains("closed until")));
+
+    backup(&site, "restore", &folder);
+    answer = site.call("POST", "/v1/groups/g/members/early/poll", &json!({"cursor": answer["cursor"], "max_wait_ms": 20_000}));
+    assert_eq!(events(&answer), ["b"]);
+
+    site.call("POST", "/v1/groups/g/members/early/leave", &json!({"cursor": answer["cursor"]}));
+    backup(&site, "restore", &folder);
+    assert!(caller.consume("g").unwrap().is_empty(), "a repeated restore does not move the group back");
+}
+
+/// A backup of format 1 has no groups, and the restore says so. Its cursors go on.
+#[test]
+fn a_backup_of_format_1_is_restored() {
+    let folder = tempfile::tempdir().unwrap();
+    process::copy_directory(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-1").as_ref(), folder.path());
+    let site = Site::new(1);
+    let messages = replace_by(&site, &folder);
+
+    assert!(messages.contains("not restored: the offsets of groups"), "{messages}");
+    assert_eq!(site.caller().stream("cursor=AgEAAQB03f37").unwrap().events, ["b"]);
+}

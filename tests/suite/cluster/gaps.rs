@@ -1,0 +1,51 @@
+//! The log behind a cursor changes in a cluster.
+
+use serde_json::json;
+use tidegate_tests::guarded::Caller;
+use tidegate_tests::nodes::Nodes;
+use tidegate_tests::process;
+
+use super::{place, shift, write};
+use crate::live::history::{remove_a_tombstone, table_config, without_other};
+
+/// The replica that has removed the tombstone is gone. Its successor knows of the removal, and so do the nodes without a replica.
+#[test]
+fn all_nodes_know_of_a_removed_tombstone() {
+    let mut nodes = Nodes::new(3).unwrap();
+    nodes.set(1, "log.cleaner.backoff.ms", "20").start_all().unwrap();
+    place(&nodes, "t", &[&[1]], &table_config());
+    let caller = |node| Caller::anonymous(nodes.at.client(node));
+    caller(1).write(0, "gone other").unwrap();
+    let away = caller(3).stream("at=state").unwrap().end();
+
+    remove_a_tombstone(&caller(1));
+    shift(&nodes, "t", &[&[2]]);
+    for node in 1..=3 {
+        let resumed = nodes.until("the stream is read", || caller(node).stream(&away).ok()).unwrap();
+        assert_eq!(without_other(resumed.events), ["compaction 0: 2 to 2"], "node {node}");
+    }
+}
+
+/// All nodes are lost, and an older copy of one goes on. The reader has seen epochs that the copy does not know.
+#[test]
+fn a_recovery_from_an_older_copy_is_a_gap() {
+    let mut nodes = Nodes::running(3).unwrap();
+    place(&nodes, "t", &[&[3]], &json!({}));
+    write(&nodes, 3, "t", &json!("kept"));
+    nodes.snapshot(3).unwrap();
+
+    shift(&nodes, "t", &[&[1]]);
+    write(&nodes, 1, "t", &json!("lost"));
+    let reader = Caller::anonymous(nodes.at.client(3));
+    let away = nodes.until("the stream is read", || reader.stream("").ok()).unwrap().end();
+
+    nodes.kill_all().unwrap();
+    nodes.restore(3).unwrap();
+    let (code, ..) = process::run(&["log", "repair", "--quorum", nodes.data(3).to_str().unwrap(), "--yes"]).unwrap();
+    assert_eq!(code, Some(0));
+    nodes.start(3).unwrap();
+    write(&nodes, 3, "t", &json!("new"));
+
+    let resumed = nodes.until("the stream is read", || reader.stream(&away).ok()).unwrap();
+    assert!(resumed.events[0].starts_with("truncation") && resumed.events[1] == "new", "{resumed:?}");
+}
