@@ -29,7 +29,7 @@ mod run;
 
 pub(crate) use interrupted::{finish_interrupted, with_good_swaps, with_swaps};
 pub use plan::{CompactionPolicy, DirtyRatio};
-pub use rewrite::Compacted;
+pub use rewrite::{Compacted, Removal};
 pub(crate) use rewrite::{LogDirectory, arrivals_of};
 pub use run::{CompactionReport, CompactionResult, CompactionRun, Compactor};
 

@@ -69,7 +69,7 @@ pub mod time_index;
 mod torn_tail;
 mod truncation;
 
-pub use compaction::{Compacted, CompactionPolicy, CompactionReport, CompactionResult, CompactionRun, Compactor, DirtyRatio};
+pub use compaction::{Compacted, CompactionPolicy, CompactionReport, CompactionResult, CompactionRun, Compactor, DirtyRatio, Removal};
 pub use disk_pool::{DiskPool, SyncObserver, WriteMode};
 pub use error::Error;
 pub use journal::{Journal, JournalStatus, LogKey};

@@ -65,23 +65,23 @@ impl Part {
     }
 
     /// Passes the next gap, if there is one. A reader without `has_values` misses no tombstone.
-    pub(super) fn take_gap(&mut self, log_start: Offset, has_values: bool) -> Option<Gap> {
+    pub(super) fn take_gap(&mut self, log_start: Offset, has_values: bool) -> Result<Option<Gap>, Error> {
         let log = &self.source.log;
         let gap = |from, to, reason| Gap { partition: log.id().clone(), from, to, reason };
         if let Some(was) = self.rewound_from.take() {
-            return Some(gap(was.next_offset, self.next, GapReason::Truncation));
+            return Ok(Some(gap(was.next_offset, self.next, GapReason::Truncation)));
         }
 
         let kept = log.after_hole(self.next.max(log_start));
         if kept > self.next {
-            return Some(gap(std::mem::replace(&mut self.next, kept), kept, GapReason::Retention));
+            return Ok(Some(gap(std::mem::replace(&mut self.next, kept), kept, GapReason::Retention)));
         }
 
-        let floor = log.tombstone_floor();
+        let floor = log.tombstone_floor()?;
         if floor <= self.next.max(self.tombstone_floor) {
-            return None;
+            return Ok(None);
         }
         self.tombstone_floor = floor;
-        has_values.then(|| gap(self.next, self.next, GapReason::Compaction))
+        Ok(has_values.then(|| gap(self.next, self.next, GapReason::Compaction)))
     }
 }

@@ -154,7 +154,7 @@ impl Reader {
             let has_values = self.snapshot.as_ref().is_none_or(|snapshot| snapshot.has_values(part.next));
             // A reader without credit gets one gap when it continues, not one for each deletion.
             if credit.records > 0
-                && let Some(gap) = part.take_gap(readable.start, has_values)
+                && let Some(gap) = part.take_gap(readable.start, has_values)?
             {
                 return Poll::Ready(Ok(Event::Gap(gap)));
             }

@@ -184,7 +184,10 @@ impl From<&TopicHistory> for SavedHistory {
 
         let removed = history.removed.iter().map(|removed| {
             let holes = removed.holes.iter().map(|hole| offset(hole.from_offset)..offset(hole.to_offset)).collect();
-            (PartitionIndex::new(removed.partition), Removed { tombstone_floor: offset(removed.tombstone_floor), holes })
+            (
+                PartitionIndex::new(removed.partition),
+                Removed { tombstone_floor: offset(removed.tombstone_floor), last_tombstone: None, holes },
+            )
         });
         Self { logs: history.logs.iter().map(log).collect(), removed: removed.collect() }
     }

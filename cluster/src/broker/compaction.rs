@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
-use tidegate_types::{Offset, PartitionIndex};
+use tidegate_storage::Removal;
+use tidegate_types::PartitionIndex;
 
 use super::Broker;
 use crate::metadata::command::Command;
-use crate::metadata::history::HistoryChange;
+use crate::metadata::history::{HistoryChange, Tombstone};
 use crate::metadata::image::Topic;
 use crate::metadata::version;
 
@@ -25,21 +26,22 @@ impl Broker {
             let topic = Arc::clone(&candidate.topic);
             let partition = candidate.partition.id().partition;
 
-            let announce = move |floor| broker.clone().announce_floor(Arc::clone(&topic), partition, floor);
+            let announce = move |last| broker.clone().announce_floor(Arc::clone(&topic), partition, last);
             self.partitions().compact(&candidate, announce).await;
         }
     }
 
     /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader pass a removed
     /// tombstone without a gap.
-    async fn announce_floor(self, topic: Arc<Topic>, partition: PartitionIndex, floor: Offset) -> bool {
+    async fn announce_floor(self, topic: Arc<Topic>, partition: PartitionIndex, last: Removal) -> bool {
         let image = self.metadata().image;
         if image.cluster_version < version::OWNERS || topic.name.is_internal() {
             return true;
         }
 
-        if image.topic(topic.name.as_str()).is_none_or(|now| now.history.tombstone_floor(partition) < floor) {
-            let command = Command::AlterHistory { id: topic.id, change: HistoryChange::RemoveTombstones { partition, floor } };
+        let last = Tombstone { epoch: last.epoch, offset: last.offset };
+        if image.topic(topic.name.as_str()).is_none_or(|now| !now.history.covers(partition, last)) {
+            let command = Command::AlterHistory { id: topic.id, change: HistoryChange::RemoveTombstones { partition, last } };
             if !matches!(self.propose(command).await, Ok(Ok(_))) {
                 return false;
             }

@@ -23,7 +23,7 @@ use crate::security::{AccountChange, AccountEntry, Accounts, ImportPart, Operati
 const LOGS_MAX: usize = 4;
 const EPOCHS_MAX: usize = 64;
 /// The holes of a topic.
-const HOLES_MAX: usize = 20_000;
+const HOLES_MAX: usize = 40_000;
 
 /// The entries that each partition may have in a list, so that the history of a topic stays small.
 fn share(topic: &Topic, most: usize) -> usize {

@@ -18,8 +18,10 @@ impl Coordinator {
     /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it had no members.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
         let Some(group) = self.groups.get(group) else { return HashSet::new() };
-        let is_missed = |created_at: Timestamp| group.subscriptions.is_empty() && created_at >= group.epoch_at;
-        let missed = self.image.topics.values().filter(|topic| is_missed(topic.created_at)).map(|topic| topic.id);
+        // A restored group has had no member. Nothing says which of the restored topics were created after its last one.
+        let may_be_later = |topic: &Topic| group.epoch == Some(0) && !topic.history.sources.is_empty();
+        let is_missed = |topic: &Topic| group.subscriptions.is_empty() && (topic.created_at >= group.epoch_at || may_be_later(topic));
+        let missed = self.image.topics.values().filter(|topic| is_missed(topic)).map(|topic| topic.id);
         group.offsets.values().map(|offset| offset.topic_id).chain(missed).collect()
     }
 }

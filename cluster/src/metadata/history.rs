@@ -36,9 +36,21 @@ pub struct TopicHistory {
 pub struct Removed {
     /// The offset after the last tombstone that any replica has removed.
     pub tombstone_floor: Offset,
+    /// That tombstone; `None` if it was removed before a restore.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_tombstone: Option<Tombstone>,
     /// Offsets whose records were deleted before a backup has copied them, ascending.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub holes: Vec<Range<Offset>>,
+}
+
+/// A tombstone. Tombstones are ordered as they were written, also if their log has lost its end in between.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Tombstone {
+    /// The leader epoch in which it was written.
+    pub epoch: LeaderEpoch,
+    /// Its offset.
+    pub offset: Offset,
 }
 
 /// The logs that a topic had between its creation and its deletion.
@@ -93,8 +105,8 @@ pub enum HistoryChange {
     RemoveTombstones {
         /// The partition.
         partition: PartitionIndex,
-        /// The offset after the last of them.
-        floor: Offset,
+        /// The last of them.
+        last: Tombstone,
     },
 }
 
@@ -108,6 +120,19 @@ impl TopicHistory {
     pub fn holes(&self, partition: PartitionIndex, from: Offset) -> &[Range<Offset>] {
         let holes = self.removed.get(&partition).map_or(&[][..], |removed| &removed.holes);
         &holes[holes.partition_point(|hole| hole.end <= from)..]
+    }
+
+    /// Whether the floor was raised for this tombstone, or for a later one.
+    pub(crate) fn covers(&self, partition: PartitionIndex, tombstone: Tombstone) -> bool {
+        self.removed.get(&partition).is_some_and(|removed| removed.last_tombstone >= Some(tombstone))
+    }
+
+    /// After a log has lost its end, new tombstones can be below the floor. The floor still rises, so that readers notice their removal.
+    pub(super) fn remove_tombstones(&mut self, partition: PartitionIndex, last: Tombstone) {
+        if !self.covers(partition, last) {
+            let floor = last.offset.max(self.tombstone_floor(partition)).checked_add(1).unwrap_or(Offset::MAX);
+            self.raise_floor(partition, floor).last_tombstone = Some(last);
+        }
     }
 
     pub(super) fn raise_floor(&mut self, partition: PartitionIndex, floor: Offset) -> &mut Removed {
@@ -145,6 +170,17 @@ impl SourcePartition {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Three replicas remove the same tombstones. Then the log loses its end, and a new tombstone is removed.
+    #[test]
+    fn each_new_removal_raises_the_floor() {
+        let partition = PartitionIndex::new(0);
+        let mut history = TopicHistory::default();
+        for (epoch, offset, floor) in [(0, 999, 1_000), (0, 999, 1_000), (0, 7, 1_000), (1, 600, 1_001), (1, 600, 1_001)] {
+            history.remove_tombstones(partition, Tombstone { epoch: LeaderEpoch::new(epoch), offset: Offset::new(offset).unwrap() });
+            assert_eq!(history.tombstone_floor(partition).get(), floor);
+        }
+    }
 
     /// Epochs 1 and 2 have no records. A shortened list only sends the oldest readers further back.
     #[test]

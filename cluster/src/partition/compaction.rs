@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use tidegate_storage::{Compacted, CompactionResult, CompactionRun};
-use tidegate_types::{ErrorCode, Offset};
+use tidegate_storage::{Compacted, CompactionResult, CompactionRun, Removal};
+use tidegate_types::ErrorCode;
 use tokio::runtime::Handle;
 use tokio::sync::Semaphore;
 
@@ -28,12 +28,12 @@ impl Partition {
     /// Compacts the log. Each replacement of files needs a permit of `turns`. Once polled, the compaction runs to its end, or until the
     /// partition is closed.
     ///
-    /// `announce` gets the tombstone floor before tombstones are removed. If it returns false, the compaction is cancelled.
+    /// `announce` gets the last tombstone of a segment before it is removed. If it returns false, the compaction is cancelled.
     pub(crate) async fn compact<F: Future<Output = bool>>(
         self: &Arc<Self>,
         run: CompactionRun,
         turns: Arc<Semaphore>,
-        announce: impl Fn(Offset) -> F + Send + 'static,
+        announce: impl Fn(Removal) -> F + Send + 'static,
     ) -> Result<CompactionResult, CompactionFailure> {
         let (partition, runtime) = (Arc::clone(self), Handle::current());
         let compact = move || {
@@ -42,7 +42,7 @@ impl Partition {
             }
             let mut is_installed = true;
             let result = partition.compactor.round(&run, &mut |compacted| {
-                if compacted.tombstone_floor.is_some_and(|floor| !runtime.block_on(announce(floor))) {
+                if compacted.last_removal.is_some_and(|last| !runtime.block_on(announce(last))) {
                     return Ok(false);
                 }
                 is_installed = false;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use tidegate_storage::{CompactionPolicy, CompactionResult, CompactionRun, DirtyRatio};
-use tidegate_types::{Offset, PartitionIndex, TopicId};
+use tidegate_storage::{CompactionPolicy, CompactionResult, CompactionRun, DirtyRatio, Removal};
+use tidegate_types::{PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use super::registry::PartitionRegistry;
@@ -49,7 +49,7 @@ impl PartitionRegistry {
     }
 
     /// Compacts one log. `announce` is that of [`Partition::compact`].
-    pub(crate) async fn compact<F: Future<Output = bool>>(&self, candidate: &Candidate, announce: impl Fn(Offset) -> F + Send + 'static) {
+    pub(crate) async fn compact<F: Future<Output = bool>>(&self, candidate: &Candidate, announce: impl Fn(Removal) -> F + Send + 'static) {
         // The topic may have been altered or deleted while other logs were compacted.
         let image = Arc::clone(&self.metadata.borrow().image);
         let topic = image.topic(candidate.topic.name.as_str());

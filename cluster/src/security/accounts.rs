@@ -363,9 +363,13 @@ impl Changing {
         if let Some((_, rejection)) = rejections.into_iter().find(|(applies, _)| *applies) {
             return Err(rejection);
         }
+        self.put_token(token);
+        Ok(())
+    }
+
+    fn put_token(&mut self, token: &Token) {
         self.accounts.insert_token(token.clone());
         self.keys.insert(key(b't', token.id().to_string()));
-        Ok(())
     }
 
     fn revoke(&mut self, mut ids: Vec<TokenId>) {

@@ -171,6 +171,23 @@ fn tokens_are_bounded() {
     assert_eq!(["a", "b"].map(|name| create(&full, token(9, name, None, 0)).err()), [Some(AccountRejection::TooManyTokens), None]);
 }
 
+/// The last token of a user has passed the limit, and comes first in the export. All parts are taken, each once and in their order.
+#[test]
+fn every_export_can_be_imported() {
+    let apply = |accounts: &Accounts, change| accounts.apply(&change).map(|(accounts, _)| accounts);
+    let heavy = Token { name: Some("x".repeat(64 << 20)), ..token(2, "a", None, 0) };
+    let tokens = [token(3, "a", None, 0), token(1, "a", Some(3), 0), heavy];
+    let source = tokens.into_iter().fold(Accounts::default(), |all, token| apply(&all, AccountChange::CreateToken(token)).unwrap());
+    let part = |first: u32| {
+        let entries = Vec::from_iter(source.export().nth(first as usize));
+        AccountChange::Import(ImportPart { export_id: uuid::Uuid::nil(), first, is_last: first == 2, entries })
+    };
+
+    assert_eq!(apply(&Accounts::default(), part(1)).err(), Some(AccountRejection::ImportHasGap));
+    let restored = [0, 1, 0, 2].into_iter().fold(Accounts::default(), |all, first| apply(&all, part(first)).unwrap());
+    assert!(restored.export().eq(source.export()));
+}
+
 /// Minting a token and using a ticket wake no subscription. A revocation does.
 #[test]
 fn only_changes_of_rights_begin_a_revision() {

@@ -28,6 +28,8 @@ pub struct LogVersion {
     repairs: u32,
     /// What was read before tombstones were removed may have the values that they delete, so later readers do not share it.
     tombstone_floor: Offset,
+    /// The number of holes.
+    holes: usize,
 }
 
 /// One version of a partition's log. Cheap to clone.
@@ -47,7 +49,9 @@ impl LogHandle {
         let (epoch, repairs) = partition.generation().unwrap_or((partition.epoch(), u32::MAX));
         let index = partition.id().partition;
         let history = Arc::clone(&topic.history);
-        let version = LogVersion { topic: topic.id, partition: index, epoch, repairs, tombstone_floor: history.tombstone_floor(index) };
+        let holes = history.holes(index, Offset::ZERO).len();
+        let version =
+            LogVersion { topic: topic.id, partition: index, epoch, repairs, tombstone_floor: history.tombstone_floor(index), holes };
         Self { partition, context, version, history, opened_after }
     }
 
@@ -87,9 +91,18 @@ impl LogHandle {
     }
 
     /// The offset after the last tombstone that was removed up to now. A reader compares it with its position after each read.
-    pub fn tombstone_floor(&self) -> Offset {
+    ///
+    /// # Errors
+    /// [`Error::TopicRestoring`] during a restore, and after one that has left holes which this handle does not know.
+    pub fn tombstone_floor(&self) -> Result<Offset, Error> {
         let image = &self.context.metadata.borrow().image;
-        image.topic(self.id().topic.as_str()).map_or(Offset::ZERO, |topic| topic.history.tombstone_floor(self.version.partition))
+        let topic = image.topic(self.id().topic.as_str()).filter(|topic| topic.id == self.version.topic);
+        let history = topic.map_or(&self.history, |topic| &topic.history);
+
+        if history.is_restoring || history.holes(self.version.partition, Offset::ZERO).len() != self.version.holes {
+            return Err(Error::TopicRestoring(self.id().topic.clone()));
+        }
+        Ok(history.tombstone_floor(self.version.partition))
     }
 
     /// Whether [`LogHandle::tombstone_floor`] can rise. Nodes before cluster version 6 cannot read a cursor with a floor.

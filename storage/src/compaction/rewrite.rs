@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use tidegate_types::batch::Retained;
-use tidegate_types::{BatchError, Offset, Record, StoredBatch, Timestamp};
+use tidegate_types::{BatchError, LeaderEpoch, Offset, Record, StoredBatch, Timestamp};
 
 use super::keep_rule::KeepRule;
 use super::rate_limiter::RateLimiter;
@@ -33,8 +33,17 @@ pub struct Compacted {
     pub(crate) indexes: IndexFiles,
     /// The path of the file until it is installed.
     pub(crate) path: PathBuf,
-    /// The offset after the last tombstone that it lacks although no later record has replaced it.
-    pub tombstone_floor: Option<Offset>,
+    /// The last record that it lacks although no later one has replaced it.
+    pub last_removal: Option<Removal>,
+}
+
+/// A tombstone, or a record without a key, that compaction has removed.
+#[derive(Debug, Clone, Copy)]
+pub struct Removal {
+    /// The epoch in which it was written.
+    pub epoch: LeaderEpoch,
+    /// Its offset.
+    pub offset: Offset,
 }
 
 impl Compacted {
@@ -90,7 +99,7 @@ pub(crate) fn rewrite(
     let mut is_changed = group.len() > 1;
     // The last removed batch, if none was kept after it.
     let mut dropped: Option<StoredBatch> = None;
-    let mut tombstone_floor = None;
+    let mut last_removal = None;
     let mut pins = Vec::with_capacity(group.len());
     for segment in group {
         let opened = segment.open()?;
@@ -102,8 +111,8 @@ pub(crate) fn rewrite(
             } else {
                 let keeps = |record: &Record<'_>| {
                     let stays = rule.keeps(record, header.delete_horizon());
-                    if !stays && rule.is_latest(record) {
-                        tombstone_floor = Some(record.offset.next());
+                    if !stays && (record.key.is_none() || rule.is_latest(record)) {
+                        last_removal = Some(Removal { epoch: LeaderEpoch::new(header.leader_epoch), offset: record.offset });
                     }
                     stays
                 };
@@ -146,7 +155,7 @@ pub(crate) fn rewrite(
     for (old, opened) in group.iter().zip(pins) {
         old.pin(opened);
     }
-    Ok(RewriteResult::Compacted(Compacted { replaces: group.to_vec(), segment: sealed, manifest_entry, indexes, path, tombstone_floor }))
+    Ok(RewriteResult::Compacted(Compacted { replaces: group.to_vec(), segment: sealed, manifest_entry, indexes, path, last_removal }))
 }
 
 struct Writer<'a> {

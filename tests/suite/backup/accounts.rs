@@ -154,3 +154,32 @@ fn missing_rights_are_named() {
     vault.expect(&user, "create -q", 0, "not in the backup: the groups that the caller may not describe");
     vault.expect(&node.admin, "restore", 0, "not restored: the groups that the caller may not describe");
 }
+
+/// The groups of all users do not count for the share of the administrator who restores them.
+#[test]
+fn restored_groups_have_no_owner() {
+    let (old, _) = source();
+    old.admin.consume("g").unwrap();
+    let vault = Vault::new();
+    vault.expect(&old.admin, "create", 0, "");
+    let new = Guarded::start(&[]).unwrap();
+    vault.expect(&new.admin, "restore", 0, "");
+
+    let owns = |node: &Guarded| {
+        let usage = node.admin.must("GET", "/v1/security/usage", &NULL).unwrap();
+        usage["items"].as_array().unwrap().iter().any(|item| item["principal"] == "User:admin" && item.to_string().contains("group_bytes"))
+    };
+    assert_eq!([&old, &new].map(owns), [true, false]);
+}
+
+/// A backup of format 2 has its records, its group and its accounts.
+#[test]
+fn a_backup_of_format_2_is_restored() {
+    let vault = Vault::new();
+    process::copy_directory(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/backup-2").as_ref(), &vault.folder());
+    let node = Guarded::start(&[]).unwrap();
+    vault.expect(&node.admin, "restore --key-file right", 0, "");
+
+    assert_eq!(reads(&node, ALICE), [200, 403]);
+    assert_eq!(node.admin.consume("g").unwrap(), ["b"]);
+}

@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 use tempfile::TempDir;
-use tidegate_tests::process;
+use tidegate_tests::guarded::Caller;
+use tidegate_tests::live::Stream;
+use tidegate_tests::process::{self, Process};
 use tidegate_tests::reading::events;
 
 use crate::live::Site;
@@ -185,4 +187,53 @@ fn a_backup_of_format_1_is_restored() {
 
     assert!(messages.contains("not restored: the offsets of groups"), "{messages}");
     assert_eq!(site.caller().stream("cursor=AgEAAQB03f37").unwrap().events, ["b"]);
+}
+
+/// The topic was created while the group had no members, so the group would have read all of it.
+#[test]
+fn a_group_reads_the_topics_that_it_has_missed() {
+    let site = Site::new(1);
+    site.call("DELETE", "/v1/topics/t", &NULL);
+    site.call("PUT", "/v1/topics/older", &json!({}));
+    site.call("PUT", "/v1/groups/g/offsets", &json!({"offsets": [{"topic": "older", "partition": 0, "next_offset": 0}]}));
+    site.call("PUT", "/v1/topics/t", &json!({}));
+    site.caller().write(0, "a").unwrap();
+
+    let target = Site::new(1);
+    replace_by(&target, &saved(&site));
+    assert_eq!(target.caller().consume("g").unwrap(), ["a"]);
+}
+
+/// A stream of the empty topic is open before the restore. It ends, because it would pass the hole without a gap.
+#[test]
+fn a_restore_ends_the_streams_of_its_topic() {
+    let site = Site::new(1);
+    let folder = saved(&site);
+    site.caller().write(0, "lost a").unwrap();
+    site.call("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 1}));
+    backup(&site, "create", &folder);
+
+    let target = Site::new(1);
+    let mut stream = Stream::open(target.node.address(), "/v1/topics/t/stream?format=ndjson", "").unwrap();
+    backup(&target, "restore", &folder);
+    let last = std::iter::repeat_with(|| stream.frame().unwrap()).find(|frame| frame["op"] == "error" || frame["op"] == "records");
+    assert_eq!(last.unwrap()["problem"]["code"], "topic-restoring");
+}
+
+/// Before cluster version 6 a topic is open during its restore. An offset that a group has got meanwhile does not count.
+#[test]
+fn an_older_cluster_gets_the_saved_offsets() {
+    let site = Site::new(1);
+    site.caller().consume("g").unwrap();
+    site.caller().write(0, "a").unwrap();
+    let folder = saved(&site);
+
+    let data = tempfile::tempdir().unwrap();
+    process::copy_directory(concat!(env!("CARGO_MANIFEST_DIR"), "/fixtures/data-directory-2").as_ref(), data.path());
+    let node = Process::start(data.path()).unwrap();
+    for _ in 0..2 {
+        let (code, _, err) = super::run(&node.url(), &["restore", folder.path().to_str().unwrap()]);
+        assert!(code == Some(0) && err.contains("need cluster version 6"), "{err}");
+        assert_eq!(Caller::anonymous(node.address()).consume("g").unwrap(), ["a"]);
+    }
 }

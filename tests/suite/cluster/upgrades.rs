@@ -101,6 +101,19 @@ fn a_directory_with_accounts_is_opened() {
     assert_eq!(["/v1/topics/orders", "/v1/topics/other"].map(status), [200, 403]);
 }
 
+/// A directory of cluster version 6 has the sources of its restored topic, its group, and the name of its producer.
+#[test]
+fn a_directory_of_cluster_version_6_is_opened() {
+    let data = tempfile::tempdir().unwrap();
+    copy_directory(&fixture("data-directory-6"), data.path());
+    let node = Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
+    let admin = Caller::admin(node.address(), data.path()).unwrap();
+
+    assert_eq!(admin.stream("cursor=AgEAAQD17fp2").unwrap().events, ["b"]);
+    assert_eq!(admin.consume("g").unwrap(), ["b"]);
+    assert!(admin.must("GET", "/v1/security/producers", &Value::Null).unwrap().to_string().contains("meter"));
+}
+
 /// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way. Then it is upgraded for good.
 #[test]
 #[ignore = "needs the previous build: make test-outside"]

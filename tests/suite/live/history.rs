@@ -80,6 +80,18 @@ fn a_removed_tombstone_is_a_gap() {
     assert_eq!(gap_of_socket_member(&site, "socket"), GAP);
 }
 
+/// A topic becomes compacted. No later record replaces those without a key.
+#[test]
+fn removed_records_without_a_key_are_a_gap() {
+    let site = Site::with(1, &[("TIDEGATE_LOG_CLEANER_BACKOFF_MS", "20")]);
+    let away = site.caller().stream("").unwrap().end();
+    site.fill(0, 1);
+    site.call("PATCH", "/v1/topics/t", &json!({"config": table_config()}));
+    until_removed(&site.caller(), &json!(0));
+
+    assert_eq!(without_other(site.caller().stream(&away).unwrap().events), ["compaction 0: 0 to 0"]);
+}
+
 /// Values that later ones have replaced are no gap. Neither are tombstones that were removed before a reader began.
 #[test]
 fn other_compaction_is_no_gap() {

@@ -53,7 +53,7 @@ impl CursorStart {
             _ if reset != OffsetReset::Error => return Ok(()),
             _ if self.next < self.requested => ("truncated", "the log has lost records before the cursor".to_owned()),
             Some(hole) => ("missing", format!("the backup of the topic lacked the offsets {} up to {}", hole.start, hole.end)),
-            None if self.log.tombstone_floor() <= self.next.max(self.tombstone_floor) => return Ok(()),
+            None if self.log.tombstone_floor()? <= self.next.max(self.tombstone_floor) => return Ok(()),
             None => ("compacted", "tombstones after the cursor were removed".to_owned()),
         };
 

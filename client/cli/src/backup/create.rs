@@ -157,6 +157,9 @@ impl Run<'_> {
         if topic.restoring {
             return Err(Failure::TooLate(format!("topic {} is being restored: try again later", topic.name)));
         }
+        if self.download.backup.topics.get(&topic.name).is_some_and(|saved| !history::has_room(saved)) {
+            return Err(Failure::Local(format!("the runs have missed records of topic {} too often: use another folder", topic.name)));
+        }
         topic.partitions.iter().try_for_each(|partition| offsets(topic, partition).map(drop))?;
 
         let history = history::read(self.client, self.retry, &topic.name).await?;

@@ -180,7 +180,7 @@ impl<'r> Download<'r> {
         let mut next = found.end_offset.max(earliest);
         let mut writer = None;
         while next < latest {
-            let result = self.read_more(target, &found, &mut writer, &mut next, latest).await;
+            let result = self.read_more(target, &mut found, &mut writer, &mut next, latest).await;
             // A file also ends before trimmed records, so that the manifest shows them.
             let is_full = writer.as_ref().is_some_and(|writer: &Writer| writer.bytes() >= FILE_BYTES || writer.end_offset() < next);
             if (is_full || next >= latest || result.is_err())
@@ -237,7 +237,7 @@ impl<'r> Download<'r> {
     async fn read_more(
         &mut self,
         target: Target<'_>,
-        found: &PartitionBackup,
+        found: &mut PartitionBackup,
         writer: &mut Option<Writer>,
         next: &mut u64,
         latest: u64,
@@ -254,6 +254,11 @@ impl<'r> Download<'r> {
             Ok(fetched) => fetched,
             Err(earliest) => {
                 *next = earliest.max(*next + 1);
+                // The missing records may have the tombstones of values that are copied already.
+                if target.is_full_copy {
+                    *writer = None;
+                    *found = PartitionBackup::from(*next);
+                }
                 return Ok(());
             }
         };

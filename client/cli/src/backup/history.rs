@@ -8,6 +8,9 @@ use super::manifest::{PartitionBackup, TopicBackup};
 use super::retry::{RetryLimit, unless};
 use crate::failure::Failure;
 
+/// A node takes twice as many, because retention can also overtake a run.
+const HOLES_MAX: usize = 20_000;
+
 /// The history of a topic. That of an older node is empty.
 pub(super) async fn read(client: &Client, retry: RetryLimit<'_>, topic: &str) -> Result<TopicHistory, Failure> {
     let history = retry.call(async || client.topic_history(topic).await).await;
@@ -71,4 +74,27 @@ fn joined(mut holes: Vec<HistoryHole>) -> Vec<HistoryHole> {
 /// Says what a hole is.
 pub(super) fn describe(partition: &str, hole: HistoryHole) -> String {
     format!("the offsets {} to {} of {partition}, which were deleted before a backup copied them", hole.from_offset, hole.to_offset - 1)
+}
+
+/// Whether a restore would still take the holes of a topic after a run that adds one to each partition.
+pub(super) fn has_room(topic: &TopicBackup) -> bool {
+    let holes: usize = of(topic).removed.iter().map(|removed| removed.holes.len()).sum();
+    holes + topic.partitions.len() <= HOLES_MAX
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::manifest::BatchFile;
+    use super::*;
+
+    /// Each run has missed a record of each of 1,000 partitions.
+    #[test]
+    fn holes_are_limited() {
+        let after = |runs: u64| {
+            let files = (0..runs).map(|run| BatchFile { base_offset: 2 * run + 1, end_offset: 2 * run + 2, ..BatchFile::default() });
+            let partition = PartitionBackup { start_offset: 0, end_offset: 2 * runs, files: files.collect() };
+            has_room(&TopicBackup { partitions: vec![partition; 1_000], ..TopicBackup::default() })
+        };
+        assert_eq!([19, 20].map(after), [true, false]);
+    }
 }

@@ -325,7 +325,7 @@ impl Run<'_> {
             self.upload.topic(self.folder, plan.target).await?;
         }
 
-        let keeps_present = !plan.is_closed || plan.found == Found::ShortOriginal;
+        let keeps_present = matches!(plan.found, Found::All | Found::ShortOriginal);
         let offsets = OffsetRestore { client, retry, output, topic: name, backup, keeps_present };
         let groups = if from == name { offsets.run().await? } else { 0 };
 

@@ -34,7 +34,7 @@ impl MetadataState {
                 }
             }
             HistoryChange::FinishRestore(_) => {}
-            HistoryChange::RemoveTombstones { partition, floor } => _ = history.raise_floor(*partition, *floor),
+            HistoryChange::RemoveTombstones { partition, last } => history.remove_tombstones(*partition, *last),
         }
 
         self.put_topic(Arc::new(topic));

@@ -65,6 +65,8 @@ impl Changing {
             AccountEntry::Token(token) => match self.create_token(token) {
                 // The token is there, or its origin was removed since an earlier part.
                 Err(AccountRejection::TokenExists | AccountRejection::OriginRevoked | AccountRejection::UserNotFound) => {}
+                // The tokens were within the limit in the order of their creation.
+                Err(AccountRejection::TooManyTokens) => self.put_token(token),
                 created => created?,
             },
             AccountEntry::Acl(acl) => {
