@@ -23,6 +23,8 @@ use crate::security::{
 
 /// The time for using a ticket.
 const TICKET_LIFETIME: Duration = Duration::from_secs(30);
+/// A JWT or a certificate cannot be revoked, so its reusable ticket lasts no longer than a token that it mints.
+const UNREVOKED_TICKET_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
 
 /// What a new key or token may do.
 #[derive(Debug, Clone, Default)]
@@ -261,7 +263,10 @@ impl Gateway {
 
         let now = self.now();
         let secret = parent.as_ref().map_or_else(|| self.new_secret(), |parent| Ok(parent.ticket_for(&path, now)))?;
-        let token = NewToken { name: Some(path.clone()), can_mint: Some(false), ..NewToken::default() }.minted_by(&origin, &secret, now);
+        let lifetime = origin.token.is_none().then_some(UNREVOKED_TICKET_LIFETIME);
+        let new = NewToken { name: Some(path.clone()), can_mint: Some(false), lifetime, ..NewToken::default() };
+        let token = new.minted_by(&origin, &secret, now);
+        let expires_at = token.expires_at.unwrap_or(expires_at);
         match self.store_token(Token { kind: TokenKind::ReusableTicket { path: path.clone() }, ..token }, secret).await {
             Ok((_, secret)) => Ok(ReusableTicket { secret, expires_at, is_new: true }),
             Err(error) => {

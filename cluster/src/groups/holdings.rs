@@ -14,18 +14,17 @@ const OWNER_BYTES_MAX: usize = BYTES_MAX / 8;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Holdings {
     by_owner: HashMap<Principal, usize>,
+    /// An owner can grow beyond its limit when its topics get partitions. That part does not count, so it blocks no other owner.
     total: usize,
 }
 
 impl Holdings {
     pub(crate) fn add(&mut self, owner: Option<&Principal>, bytes: usize) {
         self.set(owner, self.of(owner) + bytes);
-        self.total += bytes;
     }
 
     pub(super) fn remove(&mut self, owner: Option<&Principal>, bytes: usize) {
         self.set(owner, self.of(owner) - bytes);
-        self.total -= bytes;
     }
 
     /// Each owner with its bytes.
@@ -50,10 +49,29 @@ impl Holdings {
     }
 
     fn set(&mut self, owner: Option<&Principal>, bytes: usize) {
+        let counted_max = if owner.is_some() { OWNER_BYTES_MAX } else { usize::MAX };
+        self.total = self.total - self.of(owner).min(counted_max) + bytes.min(counted_max);
+
         let owner = owner.cloned().unwrap_or(Principal::ANONYMOUS);
         match bytes {
             0 => self.by_owner.remove(&owner),
             _ => self.by_owner.insert(owner, bytes),
         };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The groups of one owner have grown with their topic.
+    #[test]
+    fn an_owner_beyond_its_limit_blocks_only_itself() {
+        let mut holdings = Holdings::default();
+        holdings.add(Principal::user("a").as_ref(), BYTES_MAX);
+        assert_eq!(["a", "b"].map(|name| holdings.has_room(Principal::user(name).as_ref(), 1, true)), [false, true]);
+
+        holdings.remove(Principal::user("a").as_ref(), BYTES_MAX);
+        assert_eq!(holdings, Holdings::default());
     }
 }

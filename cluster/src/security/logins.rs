@@ -1,4 +1,4 @@
-//! Limits the speed of guessing passwords. Each pair of address and user has its own counter, so no address can throttle another one.
+//! Limits the speed of guessing passwords. Each pair of address and user has its own counter, so no site can throttle another one.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -11,6 +11,9 @@ const FAILURES_MAX: u32 = 10;
 const FAILURE_INTERVAL: Duration = Duration::from_secs(6);
 /// The users for which one address may have failures at a time. This slows down trying one password for all users.
 const USERS_PER_ADDRESS: usize = 64;
+/// One customer of a provider often gets an IPv6 network of this size (RFC 6177).
+pub(super) const SITE_BITS: u32 = 48;
+const COUNTERS_PER_SITE: usize = 512;
 /// The counters of all addresses.
 const COUNTERS_MAX: usize = 32_768;
 /// Counters without failures are removed at this interval.
@@ -106,7 +109,8 @@ impl Logins {
             Some(counter) if counter.last.as_ref() == Some(guess) => return Attempt::Unknown,
             Some(counter) if !counter.wait(now).is_zero() => return Attempt::Throttled(counter.wait(now)),
             Some(counter) => *counter,
-            None if self.users_of(login.address) >= USERS_PER_ADDRESS => return Attempt::Throttled(FAILURE_INTERVAL),
+            None if self.counters_of(login.address, 64) >= USERS_PER_ADDRESS => return Attempt::Throttled(FAILURE_INTERVAL),
+            None if self.counters_of(login.address, SITE_BITS) >= COUNTERS_PER_SITE => return Attempt::Throttled(FAILURE_INTERVAL),
             // A refusal would let many addresses block all others. The guess is not counted, so it always waits for its turn to be hashed.
             None if self.counters.len() >= COUNTERS_MAX => return Attempt::Unknown,
             None => Counter::default(),
@@ -119,8 +123,10 @@ impl Logins {
         Attempt::Unknown
     }
 
-    fn users_of(&self, address: IpAddr) -> usize {
-        self.counters.range(Login { address, user: None }..).take_while(|(login, _)| login.address == address).count()
+    /// The counters of the network with the first `bits` of an address.
+    fn counters_of(&self, address: IpAddr, bits: u32) -> usize {
+        let first = network(address, bits);
+        self.counters.range(Login { address: first, user: None }..).take_while(|(login, _)| network(login.address, bits) == first).count()
     }
 
     /// Notes that a guess was correct.
@@ -182,6 +188,14 @@ mod tests {
         }
         let refused = Throttled(FAILURE_INTERVAL);
         assert_eq!([attempt(10, 0), attempt(100, 0), attempt(10, 6), attempt(11, 6)], [refused, refused, Unknown, refused]);
+    }
+
+    /// The many addresses of one IPv6 site cannot take all counters.
+    #[test]
+    fn a_site_has_its_share() {
+        let mut logins = Logins::default();
+        let refused = (0..1_000).find(|net| logins.attempt(&login(&format!("2001:db8:0:{net}::1"), 0), &[0; 32], NOW) != Unknown);
+        assert_eq!(refused, Some(COUNTERS_PER_SITE));
     }
 
     /// An address has its share of the counters. When all are taken, other addresses still get a check, but no answer without one.

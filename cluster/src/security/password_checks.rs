@@ -14,14 +14,16 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use tokio::sync::OwnedMutexGuard;
 
-use super::logins::{Login, Logins, network};
+use super::logins::{Login, Logins, SITE_BITS, network};
 use crate::principal::Principal;
 
-/// The hashes that wait in a first lane. The later lanes refuse none, because callers share them. Each hash belongs to a request in
-/// progress, so the limit on connections bounds their sum.
+/// The hashes that wait in a first lane.
 const WAITING_MAX: usize = 64;
-/// One customer of a provider often gets an IPv6 network of this size (RFC 6177).
-const SITE_BITS: u32 = 48;
+/// The checks that wait in any lane: of one address, of one site, and all. An audited request outlasts its connection, so the limit on
+/// connections does not bound them.
+const ADDRESS_CHECKS_MAX: usize = 256;
+const SITE_CHECKS_MAX: usize = 1_024;
+const CHECKS_MAX: usize = 16_384;
 
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 enum LaneId {
@@ -48,6 +50,14 @@ struct Place {
     front: Option<OwnedMutexGuard<()>>,
 }
 
+impl Place {
+    /// `None` if the lane has `places_max` places already.
+    fn take(lanes: &Lanes, id: LaneId, places_max: usize) -> Option<Self> {
+        Some(locked(lanes).entry(id.clone()).or_default()).filter(|lane| lane.places < places_max)?.places += 1;
+        Some(Self { lanes: Arc::clone(lanes), id, front: None })
+    }
+}
+
 impl Drop for Place {
     fn drop(&mut self) {
         self.front = None;
@@ -68,6 +78,8 @@ fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) struct PasswordChecks {
     logins: Mutex<Logins>,
     lanes: Lanes,
+    /// Each check has a place here for all shared lanes that it will pass.
+    admitted: Lanes,
 }
 
 impl PasswordChecks {
@@ -75,9 +87,12 @@ impl PasswordChecks {
         locked(&self.logins)
     }
 
-    /// Runs the check of a guess in its turn. `None` if too many of the same user and address wait.
+    /// Runs the check of a guess in its turn. `None` if too many wait.
     pub(crate) async fn check(&self, login: Login, check: impl FnOnce() -> bool + Send + 'static) -> Option<bool> {
         let shared = [LaneId::Address(login.address), LaneId::Site(network(login.address, SITE_BITS)), LaneId::Thread];
+        let limits = shared.iter().zip([ADDRESS_CHECKS_MAX, SITE_CHECKS_MAX, CHECKS_MAX]);
+        let _admitted = limits.map(|(id, most)| Place::take(&self.admitted, id.clone(), most)).collect::<Option<Vec<_>>>()?;
+
         self.run(LaneId::Login(login), &shared, check).await
     }
 
@@ -102,14 +117,8 @@ impl PasswordChecks {
 
     /// Waits for the front of a lane. `None` if the lane has `places_max` places already.
     async fn reach_front(&self, id: LaneId, places_max: usize) -> Option<Place> {
-        let front = {
-            let mut lanes = locked(&self.lanes);
-            let lane = Some(lanes.entry(id.clone()).or_default()).filter(|lane| lane.places < places_max)?;
-            lane.places += 1;
-            Arc::clone(&lane.front)
-        };
-
-        let mut place = Place { lanes: Arc::clone(&self.lanes), id, front: None };
+        let mut place = Place::take(&self.lanes, id, places_max)?;
+        let front = Arc::clone(&locked(&self.lanes).get(&place.id)?.front);
         place.front = Some(front.lock_owned().await);
         Some(place)
     }
@@ -146,6 +155,20 @@ mod tests {
 
         assert!(locked(&checks.lanes).is_empty());
         (locked(&order).iter().position(|login| *login == other).unwrap(), refused)
+    }
+
+    /// One address with many names gets a limited number of places.
+    #[tokio::test]
+    async fn waiting_checks_are_limited() {
+        let checks = PasswordChecks::default();
+        let _busy = checks.reach_front(LaneId::Thread, 1).await;
+        let login = |user: usize| Login::new([192, 0, 2, 1].into(), Principal::user(&user.to_string()));
+
+        let mut waiting = Vec::from_iter((0..1_000).map(|user| Box::pin(checks.check(login(user), || true))));
+        waiting.retain_mut(|check| check.now_or_never().is_none());
+        assert_eq!(waiting.len(), ADDRESS_CHECKS_MAX);
+        drop(waiting);
+        assert!(locked(&checks.admitted).is_empty());
     }
 
     /// A flood delays another caller by one hash, whether it has one name, many names, or many addresses of a site.

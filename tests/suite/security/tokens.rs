@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 use tidegate_tests::http::Request;
+use tidegate_tests::issuer::{ALLOWED, Issuer, seconds_from_now};
 
 use super::{Caller, NULL, node_with, read, status, write};
 
@@ -96,4 +97,18 @@ fn principals_do_not_share_producers() {
     assert_eq!([&alice, &bob, &heir].map(|caller| offset(caller, &numbered("0"))), [3, 4, 3]);
     bob.must("PUT", "/v1/producers/p", &NULL).unwrap();
     assert_eq!([&alice, &bob].map(|caller| offset(caller, &numbered("1"))), [json!(5), NULL]);
+}
+
+/// A JWT of ten years gets a reusable ticket of 30 days.
+#[test]
+fn a_ticket_of_a_jwt_lasts_30_days_at_most() {
+    let issuer = Issuer::start().unwrap();
+    let arguments = issuer.arguments();
+    let node = super::node_with(&["t"], &[&arguments[0], &arguments[1]]);
+    let mut claims = issuer.claims("ann");
+    claims["exp"] = json!(seconds_from_now(3_650 * 86_400));
+
+    let caller = node.admin.with(&issuer.sign(&claims, ALLOWED));
+    let ticket = caller.must("POST", "/v1/security/tickets", &json!({"path": "/v1/topics/t/stream", "reusable": true})).unwrap();
+    assert!(ticket["expires_at"].as_i64().unwrap() / 1_000 <= seconds_from_now(30 * 86_400), "{ticket}");
 }
