@@ -183,3 +183,16 @@ fn a_backup_of_format_2_is_restored() {
     assert_eq!(reads(&node, ALICE), [200, 403]);
     assert_eq!(node.admin.consume("g").unwrap(), ["b"]);
 }
+
+/// The nightly run meets the new cluster before the restore.
+#[test]
+fn another_cluster_does_not_replace_the_accounts() {
+    let (old, alice) = source();
+    let vault = Vault::new();
+    vault.expect(&old.admin, "create --key-file right", 0, "");
+
+    let new = Guarded::start(&[]).unwrap();
+    vault.expect(&new.admin, "create --key-file right", 1, "the backup of another cluster");
+    vault.expect(&new.admin, "restore --key-file right", 0, "");
+    assert_eq!(reads(&new, &bearer(&alice)), [200, 403]);
+}

@@ -14,7 +14,7 @@ use tidegate_types::{Clock, ErrorCode};
 use super::accounts::{self, AccountOptions};
 use super::download::{Download, offsets};
 use super::folder::Folder;
-use super::manifest::{Access, GroupOffsets, PartitionBackup, TopicBackup, partition_name};
+use super::manifest::{Access, Backup, GroupOffsets, PartitionBackup, TopicBackup, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::seal::Key;
 use super::selection::{brokers, matching};
@@ -72,6 +72,7 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
 
     let folder = Folder::for_writing(path)?;
     let mut download = Download::new(client.clone(), &folder, retry, Progress::new(None, !output.is_quiet()))?;
+    check_cluster(&download.backup, &cluster.cluster_id, &names, path)?;
     download.backup.cluster_id.clone_from(&cluster.cluster_id);
     download.backup.started_at = started_at;
     download.backup.finished_at = None;
@@ -80,7 +81,7 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
     let mut run = Run { client, retry, output, download, groups: None, default_replicas: brokers(&cluster).min(3), failures: Vec::new() };
     match groups {
         Ok(groups) => run.groups = Some(groups),
-        Err(failure) => run.fail("the present offsets of groups", failure),
+        Err(failure) => run.fail("the latest offsets of groups", failure),
     }
     let sources = run.sources(&names).await?;
     run.download.save()?;
@@ -107,6 +108,16 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
     last.map_or(Ok(()), Err)
 }
 
+/// A scheduled run may meet a new cluster before its restore. It must not replace the accounts and configs of the lost one.
+fn check_cluster(backup: &Backup, cluster_id: &str, topics: &[String], path: &Path) -> Result<(), Failure> {
+    let is_other = !backup.cluster_id.is_empty() && backup.cluster_id != cluster_id;
+    let may_be_restored = topics.iter().any(|name| backup.topics.contains_key(name));
+    if is_other && (backup.accounts.is_some() || !may_be_restored) {
+        return Err(Failure::Local(format!("{} has the backup of another cluster: back this one up into another folder", path.display())));
+    }
+    Ok(())
+}
+
 fn now() -> String {
     jiff::Timestamp::from_millisecond(SystemClock::new().wall().millis()).unwrap_or_default().to_string()
 }
@@ -128,7 +139,7 @@ impl Run<'_> {
     }
 
     fn fail(&mut self, what: &str, failure: Failure) {
-        self.leave_out(format!("{what}, because of an error"));
+        self.leave_out(format!("{what}, which the backup run of {} has failed to save", self.download.backup.started_at));
         self.failures.push(failure);
     }
 
@@ -144,7 +155,7 @@ impl Run<'_> {
             match self.check(&description).await {
                 Ok(log_id) => sources.push(Source { description, log_id }),
                 Err(failure @ (Failure::Local(_) | Failure::TooLate(_))) => {
-                    self.fail(&format!("the present state of topic {}", description.name), failure);
+                    self.fail(&format!("the latest records of topic {}", description.name), failure);
                 }
                 Err(failure) => return Err(failure),
             }
@@ -201,7 +212,7 @@ impl Run<'_> {
         if let Some(key) = key {
             match self.retry.call(async || self.client.export_accounts().await).await {
                 Ok(export) => backup.accounts = Some(accounts::save(&export, key, folder, backup)?),
-                Err(failure) => self.fail("the present accounts", failure),
+                Err(failure) => self.fail("the latest accounts", failure),
             }
         } else if backup.access != Some(Access::Open) && !options.without_accounts {
             self.output.warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
@@ -229,7 +240,7 @@ impl Run<'_> {
             topics.remove(name);
             topics.extend(before.map(|before| (name.clone(), before)));
             let failure = Failure::Local(format!("topic {name} has lost records or was replaced during the backup: run it again"));
-            self.fail(&format!("the present state of topic {name}"), failure);
+            self.fail(&format!("the latest records of topic {name}"), failure);
             return Ok(None);
         }
 
