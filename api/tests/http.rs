@@ -29,8 +29,13 @@ fn operations() -> Vec<(String, String)> {
         let filled = values.split(',').flat_map(|it| it.split_once(' ')).fold(path.clone(), |p, (a, b)| p.replace(&format!("{{{a}}}"), b));
         assert!(!filled.contains('{'), "{filled}");
         for method in ["get", "put", "post", "delete", "patch"] {
-            if item.get(method).is_some() {
-                all.push((method.to_uppercase(), filled.clone()));
+            if let Some(operation) = item.get(method) {
+                let query = match operation["operationId"].as_str() {
+                    Some("deleteOffsets") => "?topic=t",
+                    Some("unbindProducerNames") => "?principal=User:u",
+                    _ => "",
+                };
+                all.push((method.to_uppercase(), format!("{filled}{query}")));
             }
         }
     }

@@ -121,7 +121,8 @@ impl Client {
     /// # Errors
     /// A problem `topic-not-found` or `validation-failed`; else as any call.
     pub async fn finish_restore(&self, name: &str, history: &TopicHistory) -> Result<(), Error> {
-        self.send(&Call::new(Method::POST, ["topics", name, "restore", "finish"]).json(history)?).await.map(drop)
+        let body = json!({"history": json!(history).to_string()});
+        self.send(&Call::new(Method::POST, ["topics", name, "restore", "finish"]).json(&body)?).await.map(drop)
     }
 
     /// Returns the offsets at which a group continues.

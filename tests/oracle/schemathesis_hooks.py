@@ -2,6 +2,7 @@
 
 import gc
 
+import requests
 import schemathesis
 from schemathesis.openapi.checks import UseAfterFree
 
@@ -45,6 +46,11 @@ def after_call(context, case, response):
     # A record's value has its own content type, but the contract describes it as bytes. So JSON values must not be parsed.
     if response.status_code == 200 and case.path.endswith("/records/{offset}"):
         response.headers["content-type"] = ["application/octet-stream"]
+    # A topic correctly answers 503 until its restore is finished.
+    if response.status_code == 204 and case.path.endswith("/restore") and response.request.method == "PUT":
+        url = response.request.url.partition("?")[0] + "/finish"
+        headers = {"Authorization": response.request.headers["Authorization"]}
+        requests.post(url, json={"history": '{"logs":[],"removed":[]}'}, headers=headers, timeout=30).raise_for_status()
 
 
 @schemathesis.hook

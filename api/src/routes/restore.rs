@@ -58,16 +58,19 @@ async fn begin_restore(state: ApiState, path: TopicPath, _: Query<NoParameters>,
 /// Without a restore in progress, nothing is changed.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/restore/finish", operation_id = "finishRestore", tag = "topics", params(TopicPath),
-    request_body(content = TopicHistory, content_type = "application/json"),
+    request_body(content = FinishRestore, content_type = "application/json"),
     responses((status = 204, description = "The topic is open"))
 )]
 async fn finish_restore(
     state: ApiState,
     path: TopicPath,
     _: Query<NoParameters>,
-    Unaudited(body): Unaudited<TopicHistory>,
+    Unaudited(body): Unaudited<FinishRestore>,
 ) -> Result<StatusCode, ApiError> {
-    state.gateway()?.finish_restore(path.topic.as_str(), SavedHistory::from(&body.value)).await?;
+    let history = serde_json::from_str::<TopicHistory>(&body.value.history);
+    let history = history.map_err(|_| ApiError::invalid("/history", "invalid-history", "it is not the JSON text of a TopicHistory"))?;
+
+    state.gateway()?.finish_restore(path.topic.as_str(), SavedHistory::from(&history)).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -87,6 +90,14 @@ struct BeginRestore {
     #[serde(default)]
     #[schema(required = false)]
     config: BTreeMap<String, String>,
+}
+
+/// The end of a restore.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"history": "{\"logs\":[],\"removed\":[]}"}))]
+struct FinishRestore {
+    /// The answer of `getTopicHistory` as JSON text, with the holes of the backup added. Fields of later releases are ignored.
+    history: String,
 }
 
 /// What the records of a topic do not show of its past.

@@ -12,6 +12,7 @@ use super::{Caller, Guarded, NULL, create, node_with, until};
 
 const TOPIC: &str = "flights";
 const GROUP: &str = "billing";
+const NO_HISTORY: &str = r#"{"logs":[],"removed":[]}"#;
 const ANY_ID: &str = "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60";
 const EVERYTHING: [&str; 3] = ["allow all topic *", "allow all group *", "allow all cluster"];
 /// The only operations that need no credential.
@@ -78,7 +79,7 @@ impl Table {
     /// Makes the state in which the request of an operation succeeds. Returns the cursor of the group's member.
     fn prepare(&self, id: &str, template: &str) -> Value {
         let admin = &self.node.admin;
-        admin.call("POST", &format!("/v1/topics/{TOPIC}/restore/finish"), &json!({"logs": [], "removed": []})).unwrap();
+        admin.call("POST", &format!("/v1/topics/{TOPIC}/restore/finish"), &json!({"history": NO_HISTORY})).unwrap();
         create(admin, TOPIC);
         admin.must("PUT", "/v1/security/users/alice", &json!({})).unwrap();
         if id == "createTopic" {
@@ -124,7 +125,7 @@ impl Table {
             "createTopic" => json!({"name": topic, "partitions": 1}),
             "alterTopic" | "alterClusterConfig" => json!({"config": {}}),
             "beginRestore" => json!({"topic_id": ANY_ID, "partitions": 1}),
-            "finishRestore" => json!({"logs": [], "removed": []}),
+            "finishRestore" => json!({"history": NO_HISTORY}),
             "importAccounts" => json!({"export_id": ANY_ID, "first": 0, "last": true, "entries": []}),
             "trimPartition" => json!({"before_offset": 0}),
             "fetchPartitions" => json!({"partitions": offsets}),
