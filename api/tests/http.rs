@@ -64,8 +64,7 @@ async fn errors_are_problems() {
     assert_eq!(node.call("GET", "/docs/nothing.js", "").await.problem().0, 404);
     for (method, path) in operations() {
         let answer = node.call(&method, &path, "content-type: application/json\r\ncontent-length: 0\r\n").await;
-        // Clients of server-sent events would give up after a 503.
-        if ["/livez", "/metrics", "/openapi.json", "/v1/topics/t/stream"].contains(&path.as_str()) {
+        if ["/livez", "/metrics", "/openapi.json"].contains(&path.as_str()) {
             assert_eq!(answer.status, 200, "{method} {path}");
         } else {
             assert_eq!(
@@ -75,6 +74,8 @@ async fn errors_are_problems() {
             );
         }
     }
+    // Clients of server-sent events would give up after a 503.
+    assert_eq!(node.call("GET", "/v1/topics/t/stream", "accept: text/event-stream\r\n").await.status, 200);
     let ready = node.call("GET", "/readyz", "").await;
     assert_eq!(ready.problem(), (503, "starting".to_owned()));
     assert_eq!(ready.header("retry-after"), Some("1"));
