@@ -121,7 +121,8 @@ impl Gateway {
         key: &str,
     ) -> Result<PendingProduce, ProduceError> {
         let (identity, partition) = (RequestIdentity::Key(key.to_owned()), Some(PartitionIndex::new(kind as u32)));
-        let (request_bytes, divisible_records) = (events.iter().map(|event| event.as_ref().len()).sum(), Some(events.len()));
+        let request_bytes = events.iter().map(|event| event.as_ref().len()).sum();
+        let divisible_records = Some(events.len());
         let mut produce =
             self.produce(topic, ProduceOptions { identity, partition, request_bytes, divisible_records, ..Default::default() })?;
         for event in events {

@@ -161,7 +161,8 @@ pub(super) fn haproxy(program: &Path, node: SocketAddr, folder: &Path) -> Proxy 
             ("127.0.0.1:8080", &node.to_string()),
         ],
     );
-    let (config, stats) = (folder.join("haproxy.cfg"), folder.join("stats"));
+    let config = folder.join("haproxy.cfg");
+    let stats = folder.join("stats");
     std::fs::write(&config, format!("global\n    stats socket {}\n\n{changed}", stats.display())).unwrap();
     let mut command = Command::new(program);
     command.arg("-db").arg("-f").arg(&config);

@@ -75,7 +75,8 @@ impl<'r> Upload<'r> {
     /// Refuses a topic that has other records than the backup. Returns whether it has them all.
     pub(super) async fn check(&mut self, folder: &Folder, target: Target<'_>, found: &TopicDescription) -> Result<bool, Failure> {
         let mut is_complete = true;
-        let (there, wanted) = (found.partitions.len(), target.backup.partitions.len());
+        let there = found.partitions.len();
+        let wanted = target.backup.partitions.len();
         if there != wanted {
             let name = target.name;
             return Err(Failure::Local(format!(
@@ -118,7 +119,8 @@ impl<'r> Upload<'r> {
         let Place { topic, partition, backup, .. } = place;
         let client = &self.client;
         let offsets = self.retry.call(async || client.offsets(topic, partition, None).await).await?;
-        let (earliest, latest) = (offsets.earliest_offset, offsets.latest_offset);
+        let earliest = offsets.earliest_offset;
+        let latest = offsets.latest_offset;
         if latest == 0 {
             return Ok(0);
         }
@@ -213,7 +215,8 @@ impl<'r> Upload<'r> {
 
     async fn send(&mut self, place: Place<'_>, next: &mut u64, request: Request) -> Result<(), Stopped> {
         let Request { bytes, batches, records, end } = request;
-        let (length, body): (usize, Bytes) = (bytes.len(), bytes.freeze());
+        let length = bytes.len();
+        let body: Bytes = bytes.freeze();
         match self.client.copy_batches(place.topic, place.partition, *next, body).await {
             Ok(_) => {}
             Err(error) => {
