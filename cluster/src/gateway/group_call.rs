@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use tidegate_types::{GroupId, MemberId};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::Gateway;
+use crate::error::Error;
 use crate::forward::PartitionRef;
 use crate::groups::{GroupCall, Silence};
 
 /// The longest wait of one call for news to another node.
 const NEWS_WAIT: Duration = Duration::from_secs(25);
+/// The time that a call which nobody awaits may take to its coordinator.
+const NOTICE_TIME: Duration = Duration::from_secs(1);
 
 /// Tells the coordinator that the client has disconnected during a call: from now on its session timeout runs.
 pub(super) struct DisconnectGuard<'c> {
@@ -22,19 +26,27 @@ pub(super) struct DisconnectGuard<'c> {
 }
 
 impl DisconnectGuard<'_> {
-    /// Ends the call with an answer.
-    pub(super) fn answer(mut self, has_records: bool) {
-        if has_records {
-            self.end(Silence::Processing);
+    /// Ends the call with an answer. From `idle_at` on, the log gives the member only its session timeout, so its records wait until
+    /// the log allows more.
+    ///
+    /// # Errors
+    /// Those of a write. The member must not get the records.
+    pub(super) async fn answer(mut self, has_records: bool, idle_at: Option<Instant>) -> Result<(), Error> {
+        if let Some(end) = self.end(Silence::Processing).filter(|_| has_records) {
+            if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
+                Box::pin(self.gateway.ask(self.coordinator, end)).await?;
+            } else {
+                self.gateway.tell(self.coordinator, end);
+            }
         }
+
         self.call = None;
+        Ok(())
     }
 
-    fn end(&mut self, silence: Silence) {
-        if let Some(call) = self.call.take() {
-            self.gateway
-                .tell(self.coordinator, GroupCall::EndCall { group: self.ids.0.clone(), member: self.ids.1.clone(), call, silence });
-        }
+    fn end(&self, silence: Silence) -> Option<GroupCall> {
+        let (group, member) = self.ids;
+        self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, silence })
     }
 
     /// Returns when the member may have to call again.
@@ -51,6 +63,8 @@ impl DisconnectGuard<'_> {
 
 impl Drop for DisconnectGuard<'_> {
     fn drop(&mut self) {
-        self.end(Silence::Session { wait: Duration::ZERO });
+        if let Some(end) = self.end(Silence::Session { wait: Duration::ZERO }) {
+            self.gateway.tell(self.coordinator, end);
+        }
     }
 }

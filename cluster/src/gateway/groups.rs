@@ -212,7 +212,8 @@ impl Gateway {
         let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, ids: (group, member), call: None };
         loop {
             let progress = self.progress(cursor, poll.acknowledges && before.is_none()).await;
-            let wait = deadline.saturating_duration_since(Instant::now());
+            let called_at = Instant::now();
+            let wait = deadline.saturating_duration_since(called_at);
             let call = GroupCall::Call { group: group.clone(), member: member.clone(), progress, wait };
             let mut state = match (self.ask_member(&coordinator, call).await, before.take()) {
                 // The positions are committed, so this call has succeeded. The next one returns the error.
@@ -221,6 +222,7 @@ impl Gateway {
                 (called, _) => called?,
             };
             guard.call = Some(state.call);
+            let idle_at = state.idle_in.and_then(|time| called_at.checked_add(time));
             self.authorize_member(group, state.owned.iter().map(|owned| owned.topic.as_str()))?;
             rejected.extend(state.rejected.iter().copied());
             let (news, logs) = (state.news.take(), self.logs_of(&state, &known).await);
@@ -246,11 +248,11 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
+            guard.answer(!fetched.is_empty(), idle_at).await?;
             // The node may have lost its standing during the wait, and the caller a right.
             self.confirm().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched, &self.metadata().image);
-            guard.answer(!fetched.is_empty());
             return Ok((now, fetched));
         }
     }

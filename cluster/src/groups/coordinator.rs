@@ -171,7 +171,7 @@ impl Coordinator {
         starts: &[(Position, TopicName)],
     ) -> Result<MemberState, MemberError> {
         if presented.is_none() && self.groups.get(group).is_some_and(|group| group.has_joined(member, subscription)) {
-            return self.member_state(group, member, Vec::new());
+            return self.member_state(step.now, group, member, Vec::new());
         }
         let image = Arc::clone(&self.image);
         let wall = step.wall;
@@ -194,7 +194,7 @@ impl Coordinator {
             self.set_idle(step, group, member, true);
         }
         self.silence(step, group, member, Silence::Session { wait: Duration::ZERO });
-        self.member_state(group, member, Vec::new())
+        self.member_state(step.now, group, member, Vec::new())
     }
 
     /// Handles a heartbeat or a poll. Positions that the member acknowledges are committed first.
@@ -233,7 +233,7 @@ impl Coordinator {
             session.call += 1;
             session.seen = session.news.subscribe();
         }
-        self.member_state(group, member, rejected)
+        self.member_state(step.now, group, member, rejected)
     }
 
     /// Sets how long a member may be silent after the answer to a call. Has no effect if the member has called again since: the end of an
@@ -334,7 +334,7 @@ impl Coordinator {
         result
     }
 
-    fn member_state(&self, id: &GroupId, member: &MemberId, rejected: Vec<Position>) -> Result<MemberState, MemberError> {
+    fn member_state(&self, now: Instant, id: &GroupId, member: &MemberId, rejected: Vec<Position>) -> Result<MemberState, MemberError> {
         let unknown = || MemberError::Unknown(member.clone());
         let group = self.groups.get(id).ok_or_else(unknown)?;
         let (ownership, subscription) = group.ownerships.get(member).zip(group.subscriptions.get(member)).ok_or_else(unknown)?;
@@ -352,6 +352,7 @@ impl Coordinator {
             news: Some(session.news.subscribe()),
             call: session.call,
             subscription: subscription.clone(),
+            idle_in: self.image.has_owners().then(|| session.idle_at.map_or(Duration::ZERO, |at| at - now)),
         })
     }
 }

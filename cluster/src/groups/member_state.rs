@@ -45,6 +45,9 @@ pub(crate) struct MemberState {
     /// The number of this call, for [`Coordinator::end_call`](super::coordinator::Coordinator::end_call).
     pub(crate) call: u64,
     pub(crate) subscription: Subscription,
+    /// The time until the log says that the member is idle; zero if it says so now. `None` before cluster version 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) idle_in: Option<Duration>,
 }
 
 /// How long a member may be silent.

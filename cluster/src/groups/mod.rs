@@ -143,4 +143,4 @@ fn lock(coordinators: &Mutex<Coordinators>) -> std::sync::MutexGuard<'_, Coordin
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

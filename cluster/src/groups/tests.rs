@@ -126,7 +126,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
 }
 
 /// The last two members are the same instance, so only one of them can be active.
-fn subscription(index: usize) -> Subscription {
+pub(crate) fn subscription(index: usize) -> Subscription {
     Subscription {
         instance_id: (index >= MEMBERS - 2).then(|| "pod".to_owned()),
         rack: None,

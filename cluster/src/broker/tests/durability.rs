@@ -1,6 +1,12 @@
 //! When records are synced, by `acks`, `durability` and `flush.ms`.
 
+use std::collections::BTreeSet;
+
+use tidegate_types::{GroupId, MemberId};
+
 use super::*;
+use crate::groups::tests::subscription;
+use crate::{GroupPoll, GroupStart};
 
 /// `acks=leader` does not wait for the sync, but its records are readable only after the sync.
 #[tokio::test(flavor = "multi_thread")]
@@ -108,5 +114,29 @@ async fn records_are_synced_after_flush_ms() {
     assert_eq!((synced(&timed), synced(&never)), (4, 0));
     tokio::time::sleep(Duration::from_millis(120)).await;
     assert_eq!(node.disk.syncs(), syncs, "there is nothing left to sync");
+    node.stop().await;
+}
+
+/// A next coordinator would give the member only its session timeout for these records, and then pass them to another member.
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_member_gets_records_only_after_a_sync() {
+    let node = Node::start(Faulty::new()).await;
+    let topic = node.topic("orders", &[]).await;
+    node.produce(&topic, &["v"]).await.unwrap();
+    let group = GroupId::new("g").unwrap();
+    let member = MemberId::new("m").unwrap();
+    let joined = node.gateway.join_group(&group, &member, subscription(0), GroupStart::Earliest, None, false).await.unwrap();
+    let cursor = node.gateway.heartbeat(&group, &member, &joined.cursor(), false, Duration::ZERO).await.unwrap().cursor();
+
+    node.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
+    let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None };
+    let request = GroupPoll { acknowledges: false, seek: Vec::new(), paused: BTreeSet::new(), limits };
+    let mut poll = Box::pin(node.gateway.poll_group(&group, &member, &cursor, &request));
+    let early = tokio::time::timeout(Duration::from_millis(300), &mut poll).await;
+    node.disk.set_plan(FaultPlan::default());
+    assert!(early.is_err(), "{early:?}");
+
+    let (_, fetched) = poll.await.unwrap();
+    assert_eq!(values(&fetched[0]), ["v"]);
     node.stop().await;
 }
