@@ -156,6 +156,22 @@ fn topics_are_not_missed_while_a_group_has_no_members() {
     assert_eq!(seen, ["logs-a-0@0", "orders-0@0"]);
 }
 
+/// The member of a topic is away while the topic is created again. Another member keeps the group from being empty.
+#[test]
+fn a_topic_that_was_created_again_is_not_new_for_its_group() {
+    let data = tempfile::tempdir().unwrap();
+    let mut node = start(&data);
+    let subscription = json!({"topics": ["orders"], "offset_reset": "latest"});
+    Member::join(&node, "g", "m", &subscription).leave();
+    send(&node, "DELETE", "/v1/topics/orders", &json!({}));
+    Member::join(&node, "g", "other", &json!({"topics": ["other"]}));
+    node.restart(data.path()).unwrap();
+
+    send(&node, "PUT", "/v1/topics/orders", &json!({"partitions": 2}));
+    produce(&node, "orders", 1, 1);
+    assert_eq!(places(&Member::join(&node, "g", "m", &subscription).poll(0)), ["orders-1@0"]);
+}
+
 /// Imported offsets can be older than a partition, so the partitions that they lack are read from their start.
 #[test]
 fn offsets_can_be_set_for_some_partitions() {

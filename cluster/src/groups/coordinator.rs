@@ -112,8 +112,10 @@ impl Coordinator {
         let wall = step.wall;
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
             let image = Arc::clone(&self.image);
+            let owner = self.groups.get(&id).and_then(|group| group.principal.as_ref());
+            let has_room = self.holdings.has_room(owner, 1, owner.is_some());
             self.change(&id, step, |change| {
-                change.follow_topics(&image, wall);
+                change.follow_topics(&image, wall, has_room);
                 if !change.group.subscriptions.is_empty() {
                     change.retarget(&image, false);
                     change.follow_members(&image, wall);

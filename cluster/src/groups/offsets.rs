@@ -1,6 +1,8 @@
 //! The offsets that a group commits, and where it begins in new partitions.
 //!
 //! A group has an offset in all partitions of a topic, or in none. So reading, lag, resets and exports all see the same partitions.
+//!
+//! A deleted topic leaves one offset, which no caller sees. It says that the group reads the next topic of that name from its start.
 
 use std::collections::HashSet;
 
@@ -10,19 +12,28 @@ use super::coordinator::Coordinator;
 use super::cursor::CursorPosition;
 use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;
-use super::state::{CommittedOffset, GroupRecord};
+use super::state::{CommittedOffset, Group, GroupRecord};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::version;
 
 impl Coordinator {
-    /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it had no members.
+    /// The topics in which a group goes on, or reads all records: it has offsets under their names, or they were created while it had no
+    /// members.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
         let Some(group) = self.groups.get(group) else { return HashSet::new() };
         // A restored group has had no member. Nothing says which of the restored topics were created after its last one.
         let may_be_later = |topic: &Topic| group.epoch == Some(0) && !topic.history.sources.is_empty();
         let is_missed = |topic: &Topic| group.subscriptions.is_empty() && (topic.created_at >= group.epoch_at || may_be_later(topic));
-        let missed = self.image.topics.values().filter(|topic| is_missed(topic)).map(|topic| topic.id);
-        group.offsets.values().map(|offset| offset.topic_id).chain(missed).collect()
+        let known = self.image.topics.values().filter(|topic| is_missed(topic) || group.offsets_in(&topic.name).next().is_some());
+        known.map(|topic| topic.id).collect()
+    }
+
+    /// A group's offsets in the topics that exist.
+    pub(super) fn current_offsets<'g>(
+        &self,
+        group: &'g Group,
+    ) -> impl Iterator<Item = (&'g (TopicName, PartitionIndex), &'g CommittedOffset)> {
+        group.offsets.iter().filter(|(_, offset)| self.name(offset.topic_id).is_some())
     }
 }
 
@@ -45,13 +56,16 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Brings the offsets in line with the topics that exist now: deleted topics lose theirs, and added partitions get one.
-    pub(super) fn follow_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
+    /// Brings the offsets in line with the topics that exist now: deleted topics keep only that of their first partition. Added
+    /// partitions get one if the group's owner `has_room`, and otherwise when a member reads them.
+    pub(super) fn follow_topics(&mut self, image: &MetadataImage, wall: Timestamp, has_room: bool) {
         for name in self.group.topics_with_offsets() {
             let topic = image.topic(name.as_str());
-            self.delete_offsets(&name, |offset| topic.is_none_or(|topic| topic.id != offset.topic_id));
+            let is_current = |offset: &CommittedOffset| topic.is_some_and(|topic| topic.id == offset.topic_id);
+            self.delete_offsets(&name, |partition, offset| partition.get() > 0 && !is_current(offset));
 
-            if let Some(topic) = topic.filter(|_| self.group.offsets_in(&name).next().is_some()) {
+            let is_begun = self.group.offsets_in(&name).any(|(_, offset)| is_current(offset));
+            if let Some(topic) = topic.filter(|_| is_begun && has_room) {
                 self.begin_partitions(topic, wall);
             }
         }
@@ -89,14 +103,14 @@ impl GroupChange<'_> {
         expired.retain(|topic| self.group.offsets_in(topic).all(|(_, offset)| offset.dropped_at.is_some_and(|at| at <= latest)));
 
         for topic in &expired {
-            self.delete_offsets(topic, |_| true);
+            self.delete_offsets(topic, |_, _| true);
         }
         expired
     }
 
     /// Deletes those offsets of a topic for which `is_meant` holds.
-    pub(super) fn delete_offsets(&mut self, topic: &TopicName, is_meant: impl Fn(&CommittedOffset) -> bool) {
-        let meant = self.group.offsets_in(topic).filter(|(_, offset)| is_meant(offset));
+    pub(super) fn delete_offsets(&mut self, topic: &TopicName, is_meant: impl Fn(PartitionIndex, &CommittedOffset) -> bool) {
+        let meant = self.group.offsets_in(topic).filter(|(partition, offset)| is_meant(*partition, offset));
         for partition in meant.map(|(partition, _)| partition).collect::<Vec<_>>() {
             self.emit(GroupRecord::Offset { topic: topic.clone(), partition, value: None });
         }

@@ -53,6 +53,19 @@ fn members_and_offsets_are_limited() {
     }
 }
 
+/// Each group would get 200 kB of offsets, but their owner has room for less than that.
+#[test]
+fn added_partitions_stop_at_the_limit() {
+    let mut coordinator = Coordinator::default();
+    coordinator.begin(image(1), &mut step());
+    for number in 0..32 {
+        coordinator.answer(&mut step(), commit("a", number)).unwrap();
+    }
+
+    coordinator.refresh(image(1_000), &mut step());
+    assert_eq!(coordinator.groups.values().filter(|group| group.offsets.len() > 1).count(), 1);
+}
+
 /// A group passes to the user of its first member, and the next coordinator knows that.
 #[test]
 fn the_first_member_decides_the_owner() {
