@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use tidegate_storage::Removal;
-use tidegate_types::PartitionIndex;
+use tidegate_types::{Offset, PartitionIndex};
 
 use super::Broker;
+use crate::forward::{PartitionCall, PartitionRef};
 use crate::metadata::command::Command;
 use crate::metadata::history::{HistoryChange, Tombstone};
 use crate::metadata::image::Topic;
@@ -26,9 +27,30 @@ impl Broker {
             let topic = Arc::clone(&candidate.topic);
             let partition = candidate.partition.id().partition;
 
+            let tombstones_from = self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await;
             let announce = move |last| broker.clone().announce_floor(Arc::clone(&topic), partition, last);
-            self.partitions().compact(&candidate, announce).await;
+            self.partitions().compact(&candidate, tombstones_from, announce).await;
         }
+    }
+
+    /// The offset from which the other online replicas still need the tombstones of a partition.
+    async fn first_needed_tombstone(&self, of: PartitionRef) -> Offset {
+        let image = self.metadata().image;
+        let Some(state) = image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition)) else { return Offset::ZERO };
+
+        let mut first = Offset::MAX;
+        for node in state.replicas.iter().copied().filter(|node| image.online_since(*node).is_some()) {
+            // A replica that is catching up relies on this (`partition/continuity.rs`).
+            if !state.in_sync.contains(&node) {
+                return Offset::ZERO;
+            }
+            // A reader can get a value from that replica, and the later records from this one.
+            if image.has_owners() && !of.topic.is_internal() && !self.leaders().is_me(node) {
+                let answer = self.leaders().ask_follower(node, &PartitionCall::CompactedEnd { of: of.clone() }).await;
+                first = first.min(answer.map_or(Offset::ZERO, |(end, _)| end));
+            }
+        }
+        first
     }
 
     /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader pass a removed

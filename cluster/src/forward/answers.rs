@@ -54,6 +54,10 @@ impl OwnPartitions {
                 reply(self.find_key(of, &partitions, partition_count, &ids).await)
             }
             PartitionCall::Trim { of, before } => reply(self.trim(&of, before).await),
+            PartitionCall::CompactedEnd { of } => {
+                let replica = self.registry.replica(of.id, of.partition).ok_or(Error::LeaderUnavailable);
+                reply(replica.map(|replica| replica.compactor().compacted_end()))
+            }
         }
     }
 

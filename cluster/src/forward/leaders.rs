@@ -237,7 +237,7 @@ impl Leaders {
     }
 
     /// Calls a follower. `None` if it has no answer in time, and the leader has to be asked.
-    pub(super) async fn ask_follower<T: DeserializeOwned>(&self, node: NodeId, call: &PartitionCall) -> Option<(T, Bytes)> {
+    pub(crate) async fn ask_follower<T: DeserializeOwned>(&self, node: NodeId, call: &PartitionCall) -> Option<(T, Bytes)> {
         let body = encode(&Envelope { version: self.metadata.borrow().version, call }, &[]);
         let client = self.own.registry.links().client(node).ok()?;
         read_reply(&Box::pin(client.call(Kind::Partition, body, FOLLOWER_TIMEOUT)).await.ok()?).ok()

@@ -78,6 +78,8 @@ pub(crate) enum PartitionCall {
     FindKey { of: PartitionRef, partitions: Vec<PartitionIndex>, partition_count: u32, ids: Vec<i64> },
     /// Deletes the records before an offset, and returns the log start.
     Trim { of: PartitionRef, before: u64 },
+    /// Returns the offset up to which the replica of the called node is compacted. Since cluster version 6.
+    CompactedEnd { of: PartitionRef },
 }
 
 impl PartitionCall {

@@ -3,6 +3,8 @@
 //! The leader removes a tombstone after `delete.retention.ms`. A follower that was away for longer may have the value and never get the
 //! tombstone. It cannot tell which records it has missed, so it copies the whole log again. No replica removes tombstones while
 //! another one is online and out of sync, so a slow copy misses none.
+//!
+//! A follower that returns with such a tombstone begins again too, unless it has compacted it: it would serve the deleted value.
 
 use std::time::Duration;
 
@@ -31,6 +33,11 @@ pub(super) struct Fetch {
 }
 
 impl Continuity {
+    /// Whether a replica that is behind has been offline since it was last sure. The others have not waited for its compaction.
+    pub(super) fn has_returned(&self, fetch: Fetch) -> bool {
+        !fetch.is_empty && !fetch.has_all && fetch.online_since != self.sure_while
+    }
+
     /// Notes a fetch. Returns whether the leader still has each tombstone that the replica lacks.
     pub(super) fn note(&mut self, fetch: Fetch, delete_retention: Duration) -> bool {
         if fetch.is_empty || fetch.has_all {

@@ -241,9 +241,8 @@ impl Follower {
         };
         let bytes = received.batches.len();
         let batches = self.parse(received.batches)?;
-        let is_sure = self.partition()?.gets_all_tombstones(self.epoch, high_watermark);
         let has_gaps = lacks_records(batches.iter().map(|batch| &batch.header), log_end, high_watermark);
-        if has_gaps && !is_sure {
+        if self.partition()?.may_have_deleted_values(self.epoch, high_watermark, has_gaps) {
             tracing::warn!(partition = %self.partition()?.id(), "the replica may have missed tombstones, and is copied anew");
             metrics::counter!("tidegate_replicas_discarded_total").increment(1);
             return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;

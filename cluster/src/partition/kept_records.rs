@@ -41,8 +41,9 @@ impl Partition {
         state.is_some_and(|state| !state.in_sync.contains(&self.context.links.node().node_id))
     }
 
-    /// Whether the leader of `epoch` still has each tombstone that this replica lacks.
-    pub(super) fn gets_all_tombstones(&self, epoch: LeaderEpoch, leaders_high_watermark: Offset) -> bool {
+    /// Whether this replica may have values whose tombstones the leader of `epoch` has removed. `has_gaps` says that compaction has
+    /// removed records from the fetched batches.
+    pub(super) fn may_have_deleted_values(&self, epoch: LeaderEpoch, leaders_high_watermark: Offset, has_gaps: bool) -> bool {
         let log_end = self.marks().log_end;
         let fetch = Fetch {
             at: Instant::now(),
@@ -52,7 +53,18 @@ impl Partition {
             has_all: log_end >= leaders_high_watermark,
         };
         let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
-        self.continuity.lock().unwrap_or_else(PoisonError::into_inner).note(fetch, retention)
+        let mut continuity = self.continuity.lock().unwrap_or_else(PoisonError::into_inner);
+        if continuity.has_returned(fetch) && self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()) {
+            return true;
+        }
+        !continuity.note(fetch, retention) && has_gaps
+    }
+
+    /// The offset of the last tombstone that any replica has removed.
+    fn last_removed_tombstone(&self) -> Option<Offset> {
+        let image = &self.context.metadata.borrow().image;
+        let removed = image.topic(self.id().topic.as_str())?.history.removed.get(&self.id().partition)?;
+        Some(removed.last_tombstone?.offset)
     }
 }
 

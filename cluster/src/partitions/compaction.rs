@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use tidegate_storage::{CompactionPolicy, CompactionResult, CompactionRun, DirtyRatio, Removal};
-use tidegate_types::{PartitionIndex, TopicId};
+use tidegate_types::{Offset, PartitionIndex, TopicId};
 use uuid::Uuid;
 
 use super::registry::PartitionRegistry;
@@ -48,18 +48,19 @@ impl PartitionRegistry {
         dirty.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
-    /// Compacts one log. `announce` is that of [`Partition::compact`].
-    pub(crate) async fn compact<F: Future<Output = bool>>(&self, candidate: &Candidate, announce: impl Fn(Removal) -> F + Send + 'static) {
+    /// Compacts one log, and keeps its tombstones from `tombstones_from` on. `announce` is that of [`Partition::compact`].
+    pub(crate) async fn compact<F: Future<Output = bool>>(
+        &self,
+        candidate: &Candidate,
+        tombstones_from: Offset,
+        announce: impl Fn(Removal) -> F + Send + 'static,
+    ) {
         // The topic may have been altered or deleted while other logs were compacted.
         let image = Arc::clone(&self.metadata.borrow().image);
         let topic = image.topic(candidate.topic.name.as_str());
         let Some(topic) = topic.filter(|topic| topic.id == candidate.topic.id && topic.config.cleanup_policy.compact) else { return };
-        // A replica that is catching up relies on this (`partition/continuity.rs`).
-        let keeps_tombstones = topic
-            .partition(candidate.partition.id().partition)
-            .is_some_and(|state| state.replicas.iter().any(|node| !state.in_sync.contains(node) && image.online_since(*node).is_some()));
         let run = CompactionRun {
-            policy: CompactionPolicy { keeps_tombstones, ..CompactionPolicy::from(&topic.config) },
+            policy: CompactionPolicy { tombstones_from, ..CompactionPolicy::from(&topic.config) },
             high_watermark: candidate.partition.marks().high_watermark,
             now: self.context.clock.moment(),
             map_bytes: self.config.compaction_memory,

@@ -13,6 +13,8 @@ pub(crate) struct KeepRule {
     pub(crate) end: Offset,
     /// Tombstones with an earlier horizon are removed.
     pub(crate) now: Timestamp,
+    /// Tombstones from this offset on stay, whatever their horizon is.
+    pub(crate) tombstones_from: Offset,
 }
 
 impl KeepRule {
@@ -22,7 +24,8 @@ impl KeepRule {
             return true;
         }
         // A batch gets its horizon when it is first compacted. From then on there are no older records of the tombstone's key.
-        self.is_latest(record) && (record.value.is_some() || horizon.is_none_or(|horizon| self.now <= horizon))
+        let is_expired = record.offset < self.tombstones_from && horizon.is_some_and(|horizon| horizon < self.now);
+        self.is_latest(record) && (record.value.is_some() || !is_expired)
     }
 
     /// Whether `record` is the last one of its key. Records without a key are older than the topic's compaction, and do not count.
@@ -44,7 +47,7 @@ mod tests {
         let mut latest = KeyMap::new(1 << 10, 10, &[7; 16]);
         latest.note(b"a", offset(5));
         latest.note(b"b", offset(7));
-        let rule = KeepRule { latest, end: offset(10), now: Timestamp::from_millis(1000) };
+        let rule = KeepRule { latest, end: offset(10), now: Timestamp::from_millis(1000), tombstones_from: offset(8) };
         for (at, key, has_value, horizon, stays) in [
             (5, Some("a"), true, None, true),
             (4, Some("a"), true, None, false),
@@ -59,6 +62,7 @@ mod tests {
             (7, Some("b"), false, Some(999), false),
             (7, Some("b"), true, Some(999), true),
             (3, Some("other"), false, Some(999), false),
+            (8, Some("other"), false, Some(999), true),
             (3, Some("other"), false, Some(1001), true),
         ] {
             let record = Record {

@@ -18,8 +18,8 @@ pub struct CompactionPolicy {
     pub lag_ms_max: i64,
     /// `delete.retention.ms`: how long tombstones stay after they were first compacted.
     pub delete_retention_ms: i64,
-    /// Whether tombstones stay after that time too, because a replica may still need them.
-    pub keeps_tombstones: bool,
+    /// Tombstones from this offset on stay after that time too, because another replica may still have the values that they delete.
+    pub tombstones_from: Offset,
     /// `segment.bytes`: the largest size of a compacted segment.
     pub segment_bytes: u64,
     /// Bytes between two index entries.
@@ -33,7 +33,7 @@ impl From<&TopicConfig> for CompactionPolicy {
             lag_ms_min: config.compaction_lag_ms_min,
             lag_ms_max: config.compaction_lag_ms_max,
             delete_retention_ms: config.delete_retention_ms,
-            keeps_tombstones: false,
+            tombstones_from: Offset::MAX,
             segment_bytes: config.segment_bytes,
             index_interval_bytes: config.index_interval_bytes,
         }

@@ -86,6 +86,11 @@ impl Compactor {
         plan::dirt(&facts, end, self.first_dirty(&facts), now, policy)
     }
 
+    /// The offset up to which the log is compacted. It has no value that a tombstone below this offset deletes.
+    pub fn compacted_end(&self) -> Offset {
+        self.first_dirty(&facts(&self.shared.segments.load()))
+    }
+
     /// Compacts all segments that may be compacted. `install` installs a compacted segment, and returns false if the log has changed so
     /// that it cannot.
     ///
@@ -229,8 +234,7 @@ fn map_keys(
 ) -> Result<Option<KeepRule>, Error> {
     let end = segments[dirty.end].base;
     let latest = KeyMap::new(round.map_bytes, end.since(first_dirty), &round.seed);
-    let now = if round.policy.keeps_tombstones { Timestamp::from_millis(0) } else { round.now.wall };
-    let mut rule = KeepRule { latest, end, now };
+    let mut rule = KeepRule { latest, end, now: round.now.wall, tombstones_from: round.policy.tombstones_from };
     for segment in &segments[dirty] {
         let walk = each_batch(segment, &*segment.open()?, pace, &mut |batch| {
             let header = &batch.header;

@@ -1,12 +1,13 @@
 //! The log behind a cursor changes in a cluster.
 
-use serde_json::json;
+use rustix::process::Signal;
+use serde_json::{Value, json};
 use tidegate_tests::guarded::Caller;
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::process;
 
 use super::{place, shift, write};
-use crate::live::history::{remove_a_tombstone, table_config, without_other};
+use crate::live::history::{remove_a_tombstone, table_config, until_removed, without_other};
 
 /// The replica that has removed the tombstone is gone. Its successor knows of the removal, and so do the nodes without a replica.
 #[test]
@@ -24,6 +25,41 @@ fn all_nodes_know_of_a_removed_tombstone() {
         let resumed = nodes.until("the stream is read", || caller(node).stream(&away).ok()).unwrap();
         assert_eq!(without_other(resumed.events), ["compaction 0: 2 to 2"], "node {node}");
     }
+}
+
+/// Node 2 never compacts, so it has a deleted value. A reader that gets the value there must find its tombstone on node 1.
+#[test]
+fn no_replica_has_a_value_whose_tombstone_is_removed() {
+    let mut nodes = Nodes::new(3).unwrap();
+    nodes.set(1, "log.cleaner.backoff.ms", "20").set(2, "log.cleaner.backoff.ms", "3600000").start_all().unwrap();
+    let mut config = table_config();
+    config["min.insync.replicas"] = json!("1");
+    place(&nodes, "t", &[&[1, 2]], &config);
+    let leader = Caller::anonymous(nodes.at.client(1));
+    let send = |record| leader.must("POST", "/v1/topics/t/records", &json!({"records": [record]})).unwrap()["results"][0]["offset"].take();
+    leader.write(0, "gone").unwrap();
+    let tombstone = send(json!({"key": "gone", "tombstone": true}));
+
+    for _ in 0..3 {
+        until_removed(&leader, &send(json!({"key": "other", "value": "other"})));
+    }
+    assert_eq!(without_other(leader.stream("at=earliest").unwrap().events), ["null"]);
+
+    // An offline replica holds no tombstone back. All keys differ, so it misses no record.
+    nodes.signal(2, Signal::TERM).unwrap();
+    nodes.ended(2).unwrap();
+    let mut keys = 0..;
+    let is_removed = || {
+        send(json!({"key": keys.next()?.to_string(), "value": "other"}));
+        let answer = leader.call("GET", &format!("/v1/topics/t/partitions/0/records/{tombstone}"), &Value::Null).ok()?;
+        (answer.status == 404).then_some(())
+    };
+    nodes.until("the tombstone is removed", is_removed).unwrap();
+
+    nodes.start_all().unwrap();
+    shift(&nodes, "t", &[&[2]]);
+    let read = nodes.until("the stream is read", || leader.stream("at=earliest").ok()).unwrap();
+    assert_eq!(without_other(read.events), [""; 0]);
 }
 
 /// All nodes are lost, and an older copy of one goes on. The reader has seen epochs that the copy does not know.

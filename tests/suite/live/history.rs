@@ -21,7 +21,7 @@ pub(crate) fn table() -> Site {
 }
 
 /// Writes the key `other` until compaction has removed the record at `offset`.
-fn until_removed(caller: &Caller, offset: &Value) {
+pub(crate) fn until_removed(caller: &Caller, offset: &Value) {
     let begun = Instant::now();
     while caller.call("GET", &format!("/v1/topics/t/partitions/0/records/{offset}"), &Value::Null).unwrap().status != 404 {
         assert!(begun.elapsed() < Duration::from_secs(90), "offset {offset} is still there");
