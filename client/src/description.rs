@@ -35,6 +35,9 @@ pub struct TopicDescription {
     /// Whether a restore of the topic has begun and not finished.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub restoring: bool,
+    /// The user in whose share the topic counts; `None` if it has none, or without `describe` on the cluster.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub owner: Option<String>,
     /// Faults of the topic's partitions and of the disk.
     #[serde(default)]
     pub health: Health,

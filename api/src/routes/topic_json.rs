@@ -152,6 +152,10 @@ pub(crate) struct TopicDetail {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     #[schema(required = false)]
     restoring: bool,
+    /// The user in whose share the topic counts. Absent if it has none, or if the caller may not describe the cluster.
+    #[schema(nullable = false)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    owner: Option<String>,
     /// Faults of the topic's partitions and of the disk.
     health: Health,
 }
@@ -227,6 +231,7 @@ impl From<&TopicDescription> for TopicDetail {
             config: configs(topic, &description.defaults),
             internal: topic.name.is_internal(),
             restoring: topic.history.is_restoring,
+            owner: description.owner.as_ref().map(ToString::to_string),
             health: Health::from(&description.health),
         }
     }

@@ -177,6 +177,7 @@ mod tests {
                 created_at: Timestamp::from_millis(0),
                 growth: tidegate_cluster::Growth::default(),
                 history: Arc::default(),
+                owner: None,
             };
             (name, Arc::new(topic))
         };

@@ -36,9 +36,9 @@ struct UsageQuery {
 struct UsageItem {
     /// The user. `User:ANONYMOUS` has what was stored without an owner.
     principal: String,
-    /// The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator on which the user is
-    /// nearest to its limit: `group_bytes`. Of the node that answers: `request_bytes`, `subscription_bytes`, `filter_bytes`,
-    /// `message_bytes`, `key_index_bytes`, `key_list_bytes`. Later versions may add pools.
+    /// The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or node on which the user
+    /// is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: `request_bytes`, `subscription_bytes`,
+    /// `filter_bytes`, `message_bytes`, `key_index_bytes`, `key_list_bytes`. Later versions may add pools.
     #[schema(value_type = String)]
     pool: &'static str,
     /// What the user holds.

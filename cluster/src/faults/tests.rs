@@ -20,6 +20,7 @@ fn topic(name: &str, id: u128) -> Arc<Topic> {
         created_at: Timestamp::from_millis(0),
         growth: crate::Growth::default(),
         history: Arc::default(),
+        owner: None,
     })
 }
 

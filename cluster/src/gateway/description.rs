@@ -8,6 +8,7 @@ use tidegate_types::{NodeId, Offset, TopicName};
 use super::Gateway;
 use crate::faults::{Availability, Fault, FaultKind, Health};
 use crate::metadata::image::{Node, NodeState, PartitionState, Topic, VersionedImage};
+use crate::principal::Principal;
 
 /// A topic to be created.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -45,6 +46,8 @@ pub struct TopicChange {
 pub struct TopicDescription {
     /// The topic as the metadata has it.
     pub topic: Arc<Topic>,
+    /// Its owner, if the caller may describe the cluster.
+    pub owner: Option<Principal>,
     /// The cluster's defaults for topics, by topic config.
     pub defaults: BTreeMap<String, String>,
     /// The partitions, by index.

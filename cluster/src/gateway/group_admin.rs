@@ -161,7 +161,7 @@ impl Gateway {
         // The groups of all users do not fit into the share of the one who restores them. Each gets an owner with its first member.
         let is_restoring = |at: &TopicPartition| self.topic(at.topic.as_str()).is_ok_and(|topic| topic.history.is_restoring);
         let is_restore = checked.iter().all(|(_, commit)| is_restoring(&commit.partition)) && self.authorize_administrator().is_ok();
-        let caller = self.group_owner().filter(|_| !is_restore);
+        let caller = self.owner().filter(|_| !is_restore);
 
         let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller };
         self.ask(&self.coordinator(group).await?, commit).await.map(|_| ())

@@ -7,7 +7,6 @@ use crate::error::Error;
 use crate::forward::{PartitionRef, Retry};
 use crate::groups::{GroupCall, GroupReply, OFFSETS_PARTITIONS, OFFSETS_TOPIC, Silence};
 use crate::peer::message::Kind;
-use crate::principal::Principal;
 
 impl Gateway {
     /// The partition whose leader coordinates a group. The topic with the groups' state is created at the first use.
@@ -18,11 +17,6 @@ impl Gateway {
         let config = [("cleanup.policy", "compact"), ("segment.bytes", "104857600")];
         let topic = self.internal_topic(OFFSETS_TOPIC, OFFSETS_PARTITIONS, &config).await?;
         Ok(PartitionRef::new(&topic, PartitionIndex::new(group.partition(topic.partition_count()))))
-    }
-
-    /// The owner of the groups that the caller creates; `None` if it is trusted, and before cluster version 6.
-    pub(super) fn group_owner(&self) -> Option<Principal> {
-        (!self.is_trusted() && self.metadata().image.has_owners()).then(|| self.caller().clone())
     }
 
     /// Calls a coordinator. While its partition has no leader, the call waits for one.

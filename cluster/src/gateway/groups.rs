@@ -85,7 +85,7 @@ impl Gateway {
         let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };
         let GroupReply::Prepared(known) = self.ask(&coordinator, prepare).await? else { return Err(unexpected()) };
         let starts = self.starts(&subscription, start, &known).await?;
-        let join = GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller: self.group_owner() };
+        let join = GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller: self.owner() };
         let state = self.ask_member(&coordinator, join).await?;
         // The member may still own partitions of its earlier subscription.
         self.authorize_member(id, state.owned.iter().map(|owned| owned.topic.as_str()))?;

@@ -139,7 +139,7 @@ impl Gateway {
             let state = image.topic(&partition.topic).and_then(|topic| topic.partition(partition.partition));
             replicas.iter().copied().filter(|node| state.is_none_or(|state| !state.replicas.contains(node))).collect()
         };
-        let _planned = self.plan_replicas(&moves.iter().map(added).collect::<Vec<_>>())?;
+        let _planned = self.plan_replicas(&moves.iter().map(added).collect::<Vec<_>>(), None)?;
 
         let moves = ids.into_iter().zip(moves).map(|(id, new)| (id, new.replicas.clone())).collect();
         let id = self.decide(Command::Reassign { moves, throttle }).await?;

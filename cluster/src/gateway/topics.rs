@@ -44,7 +44,8 @@ impl Gateway {
             return Err(Error::TopicExists(new.name));
         }
         let assignments = Placement::new(&image, None).within(self.partition_limits()).partitions(partitions as usize, replication_factor);
-        let _planned = self.plan_replicas(&assignments)?;
+        let owner = self.owner();
+        let _planned = self.plan_replicas(&assignments, owner.as_ref())?;
         let command = Command::CreateTopic {
             id: TopicId::new(Uuid::new_v4()),
             name: new.name.clone(),
@@ -53,6 +54,7 @@ impl Gateway {
             replication_factor,
             overrides: new.config,
             saved_id,
+            owner,
         };
         match self.broker.propose(command).await? {
             Ok(version) => {
@@ -108,7 +110,7 @@ impl Gateway {
         let added = added_partitions(partition_count, change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
         let added = self.assign(&topic, added);
-        let _planned = self.plan_replicas(&added)?;
+        let _planned = self.plan_replicas(&added, topic.owner.as_ref())?;
         let added_at = (!added.is_empty() && self.metadata().image.has_evidence()).then(|| self.broker.now());
         match self.broker.propose(Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }).await? {
             Ok(version) => {
@@ -135,7 +137,7 @@ impl Gateway {
         self.check_not_internal(&topic.name)?;
         let added = added_partitions(topic.partition_count(), change.partitions)?;
         let (set, unset) = split_configs(change.config)?;
-        let _planned = self.plan_replicas(&self.assign(topic, added))?;
+        let _planned = self.plan_replicas(&self.assign(topic, added), topic.owner.as_ref())?;
         topic.overrides.retain(|name, _| !unset.contains(name));
         topic.overrides.extend(set);
         Ok(description)
@@ -151,15 +153,18 @@ impl Gateway {
     }
 
     /// The most partitions that each node can open, as far as the nodes have reported it.
-    fn partition_limits(&self) -> BTreeMap<NodeId, usize> {
+    pub(super) fn partition_limits(&self) -> BTreeMap<NodeId, usize> {
         let config = self.broker.config();
         let reported = self.broker.reports().into_iter().filter_map(|(node, report)| Some((node, report.partitions_max?)));
         reported.chain([(config.node_id, config.limits.partitions)]).collect()
     }
 
-    /// Checks that all nodes can open new replicas. Keep the result until the metadata lists them.
-    pub(super) fn plan_replicas(&self, assignments: &[Vec<NodeId>]) -> Result<PlannedPartitions<'_>, Error> {
-        self.broker.partitions().plan_partitions(assignments, &self.partition_limits())
+    /// Checks that all nodes can open new replicas of a topic of `owner`. Keep the result until the metadata lists them.
+    pub(super) fn plan_replicas(&self, assignments: &[Vec<NodeId>], owner: Option<&Principal>) -> Result<PlannedPartitions<'_>, Error> {
+        // An operator may fill the nodes, as a restore has to.
+        let is_limited = self.owner().is_some() && !self.may(Operation::Alter, Resource::CLUSTER);
+        let owner = is_limited.then(|| owner.cloned().unwrap_or(Principal::ANONYMOUS));
+        self.broker.partitions().plan_partitions(assignments, &self.partition_limits(), owner.as_ref())
     }
 
     /// Adding partitions needs `alter`. Every other change, also an empty one, needs `alter_configs`.
@@ -217,7 +222,8 @@ impl Gateway {
         let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::None).await;
         let partitions = (0..topic.partition_count()).map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
         let (partitions, health) = (partitions.collect(), self.broker.topic_health(&topic));
-        Ok(TopicDescription { topic, defaults: self.metadata().image.topic_defaults.clone(), partitions, health })
+        let owner = topic.owner.clone().filter(|_| self.sees_cluster());
+        Ok(TopicDescription { topic, owner, defaults: self.metadata().image.topic_defaults.clone(), partitions, health })
     }
 
     pub(super) fn describe_partition(&self, topic: &Topic, index: PartitionIndex, logs: &LogStates) -> PartitionDescription {

@@ -1,10 +1,9 @@
 //! What each owner holds of each pool.
 
-use std::collections::BTreeMap;
-
 use super::Gateway;
 use crate::error::Error;
 use crate::groups::Holdings;
+use crate::partitions::ReplicaCounts;
 use crate::pools::Pool;
 use crate::principal::Principal;
 use crate::security::{Operation, Resource};
@@ -29,13 +28,19 @@ impl Usage {
 }
 
 impl Gateway {
+    /// The owner of the groups and topics that the caller creates; `None` if it is trusted, and before cluster version 6.
+    pub(super) fn owner(&self) -> Option<Principal> {
+        (!self.is_trusted() && self.metadata().image.has_owners()).then(|| self.caller().clone())
+    }
+
     /// What owners hold in the cluster and in the memory of this node. Those that are nearest to their limit come first.
     ///
     /// # Errors
     /// [`Error::Access`] without `describe` on the cluster; else as [`Gateway::list_groups`].
     pub async fn usage(&self) -> Result<Vec<Usage>, Error> {
         self.authorize(Operation::Describe, Resource::CLUSTER)?;
-        let mut all = self.usage_of_groups().await?;
+        let mut all = fullest(self.usage_of_groups().await?);
+        all.extend(fullest(self.usage_of_replicas()));
         let mut add =
             |owner: &Principal, pool, used, limit| all.extend((used > 0).then(|| Usage { owner: owner.clone(), pool, used, limit }));
 
@@ -56,21 +61,38 @@ impl Gateway {
         Ok(all)
     }
 
-    /// For each owner, its usage of the coordinator on which it is nearest to its limit.
+    /// What each owner holds of each coordinator.
     async fn usage_of_groups(&self) -> Result<Vec<Usage>, Error> {
-        let is_shared = self.group_owner().is_some();
-        let mut fullest = BTreeMap::<Principal, Usage>::new();
+        let is_shared = self.owner().is_some();
+        let mut all = Vec::new();
         for groups in self.groups_by_coordinator().await? {
             let mut holdings = Holdings::default();
             groups.iter().for_each(|group| holdings.add(group.owner.as_ref(), group.bytes));
 
             for (owner, used) in holdings.owners() {
-                let usage = Usage { owner: owner.clone(), pool: "group_bytes", used, limit: holdings.limit(used, is_shared) };
-                if fullest.get(owner).is_none_or(|known| known.fullness() < usage.fullness()) {
-                    fullest.insert(owner.clone(), usage);
-                }
+                all.push(Usage { owner: owner.clone(), pool: "group_bytes", used, limit: holdings.limit(used, is_shared) });
             }
         }
-        Ok(fullest.into_values().collect())
+        Ok(all)
     }
+
+    /// The replicas that each owner of topics has on each node.
+    fn usage_of_replicas(&self) -> Vec<Usage> {
+        let image = self.metadata().image;
+        let mut all = Vec::new();
+        for (node, most) in self.partition_limits() {
+            let counts = ReplicaCounts::on(node, &image);
+            for (owner, used) in &counts.by_owner {
+                all.push(Usage { owner: owner.clone(), pool: "replicas", used: *used, limit: counts.limit(owner, most) });
+            }
+        }
+        all
+    }
+}
+
+/// For each owner, the usage that is nearest to its limit.
+fn fullest(mut all: Vec<Usage>) -> Vec<Usage> {
+    all.sort_by(|a, b| a.owner.cmp(&b.owner).then(b.fullness().total_cmp(&a.fullness())));
+    all.dedup_by(|later, first| later.owner == first.owner);
+    all
 }

@@ -117,6 +117,7 @@ fn image(partitions: u32) -> Arc<MetadataImage> {
         created_at: Timestamp::from_millis(0),
         growth: crate::Growth::default(),
         history: Arc::default(),
+        owner: None,
     };
     Arc::new(MetadataImage {
         topics: BTreeMap::from([(name, Arc::new(topic))]),

@@ -80,6 +80,9 @@ pub enum Command {
         /// The topic's id in a backup. With it, the topic begins as after [`HistoryChange::BeginRestore`].
         #[serde(default, skip_serializing_if = "Option::is_none")]
         saved_id: Option<TopicId>,
+        /// The user in whose share the topic counts.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        owner: Option<Principal>,
     },
     /// Changes a topic.
     AlterTopic {
@@ -288,7 +291,8 @@ impl Command {
     /// The lowest cluster version in which the command may be written to the log. Programs of lower versions cannot read it.
     pub fn cluster_version(&self) -> u8 {
         match self {
-            Self::CreateTopic { saved_id: Some(_), .. } | Self::AlterHistory { .. } | Self::AgeLeaderEpochs { .. } => OWNERS,
+            Self::CreateTopic { saved_id: Some(_), .. } | Self::CreateTopic { owner: Some(_), .. } => OWNERS,
+            Self::AlterHistory { .. } | Self::AgeLeaderEpochs { .. } => OWNERS,
             Self::InitCluster { .. }
             | Self::RegisterNode { .. }
             | Self::RaiseLeaderEpochs { .. }

@@ -15,6 +15,7 @@ pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub(crate) use super::producers::{owner_and_name, stored_name};
 pub use super::secret::ClusterSecret;
+use crate::principal::Principal;
 use crate::security::{Accounts, AuditOutbox};
 
 /// An image, and its position in the metadata log (`Metadata-Version` in HTTP).
@@ -174,6 +175,8 @@ pub struct Topic {
     pub growth: Growth,
     /// What its logs do not show of their past.
     pub history: Arc<TopicHistory>,
+    /// The user that has created it; `None` without accounts, and before cluster version 6.
+    pub owner: Option<Principal>,
 }
 
 impl Topic {

@@ -51,6 +51,7 @@ async fn write(lost: &LostMetadata, quorum: &RaftQuorum, now: Timestamp) -> Resu
         replication_factor: 1,
         overrides: CONFIG.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
         saved_id: None,
+        owner: None,
     });
     let epochs = Command::RaiseLeaderEpochs { leader: identity.node_id, above: lost.last_epoch() };
     for command in std::iter::once(node).chain(topics).chain([epochs]) {

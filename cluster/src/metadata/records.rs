@@ -15,6 +15,7 @@ use super::image::{
     ClusterSecret, Growth, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
 };
 use super::version;
+use crate::principal::Principal;
 use crate::security::entry::AccountRecord;
 use crate::security::outbox::WaitingEvent;
 
@@ -91,6 +92,8 @@ pub(super) struct TopicRecord {
     growth: Growth,
     #[serde(default, skip_serializing_if = "is_default")]
     history: Arc<TopicHistory>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    owner: Option<Principal>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -180,6 +183,7 @@ impl From<&Topic> for TopicRecord {
             overrides: topic.overrides.clone(),
             growth: topic.growth.clone(),
             history: Arc::clone(&topic.history),
+            owner: topic.owner.clone(),
         }
     }
 }
@@ -197,6 +201,7 @@ impl TopicRecord {
             created_at: self.created_at,
             growth: self.growth,
             history: self.history,
+            owner: self.owner,
         }
     }
 }

@@ -106,10 +106,15 @@ impl MetadataState {
             Command::UnregisterNode { node_id } => changes.add(self.unregister_node(*node_id)?),
             Command::RecoverFrom { node_id } => self.recover_from(index, *node_id, changes),
             Command::RaiseLeaderEpochs { leader, above } => changes.keys.extend(self.raise_leader_epochs(*leader, *above)),
-            Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides, saved_id } => {
+            Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides, saved_id, owner } => {
                 let topic = self.new_topic(*id, name, *created_at, overrides);
                 let partitions = self.new_partitions(assignments, &topic.config)?;
-                changes.add(self.create_topic(Topic { partitions, replication_factor: *replication_factor, ..topic })?);
+                changes.add(self.create_topic(Topic {
+                    partitions,
+                    replication_factor: *replication_factor,
+                    owner: owner.clone(),
+                    ..topic
+                })?);
                 if let Some(saved_id) = *saved_id {
                     self.alter_history(*id, &HistoryChange::BeginRestore { saved_id })?;
                 }
@@ -230,6 +235,7 @@ impl MetadataState {
             created_at,
             growth: Growth::default(),
             history: Arc::default(),
+            owner: None,
         }
     }
 

@@ -1,12 +1,46 @@
 //! The limit on the number of partitions. Each partition keeps a file open, and connections need open files too.
 
 use std::collections::BTreeMap;
-use std::sync::{MutexGuard, PoisonError};
+use std::sync::{Arc, MutexGuard, PoisonError};
 
 use tidegate_types::NodeId;
 
 use super::registry::PartitionRegistry;
-use crate::error::Error;
+use crate::error::{Error, Violation};
+use crate::metadata::image::MetadataImage;
+use crate::principal::Principal;
+use crate::share::share;
+
+/// The replicas on one node.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaCounts {
+    total: usize,
+    /// Without those of internal topics. Topics without an owner count for [`Principal::ANONYMOUS`].
+    pub(crate) by_owner: BTreeMap<Principal, usize>,
+}
+
+impl ReplicaCounts {
+    pub(crate) fn on(node: NodeId, image: &MetadataImage) -> Self {
+        let mut counts = Self::default();
+        for topic in image.topics.values() {
+            let count = topic.partitions.iter().filter(|state| state.replicas.contains(&node)).count();
+            counts.total += count;
+            if count > 0 && !topic.name.is_internal() {
+                *counts.by_owner.entry(topic.owner.clone().unwrap_or(Principal::ANONYMOUS)).or_default() += count;
+            }
+        }
+        counts
+    }
+
+    /// The replicas that an owner may have, if the node takes `most`.
+    pub(crate) fn limit(&self, owner: &Principal, most: usize) -> usize {
+        share(self.of(owner), most.saturating_sub(self.total))
+    }
+
+    fn of(&self, owner: &Principal) -> usize {
+        self.by_owner.get(owner).copied().unwrap_or(0)
+    }
+}
 
 /// Replicas that count towards the limits although the metadata may not list them yet. Dropping the value ends that.
 #[derive(Debug)]
@@ -30,21 +64,30 @@ impl PartitionRegistry {
     /// metadata lists them.
     ///
     /// # Errors
-    /// [`Error::TooManyPartitions`].
+    /// [`Error::TooManyPartitions`]; [`Error::Invalid`] if `owner` would have more than its share of a node.
     pub(crate) fn plan_partitions(
         &self,
         assignments: &[Vec<NodeId>],
         limits: &BTreeMap<NodeId, usize>,
+        owner: Option<&Principal>,
     ) -> Result<PlannedPartitions<'_>, Error> {
         let counts = count_replicas(assignments);
         // The metadata is read under the lock: a partition that it lists meanwhile is counted twice, never missed.
         let mut planned = self.planned();
-        let listed = count_replicas(self.metadata.borrow().image.partitions().map(|(.., state)| &state.replicas));
+        let image = Arc::clone(&self.metadata.borrow().image);
 
         for (node, count) in &counts {
-            let have = planned.get(node).unwrap_or(&0) + listed.get(node).unwrap_or(&0);
-            if let Some(most) = limits.get(node).copied().filter(|most| have + count > *most) {
+            let Some(&most) = limits.get(node) else { continue };
+            let listed = ReplicaCounts::on(*node, &image);
+            let under_way = planned.get(node).unwrap_or(&0);
+
+            let have = listed.total + under_way;
+            if have + count > most {
                 return Err(Error::TooManyPartitions { node: *node, have, most });
+            }
+            if let Some(owner) = owner.filter(|owner| listed.of(owner) + under_way + count > listed.limit(owner, most)) {
+                let detail = format!("the topics of one user may have {} partitions on node {node}", listed.limit(owner, most));
+                return Err(Error::Invalid(vec![Violation { pointer: "/partitions".to_owned(), code: "too-many", detail }]));
             }
         }
         for (node, count) in &counts {
@@ -58,9 +101,9 @@ impl PartitionRegistry {
     }
 }
 
-fn count_replicas<'a>(partitions: impl IntoIterator<Item = &'a Vec<NodeId>>) -> BTreeMap<NodeId, usize> {
+fn count_replicas(partitions: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
     let mut counts = BTreeMap::new();
-    for node in partitions.into_iter().flatten() {
+    for node in partitions.iter().flatten() {
         *counts.entry(*node).or_default() += 1;
     }
     counts

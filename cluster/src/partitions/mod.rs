@@ -29,6 +29,6 @@ pub mod roles;
 mod session;
 mod startup;
 
-pub(crate) use self::capacity::PlannedPartitions;
+pub(crate) use self::capacity::{PlannedPartitions, ReplicaCounts};
 pub(crate) use self::registry::PartitionRegistry;
 pub use self::roles::RoleChanges;

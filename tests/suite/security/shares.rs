@@ -26,6 +26,27 @@ fn holds(node: &Guarded, pool: &str, amount: impl std::ops::RangeBounds<u64>) {
     });
 }
 
+/// A user cannot fill a node with its own topics, nor with partitions for the topic of another. An operator can.
+#[test]
+fn topics_count_for_their_owner() {
+    const LIMIT: [&str; 2] = ["--set", "limit.partitions=100"];
+    let (node, [greedy, modest]) = two_users(&LIMIT);
+    let send = |caller: &Caller, method, topic: &str, partitions: u32| {
+        caller.call(method, &format!("/v1/topics/{topic}"), &json!({"partitions": partitions})).unwrap().status
+    };
+    assert_eq!([80, 60].map(|partitions| send(&greedy, "PUT", "a", partitions)), [422, 201]);
+
+    let node = node.restart(&LIMIT).unwrap();
+    let greedy = node.admin.with(&greedy.token);
+    let modest = node.admin.with(&modest.token);
+    holds(&node, "replicas", 60..=60);
+    assert_eq!(node.admin.must("GET", "/v1/topics/a", &NULL).unwrap()["owner"], "User:greedy");
+    assert_eq!(modest.must("GET", "/v1/topics/a", &NULL).unwrap()["owner"], NULL);
+
+    assert_eq!([send(&greedy, "PUT", "b", 20), send(&greedy, "PATCH", "a", 80), send(&greedy, "PATCH", "t", 35)], [422; 3]);
+    assert_eq!([send(&modest, "PUT", "b", 20), send(&node.admin, "PATCH", "a", 75)], [201, 200]);
+}
+
 /// Producer names end with their user or when an administrator unbinds them, also after a crash. The names of others go on fencing.
 #[test]
 fn producer_names_have_an_end() {

@@ -31,6 +31,7 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
                 replication_factor: 1,
                 overrides: BTreeMap::from([text("retention.ms", "-1")]),
                 saved_id: None,
+                owner: None,
             },
             r#"{"create_topic":{"id":"00000000-0000-0000-0000-000000000002","name":"flights","created_at":1700000000000,"assignments":[[1],[1]],"replication_factor":1,"overrides":{"retention.ms":"-1"}}}"#,
         ),

@@ -228,6 +228,7 @@ impl MetadataState {
                 created_at: before.created_at,
                 growth: before.growth.clone(),
                 history: Arc::clone(&before.history),
+                owner: before.owner.clone(),
             }));
             changes.keys.insert(MetadataKey::Topic(id));
         }

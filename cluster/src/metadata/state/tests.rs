@@ -45,6 +45,7 @@ fn create(id: u8, name: &str, assignments: &[&[u64]]) -> Command {
         replication_factor: 1,
         overrides: BTreeMap::from([("retention.ms".to_owned(), "-1".to_owned())]),
         saved_id: None,
+        owner: None,
     }
 }
 
@@ -305,8 +306,16 @@ fn any_command() -> impl Strategy<Value = Command> {
         Just(init()),
         (0u64..4).prop_map(register),
         (0u8..6, prop::sample::select(vec!["a", "b", "c"]), replicas()).prop_map(move |(id, name, ids)| match create(id, name, &[]) {
-            Command::CreateTopic { id, name, created_at, replication_factor, overrides, .. } =>
-                Command::CreateTopic { id, name, created_at, assignments: nodes(ids), replication_factor, overrides, saved_id: None },
+            Command::CreateTopic { id, name, created_at, replication_factor, overrides, .. } => Command::CreateTopic {
+                id,
+                name,
+                created_at,
+                assignments: nodes(ids),
+                replication_factor,
+                overrides,
+                saved_id: None,
+                owner: None
+            },
             other => other,
         }),
         (0u8..6, 0u32..6, replicas(), name.clone(), -2i64..3, name).prop_map(move |(id, partition_count, ids, set, value, unset)| {

@@ -55,6 +55,7 @@ fn create(n: u128, name: &str) -> Command {
         replication_factor: 1,
         overrides: BTreeMap::new(),
         saved_id: None,
+        owner: None,
     }
 }
 

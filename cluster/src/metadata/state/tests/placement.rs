@@ -18,6 +18,7 @@ fn add_topic(cluster: &mut Cluster, number: u128, partitions: usize, replication
         replication_factor,
         overrides,
         saved_id: None,
+        owner: None,
     });
     assignments
 }
