@@ -1,5 +1,10 @@
 //! Readers go on after a restore, or are told what they have missed.
 
+use std::io::{Read, Write};
+use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::sync::{Arc, Mutex};
+use std::thread;
+
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tidegate_tests::guarded::Caller;
@@ -236,4 +241,50 @@ fn an_older_cluster_gets_the_saved_offsets() {
         assert!(code == Some(0) && err.contains("need cluster version 6"), "{err}");
         assert_eq!(Caller::anonymous(node.address()).consume("g").unwrap(), ["a"]);
     }
+}
+
+/// Returns the URL of a proxy that runs `event` before it passes on the first request with `path` in it.
+fn interrupted_at(node: SocketAddr, path: &'static str, event: impl FnOnce() + Send + 'static) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    let event = Arc::new(Mutex::new(Some(event)));
+
+    thread::spawn(move || {
+        for mut client in listener.incoming().flatten() {
+            let mut upstream = TcpStream::connect(node).unwrap();
+            let [mut from, mut to] = [&upstream, &client].map(|stream| stream.try_clone().unwrap());
+            thread::spawn(move || std::io::copy(&mut from, &mut to));
+
+            let event = Arc::clone(&event);
+            thread::spawn(move || {
+                let mut bytes = [0; 4096];
+                while let Ok(count @ 1..) = client.read(&mut bytes) {
+                    if let Some(event) = event.lock().unwrap().take_if(|_| String::from_utf8_lossy(&bytes[..count]).contains(path)) {
+                        event();
+                    }
+                    upstream.write_all(&bytes[..count]).unwrap();
+                }
+            });
+        }
+    });
+    url
+}
+
+/// A value is copied. Then its tombstone is written and trimmed, before the backup asks for the present end of the log.
+#[test]
+fn an_overtaken_copy_of_a_table_begins_again() {
+    let site = Site::new(1);
+    site.call("PATCH", "/v1/topics/t", &json!({"config": {"cleanup.policy": "compact,delete"}}));
+    let caller = site.caller();
+    caller.write(0, "gone").unwrap();
+    let proxy = interrupted_at(site.node.address(), "/partitions/0/offsets", move || {
+        caller.must("POST", "/v1/topics/t/records", &json!({"records": [{"key": "gone", "tombstone": true}]})).unwrap();
+        caller.write(0, "kept").unwrap();
+        caller.must("POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 2})).unwrap();
+    });
+
+    let folder = tempfile::tempdir().unwrap();
+    super::run(&proxy, &["create", folder.path().to_str().unwrap()]);
+    replace_by(&site, &folder);
+    assert_eq!(site.caller().stream("at=earliest").unwrap().events, ["kept"]);
 }

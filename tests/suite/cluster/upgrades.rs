@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use tidegate_cluster::metadata::version::Versions;
 use tidegate_tests::failover::load::Load;
 use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::Request;
@@ -122,6 +123,11 @@ fn the_previous_program_works_beside_this_one() {
     let mut nodes = Nodes::new(3).unwrap();
     let current = std::mem::replace(&mut nodes.program, previous.clone());
     nodes.start_all().unwrap();
+    let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
+    let is_recent =
+        (Versions::SUPPORTED.max - 1..=Versions::SUPPORTED.max).any(|version| plan.starts_with(&format!("cluster version {version};")));
+    assert!(is_recent, "the previous build is too old: {plan}");
+
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
     for program in [current.clone(), previous.clone(), current] {
         nodes.program = program;
@@ -130,7 +136,7 @@ fn the_previous_program_works_beside_this_one() {
             assert!(nodes.ended(node).unwrap().success());
             nodes.start_all().unwrap();
             load.progresses(&nodes).unwrap();
-            if nodes.program != previous {
+            if nodes.program != previous && plan.starts_with("cluster version 5;") {
                 // This needs the new version, and the controller may be unable to read its command.
                 let refusal = call(&nodes, node, "DELETE", "/v1/security/producers?principal=User:a", &Value::Null);
                 assert_eq!(refusal.code(), "cluster-change-refused");
