@@ -156,20 +156,27 @@ fn topics_are_not_missed_while_a_group_has_no_members() {
     assert_eq!(seen, ["logs-a-0@0", "orders-0@0"]);
 }
 
-/// The member of a topic is away while the topic is created again. Another member keeps the group from being empty.
+/// A member is away while its topics are created. Another member keeps the group from being empty.
 #[test]
-fn a_topic_that_was_created_again_is_not_new_for_its_group() {
+fn a_group_awaits_the_topics_of_a_member_that_has_left() {
     let data = tempfile::tempdir().unwrap();
     let mut node = start(&data);
-    let subscription = json!({"topics": ["orders"], "offset_reset": "latest"});
+    let subscription = json!({"topics": ["orders", "later"], "topic_regex": "logs-.*", "offset_reset": "latest"});
     Member::join(&node, "g", "m", &subscription).leave();
     send(&node, "DELETE", "/v1/topics/orders", &json!({}));
     Member::join(&node, "g", "other", &json!({"topics": ["other"]}));
     node.restart(data.path()).unwrap();
 
-    send(&node, "PUT", "/v1/topics/orders", &json!({"partitions": 2}));
-    produce(&node, "orders", 1, 1);
-    assert_eq!(places(&Member::join(&node, "g", "m", &subscription).poll(0)), ["orders-1@0"]);
+    for topic in ["later", "logs-a", "orders", "foreign"] {
+        send(&node, "PUT", &format!("/v1/topics/{topic}"), &json!({"partitions": 2}));
+        produce(&node, topic, 1, 1);
+    }
+    let exported = tidegate_tests::http::Request::get("/v1/groups/g/offsets").send(node.address()).unwrap().json();
+    assert_eq!(exported["offsets"].as_array().unwrap().len(), 6);
+
+    let mut seen = places(&Member::join(&node, "g", "m", &subscription).poll(0));
+    seen.sort();
+    assert_eq!(seen, ["later-1@0", "logs-a-1@0", "orders-1@0"]);
 }
 
 /// Imported offsets can be older than a partition, so the partitions that they lack are read from their start.

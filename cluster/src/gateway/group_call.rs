@@ -26,21 +26,17 @@ pub(super) struct DisconnectGuard<'c> {
 }
 
 impl DisconnectGuard<'_> {
-    /// Ends the call with an answer. From `idle_at` on, the log gives the member only its session timeout, so its records wait until
+    /// Gives the member the time to process records. From `idle_at` on, the log gives it only its session timeout, so this waits until
     /// the log allows more.
     ///
     /// # Errors
-    /// Those of a write. The member must not get the records.
-    pub(super) async fn answer(mut self, has_records: bool, idle_at: Option<Instant>) -> Result<(), Error> {
-        if let Some(end) = self.end(Silence::Processing).filter(|_| has_records) {
-            if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
-                Box::pin(self.gateway.ask(self.coordinator, end)).await?;
-            } else {
-                self.gateway.tell(self.coordinator, end);
-            }
+    /// [`Error::Member`], and those of a write. The member must not get the records.
+    pub(super) async fn allow_processing(&self, idle_at: Option<Instant>) -> Result<(), Error> {
+        let Some(end) = self.end(Silence::Processing) else { return Ok(()) };
+        if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
+            return Box::pin(self.gateway.ask(self.coordinator, end)).await.map(drop);
         }
-
-        self.call = None;
+        self.gateway.tell(self.coordinator, end);
         Ok(())
     }
 

@@ -248,11 +248,14 @@ impl Gateway {
                 }
                 fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
             };
-            guard.answer(!fetched.is_empty(), idle_at).await?;
+            if !fetched.is_empty() {
+                guard.allow_processing(idle_at).await?;
+            }
             // The node may have lost its standing during the wait, and the caller a right.
             self.confirm().await?;
             self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
             now.note_gaps(&fetched, &self.metadata().image);
+            guard.call = None;
             return Ok((now, fetched));
         }
     }

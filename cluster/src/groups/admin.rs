@@ -146,7 +146,7 @@ impl Coordinator {
     pub(crate) fn offsets(&self) -> OffsetsByTopic {
         let mut offsets = OffsetsByTopic::default();
         for (id, group) in &self.groups {
-            let committed: Vec<_> = self.current_offsets(group).collect();
+            let committed: Vec<_> = group.offsets.iter().collect();
             for of_topic in committed.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
                 let [((topic, _), _), ..] = of_topic else { continue };
                 let positions = of_topic.iter().map(|((_, partition), offset)| (*partition, CursorPosition::from(*offset)));
@@ -174,8 +174,9 @@ impl Coordinator {
                 is_held: owned.is_held(),
             }
         });
-        let offsets = self
-            .current_offsets(group)
+        let offsets = group
+            .offsets
+            .iter()
             .map(|((topic, partition), offset)| (TopicPartition { topic: topic.clone(), partition: *partition }, offset.clone()));
         Some(GroupDescription {
             summary: summary(id, group),
@@ -189,7 +190,7 @@ impl Coordinator {
     pub(super) fn left_out(&self, id: &GroupId, commits: &[(TopicId, OffsetCommit)]) -> Vec<(TopicId, OffsetCommit)> {
         let group = self.groups.get(id);
         let mut new_topics: BTreeMap<_, _> = commits.iter().map(|(topic_id, commit)| (*topic_id, &commit.partition.topic)).collect();
-        new_topics.retain(|id, name| group.is_none_or(|group| group.offsets_in(name).all(|(_, offset)| offset.topic_id != *id)));
+        new_topics.retain(|_, name| group.is_none_or(|group| group.offsets_in(name).next().is_none()));
 
         let given: HashSet<_> = commits.iter().map(|(_, commit)| &commit.partition).collect();
         let mut left_out = Vec::new();
@@ -259,7 +260,9 @@ impl Coordinator {
         let image = Arc::clone(&self.image);
         let wall = step.wall;
         for group in self.groups.keys().cloned().collect::<Vec<_>>() {
+            self.complete_offsets(step, &group);
             let expired = self.change(&group, step, |change| {
+                change.forget_awaited(|_, since| since.millis() <= latest);
                 change.follow_members(&image, wall);
                 change.expire_dropped(Timestamp::from_millis(latest))
             });
@@ -279,7 +282,10 @@ impl Coordinator {
             return Err(CommitError::TopicInUse(topic.clone()));
         }
 
-        self.change(id, step, |change| change.delete_offsets(topic, |_, _| true));
+        self.change(id, step, |change| {
+            change.forget_awaited(|awaited, _| awaited.matcher()(topic));
+            change.delete_offsets(topic, |_| true);
+        });
         Ok(())
     }
 
@@ -300,9 +306,9 @@ impl Coordinator {
         }
         self.change(id, step, |change| {
             for topic in change.group.topics_with_offsets() {
-                change.delete_offsets(&topic, |_, _| true);
+                change.delete_offsets(&topic, |_| true);
             }
-            change.emit(GroupRecord::TargetEpoch(None));
+            change.emit(GroupRecord::TargetEpoch { value: None, awaited: BTreeMap::new() });
             change.emit(GroupRecord::Epoch { value: None, owner: None });
         });
         Ok(())

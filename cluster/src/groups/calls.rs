@@ -142,7 +142,7 @@ impl Coordinator {
             }
             GroupCall::News { .. } => GroupReply::Done,
             GroupCall::EndCall { group, member, call, silence } => {
-                self.end_call(step, &group, &member, call, silence);
+                self.end_call(step, &group, &member, call, silence)?;
                 GroupReply::Done
             }
             GroupCall::Leave { group, member, progress, holds } => {

@@ -17,7 +17,7 @@ use super::log_record::GroupRecord;
 use super::member_state::{MemberState, OwnedPartition, Position, ResumeAt, Silence};
 use super::membership::{GroupChange, MemberError, Presented};
 use super::state::{Group, Subscription, has, partitions};
-use crate::metadata::image::MetadataImage;
+use crate::metadata::image::{MetadataImage, Topic};
 
 /// The time of some operations, and the records that they have made. They are written together.
 #[derive(Debug)]
@@ -110,17 +110,20 @@ impl Coordinator {
         }
         self.names = self.image.topics.values().map(|topic| (topic.id, topic.name.clone())).collect();
         let wall = step.wall;
+        let image = Arc::clone(&self.image);
+        let is_new = |topic: &&Topic| old.topic(topic.name.as_str()).is_none_or(|before| before.id != topic.id);
+        let new: Vec<_> = image.topics.values().map(Arc::as_ref).filter(is_new).collect();
+
         for id in self.groups.keys().cloned().collect::<Vec<_>>() {
-            let image = Arc::clone(&self.image);
-            let owner = self.groups.get(&id).and_then(|group| group.principal.as_ref());
-            let has_room = self.holdings.has_room(owner, 1, owner.is_some());
             self.change(&id, step, |change| {
-                change.follow_topics(&image, wall, has_room);
+                change.drop_deleted_topics(&image, wall);
+                change.begin_awaited(&new, wall);
                 if !change.group.subscriptions.is_empty() {
                     change.retarget(&image, false);
                     change.follow_members(&image, wall);
                 }
             });
+            self.complete_offsets(step, &id);
         }
     }
 
@@ -240,13 +243,25 @@ impl Coordinator {
 
     /// Sets how long a member may be silent after the answer to a call. Has no effect if the member has called again since: the end of an
     /// old connection may be noticed late.
-    pub(crate) fn end_call(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, call: u64, silence: Silence) {
-        let Some(session) = self.sessions.get(&(group.clone(), member.clone())) else { return };
+    ///
+    /// # Errors
+    /// [`MemberError::Unknown`] if the member has left since the call, or another client has its name.
+    pub(crate) fn end_call(
+        &mut self,
+        step: &mut Step,
+        group: &GroupId,
+        member: &MemberId,
+        call: u64,
+        silence: Silence,
+    ) -> Result<(), MemberError> {
+        let session = self.sessions.get(&(group.clone(), member.clone())).filter(|session| session.is_inherited || session.call >= call);
+        let session = session.filter(|_| !self.is_held(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
         // A poll that began under the previous coordinator has a number of that one.
         let is_inherited_poll = session.is_inherited && silence == Silence::Processing;
         if session.call == call || is_inherited_poll {
             self.silence(step, group, member, silence);
         }
+        Ok(())
     }
 
     /// Changes when a member has news since its last call. `None` if its session has not had the call with this number.
@@ -300,7 +315,11 @@ impl Coordinator {
             return false;
         }
         let image = Arc::clone(&self.image);
-        self.change(group, step, |change| change.leave(member, &image))
+        let wall = step.wall;
+        self.change(group, step, |change| {
+            change.await_topics_of(member, &image, wall);
+            change.leave(member, &image)
+        })
     }
 
     /// Changes a group, and wakes the members that have news of it.

@@ -210,7 +210,7 @@ impl GroupChange<'_> {
         for (member, target) in changed {
             self.emit(GroupRecord::Target { member, value: Some(target) });
         }
-        self.emit(GroupRecord::TargetEpoch(Some(epoch)));
+        self.emit(GroupRecord::TargetEpoch { value: Some(epoch), awaited: self.group.awaited.clone() });
     }
 
     /// Moves a member towards its target. `presented` is `None` if the member has just joined, and uses no partition.

@@ -9,7 +9,7 @@
 //! | [`membership`] | joining, leaving, and passing partitions on |
 //! | [`assignor`] | who gets which partitions |
 //! | [`coordinator`] | all groups of a partition, and the time limits of members |
-//! | [`offsets`] | committing offsets |
+//! | [`offsets`], [`awaited`] | committing offsets; the first offsets in new topics |
 //! | [`owners`], [`holdings`] | the user for whom a group counts, and its limit |
 //! | [`admin`] | looking at groups, and changing offsets from outside |
 //! | [`cursor`] | a member's positions, which the client keeps |
@@ -19,6 +19,7 @@
 
 mod admin;
 pub mod assignor;
+mod awaited;
 mod calls;
 mod coordinator;
 mod cursor;

@@ -1,39 +1,39 @@
 //! The offsets that a group commits, and where it begins in new partitions.
 //!
 //! A group has an offset in all partitions of a topic, or in none. So reading, lag, resets and exports all see the same partitions.
-//!
-//! A deleted topic leaves one offset, which no caller sees. It says that the group reads the next topic of that name from its start.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 
 use tidegate_types::{GroupId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
-use super::coordinator::Coordinator;
+use super::coordinator::{Coordinator, Step};
 use super::cursor::CursorPosition;
 use super::member_state::{Position, ResumeAt};
 use super::membership::GroupChange;
-use super::state::{CommittedOffset, Group, GroupRecord};
+use super::state::{AwaitedTopic, CommittedOffset, GroupRecord};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::version;
 
 impl Coordinator {
-    /// The topics in which a group goes on, or reads all records: it has offsets under their names, or they were created while it had no
-    /// members.
+    /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it had no members.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
         let Some(group) = self.groups.get(group) else { return HashSet::new() };
         // A restored group has had no member. Nothing says which of the restored topics were created after its last one.
         let may_be_later = |topic: &Topic| group.epoch == Some(0) && !topic.history.sources.is_empty();
         let is_missed = |topic: &Topic| group.subscriptions.is_empty() && (topic.created_at >= group.epoch_at || may_be_later(topic));
-        let known = self.image.topics.values().filter(|topic| is_missed(topic) || group.offsets_in(&topic.name).next().is_some());
-        known.map(|topic| topic.id).collect()
+        let missed = self.image.topics.values().filter(|topic| is_missed(topic)).map(|topic| topic.id);
+        group.offsets.values().map(|offset| offset.topic_id).chain(missed).collect()
     }
 
-    /// A group's offsets in the topics that exist.
-    pub(super) fn current_offsets<'g>(
-        &self,
-        group: &'g Group,
-    ) -> impl Iterator<Item = (&'g (TopicName, PartitionIndex), &'g CommittedOffset)> {
-        group.offsets.iter().filter(|(_, offset)| self.name(offset.topic_id).is_some())
+    /// Adds the offsets that a group lacks in its topics, unless its owner is at its limit. A missing offset also reads as 0.
+    pub(super) fn complete_offsets(&mut self, step: &mut Step, id: &GroupId) {
+        let owner = self.groups.get(id).and_then(|group| group.principal.as_ref());
+        if self.holdings.has_room(owner, 1, owner.is_some()) {
+            let image = Arc::clone(&self.image);
+            let wall = step.wall;
+            self.change(id, step, |change| change.complete_topics(&image, wall));
+        }
     }
 }
 
@@ -56,16 +56,23 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Brings the offsets in line with the topics that exist now: deleted topics keep only that of their first partition. Added
-    /// partitions get one if the group's owner `has_room`, and otherwise when a member reads them.
-    pub(super) fn follow_topics(&mut self, image: &MetadataImage, wall: Timestamp, has_room: bool) {
-        for name in self.group.topics_with_offsets() {
-            let topic = image.topic(name.as_str());
-            let is_current = |offset: &CommittedOffset| topic.is_some_and(|topic| topic.id == offset.topic_id);
-            self.delete_offsets(&name, |partition, offset| partition.get() > 0 && !is_current(offset));
+    /// Deletes the offsets of deleted topics, and awaits their names.
+    pub(super) fn drop_deleted_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
+        let is_stale =
+            |name: &TopicName, offset: &CommittedOffset| image.topic(name.as_str()).is_none_or(|topic| topic.id != offset.topic_id);
+        let mut deleted = self.group.topics_with_offsets();
+        deleted.retain(|name| self.group.offsets_in(name).any(|(_, offset)| is_stale(name, offset)));
 
-            let is_begun = self.group.offsets_in(&name).any(|(_, offset)| is_current(offset));
-            if let Some(topic) = topic.filter(|_| is_begun && has_room) {
+        self.await_topics(deleted.iter().cloned().map(AwaitedTopic::Name).collect(), image, wall);
+        for name in &deleted {
+            self.delete_offsets(name, |offset| is_stale(name, offset));
+        }
+    }
+
+    /// Gives the group an offset in all partitions of the topics in which it has one.
+    pub(super) fn complete_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
+        for topic in self.group.topics_with_offsets().iter().filter_map(|name| image.topic(name.as_str())) {
+            if self.group.offsets_in(&topic.name).all(|(_, offset)| offset.topic_id == topic.id) {
                 self.begin_partitions(topic, wall);
             }
         }
@@ -103,14 +110,14 @@ impl GroupChange<'_> {
         expired.retain(|topic| self.group.offsets_in(topic).all(|(_, offset)| offset.dropped_at.is_some_and(|at| at <= latest)));
 
         for topic in &expired {
-            self.delete_offsets(topic, |_, _| true);
+            self.delete_offsets(topic, |_| true);
         }
         expired
     }
 
     /// Deletes those offsets of a topic for which `is_meant` holds.
-    pub(super) fn delete_offsets(&mut self, topic: &TopicName, is_meant: impl Fn(PartitionIndex, &CommittedOffset) -> bool) {
-        let meant = self.group.offsets_in(topic).filter(|(partition, offset)| is_meant(*partition, offset));
+    pub(super) fn delete_offsets(&mut self, topic: &TopicName, is_meant: impl Fn(&CommittedOffset) -> bool) {
+        let meant = self.group.offsets_in(topic).filter(|(_, offset)| is_meant(offset));
         for partition in meant.map(|(partition, _)| partition).collect::<Vec<_>>() {
             self.emit(GroupRecord::Offset { topic: topic.clone(), partition, value: None });
         }

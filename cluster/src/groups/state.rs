@@ -116,6 +116,27 @@ pub struct CommittedOffset {
     pub(crate) dropped_at: Option<Timestamp>,
 }
 
+/// Topics that a group will read from their start when they are created.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum AwaitedTopic {
+    /// A deleted topic in which the group had offsets, or a missing topic of a member that has left.
+    Name(TopicName),
+    /// The `topic_regex` of a member that has left.
+    Pattern(String),
+}
+
+impl AwaitedTopic {
+    pub(super) fn text(&self) -> &str {
+        match self {
+            Self::Name(name) => name.as_str(),
+            Self::Pattern(pattern) => pattern,
+        }
+    }
+}
+
+/// The topics that a group awaits, and since when.
+pub(crate) type AwaitedTopics = BTreeMap<AwaitedTopic, Timestamp>;
+
 /// A change of one entry of a group's state. `None` deletes the entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum GroupRecord {
@@ -125,8 +146,8 @@ pub(crate) enum GroupRecord {
     Epoch { value: Option<i32>, owner: Option<Principal> },
     /// What a member has subscribed to.
     Subscription { member: MemberId, value: Option<Subscription> },
-    /// The epoch for which the targets were computed.
-    TargetEpoch(Option<i32>),
+    /// The epoch for which the targets were computed, and the topics that the group awaits.
+    TargetEpoch { value: Option<i32>, awaited: AwaitedTopics },
     /// The partitions that a member is to get.
     Target { member: MemberId, value: Option<Assignment> },
     /// The partitions that a member has.
@@ -148,13 +169,15 @@ pub(crate) struct Group {
     pub(super) ownerships: BTreeMap<MemberId, Ownership>,
     /// The committed offsets.
     pub(super) offsets: BTreeMap<(TopicName, PartitionIndex), CommittedOffset>,
+    /// The topics that it awaits.
+    pub(super) awaited: AwaitedTopics,
     /// The time of the last record.
     pub(super) changed_at: Timestamp,
     /// The time of the last change of `epoch`. If the group has no members, the last one left then.
     pub(super) epoch_at: Timestamp,
     /// The user that owns the group.
     pub(super) principal: Option<Principal>,
-    /// The bytes of its members and offsets.
+    /// The bytes of its members, offsets and awaited topics.
     entry_bytes: usize,
     /// The member of each partition in `ownerships`.
     owners: HashMap<(TopicId, PartitionIndex), MemberId>,
@@ -189,7 +212,12 @@ impl Group {
                 self.entry_bytes += value.as_ref().map_or(0, Subscription::bytes);
                 set(&mut self.subscriptions, member.clone(), value.as_ref());
             }
-            GroupRecord::TargetEpoch(epoch) => self.target_epoch = epoch.unwrap_or(0),
+            GroupRecord::TargetEpoch { value, awaited } => {
+                let bytes = |all: &AwaitedTopics| all.keys().map(|topic| TEXT_BYTES + topic.text().len()).sum::<usize>();
+                self.entry_bytes = self.entry_bytes - bytes(&self.awaited) + bytes(awaited);
+                self.target_epoch = value.unwrap_or(0);
+                self.awaited.clone_from(awaited);
+            }
             GroupRecord::Target { member, value } => set(&mut self.targets, member.clone(), value.as_ref()),
             GroupRecord::Ownership { member, value } => {
                 for partition in self.ownerships.get(member).into_iter().flat_map(Ownership::partitions) {

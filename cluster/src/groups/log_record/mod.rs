@@ -13,7 +13,7 @@ pub(crate) use self::wire::WireError;
 use self::wire::{Reader, Writer};
 use super::assignor::{Assignment, Assignor};
 pub(crate) use super::state::GroupRecord;
-use super::state::{CommittedOffset, Ownership, Subscription};
+use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, Ownership, Subscription};
 use crate::principal::Principal;
 
 /// Kafka's numbers of record types.
@@ -38,6 +38,9 @@ const JOIN_ID_TAG: usize = 1_001;
 const IDLE_TAG: usize = 1_010;
 /// The `dropped_at` of an offset, in ms since 1970. Since cluster version 6.
 const DROPPED_AT_TAG: usize = 1_011;
+/// The awaited topics, in the epoch of the targets: for each, 0 for a name or 1 for a pattern, its text, and its time in ms since 1970.
+/// Since cluster version 6.
+const AWAITED_TAG: usize = 1_012;
 /// Kafka's number of the topic's id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
 
@@ -64,7 +67,9 @@ pub(crate) fn encode(group: &GroupId, record: &GroupRecord) -> (Vec<u8>, Option<
             (key.finish(), value.as_ref().map(encode_offset))
         }
         GroupRecord::Epoch { value, owner } => (key(kind::EPOCH, None), value.map(|epoch| encode_epoch(epoch, owner.as_ref()))),
-        GroupRecord::TargetEpoch(epoch) => (key(kind::TARGET_EPOCH, None), epoch.map(|epoch| encode_epoch(epoch, None))),
+        GroupRecord::TargetEpoch { value, awaited } => {
+            (key(kind::TARGET_EPOCH, None), value.map(|epoch| encode_target_epoch(epoch, awaited)))
+        }
         GroupRecord::Subscription { member, value } => (key(kind::SUBSCRIPTION, Some(member)), value.as_ref().map(encode_subscription)),
         GroupRecord::Target { member, value } => (key(kind::TARGET, Some(member)), value.as_ref().map(encode_target)),
         GroupRecord::Ownership { member, value } => (key(kind::OWNERSHIP, Some(member)), value.as_ref().map(encode_ownership)),
@@ -98,7 +103,7 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId
             value: versioned(OFFSET_VERSION)?.map(decode_offset).transpose()?,
         },
         kind::EPOCH => decode_epoch(versioned(VERSION)?)?,
-        kind::TARGET_EPOCH => GroupRecord::TargetEpoch(versioned(VERSION)?.map(|mut value| value.i32()).transpose()?),
+        kind::TARGET_EPOCH => decode_target_epoch(versioned(VERSION)?)?,
         kind::SUBSCRIPTION => {
             GroupRecord::Subscription { member: member(&mut key)?, value: versioned(VERSION)?.map(decode_subscription).transpose()? }
         }
@@ -138,6 +143,41 @@ fn decode_epoch(value: Option<Reader<'_>>) -> Result<GroupRecord, WireError> {
         Ok(())
     })?;
     Ok(GroupRecord::Epoch { value: Some(epoch), owner })
+}
+
+fn encode_target_epoch(epoch: i32, awaited: &AwaitedTopics) -> Vec<u8> {
+    let mut field = Writer::default();
+    field.array(awaited.len());
+    for (topic, since) in awaited {
+        field.i8(matches!(topic, AwaitedTopic::Pattern(_)).into());
+        field.compact_string(Some(topic.text()));
+        field.i64(since.millis());
+    }
+
+    let tag = (!awaited.is_empty()).then(|| (AWAITED_TAG, field.finish()));
+    let mut value = Writer::new(VERSION);
+    value.i32(epoch);
+    value.tags(tag.as_slice());
+    value.finish()
+}
+
+fn decode_target_epoch(value: Option<Reader<'_>>) -> Result<GroupRecord, WireError> {
+    let mut awaited = AwaitedTopics::new();
+    let Some(mut value) = value else { return Ok(GroupRecord::TargetEpoch { value: None, awaited }) };
+    let epoch = value.i32()?;
+    value.tags(|tag, mut field| {
+        let count = if tag == AWAITED_TAG { field.array()? } else { 0 };
+        for _ in 0..count {
+            let topic = match (field.i8()?, field.compact_string()?) {
+                (0, Some(name)) => AwaitedTopic::Name(TopicName::new(name).map_err(|_| WireError::OutOfRange)?),
+                (1, Some(pattern)) => AwaitedTopic::Pattern(pattern.to_owned()),
+                _ => return Err(WireError::OutOfRange),
+            };
+            awaited.insert(topic, Timestamp::from_millis(field.i64()?));
+        }
+        Ok(())
+    })?;
+    Ok(GroupRecord::TargetEpoch { value: Some(epoch), awaited })
 }
 
 fn encode_offset(offset: &CommittedOffset) -> Vec<u8> {

@@ -38,6 +38,16 @@ fn owners_keep_their_bytes() {
     assert_eq!(decode(&key, value.as_deref()), Ok(Some((group(), record))));
 }
 
+/// The awaited topics are a tagged field of the epoch of the targets.
+#[test]
+fn awaited_topics_keep_their_bytes() {
+    let topics = [AwaitedTopic::Name(TopicName::new("t").unwrap()), AwaitedTopic::Pattern(".".to_owned())];
+    let record = GroupRecord::TargetEpoch { value: Some(7), awaited: topics.map(|topic| (topic, Timestamp::from_millis(9))).into() };
+    let (key, value) = encode(&group(), &record);
+    assert_eq!(hex(value.as_ref().unwrap()), "00000000000701f4071703000274000000000000000901022e0000000000000009");
+    assert_eq!(decode(&key, value.as_deref()), Ok(Some((group(), record))));
+}
+
 /// Unknown record types are skipped. A value of an unknown version and a record that is cut short are errors.
 #[test]
 fn other_records_are_recognised() {

@@ -64,6 +64,12 @@ fn added_partitions_stop_at_the_limit() {
 
     coordinator.refresh(image(1_000), &mut step());
     assert_eq!(coordinator.groups.values().filter(|group| group.offsets.len() > 1).count(), 1);
+
+    for number in 0..16 {
+        coordinator.answer(&mut step(), GroupCall::Delete { group: group(number) }).unwrap();
+    }
+    coordinator.expire(&mut step());
+    assert!(coordinator.groups.values().all(|group| group.offsets.len() == 1_000));
 }
 
 /// A group passes to the user of its first member, and the next coordinator knows that.

@@ -176,7 +176,7 @@ fn only_the_last_call_counts() {
     let (group, id) = (simulation.group.clone(), member(0));
     let silences = [(calls[1], Silence::Processing), (calls[0], Silence::Session { wait: Duration::ZERO })];
     for (call, silence) in silences {
-        simulation.step(|coordinator, step| coordinator.end_call(step, &group, &id, call, silence));
+        simulation.step(|coordinator, step| coordinator.end_call(step, &group, &id, call, silence)).unwrap();
     }
     simulation.act(Act::Pass { seconds: 59 });
     assert!(simulation.call(0, presented, &[]).is_ok());

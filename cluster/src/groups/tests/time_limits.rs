@@ -21,7 +21,9 @@ impl Simulation {
             match event {
                 "join" => self.act(Act::Join { member: 0, is_lost: false }),
                 "call" => call = self.call(0, self.clients[0].presented.unwrap(), &[]).unwrap().call,
-                "records" => self.step(|coordinator, step| coordinator.end_call(step, &group, &member(0), call, Silence::Processing)),
+                "records" => {
+                    self.step(|coordinator, step| coordinator.end_call(step, &group, &member(0), call, Silence::Processing).unwrap())
+                }
                 "hold" => self.act(Act::Leave { member: 0, is_held: true }),
                 "move" => self.act(Act::Fail),
                 "old-version" => {
@@ -58,6 +60,19 @@ fn a_new_coordinator_knows_the_time_limit() {
         assert_eq!(simulation.coordinator.list()[0].members, 1, "{events}");
         simulation.act(Act::Pass { seconds: 2 });
         assert_eq!(simulation.coordinator.list()[0].members, 0, "{events}");
+    }
+}
+
+/// The records of a poll must not reach a member whose partitions another client may have by now.
+#[test]
+fn a_poll_ends_only_for_its_member() {
+    for events in ["join call hold", "join call join", "join call 1 44 2"] {
+        let mut simulation = Simulation::new();
+        simulation.play(events);
+
+        let group = simulation.group.clone();
+        let ended = simulation.step(|coordinator, step| coordinator.end_call(step, &group, &member(0), 1, Silence::Processing));
+        assert!(ended.is_err(), "{events}");
     }
 }
 
