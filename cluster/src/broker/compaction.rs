@@ -28,7 +28,7 @@ impl Broker {
             let partition = candidate.partition.id().partition;
 
             let tombstones_from = self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await;
-            let announce = move |last| broker.clone().announce_floor(Arc::clone(&topic), partition, last);
+            let announce = move |last| broker.clone().announce_floor(Arc::clone(&topic), partition, tombstones_from, last);
             self.partitions().compact(&candidate, tombstones_from, announce).await;
         }
     }
@@ -55,7 +55,7 @@ impl Broker {
 
     /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader pass a removed
     /// tombstone without a gap.
-    async fn announce_floor(self, topic: Arc<Topic>, partition: PartitionIndex, last: Removal) -> bool {
+    async fn announce_floor(self, topic: Arc<Topic>, partition: PartitionIndex, tombstones_from: Offset, last: Removal) -> bool {
         let image = self.metadata().image;
         if image.cluster_version < version::OWNERS || topic.name.is_internal() {
             return true;
@@ -63,6 +63,10 @@ impl Broker {
 
         let last = Tombstone { epoch: last.epoch, offset: last.offset };
         if image.topic(topic.name.as_str()).is_none_or(|now| !now.history.covers(partition, last)) {
+            // A replica may have returned since the run began.
+            if self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await <= last.offset && last.offset < tombstones_from {
+                return false;
+            }
             let command = Command::AlterHistory { id: topic.id, change: HistoryChange::RemoveTombstones { partition, last } };
             if !matches!(self.propose(command).await, Ok(Ok(_))) {
                 return false;

@@ -33,11 +33,6 @@ pub(super) struct Fetch {
 }
 
 impl Continuity {
-    /// Whether a replica that is behind has been offline since it was last sure. The others have not waited for its compaction.
-    pub(super) fn has_returned(&self, fetch: Fetch) -> bool {
-        !fetch.is_empty && !fetch.has_all && fetch.online_since != self.sure_while
-    }
-
     /// Notes a fetch. Returns whether the leader still has each tombstone that the replica lacks.
     pub(super) fn note(&mut self, fetch: Fetch, delete_retention: Duration) -> bool {
         if fetch.is_empty || fetch.has_all {

@@ -53,17 +53,15 @@ impl Partition {
             has_all: log_end >= leaders_high_watermark,
         };
         let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
-        let mut continuity = self.continuity.lock().unwrap_or_else(PoisonError::into_inner);
-        if continuity.has_returned(fetch) && self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()) {
-            return true;
-        }
-        !continuity.note(fetch, retention) && has_gaps
+        let is_sure = self.continuity.lock().unwrap_or_else(PoisonError::into_inner).note(fetch, retention);
+        !is_sure && (has_gaps || self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()))
     }
 
-    /// The offset of the last tombstone that any replica has removed.
+    /// The offset of the last tombstone that any replica has removed, if the topic is still compacted.
     fn last_removed_tombstone(&self) -> Option<Offset> {
         let image = &self.context.metadata.borrow().image;
-        let removed = image.topic(self.id().topic.as_str())?.history.removed.get(&self.id().partition)?;
+        let topic = image.topic(self.id().topic.as_str()).filter(|topic| topic.config.cleanup_policy.compact)?;
+        let removed = topic.history.removed.get(&self.id().partition)?;
         Some(removed.last_tombstone?.offset)
     }
 }
