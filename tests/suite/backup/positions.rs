@@ -288,3 +288,28 @@ fn an_overtaken_copy_of_a_table_begins_again() {
     replace_by(&site, &folder);
     assert_eq!(site.caller().stream("at=earliest").unwrap().events, ["kept"]);
 }
+
+/// Neither of the two fails the run.
+#[test]
+fn an_unfinished_restore_and_an_empty_group_are_named() {
+    let site = Site::new(1);
+    site.call("PUT", "/v1/topics/stuck/restore", &json!({"topic_id": uuid::Uuid::new_v4(), "partitions": 1}));
+    site.call("PUT", "/v1/groups/early/members/m", &json!({"topics": ["missing"]}));
+
+    let messages = backup(&site, "create", &tempfile::tempdir().unwrap());
+    assert!(messages.contains("topic stuck") && messages.contains("without offsets: early"), "{messages}");
+}
+
+/// An application has created its topic in the new cluster, and the nightly run comes before the restore.
+#[test]
+fn a_topic_of_the_same_name_does_not_replace_the_configs() {
+    let old = Site::new(1);
+    old.call("PATCH", "/v1/cluster/config", &json!({"config": {"num.partitions": "7"}}));
+    old.caller().write(0, "a").unwrap();
+    let folder = saved(&old);
+
+    let new = Site::new(1);
+    super::run(&new.node.url(), &["create", folder.path().to_str().unwrap()]);
+    replace_by(&new, &folder);
+    assert_eq!(new.get("/v1/cluster/config")["config"]["num.partitions"]["value"], "7");
+}

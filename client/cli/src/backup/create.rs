@@ -72,18 +72,23 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
 
     let folder = Folder::for_writing(path)?;
     let mut download = Download::new(client.clone(), &folder, retry, Progress::new(None, !output.is_quiet()))?;
-    check_cluster(&download.backup, &cluster.cluster_id, &names, path)?;
-    download.backup.cluster_id.clone_from(&cluster.cluster_id);
     download.backup.started_at = started_at;
     download.backup.finished_at = None;
     download.backup.left_out.clear();
 
     let mut run = Run { client, retry, output, download, groups: None, default_replicas: brokers(&cluster).min(3), failures: Vec::new() };
     match groups {
-        Ok(groups) => run.groups = Some(groups),
+        Ok(groups) => {
+            if !groups.without_offsets.is_empty() {
+                run.leave_out(format!("the groups without offsets: {}", Vec::from_iter(groups.without_offsets).join(", ")));
+            }
+            run.groups = Some(groups.by_topic);
+        }
         Err(failure) => run.fail("the latest offsets of groups", failure),
     }
     let sources = run.sources(&names).await?;
+    check_cluster(&run.download.backup, &cluster.cluster_id, &sources, path)?;
+    run.download.backup.cluster_id.clone_from(&cluster.cluster_id);
     run.download.save()?;
     run.cluster().await?;
     run.accounts(&folder, key.as_ref(), options).await?;
@@ -109,9 +114,9 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
 }
 
 /// A scheduled run may meet a new cluster before its restore. It must not replace the accounts and configs of the lost one.
-fn check_cluster(backup: &Backup, cluster_id: &str, topics: &[String], path: &Path) -> Result<(), Failure> {
+fn check_cluster(backup: &Backup, cluster_id: &str, sources: &[Source], path: &Path) -> Result<(), Failure> {
     let is_other = !backup.cluster_id.is_empty() && backup.cluster_id != cluster_id;
-    let may_be_restored = topics.iter().any(|name| backup.topics.contains_key(name));
+    let may_be_restored = sources.iter().any(|source| backup.topics.contains_key(&source.description.name));
     if is_other && (backup.accounts.is_some() || !may_be_restored) {
         return Err(Failure::Local(format!("{} has the backup of another cluster: back this one up into another folder", path.display())));
     }
@@ -152,6 +157,11 @@ impl Run<'_> {
 
         let mut sources = Vec::with_capacity(names.len());
         for description in descriptions {
+            // This is no failure, because any user that may create a topic can leave its restore unfinished.
+            if description.restoring {
+                self.leave_out(format!("topic {}, whose restore has not finished", description.name));
+                continue;
+            }
             match self.check(&description).await {
                 Ok(log_id) => sources.push(Source { description, log_id }),
                 Err(failure @ (Failure::Local(_) | Failure::TooLate(_))) => {
@@ -165,9 +175,6 @@ impl Run<'_> {
 
     /// Returns the id of the topic's log.
     async fn check(&mut self, topic: &TopicDescription) -> Result<String, Failure> {
-        if topic.restoring {
-            return Err(Failure::TooLate(format!("topic {} is being restored: try again later", topic.name)));
-        }
         if self.download.backup.topics.get(&topic.name).is_some_and(|saved| !history::has_room(saved)) {
             return Err(Failure::Local(format!("the runs have missed records of topic {} too often: use another folder", topic.name)));
         }

@@ -1,6 +1,6 @@
 //! The offsets of groups in a backup.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use tidegate_client::Client;
@@ -25,8 +25,14 @@ pub(super) async fn sees_all(client: &Client) -> bool {
     !matches!(unless(&[ErrorCode::Forbidden], answer), Ok(None))
 }
 
-/// The offsets of all groups, by topic.
-pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<BTreeMap<String, GroupOffsets>, Failure> {
+/// All groups of a cluster.
+pub(super) struct Groups {
+    pub(super) by_topic: BTreeMap<String, GroupOffsets>,
+    pub(super) without_offsets: BTreeSet<String>,
+}
+
+/// The offsets of all groups.
+pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<Groups, Failure> {
     let groups = retry.call(async || client.list_groups().await).await?;
     let calls = stream::iter(&groups).map(async |group| {
         let offsets = retry.call(async || client.export_offsets(&group.group_id).await).await;
@@ -35,12 +41,16 @@ pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<BTree
 
     let mut answers = calls.buffer_unordered(CALLS_MAX);
     let mut topics = BTreeMap::<_, GroupOffsets>::new();
+    let mut without_offsets = BTreeSet::new();
     while let Some((group, offsets)) = answers.try_next().await? {
+        if offsets.is_empty() {
+            without_offsets.insert(group.clone());
+        }
         for SavedOffset { topic, partition, next_offset, metadata } in offsets {
             topics.entry(topic).or_default().entry(group.clone()).or_default().push(OffsetBackup { partition, next_offset, metadata });
         }
     }
-    Ok(topics)
+    Ok(Groups { by_topic: topics, without_offsets })
 }
 
 /// Restores the offsets of groups in one topic.
