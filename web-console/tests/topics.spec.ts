@@ -63,6 +63,15 @@ test('a topic is created, grown, cloned and deleted', async ({ page, open, site,
   await expect(page.getByRole('alert')).toContainText('topic-not-found');
 });
 
+test('a topic says that it is being restored', async ({ page, open, site, expected }) => {
+  expected.push(/503/);
+  await site.call('PUT', '/v1/topics/half/restore', { topic_id: crypto.randomUUID(), partitions: 1 });
+  await open('topics/half');
+  await expect(page.getByText('The topic is closed until its restore has finished.')).toBeVisible();
+  await page.goto('about:blank');
+  await site.call('DELETE', '/v1/topics/half');
+});
+
 test('several topics are deleted at once', async ({ page, open, site }) => {
   for (const name of ['tmp-a', 'tmp-b', 'tmp-c']) await site.create(name);
   await open('topics?q=tmp-');

@@ -6,7 +6,7 @@ use std::sync::{Arc, OnceLock};
 use serde::Serialize;
 use serde_json::Value;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{AuditKind, TokenId};
+use tidegate_cluster::security::{AuditKind, TokenId, TokenSecret};
 use tidegate_types::ErrorCode;
 
 use crate::error::ApiError;
@@ -100,7 +100,8 @@ impl Audited<'_> {
         if let Some(error) = self.error.filter(|_| kind == AuditKind::Refusal) {
             metrics::counter!("tidegate_access_refusals_total", "code" => error.code().as_str()).increment(1);
         }
-        node.audit(kind, || self.fields());
+        let source = self.caller.map_or_else(|| self.host.to_string(), |caller| caller.caller().to_string());
+        node.audit(kind, &source, || self.fields());
     }
 
     /// The fields of the event.
@@ -110,13 +111,13 @@ impl Audited<'_> {
             ("principal", identity.as_ref().map(|it| it.principal.name().into())),
             ("credential", identity.as_ref().map(|it| it.method.as_str().into())),
             ("token_id", identity.as_ref().and_then(|it| Some(it.token?.to_string().into()))),
-            ("detail", self.error.map(|error| error.detail().into())),
+            ("detail", self.error.map(|error| TokenSecret::redact(error.detail()).into())),
             ("body", self.body.and_then(|body| body.kept.get().cloned())),
             ("created_token_id", self.created.map(|CreatedToken(id)| id.to_string().into())),
         ];
         Fields {
             operation: self.operation,
-            path: self.path.chars().take(PATH_CHARACTERS_MAX).collect(),
+            path: TokenSecret::redact(self.path).chars().take(PATH_CHARACTERS_MAX).collect(),
             request_id: self.request_id,
             host: self.host,
             outcome: self.error.map_or("ok", |error| error.code().as_str()),

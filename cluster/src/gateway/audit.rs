@@ -50,9 +50,10 @@ struct Event<E> {
 
 impl Gateway {
     /// Queues an event for the audit topic. `fields` returns a struct; it is not called if the event is dropped.
-    pub fn audit<E: Serialize>(&self, kind: AuditKind, fields: impl FnOnce() -> E) {
+    /// `source` names the user, or the address of a caller without one.
+    pub fn audit<E: Serialize>(&self, kind: AuditKind, source: &str, fields: impl FnOnce() -> E) {
         let encode = || self.encode_event(kind, Uuid::new_v4(), fields()).into_bytes();
-        self.broker.audit_queue().push(kind, self.broker.fetch_context().clock.monotonic(), encode);
+        self.broker.audit_queue().push(kind, source, self.broker.fetch_context().clock.monotonic(), encode);
     }
 
     /// Writes events until `stop` completes, and then those that are left in the queue. The caller must be the node.

@@ -43,6 +43,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::Invalid`] if the caller has too many names; else as [`Gateway::init_producer`].
     pub async fn bind_producer(&self, name: &str) -> Result<ProducerIdentity, Error> {
+        self.authorize_names()?;
         self.admit_producer()?;
         self.broker.producer_ids().bind(&self.producer_name(name)).await
     }
@@ -52,7 +53,7 @@ impl Gateway {
     /// # Errors
     /// [`Error::Quorum`].
     pub async fn unbind_producer(&self, name: &str) -> Result<bool, Error> {
-        self.authorize_producer()?;
+        self.authorize_names()?;
         self.broker.producer_ids().unbind(&self.producer_name(name)).await
     }
 
@@ -84,6 +85,15 @@ impl Gateway {
         }
         let result = self.broker.propose(Command::UnbindProducers { owner }).await?;
         result.map(drop).map_err(|rejection| Error::ClusterChangeRefused(rejection.to_string()))
+    }
+
+    /// A name fences its user's producers in all topics, so also in those outside a scope.
+    fn authorize_names(&self) -> Result<(), Error> {
+        self.authorize_producer()?;
+        match self.identity().scope {
+            Some(_) => Err(AccessError::forbidden("a token with a scope cannot bind or unbind producer names").into()),
+            None => Ok(()),
+        }
     }
 
     /// Checks the right to get a producer id, and counts one.

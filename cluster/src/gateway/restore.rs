@@ -89,7 +89,7 @@ impl Gateway {
     }
 
     /// Opens a restored topic for clients. Cursors of the logs in `saved` are valid from now on, up to the present ends of its partitions.
-    /// Changes nothing if no restore is in progress.
+    /// Changes nothing if no restore is in progress. The topic of another user needs `delete`.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or the error of the quorum.
@@ -97,6 +97,9 @@ impl Gateway {
         let topic = self.topic_for(Operation::Create, name)?;
         if !topic.history.is_restoring {
             return Ok(());
+        }
+        if topic.owner != self.owner() {
+            self.authorize(Operation::Delete, Resource::topic(name))?;
         }
         check_history(&saved, &topic)?;
 

@@ -48,14 +48,16 @@ impl ReplicaCounts {
 pub(crate) struct PlannedPartitions<'r> {
     registry: &'r PartitionRegistry,
     counts: BTreeMap<NodeId, usize>,
+    owner: Option<Principal>,
 }
 
 impl Drop for PlannedPartitions<'_> {
     fn drop(&mut self) {
         let mut planned = self.registry.planned();
         for (node, count) in &self.counts {
-            planned.entry(*node).and_modify(|planned| *planned -= count);
+            planned.entry((*node, self.owner.clone())).and_modify(|planned| *planned -= count);
         }
+        planned.retain(|_, count| *count > 0);
     }
 }
 
@@ -79,24 +81,25 @@ impl PartitionRegistry {
         for (node, count) in &counts {
             let Some(&most) = limits.get(node) else { continue };
             let listed = ReplicaCounts::on(*node, &image);
-            let under_way = planned.get(node).unwrap_or(&0);
+            let under_way: usize = planned.iter().filter(|((on, _), _)| on == node).map(|(_, count)| count).sum();
+            let own_under_way = planned.get(&(*node, owner.cloned())).unwrap_or(&0);
 
             let have = listed.total + under_way;
             if have + count > most {
                 return Err(Error::TooManyPartitions { node: *node, have, most });
             }
-            if let Some(owner) = owner.filter(|owner| listed.of(owner) + under_way + count > listed.limit(owner, most)) {
+            if let Some(owner) = owner.filter(|owner| listed.of(owner) + own_under_way + count > listed.limit(owner, most)) {
                 let detail = format!("the topics of one user may have {} partitions on node {node}", listed.limit(owner, most));
                 return Err(Error::Invalid(vec![Violation { pointer: "/partitions".to_owned(), code: "too-many", detail }]));
             }
         }
         for (node, count) in &counts {
-            *planned.entry(*node).or_default() += count;
+            *planned.entry((*node, owner.cloned())).or_default() += count;
         }
-        Ok(PlannedPartitions { registry: self, counts })
+        Ok(PlannedPartitions { registry: self, counts, owner: owner.cloned() })
     }
 
-    fn planned(&self) -> MutexGuard<'_, BTreeMap<NodeId, usize>> {
+    fn planned(&self) -> MutexGuard<'_, BTreeMap<(NodeId, Option<Principal>), usize>> {
         self.planned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

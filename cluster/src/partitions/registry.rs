@@ -86,7 +86,7 @@ pub(crate) struct PartitionRegistry {
     /// Partitions that the node's start has still to open.
     pub(super) unopened: AtomicUsize,
     /// The replicas of each node that this node is creating, and that the metadata may not list yet.
-    pub(super) planned: std::sync::Mutex<BTreeMap<NodeId, usize>>,
+    pub(super) planned: std::sync::Mutex<BTreeMap<(NodeId, Option<crate::principal::Principal>), usize>>,
     /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing files loads the
     /// disk.
     pub(super) trims: Arc<Semaphore>,

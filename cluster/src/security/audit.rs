@@ -1,6 +1,6 @@
 //! The events that wait in memory to be written to the audit topic. Requests never wait for them.
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -11,6 +11,7 @@ use serde_json::Value;
 use tokio::sync::Notify;
 
 use super::token::TokenId;
+use crate::share::share;
 
 /// The internal topic with the events, as JSON.
 pub const AUDIT_TOPIC: &str = "__audit";
@@ -19,7 +20,7 @@ const QUEUED_BYTES_MAX: usize = 16 << 20;
 /// The bytes of the events in one write, unless the first is larger.
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// Anybody can cause refusals, so only this many in a second are recorded.
-const REFUSALS_PER_SECOND: u32 = 100;
+const REFUSALS_PER_SECOND: usize = 100;
 
 /// The kind of an event. Each has its own partition, so that a flood of refusals pushes out no change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -86,8 +87,31 @@ pub(crate) struct AuditQueue {
 struct State {
     /// By kind, with their bytes.
     events: [(VecDeque<Vec<u8>>, usize); 3],
-    /// A second of the monotonic clock, and the refusals in it.
-    refusals: (u64, u32),
+    refusals: Refusals,
+}
+
+/// The refusals that were recorded in one second of the monotonic clock.
+#[derive(Debug, Default)]
+struct Refusals {
+    second: u64,
+    by_source: HashMap<String, usize>,
+}
+
+impl Refusals {
+    /// Counts a refusal, unless its source has had its share of the second.
+    fn admit(&mut self, source: &str, now: Duration) -> bool {
+        if self.second != now.as_secs() {
+            *self = Self { second: now.as_secs(), by_source: HashMap::new() };
+        }
+
+        let free = REFUSALS_PER_SECOND - self.by_source.values().sum::<usize>();
+        let held = self.by_source.get(source).copied().unwrap_or(0);
+        let has_room = free > 0 && held < share(held, free).max(1);
+        if has_room {
+            self.by_source.insert(source.to_owned(), held + 1);
+        }
+        has_room
+    }
 }
 
 impl AuditQueue {
@@ -96,13 +120,9 @@ impl AuditQueue {
     }
 
     /// Queues the event that `encode` returns, or counts it as dropped.
-    pub(crate) fn push(&self, kind: AuditKind, now: Duration, encode: impl FnOnce() -> Vec<u8>) {
+    pub(crate) fn push(&self, kind: AuditKind, source: &str, now: Duration, encode: impl FnOnce() -> Vec<u8>) {
         let mut state = self.state();
-        if kind == AuditKind::Refusal {
-            let (second, count) = state.refusals;
-            state.refusals = (now.as_secs(), if second == now.as_secs() { count.saturating_add(1) } else { 1 });
-        }
-        let is_flood = kind == AuditKind::Refusal && state.refusals.1 > REFUSALS_PER_SECOND;
+        let is_flood = kind == AuditKind::Refusal && !state.refusals.admit(source, now);
         let (events, bytes) = &mut state.events[kind as usize];
         if is_flood || *bytes >= QUEUED_BYTES_MAX {
             return count_dropped(kind, 1);
@@ -129,4 +149,19 @@ impl AuditQueue {
 
 pub(crate) fn count_dropped(kind: AuditKind, events: usize) {
     metrics::counter!("tidegate_audit_events_dropped_total", "kind" => kind.as_str()).increment(events as u64);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A flood of refusals from one source leaves room for those of the next.
+    #[test]
+    fn sources_share_the_refusals_of_a_second() {
+        let queue = AuditQueue::default();
+        for (source, second, recorded) in [("a", 0, 75), ("b", 0, 18), ("a", 1, 75)] {
+            (0..200).for_each(|_| queue.push(AuditKind::Refusal, source, Duration::from_secs(second), || vec![0]));
+            assert_eq!(queue.take().map(|(_, events)| events.len()), Some(recorded));
+        }
+    }
 }

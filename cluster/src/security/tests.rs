@@ -282,8 +282,8 @@ fn meters_keep_their_rates() {
 #[test]
 fn the_audit_queue_prefers_changes() {
     let queue = audit::AuditQueue::default();
-    (0..2_000).for_each(|ms| queue.push(AuditKind::Refusal, Duration::from_millis(ms), || vec![0]));
-    queue.push(AuditKind::Change, Duration::from_millis(1_999), || vec![1]);
+    (0..2_000).for_each(|ms| queue.push(AuditKind::Refusal, &ms.to_string(), Duration::from_millis(ms), || vec![0]));
+    queue.push(AuditKind::Change, "a", Duration::from_millis(1_999), || vec![1]);
     let taken = [0, 1, 2].map(|_| queue.take().map(|(kind, events)| (kind, events.len())));
     assert_eq!(taken, [Some((AuditKind::Change, 1)), Some((AuditKind::Refusal, 200)), None]);
 }

@@ -47,6 +47,18 @@ impl fmt::Display for TokenId {
 pub struct TokenSecret(String);
 
 impl TokenSecret {
+    /// A text without the secrets in it, for a log.
+    pub fn redact(text: &str) -> String {
+        let mut parts = text.split(PREFIX);
+        let mut redacted = parts.next().unwrap_or_default().to_owned();
+        for part in parts {
+            let rest = part.trim_start_matches(|digit: char| digit.is_ascii_hexdigit());
+            let is_secret = part.len() - rest.len() >= 2 * RANDOM_BYTES;
+            redacted.extend(if is_secret { ["(a secret)", rest] } else { [PREFIX, part] });
+        }
+        redacted
+    }
+
     pub(crate) fn new(now: Timestamp, random: [u8; RANDOM_BYTES]) -> Self {
         let mut text = format!("{PREFIX}{:08x}", (now.millis() / 1_000) & 0xffff_ffff);
         // Writing to a string cannot fail.

@@ -50,7 +50,8 @@ impl AccessConfig {
 
 /// Reads the key in a file. The error has nothing of the content.
 fn admin_key(path: &str) -> Result<TokenSecret, String> {
-    let content = read_config_file(Path::new(path)).map_err(|error| format!("auth.admin.token.file: {path}: {error}"))?;
+    let content =
+        read_config_file(Path::new(path)).map_err(|error| TokenSecret::redact(&format!("auth.admin.token.file: {path}: {error}")))?;
     let key = TokenSecret::parse(String::from_utf8_lossy(&content).trim());
     key.ok_or_else(|| format!("auth.admin.token.file: {path} has no API key; make one with: echo tg_$(openssl rand -hex 28)"))
 }

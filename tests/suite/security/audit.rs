@@ -91,3 +91,17 @@ fn a_full_outbox_blocks_no_change() {
     nodes.start(3).unwrap();
     nodes.shows(1, "/v1/topics/__audit", |topic| topic["partitions"][0]["latest_offset"] == EARLIER_EVENTS + CHANGES).unwrap();
 }
+
+/// A key is given in the place of its id, and of its file.
+#[test]
+fn a_misplaced_key_is_not_recorded() {
+    let node = node_with(&[], &[]);
+    let key = &node.admin.token;
+    node.admin.with("wrong").call("DELETE", &format!("/v1/security/tokens/{key}"), &NULL).unwrap();
+    let events = audited(&node.admin, 1, &json!({"operation": "revokeToken"}));
+
+    let setting = format!("--set=auth.admin.token.file={key}");
+    let (_, _, error) = tidegate_tests::process::run(&["config", "check", &setting]).unwrap();
+    assert!(error.contains("auth.admin.token.file"), "{error}");
+    assert_eq!([json!(events).to_string(), error].map(|text| text.contains(key)), [false; 2]);
+}

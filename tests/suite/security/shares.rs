@@ -47,6 +47,28 @@ fn topics_count_for_their_owner() {
     assert_eq!([send(&modest, "PUT", "b", 20), send(&node.admin, "PATCH", "a", 75)], [201, 200]);
 }
 
+/// The token of a page cannot fence the producers of its backend.
+#[test]
+fn a_scoped_token_changes_no_producer_name() {
+    let (_node, [backend, _]) = two_users(&[]);
+    backend.must("PUT", "/v1/producers/billing", &NULL).unwrap();
+    let page = backend.mint(&json!({"scope": {"actions": ["write"], "topics": [{"name": "chat"}]}})).unwrap();
+
+    assert_eq!(["PUT", "DELETE"].map(|method| page.call(method, "/v1/producers/billing", &NULL).unwrap().status), [403; 2]);
+    page.must("POST", "/v1/producers", &NULL).unwrap();
+}
+
+/// The right to create topics does not end the restore of another user.
+#[test]
+fn a_restore_is_finished_by_its_user() {
+    let node = node_with(&[], &[]);
+    let [owner, other] = ["a", "b"].map(|name| node.admin.user(name, &["allow create topic *", "allow describe topic *"]).unwrap());
+    owner.must("PUT", "/v1/topics/t/restore", &json!({"topic_id": uuid::Uuid::new_v4(), "partitions": 1})).unwrap();
+
+    let body = json!({"history": r#"{"logs":[],"removed":[]}"#});
+    assert_eq!([other, owner].map(|caller| caller.call("POST", "/v1/topics/t/restore/finish", &body).unwrap().status), [403, 204]);
+}
+
 /// Producer names end with their user or when an administrator unbinds them, also after a crash. The names of others go on fencing.
 #[test]
 fn producer_names_have_an_end() {

@@ -278,6 +278,7 @@ mod tests {
             name: "t".to_owned(),
             topic_id: String::new(),
             restoring: false,
+            owner: None,
             partitions: vec![partition],
             replication_factor: 1,
             config,

@@ -122,3 +122,17 @@ async fn topics_are_created_altered_and_compared() {
     assert_eq!((cluster.controller, cluster.nodes.len(), cluster.offline_partitions), (Some(NodeId::new(1)), 1, 0));
     node.stop().await;
 }
+
+/// Partitions that are being created count in the share of their own user only.
+#[tokio::test(flavor = "multi_thread")]
+async fn planned_partitions_count_for_their_owner() {
+    let node = Node::start(Faulty::new()).await;
+    let limits = BTreeMap::from([(NodeId::new(1), 100)]);
+    let plan =
+        |user, count| node.broker.partitions().plan_partitions(&vec![vec![NodeId::new(1)]; count], &limits, Principal::user(user).as_ref());
+
+    let first = plan("a", 70).unwrap();
+    assert_eq!(["a", "b"].map(|user| plan(user, 10).is_ok()), [false, true]);
+    drop(first);
+    node.stop().await;
+}
