@@ -22,7 +22,7 @@
 //! | [`middleware`] | what applies to every request and response |
 //! | [`auth`] | credentials, the right that each route needs, audit events |
 //! | [`routes`] | handlers, each with its entry in the OpenAPI document |
-//! | [`shortcut`] | produces that reach their handlers without the router |
+//! | [`routes::shortcut`] | produces that reach their handlers without the router |
 //! | [`request`] | reading paths, queries and bodies |
 //! | [`records`] | reading and writing records as JSON and as raw values |
 //! | [`filter`] | selecting records by key, headers, text and expression |
@@ -30,9 +30,9 @@
 //! | [`live`] | following logs: positions, shared encoding, frames |
 //! | [`socket`] | the WebSocket protocol |
 //! | [`response`] | writing responses: JSON, bodies that count in the memory limit, stored batches |
-//! | [`idempotency_headers`] | headers that make a produce safe to repeat |
+//! | [`produce::idempotency_headers`] | headers that make a produce safe to repeat |
 //! | [`error`] | problems, and the status of each error code |
-//! | [`hints`] | hints in problems for common mistakes |
+//! | [`produce::hints`] | hints in problems for common mistakes |
 //! | [`openapi`] | the OpenAPI document, generated from the routes |
 //! | [`state`] | what all handlers share |
 
@@ -41,20 +41,19 @@ pub mod connection;
 pub mod error;
 mod filter;
 mod headers;
-mod hints;
-mod idempotency_headers;
 mod listener;
 mod live;
 mod middleware;
 pub mod openapi;
 pub mod peer;
+mod produce;
 mod records;
 mod refusal_log;
 pub mod request;
 mod response;
 mod routes;
+mod schemas;
 mod search;
-mod shortcut;
 mod socket;
 pub mod state;
 pub mod tls;
@@ -91,13 +90,13 @@ fn http_server(state: &ApiState) -> HttpServer {
     }
     let methods = Arc::new(methods);
     let router: Router = routes
-        .merge(routes::docs::router(openapi::page_document_json))
-        .merge(routes::console::router())
+        .merge(routes::node::docs::router(openapi::page_document_json))
+        .merge(routes::node::console::router())
         .route("/asyncapi.json", axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], openapi::async_api_json())))
-        .merge(routes::health::defaults_of_load_balancers())
+        .merge(routes::node::health::defaults_of_load_balancers())
         .fallback(async |state: ApiState, method: Method, uri: Uri| {
             if method == Method::OPTIONS && uri.path() == "*" {
-                return routes::health::ask_readiness(state).await.map(IntoResponse::into_response);
+                return routes::node::health::ask_readiness(state).await.map(IntoResponse::into_response);
             }
             Err(ApiError::new(ErrorCode::RouteNotFound, "there is no such path"))
         })
@@ -110,7 +109,9 @@ fn http_server(state: &ApiState) -> HttpServer {
         })
         .with_state(state.clone())
         .layer(layer.clone());
-    HttpServer::new(router, state.limits()).with_tls(state.config().tls.clone()).with_shortcut(shortcut::to_produces(state.clone(), layer))
+    HttpServer::new(router, state.limits())
+        .with_tls(state.config().tls.clone())
+        .with_shortcut(routes::shortcut::to_produces(state.clone(), layer))
 }
 
 /// Serves `listener` until `shutdown` completes. Returns when every request in progress has its response, or after

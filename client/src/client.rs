@@ -7,16 +7,16 @@ use reqwest::Url;
 use reqwest::header::HeaderMap;
 use serde::de::DeserializeOwned;
 
-use crate::address::{is_encrypted, parse_server};
-use crate::call::{Answer, Call, Page};
+use crate::auth::password;
+use crate::auth::secret::Secret;
+use crate::auth::token_source::TokenSource;
 use crate::error::Error;
-use crate::headers::RequestHeaders;
-use crate::password;
-use crate::routing::Router;
-use crate::secret::Secret;
-use crate::tls;
-use crate::token_source::TokenSource;
 use crate::transport::Transport;
+use crate::transport::address::{is_encrypted, parse_server};
+use crate::transport::call::{Answer, Call, Page};
+use crate::transport::headers::RequestHeaders;
+use crate::transport::routing::Router;
+use crate::transport::tls;
 
 /// The default time limit of a call. A long poll takes at most 55 s.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(130);

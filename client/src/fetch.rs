@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::limits::BATCH_DECOMPRESSED_BYTES_MAX;
 use tidegate_types::{Offset, StoredBatch, StoredBatches};
 
-use crate::call::{Answer, Call, ResponseLimit};
 use crate::client::Client;
 use crate::error::Error;
 use crate::record::Record;
+use crate::transport::call::{Answer, Call, ResponseLimit};
 
 /// The largest `max_bytes`, and the limit of a fetch without one.
 const FETCH_BYTES_MAX: u64 = 64 << 20;

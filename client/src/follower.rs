@@ -7,7 +7,7 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::fetch::{Fetch, OffsetReset, StartPosition};
 use crate::record::Record;
-use crate::socket::{Frame, Socket, parse};
+use crate::transport::socket::{Frame, Socket, parse};
 
 /// The largest message, and the credit in bytes. Larger records are fetched over HTTP.
 const MESSAGE_BYTES: u64 = 4 << 20;

@@ -4,9 +4,9 @@ use reqwest::Method;
 use serde::{Deserialize, Serialize};
 use tidegate_types::producer_id::ProducerId;
 
-use crate::call::{Answer, Call};
 use crate::client::Client;
 use crate::error::{Error, Problem};
+use crate::transport::call::{Answer, Call};
 
 /// The longest name of a producer, in bytes.
 const NAME_BYTES: usize = 128;

@@ -41,14 +41,14 @@
 //! |---|---|
 //! | [`client`] | the client and its builder |
 //! | `transport`, `call`, `address` | connections; one request and its response; URLs |
-//! | [`headers`], [`tls`] | headers of all requests; certificates |
-//! | [`token_source`], `password`, [`oauth`] | tokens that are replaced before they end, and where they come from |
-//! | [`security`], [`secret`] | calls about tokens, users, ACLs and quotas; texts that logs do not show |
+//! | [`transport::headers`], [`transport::tls`] | headers of all requests; certificates |
+//! | [`auth::token_source`], `password`, [`auth::oauth`] | tokens that are replaced before they end, and where they come from |
+//! | [`admin::security`], [`auth::secret`] | calls about tokens, users, ACLs and quotas; texts that logs do not show |
 //! | `routing` | the leaders of partitions |
 //! | [`error`] | errors and problem objects |
 //! | [`record`] | records and their values |
-//! | [`topics`], [`description`] | calls about topics and the cluster, and their responses |
-//! | [`cluster`] | a node's readiness, version and clock |
+//! | [`admin::topics`], [`admin::description`] | calls about topics and the cluster, and their responses |
+//! | [`admin::cluster`] | a node's readiness, version and clock |
 //! | [`produce`], `copy` | writing records: JSON, lines, stored batches |
 //! | [`fetch`] | reading records: JSON, stored batches, single values, offsets |
 //! | [`batch`] | encoding stored batches |
@@ -56,67 +56,52 @@
 //! | [`identity`] | producer ids |
 //! | [`partitioner`] | the partition of records that do not name one |
 //! | [`consumer`] | reading partitions in order, with prefetch |
-//! | [`group_consumer`], [`group`] | a member of a consumer group; groups from outside |
+//! | [`group_consumer`], [`admin::group`] | a member of a consumer group; groups from outside |
 //! | [`follower`], `socket` | following a topic; a WebSocket and its token |
-//! | [`backup`] | what a backup saves besides records |
+//! | [`admin::backup`] | what a backup saves besides records |
 //! | [`serializer`] | typed keys and values |
 
-mod address;
-mod backoff;
-pub mod backup;
+mod admin;
+mod auth;
 pub mod batch;
-mod call;
 pub mod client;
-pub mod cluster;
 pub mod consumer;
-mod copy;
-pub mod description;
 pub mod error;
 pub mod fetch;
 pub mod follower;
-pub mod group;
 pub mod group_consumer;
-pub mod headers;
 pub mod identity;
-mod members;
-mod moves;
-pub mod oauth;
 pub mod partitioner;
-mod password;
 pub mod produce;
 pub mod producer;
 pub mod record;
-mod routing;
-pub mod secret;
-pub mod security;
 pub mod serializer;
-mod socket;
-pub mod tls;
-pub mod token_source;
-pub mod topics;
 mod transport;
 
-pub use client::{Client, ClientBuilder, Endpoint};
-pub use cluster::Liveness;
-pub use consumer::{ConsumedBatch, Consumer, ConsumerBuilder, ConsumerConfig, ConsumerError, ConsumerMetrics, Until};
-pub use description::{
+pub use admin::cluster::Liveness;
+pub use admin::description::{
     ClusterDescription, ConfigEntry, Fault, GroupTopicPartition, Health, NodeDescription, PartitionDescription, TopicDescription,
     TopicSummary,
 };
+pub use admin::group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
+pub use admin::members::{NodeVersions, UpgradePlan};
+pub use admin::moves::{Election, MovePlan, MovingPartition, PlannedMove, Reassignment};
+pub use admin::topics::{NewTopic, TopicChange};
+pub use admin::{backup, cluster, description, group, security, topics};
+pub use auth::oauth::OAuthClient;
+pub use auth::secret::Secret;
+pub use auth::token_source::{Token, TokenSource};
+pub use auth::{oauth, secret, token_source};
+pub use client::{Client, ClientBuilder, Endpoint};
+pub use consumer::{ConsumedBatch, Consumer, ConsumerBuilder, ConsumerConfig, ConsumerError, ConsumerMetrics, Until};
 pub use error::{Error, Problem};
 pub use fetch::{Fetch, FetchedBatches, FetchedRecords, OffsetQuery, OffsetReset, Offsets, StartPosition, StoredValue};
 pub use follower::{Followed, Follower};
-pub use group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
 pub use group_consumer::{GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener};
-pub use headers::RequestHeaders;
 pub use identity::{BoundProducer, ProducerIdentity};
-pub use members::{NodeVersions, UpgradePlan};
-pub use moves::{Election, MovePlan, MovingPartition, PlannedMove, Reassignment};
-pub use oauth::OAuthClient;
 pub use partitioner::Partitioner;
 pub use produce::{Acks, AppendedBatches, Lines, ProduceOptions, Produced, ProducedLines, RecordPosition};
 pub use producer::{Delivery, Producer, ProducerBuilder, ProducerConfig, ProducerError, ProducerMetrics};
 pub use record::{Header, NewRecord, Record, Value};
-pub use secret::Secret;
-pub use token_source::{Token, TokenSource};
-pub use topics::{NewTopic, TopicChange};
+pub use transport::headers::RequestHeaders;
+pub use transport::{headers, tls};

@@ -8,10 +8,10 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{Offset, StoredBatches};
 
 use crate::batch::MEDIA_TYPE;
-use crate::call::{Answer, Call};
 use crate::client::Client;
 use crate::error::Error;
 use crate::record::NewRecord;
+use crate::transport::call::{Answer, Call};
 
 /// When the server acknowledges records.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tidegate_types::{Limits, NodeId};
 
 use crate::metadata::node::Roles;
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// What the broker needs to know of its node.
 #[derive(Debug, Clone)]

@@ -13,11 +13,11 @@
 //! | [`controller`] | joining a cluster, heartbeats, and the duties of the controller |
 //! | [`forward`] | calls to the leaders of partitions on other nodes |
 //! | [`groups`] | consumer groups |
-//! | [`partitions`] | the partitions of this node, and their maintenance |
+//! | [`replica_manager`] | the partitions of this node, and their maintenance |
 //! | [`idempotence`] | recognising repeated requests |
 //! | [`faults`] | the faults of partitions and of the disk |
 //! | [`partition`] | one partition: its task, its waiters, its progress |
-//! | [`peer`], [`peer_service`] | node-to-node calls, behind a trait, and their answers |
+//! | [`peer`], [`broker::peer_service`] | node-to-node calls, behind a trait, and their answers |
 //! | [`subscription`] | reading on from a position, in one partition or many |
 //! | [`cursor`] | positions that clients keep |
 //! | [`rates`] | the last hour of rates and lag |
@@ -27,6 +27,7 @@
 pub mod admission;
 pub mod append;
 pub mod broker;
+pub mod caller;
 pub mod config;
 pub mod controller;
 pub mod cursor;
@@ -39,16 +40,15 @@ pub mod groups;
 pub mod idempotence;
 pub mod metadata;
 pub mod partition;
-pub mod partitions;
 pub mod peer;
-pub mod peer_service;
 pub mod pools;
-pub mod principal;
 pub mod rates;
+pub mod replica_manager;
 mod reports;
 pub mod security;
 mod share;
 mod standing;
+mod stored;
 pub mod subscription;
 
 pub use admission::{Admission, Permit};
@@ -80,10 +80,10 @@ pub use groups::{
 pub use idempotence::ProducerIdentity;
 pub use metadata::image::{Growth, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
 pub use partition::RoleChange;
-pub use partitions::RoleChanges;
 pub use pools::Pool;
-pub use principal::Principal;
 pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
+pub use replica_manager::RoleChanges;
+pub use security::principal::Principal;
 pub use subscription::{
     FetchError, FetchLimits, Fetched, FileRanges, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery, OffsetReset,
     ReadBound, StartPosition, Subscription,

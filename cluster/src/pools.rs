@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::admission::Admission;
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// Unused shares are removed when there are at least this many.
 const OWNERS_KEPT_MIN: usize = 1_024;

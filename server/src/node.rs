@@ -15,7 +15,7 @@ use tidegate_cluster::broker::BrokerParts;
 use tidegate_cluster::security::TokenSecret;
 use tidegate_cluster::{Broker, BrokerConfig, CHECKPOINT_INTERVAL, Gateway, MENDING_BACKOFF, Principal};
 use tidegate_storage::Store;
-use tidegate_storage::directory_check::{check_place, is_open_to_others, make_metadata_directory};
+use tidegate_storage::files::directory_check::{check_place, is_open_to_others, make_metadata_directory};
 use tidegate_storage::io::{RealIo, read_small, write_atomically};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, cluster_config};

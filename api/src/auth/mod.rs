@@ -16,4 +16,5 @@ pub(crate) mod credential;
 pub(crate) mod jwt;
 pub(crate) mod metered;
 pub(crate) mod proxies;
+pub(crate) mod rights;
 pub(crate) mod rules;

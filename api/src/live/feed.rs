@@ -18,7 +18,7 @@ use super::reader::{Event, ReadOptions, Reader};
 use super::schemas::{AckedFrame, AssignFrame, CaughtUpFrame, GapFrame};
 use super::start::{LiveStart, LogStart, RestoreGaps};
 use crate::error::ApiError;
-use crate::routes::group_json::{PartitionName, PartitionPosition};
+use crate::schemas::groups::{PartitionName, PartitionPosition};
 
 /// The range of the size limit that a client can choose for messages and events.
 pub(crate) const MESSAGE_BYTES_MIN: usize = 32_768;

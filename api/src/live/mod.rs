@@ -24,7 +24,6 @@ mod job;
 pub(crate) mod member;
 mod part;
 pub(crate) mod reader;
-pub(crate) mod rights;
 pub(crate) mod schemas;
 mod snapshot;
 pub(crate) mod start;

@@ -4,10 +4,10 @@ use serde::Serialize;
 use serde_json::value::RawValue;
 use utoipa::ToSchema;
 
-use crate::openapi::problem::Problem;
+use crate::produce::response::ProduceResult;
 use crate::records::schemas::FetchedRecord;
-use crate::routes::group_json::{PartitionName, PartitionPosition};
-use crate::routes::produce_response::ProduceResult;
+use crate::schemas::groups::{PartitionName, PartitionPosition};
+use crate::schemas::problem::Problem;
 
 /// The answer to `hello`.
 #[derive(Debug, Serialize, ToSchema)]

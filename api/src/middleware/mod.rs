@@ -46,9 +46,9 @@ use crate::auth::credential::take_ticket;
 use crate::connection::Client;
 use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
-use crate::hints;
+use crate::produce::hints;
 use crate::request::{ContentCoding, IgnoredFields, accepted_coding};
-use crate::routes::follow::{is_from_event_source, reconnect_later};
+use crate::routes::read::stream::{is_from_event_source, reconnect_later};
 use crate::state::ApiState;
 
 const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");

@@ -13,8 +13,8 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto;
+use tidegate_cluster::broker::peer_service::PeerService;
 use tidegate_cluster::peer::body::BodyPart;
-use tidegate_cluster::peer_service::PeerService;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 

@@ -12,7 +12,7 @@ use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, PartitionIndex, Topic
 use utoipa::IntoParams;
 
 use crate::error::ApiError;
-use crate::idempotency_headers::is_producer_name;
+use crate::produce::idempotency_headers::is_producer_name;
 
 /// `{topic}` of the path.
 #[derive(Debug, Clone, IntoParams)]

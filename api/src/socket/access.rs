@@ -11,9 +11,9 @@ use crate::auth::audit::{Audited, is_refusal};
 use crate::auth::authenticate::authenticate;
 use crate::auth::credential::Credential;
 use crate::auth::metered::Pause;
+use crate::auth::rights::RightsWatch;
 use crate::connection::Client;
 use crate::error::ApiError;
-use crate::live::rights::RightsWatch;
 use crate::state::ApiState;
 
 /// How long before the end of a credential its client is told, at most.

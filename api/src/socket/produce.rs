@@ -10,13 +10,13 @@ use tidegate_types::PartitionIndex;
 use super::requests::ProduceFrame;
 use super::subscribe::Terms;
 use crate::error::ApiError;
-use crate::idempotency_headers::frame_identity;
 use crate::live::schemas::ProducedFrame;
+use crate::produce::idempotency_headers::frame_identity;
+use crate::produce::problem::{Form, produce_problem};
+use crate::produce::response::{ProduceResult, RESULT_BYTES, durability, places};
 use crate::request::Handling;
-use crate::routes::produce::{AckOptions, submit_json};
-use crate::routes::produce_batches::{self, BatchKind};
-use crate::routes::produce_problem::{Form, produce_problem};
-use crate::routes::produce_response::{ProduceResult, RESULT_BYTES, durability, places};
+use crate::routes::produce::batches::{self, BatchKind};
+use crate::routes::produce::records::{AckOptions, submit_json};
 use crate::routes::require_partition;
 
 /// The fields of a [`ProducedFrame`] without its results take less than this.
@@ -65,7 +65,7 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
     let (work, form) = if has_batches { (Work::on_batches(&body), Form::Record) } else { (Work::Bytes(body.len()), Form::Envelope) };
     let (own, own_topic, depth) = (gateway.clone(), Arc::clone(&topic), limits.json_depth);
     let submit = move || match has_batches {
-        true => produce_batches::submit(&own, &own_topic, options, &body, BatchKind::Own { keeps_producers: true }, depth),
+        true => batches::submit(&own, &own_topic, options, &body, BatchKind::Own { keeps_producers: true }, depth),
         false => submit_json(&own, &own_topic, options, &body, Handling::Strict, depth).map(|(pending, _)| pending),
     };
     let pending = gateway.compute(work, submit).await??;

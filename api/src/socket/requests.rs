@@ -14,8 +14,8 @@ use crate::live::start::LiveStart;
 use crate::records::schemas::ProduceRecord;
 use crate::records::write_json::ValueShape;
 use crate::request::parse_json;
-use crate::routes::group_json::{AssignorName, GroupReset};
-use crate::routes::produce::AcksName;
+use crate::routes::produce::records::AcksName;
+use crate::schemas::groups::{AssignorName, GroupReset};
 
 const OPS: [&str; 13] =
     ["hello", "auth", "subscribe", "join", "credit", "ack", "pause", "resume", "unsubscribe", "seek", "produce", "ping", "pong"];

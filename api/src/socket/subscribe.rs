@@ -14,7 +14,7 @@ use crate::live::member::Member;
 use crate::live::reader::ReadOptions;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::{GroupMemberPath, require_range};
-use crate::routes::group_json::JoinGroup;
+use crate::schemas::groups::JoinGroup;
 use crate::state::ApiState;
 
 /// What applies to all subscriptions of a socket.

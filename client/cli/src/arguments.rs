@@ -10,12 +10,13 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches, Parser, Subcommand};
 use clap_complete::ArgValueCompleter;
 use tidegate_client::Secret;
 
-use crate::access::Access;
-use crate::output::{Format, Output};
 use crate::security::{acl, login, producer, quota, token, user};
+use crate::session::access::Access;
+use crate::session::contexts;
 use crate::session::{GivenAccess, Named, Session, Target};
-use crate::time::parse_positive_duration;
-use crate::{backup, bench, cluster, completion, consume, context, contexts, find, group, manual, node, produce, tail, topic};
+use crate::syntax::time::parse_positive_duration;
+use crate::terminal::output::{Format, Output};
+use crate::{backup, bench, cluster, completion, consume, context, find, group, manual, node, produce, tail, topic};
 
 /// The end of the program's help page and of its manual page.
 const AFTER_HELP: &str = "\

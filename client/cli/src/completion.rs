@@ -11,7 +11,7 @@ use clap_complete::CompletionCandidate;
 use clap_complete::env::{CompleteEnv, Elvish, EnvCompleter, Fish, Powershell, Zsh};
 
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::terminal::output::Output;
 
 /// A shell that wants completions sets this variable to its name.
 const VARIABLE: &str = "TIDEGATE_COMPLETE";

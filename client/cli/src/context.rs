@@ -4,11 +4,11 @@ use clap_complete::ArgValueCompleter;
 use serde_json::{Value, json};
 use tidegate_client::Client;
 
-use crate::access::Access;
-use crate::contexts::{self, Contexts, Destination};
 use crate::failure::Failure;
-use crate::output::{Output, styled_table};
 use crate::session::Session;
+use crate::session::access::Access;
+use crate::session::contexts::{self, Contexts, Destination};
+use crate::terminal::output::{Output, styled_table};
 
 /// The subcommands of `context`.
 #[derive(Debug, clap::Subcommand)]

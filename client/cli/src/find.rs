@@ -12,7 +12,6 @@ use tidegate_types::time::{Clock, SystemClock};
 
 use crate::consume::finish;
 use crate::failure::Failure;
-use crate::numbers::{count, records};
 use crate::record::parse_some_records;
 use crate::record::position::PositionArgument;
 use crate::record::read::{Event, ReadOptions, Reader, known, spans};
@@ -20,8 +19,9 @@ use crate::record::show::{Show, record_format};
 use crate::record::span::Range;
 use crate::record::template::Template;
 use crate::session::Session;
-use crate::time::took;
-use crate::topic_name;
+use crate::syntax::time::took;
+use crate::syntax::topic_name;
+use crate::terminal::numbers::{count, records};
 
 const EXAMPLES: &str = "\
 Examples:

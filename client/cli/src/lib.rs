@@ -16,38 +16,29 @@
 //!
 //! Results go to standard output, messages to standard error.
 
-mod access;
-mod advice;
 mod arguments;
 mod backup;
 mod bench;
 mod cluster;
 pub mod completion;
-pub mod config_keys;
 mod consume;
 mod context;
-mod contexts;
 mod failure;
 mod find;
 mod group;
 mod manual;
 mod node;
-pub mod numbers;
-pub mod output;
 mod partition;
 mod produce;
 mod ready;
 pub mod record;
-pub mod screen;
 mod security;
 mod session;
-mod setting;
 pub mod signals;
-mod table;
+pub mod syntax;
 mod tail;
-pub mod time;
+pub mod terminal;
 mod topic;
-mod topic_name;
 
 use std::ffi::OsString;
 use std::io::Write;
@@ -62,7 +53,7 @@ pub use failure::{Failure, is_foreign};
 pub use session::{Server, Session};
 
 use arguments::{Command, parse, requested_format};
-use output::{Format, Output};
+use terminal::output::{Format, Output};
 
 /// Runs the command that `arguments` name; the first argument is the program's name. `local` runs the commands that the binary adds.
 pub fn run<L: Subcommand>(arguments: impl IntoIterator<Item = OsString>, local: fn(&L, &Session) -> Result<(), Failure>) -> ExitCode {

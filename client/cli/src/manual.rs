@@ -7,7 +7,7 @@ use clap::Command;
 use clap_mangen::Man;
 
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::terminal::output::Output;
 use tidegate_types::suggest::nearest;
 
 /// Environment variables without an argument, and their effects.

@@ -5,8 +5,8 @@ use std::time::Duration;
 use tidegate_client::{Client, NodeDescription};
 
 use crate::failure::Failure;
-use crate::output::{CellColor, Field, Look, Output, styled_table};
 use crate::session::Session;
+use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
 /// The time between two looks at a node that is being drained.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);

@@ -8,14 +8,14 @@ use tidegate_client::{Client, Followed, Follower, Record};
 
 use crate::consume::{copy, finish};
 use crate::failure::Failure;
-use crate::numbers::{count, gap};
 use crate::record::read::{Event, ReadOptions, Reader, known};
 use crate::record::show::{Show, record_format};
 use crate::record::span::{Known, Span};
 use crate::record::template::Template;
 use crate::record::{parse_partition, parse_records};
 use crate::session::Session;
-use crate::topic_name;
+use crate::syntax::topic_name;
+use crate::terminal::numbers::{count, gap};
 
 /// The largest `--lines`. For more records there is `consume --from -N`.
 const RECORDS_MAX: u64 = 100_000;

@@ -8,9 +8,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
 use super::context::FetcherContext;
-use crate::backoff::backoff;
-use crate::description::TopicDescription;
-use crate::routing::TopicRoute;
+use crate::admin::description::TopicDescription;
+use crate::transport::backoff::backoff;
+use crate::transport::routing::TopicRoute;
 
 /// The shortest pause between two polls.
 const PAUSE: Duration = Duration::from_millis(100);

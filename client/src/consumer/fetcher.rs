@@ -22,10 +22,10 @@ use tokio::time::Instant;
 use super::config::Until;
 use super::context::{FetcherContext, RESPONSES_MAX};
 use super::end_offsets::EndOffset;
-use crate::backoff::backoff;
-use crate::call::Call;
 use crate::error::Error;
 use crate::fetch::{Fetch, FetchedBatches, OffsetQuery, OffsetReset, Offsets, StartPosition, batches_call, offsets_call};
+use crate::transport::backoff::backoff;
+use crate::transport::call::Call;
 
 /// The shortest time between two requests without records.
 const EMPTY_FETCH_INTERVAL: Duration = Duration::from_millis(100);
@@ -216,7 +216,12 @@ impl Fetcher {
         self.state = State::Starting(reset);
     }
 
-    async fn request<T>(&self, call: Call, wait: Duration, read: impl FnOnce(crate::call::Answer) -> Result<T, Error>) -> Result<T, Error> {
+    async fn request<T>(
+        &self,
+        call: Call,
+        wait: Duration,
+        read: impl FnOnce(crate::transport::call::Answer) -> Result<T, Error>,
+    ) -> Result<T, Error> {
         self.context.counts.requests.fetch_add(1, Ordering::Relaxed);
         let call = call.within(self.context.config.request_timeout.saturating_add(wait));
         read(self.context.client.router().send_to_replica(&self.topic, self.partition, &call).await?)

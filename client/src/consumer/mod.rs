@@ -60,11 +60,11 @@ use end_offsets::{EndOffsets, poll_end_offsets, poll_partitions};
 use fetcher::{Assignment, EventKind, Fetcher, FetcherCommand, FetcherEvent};
 use reader::Reader;
 
-use crate::backoff::deadline;
 use crate::client::Client;
 use crate::error::Error;
 use crate::fetch::StartPosition;
-use crate::routing::TopicRoute;
+use crate::transport::backoff::deadline;
+use crate::transport::routing::TopicRoute;
 
 /// The error that stopped a partition.
 #[derive(Debug, thiserror::Error)]
@@ -179,7 +179,7 @@ impl Consumer {
             let refreshed = tokio::time::timeout_at(deadline, router.refresh(topic, known.as_ref())).await;
             let pause = |error: &Error| self.context.config.retry_backoff.max(error.retry_after());
             match refreshed.unwrap_or(Err(Error::Timeout(self.context.config.request_timeout))) {
-                Err(error) if error.may_pass() && crate::backoff::deadline(pause(&error)) < deadline => {
+                Err(error) if error.may_pass() && crate::transport::backoff::deadline(pause(&error)) < deadline => {
                     tokio::time::sleep(pause(&error)).await;
                 }
                 other => return other,

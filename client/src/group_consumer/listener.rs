@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::GroupConsumer;
 use super::poll::GroupPoll;
-use crate::description::GroupTopicPartition;
+use crate::admin::description::GroupTopicPartition;
 use crate::error::Error;
 
 /// Callbacks of [`GroupConsumer::poll_with`]. If one fails or is cancelled, the next poll calls it again.

@@ -16,12 +16,12 @@ pub use self::config::GroupConsumerBuilder;
 pub use self::listener::RebalanceListener;
 use self::poll::Polled;
 pub use self::poll::{GroupGap, GroupPoll, GroupPosition, GroupRecord};
-use crate::backoff::{backoff, deadline};
-use crate::call::{Answer, Call, ResponseLimit};
-use crate::description::GroupTopicPartition;
+use crate::admin::description::GroupTopicPartition;
+use crate::admin::group::GroupOffset;
 use crate::error::Error;
 use crate::fetch::JSON_RECORD_BYTES;
-use crate::group::GroupOffset;
+use crate::transport::backoff::{backoff, deadline};
+use crate::transport::call::{Answer, Call, ResponseLimit};
 
 /// The size of the records of a poll.
 const POLL_BYTES: usize = 1 << 20;

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use crate::description::GroupTopicPartition;
+use crate::admin::description::GroupTopicPartition;
 use crate::record::{Record, WireRecord};
 
 /// A position in a partition.

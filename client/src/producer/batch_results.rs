@@ -9,9 +9,9 @@ use super::accumulator::{Accumulator, REQUESTS_MAX};
 use super::batch::Batch;
 use super::error::ProducerError;
 use super::partition_queue::PartitionKey;
-use crate::backoff::backoff;
 use crate::error::Error;
 use crate::identity::ProducerIdentity;
+use crate::transport::backoff::backoff;
 
 /// The result of a request.
 #[derive(Debug)]

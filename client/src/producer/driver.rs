@@ -14,12 +14,12 @@ use super::batch::{Batch, Body};
 use super::batch_results::BatchResult;
 use super::partition_queue::PartitionKey;
 use super::shared::Shared;
-use crate::backoff::deadline;
 use crate::batch::MEDIA_TYPE;
-use crate::call::Call;
 use crate::error::{Error, Problem};
 use crate::identity::ProducerIdentity;
 use crate::produce::{AppendedBatches, ProduceOptions};
+use crate::transport::backoff::deadline;
+use crate::transport::call::Call;
 
 /// The largest `timeout_ms` that servers accept.
 const SERVER_TIMEOUT_MAX: Duration = Duration::from_secs(120);
@@ -235,7 +235,7 @@ mod tests {
     use super::*;
     use crate::client::Client;
     use crate::record::NewRecord;
-    use crate::routing::TopicRoute;
+    use crate::transport::routing::TopicRoute;
 
     fn problem(code: &str, status: u16, extras: &serde_json::Value) -> Error {
         let mut problem: Problem = serde_json::from_value(json!({"code": code, "status": status})).unwrap();

@@ -8,11 +8,11 @@ use super::batch::{batch_bytes, record_bytes};
 use super::delivery::Delivery;
 use super::error::ProducerError;
 use super::shared::Shared;
-use crate::backoff::{backoff, deadline};
 use crate::error::Error;
 use crate::partitioner::PartitionChoice;
 use crate::record::NewRecord;
-use crate::routing::TopicRoute;
+use crate::transport::backoff::{backoff, deadline};
+use crate::transport::routing::TopicRoute;
 
 /// The result of one attempt to accept a record.
 #[derive(Debug)]
@@ -160,7 +160,7 @@ impl Shared {
             Err(error) if error.may_pass() && tokio::time::Instant::now() < deadline => {
                 let pause = backoff(self.config.retry_backoff, self.config.retry_backoff_max, *failures, fastrand::f64());
                 *failures += 1;
-                tokio::time::sleep_until(crate::backoff::deadline(pause.max(error.retry_after())).min(deadline)).await;
+                tokio::time::sleep_until(crate::transport::backoff::deadline(pause.max(error.retry_after())).min(deadline)).await;
                 Ok(())
             }
             Err(error) => Err(ProducerError::Unroutable { topic: topic.into(), reason: Arc::new(error) }),

@@ -11,8 +11,8 @@ use super::config::ProducerConfig;
 use super::error::ProducerError;
 use super::in_flight::InFlightBatch;
 use super::sequence::Sequence;
-use crate::backoff::backoff;
 use crate::error::Error;
+use crate::transport::backoff::backoff;
 
 /// The index of a partition's queue in the accumulator.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::accumulator::Accumulator;
 use super::config::ProducerConfig;
 use super::partition_queue::PartitionKey;
-use crate::routing::TopicRoute;
+use crate::transport::routing::TopicRoute;
 
 #[derive(Debug)]
 pub(super) struct State {

@@ -446,7 +446,7 @@ fn all_records_are_sent() {
     for codec in Codec::ALL {
         let client = Client::new("http://127.0.0.1:1").unwrap();
         let producer = client.producer().idempotent(false).buffer_bytes(1 << 30).linger(Duration::from_secs(60)).build().unwrap();
-        producer.shared.lock().set_route(Arc::new(crate::routing::TopicRoute::made_up("t", 4)));
+        producer.shared.lock().set_route(Arc::new(crate::transport::routing::TopicRoute::made_up("t", 4)));
         let value = bytes::Bytes::from(vec![b'x'; 100]);
         for _ in 0..COUNT {
             let record = NewRecord::bytes(value.clone());

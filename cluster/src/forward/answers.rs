@@ -16,7 +16,7 @@ use crate::append::{AppendReceipt, Payload};
 use crate::error::Error;
 use crate::metadata::image::VersionedImage;
 use crate::partition::{Partition, PartitionOffsets};
-use crate::partitions::PartitionRegistry;
+use crate::replica_manager::PartitionRegistry;
 use crate::subscription::blocking;
 
 /// How long a watch waits for a change.

@@ -20,8 +20,8 @@ use crate::admission::Admission;
 use crate::error::Error;
 use crate::metadata::image::{MetadataImage, NodeState, PartitionState, Topic, VersionedImage};
 use crate::partition::HAND_OVER_MAX;
-use crate::partitions::PartitionRegistry;
 use crate::peer::message::{Kind, PeerError, PeerRequest};
+use crate::replica_manager::PartitionRegistry;
 
 /// How long a request without a timeout waits for a partition to get a leader.
 pub(super) const LEADER_WAIT: Duration = Duration::from_secs(10);

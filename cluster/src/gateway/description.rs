@@ -8,7 +8,7 @@ use tidegate_types::{NodeId, Offset, TopicName};
 use super::Gateway;
 use crate::faults::{Availability, Fault, FaultKind, Health};
 use crate::metadata::image::{Node, NodeState, PartitionState, Topic, VersionedImage};
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// A topic to be created.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -1,82 +1,53 @@
 //! The only entry for protocols: each operation on topics, records and the cluster has a caller.
 
-mod access;
-mod accounts;
-mod audit;
-mod audit_outbox;
-mod cluster_config;
+mod cluster;
 mod cpu;
 mod description;
-mod fetch;
-mod group_admin;
-mod group_call;
-mod group_coordinator;
-mod group_lag;
-mod group_member;
-mod group_reset;
 mod groups;
-mod key_routing;
-mod live;
-mod nodes;
-mod overview;
-mod partitioner;
-mod pending_produce;
 mod produce;
-mod produce_error;
-mod produce_options;
-mod produce_part;
-mod produce_response;
-mod producers;
-mod replicas;
-mod request_identity;
-mod restore;
-mod sampling;
+mod read;
+mod security;
 mod stats;
-mod stored_batches;
-mod topic_rules;
 mod topics;
-mod trim;
-mod usage;
-mod written_timestamps;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_types::{PartitionIndex, Timestamp, TopicName};
 
-pub use self::accounts::{NewToken, ReusableTicket};
+pub use self::cluster::nodes::QuorumDescription;
+pub use self::cluster::replicas::{ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription};
 pub use self::cpu::Work;
 pub use self::description::{
     ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeStanding, PartitionDescription, TopicChange, TopicDescription,
 };
-pub use self::fetch::FetchRequest;
-pub use self::group_admin::PartitionLag;
-pub use self::group_lag::{GroupLag, GroupStats};
-pub use self::group_member::{GroupMember, MemberPosition};
-pub use self::group_reset::{OffsetChange, ResetTarget};
+pub use self::groups::admin::PartitionLag;
+pub use self::groups::lag::{GroupLag, GroupStats};
+pub use self::groups::member::{GroupMember, MemberPosition};
+pub use self::groups::reset::{OffsetChange, ResetTarget};
 pub use self::groups::{GroupPoll, GroupStart};
-pub use self::nodes::QuorumDescription;
-pub use self::overview::{GroupOverview, NodeOverview, TopicOverview};
-pub use self::pending_produce::{PendingProduce, RetryBy};
 pub use self::produce::Produce;
-pub use self::produce_error::{PartialWrite, ProduceError};
-pub use self::produce_options::{KeyRouting, ProduceOptions};
-pub use self::produce_response::{PartitionResult, ProduceResponse, RecordPlacement};
-pub use self::producers::BoundName;
-pub use self::replicas::{ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription};
-pub use self::request_identity::RequestIdentity;
+pub use self::produce::error::{PartialWrite, ProduceError};
+pub use self::produce::options::{KeyRouting, ProduceOptions};
+pub use self::produce::pending::{PendingProduce, RetryBy};
+pub use self::produce::producers::BoundName;
+pub use self::produce::request_identity::RequestIdentity;
+pub use self::produce::response::{PartitionResult, ProduceResponse, RecordPlacement};
+pub use self::produce::topic_rules::{NewRecord, RecordError, RecordErrors, RecordField, RecordRule};
+pub use self::read::fetch::FetchRequest;
+pub use self::security::accounts::{NewToken, ReusableTicket};
+pub use self::security::usage::Usage;
+pub use self::stats::overview::{GroupOverview, NodeOverview, TopicOverview};
 pub use self::stats::{PartitionStats, TopicStats};
-pub use self::topic_rules::{NewRecord, RecordError, RecordErrors, RecordField, RecordRule};
-pub use self::usage::Usage;
 use crate::admission::Admission;
 use crate::broker::Broker;
+use crate::caller::Caller;
 use crate::error::{Error, Violation};
 use crate::forward::PartitionRef;
 use crate::metadata::image::{Topic, VersionedImage};
 use crate::partition::Partition;
 use crate::pools::Pool;
-use crate::principal::Principal;
-use crate::security::caller::Caller;
+use crate::security::principal::Principal;
 use crate::security::{AuditedRequest, Identity, Method, Operation, Resource};
 
 /// How long a request waits for the metadata that its client has seen on another node.

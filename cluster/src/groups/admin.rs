@@ -14,7 +14,7 @@ use super::member_state::Position;
 use super::membership::{MemberError, Presented};
 use super::offsets_by_topic::OffsetsByTopic;
 use super::state::{CommittedOffset, Group, Ownership, Subscription, partitions};
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// The state of a group.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

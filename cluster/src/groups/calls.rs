@@ -16,7 +16,7 @@ use super::owners::Addition;
 use super::state::Subscription;
 use crate::error::Error;
 use crate::forward::LogStates;
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// A call to the coordinator of one partition of `__consumer_offsets`.
 #[derive(Debug, Clone, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 use crate::share::share;
 
 /// The bytes of all groups of a coordinator.

@@ -54,7 +54,7 @@ pub use self::state::{CommittedOffset, Subscription as GroupSubscription};
 use self::task::CoordinatorHandle;
 use crate::error::Error;
 use crate::partition::RoleChange;
-use crate::partitions::PartitionRegistry;
+use crate::replica_manager::PartitionRegistry;
 use crate::subscription::FetchContext;
 
 /// The topic with the state of all groups.

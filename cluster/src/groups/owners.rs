@@ -8,7 +8,7 @@ use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
 use super::coordinator::{Coordinator, Step};
 use super::state::{GROUP_BYTES, Group, GroupRecord, Subscription, offset_bytes};
 use crate::error::Error;
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// What a call stores in a group.
 #[derive(Debug)]

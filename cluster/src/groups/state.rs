@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, TopicId, TopicName};
 
 use super::assignor::{Assignment, Assignor};
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one more text.
 pub(super) const GROUP_BYTES: usize = 1 << 10;

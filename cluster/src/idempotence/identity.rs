@@ -8,7 +8,7 @@ use twox_hash::XxHash3_64;
 
 use crate::error::{Error, Violation};
 use crate::metadata::image::{ClusterSecret, MetadataImage};
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// A keyed hash of a request's content (XXH3). It distinguishes a retry from another request with the same key.
 #[derive(Clone)]

@@ -15,7 +15,7 @@ pub use super::node::{Node, NodeProcess, NodeState, Roles};
 pub use super::producers::{BoundEpochs, Producer, Producers};
 pub(crate) use super::producers::{owner_and_name, stored_name};
 pub use super::secret::ClusterSecret;
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 use crate::security::{Accounts, AuditOutbox};
 
 /// An image, and its position in the metadata log (`Metadata-Version` in HTTP).

@@ -29,25 +29,19 @@
 
 mod codec;
 pub mod command;
-mod contacts;
 pub mod election;
 pub mod evidence;
 mod growth;
 pub mod history;
 pub mod image;
-mod log_store;
-mod network;
 pub mod node;
 pub mod placement;
 pub mod producers;
 pub mod quorum;
-mod raft;
 pub mod rebuild;
 mod records;
 pub mod secret;
-pub mod sole_voter;
 pub mod state;
-mod state_machine;
 pub mod version;
 
 pub use codec::CodecError;

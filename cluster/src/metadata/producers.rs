@@ -9,7 +9,7 @@ use tidegate_types::{ProducerId, ProducerStamp, limits};
 
 use super::command::CommandRejection;
 use super::secret::ClusterSecret;
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 use crate::share::share;
 
 /// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no spaces.

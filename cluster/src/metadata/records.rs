@@ -15,9 +15,9 @@ use super::image::{
     ClusterSecret, Growth, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
 };
 use super::version;
-use crate::principal::Principal;
 use crate::security::entry::AccountRecord;
 use crate::security::outbox::WaitingEvent;
+use crate::security::principal::Principal;
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct ClusterRecord {

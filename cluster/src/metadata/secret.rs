@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use siphasher::sip::SipHasher24;
 use tidegate_types::producer_id::NAMED_IDS;
 
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// Random bytes that only the nodes of the cluster know.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,11 +8,11 @@ use tidegate_types::Clock;
 use tokio::sync::{Semaphore, watch};
 
 use super::counts::Counts;
-use super::in_sync::Proposals;
+use super::replication::in_sync::Proposals;
+use super::replication::link::Links;
 use crate::admission::Admission;
 use crate::idempotence::MemoryBudget;
 use crate::metadata::image::VersionedImage;
-use crate::peer::link::Links;
 
 /// What a partition uses of its node.
 #[derive(Debug, Clone)]

@@ -9,7 +9,8 @@ use super::Partition;
 use crate::admission::Admission;
 use crate::error::Error;
 use crate::faults::FaultKind;
-use crate::subscription::{Batches, find, read};
+use crate::subscription::read;
+use crate::subscription::{Batches, find};
 
 /// The result of a read.
 #[derive(Debug)]

@@ -11,7 +11,7 @@ use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
 use tokio::time::Instant;
 
-use super::in_sync::{FollowerMarks, InSync, LeaderMarks, Proposal, Review};
+use super::replication::in_sync::{FollowerMarks, InSync, LeaderMarks, Proposal, Review};
 use super::role::{Assignment, FollowerReport, OnlineNode, RoleChange};
 use crate::peer::replication::LogEnds;
 

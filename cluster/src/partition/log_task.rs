@@ -10,7 +10,7 @@
 //! The first sync of a new segment at offset 0 also writes the manifest. If that write fails, the append is still acknowledged.
 //! A crash leaves a prefix of the writes. A write that was cut short ends at its last complete batch.
 //!
-//! [`Leader`] decides what is written. If another node leads the partition, the [`follower`](super::follower) writes to the log, by jobs.
+//! [`Leader`] decides what is written. If another node leads the partition, the [`follower`](super::replication::follower) writes to the log, by jobs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -24,12 +24,12 @@ use tokio::time::Instant;
 use super::context::PartitionContext;
 use super::directory_tasks::DirectoryTasks;
 use super::disk_faults::DiskFaults;
-use super::hand_over::HandOver;
 use super::high_watermark::PartitionOffsets;
-use super::in_sync::Review;
 use super::leader::{Leader, LeaderContext};
-use super::log_state::{Done, LogState, Returned};
+use super::log_slot::{Done, LogState, Returned};
 use super::mailbox::{LogJob, Message, finish_tasks, refuse};
+use super::replication::hand_over::HandOver;
+use super::replication::in_sync::Review;
 use super::role::Assignment;
 use crate::error::Error;
 use crate::faults::Reporter;

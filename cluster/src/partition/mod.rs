@@ -10,11 +10,11 @@
 //!
 //! | file | subject |
 //! |---|---|
-//! | [`log_task`], [`log_state`], [`mailbox`] | the owner of the log, its jobs for disk threads, and its messages |
+//! | [`log_task`], [`log_slot`], [`mailbox`] | the owner of the log, its jobs for disk threads, and its messages |
 //! | [`leader`], [`write_batch`] | what is written next, and when appends are answered |
-//! | [`role`], [`hand_over`], [`follower`], [`replica_server`] | leading or following, and copying the leader's log |
-//! | [`in_sync`] | the followers that the leader waits for |
-//! | [`kept_records`], [`continuity`], [`damage`] | replicas that have to be copied again |
+//! | [`role`], [`replication::hand_over`], [`replication::follower`], [`replication::server`] | leading or following, and copying the leader's log |
+//! | [`replication::in_sync`] | the followers that the leader waits for |
+//! | [`replication::kept_records`], [`replication::continuity`], [`damage`] | replicas that have to be copied again |
 //! | [`high_watermark`], [`pending_acks`] | which records are safe, and the appends that wait for that |
 //! | [`trim`], [`compaction`], [`directory_tasks`] | removing old records and their files |
 //! | [`sync_pacing`] | how often the journal is synced |
@@ -22,22 +22,17 @@
 
 mod compaction;
 mod context;
-mod continuity;
 mod counts;
 mod damage;
 mod directory_tasks;
 mod disk_faults;
-mod follower;
-mod hand_over;
 mod high_watermark;
-mod in_sync;
-mod kept_records;
 mod leader;
-mod log_state;
+mod log_slot;
 mod log_task;
 mod mailbox;
 mod pending_acks;
-mod replica_server;
+pub(crate) mod replication;
 mod role;
 mod sync_pacing;
 mod trim;
@@ -54,15 +49,15 @@ use tokio_util::task::AbortOnDropHandle;
 
 pub(crate) use self::compaction::CompactionFailure;
 pub(crate) use self::context::PartitionContext;
-use self::continuity::Continuity;
 pub(crate) use self::counts::Counts;
 pub(crate) use self::damage::Found;
 use self::directory_tasks::DirectoryTasks;
-pub(crate) use self::hand_over::HAND_OVER_MAX;
 pub(crate) use self::high_watermark::PartitionOffsets;
-pub(crate) use self::in_sync::Proposals;
 use self::log_task::LogTask;
 use self::mailbox::{LogJob, Message, Reply, SyncedAppend};
+use self::replication::continuity::Continuity;
+pub(crate) use self::replication::hand_over::HAND_OVER_MAX;
+pub(crate) use self::replication::in_sync::Proposals;
 pub use self::role::RoleChange;
 pub(crate) use self::role::{Assignment, OnlineNode};
 pub(crate) use self::sync_pacing::SyncPacing;

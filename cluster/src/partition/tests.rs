@@ -41,7 +41,7 @@ impl Fixture {
             metadata: watch::channel(VersionedImage::default()).1,
             counts: Counts::new(),
             appends: Admission::new("tests", usize::MAX),
-            links: crate::peer::link::Links::none(),
+            links: super::replication::link::Links::none(),
             proposals: Arc::default(),
             trims: Arc::new(tokio::sync::Semaphore::new(1)),
             role_changes: watch::Sender::new(0),

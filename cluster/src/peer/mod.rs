@@ -2,7 +2,6 @@
 
 pub mod body;
 pub(crate) mod client;
-pub(crate) mod link;
 pub mod message;
 pub(crate) mod replication;
 

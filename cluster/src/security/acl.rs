@@ -8,7 +8,7 @@ use std::ops::{BitAnd, BitOr, Not};
 
 use serde::{Deserialize, Serialize};
 
-use crate::principal::Principal;
+use super::principal::Principal;
 
 /// As the literal name of an ACL: every resource of its type. The cluster has this name.
 pub const ANY_NAME: &str = "*";
@@ -76,13 +76,13 @@ impl Operation {
 
 /// A set of operations.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Operations(u16);
+pub(crate) struct Operations(u16);
 
 impl Operations {
     pub(super) const NONE: Self = Self(0);
     pub(super) const ALL: Self = Self(u16::MAX);
 
-    pub(super) fn has(self, operation: Operation) -> bool {
+    pub(crate) fn has(self, operation: Operation) -> bool {
         self.covers(operation.alone())
     }
 
@@ -213,7 +213,7 @@ pub struct Acl {
 
 impl Acl {
     /// The operations that it allows or denies. A topic that may not be described cannot be used at all.
-    pub(super) fn operations(&self) -> Operations {
+    pub(crate) fn operations(&self) -> Operations {
         match (self.permission, self.operation, self.resource_type) {
             (Permission::Allow, operation, _) => operation.implied(),
             (Permission::Deny, Operation::Describe, ResourceType::Topic) => Operations::ALL,

@@ -5,7 +5,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 use rpds::RedBlackTreeMapSync;
 
 use super::acl::{ANY_NAME, Acl, PatternType, Resource, ResourceType};
-use crate::principal::Principal;
+use super::principal::Principal;
 
 /// The ACLs by [`key_of`]. Those with one key differ only in operation, permission and host; they are sorted.
 #[derive(Debug, Clone, Default, PartialEq)]

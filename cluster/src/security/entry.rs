@@ -6,9 +6,9 @@ use uuid::Uuid;
 
 use super::acl::Acl;
 use super::password::Password;
+use super::principal::Principal;
 use super::quota::Rate;
 use super::token::Token;
-use crate::principal::Principal;
 
 /// A user that the cluster knows itself.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]

@@ -11,9 +11,9 @@ use super::accounts::Accounts;
 use super::acl::{Acl, Operation, Operations, Permission, Resource, ResourceType};
 use super::entry::User;
 use super::password::Salt;
+use super::principal::Principal;
 use super::scope::{NamePattern, Scope};
 use super::token::{Token, TokenId, TokenKind};
-use crate::principal::Principal;
 
 /// The kind of a credential.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -119,7 +119,7 @@ pub struct Explanation {
 /// An identity at an address, with what one state of the accounts says about it.
 #[derive(Debug)]
 pub(crate) struct Subject {
-    pub(super) is_super: bool,
+    pub(crate) is_super: bool,
     /// The user, every user, and the groups, as far as they have ACLs.
     principals: Vec<Principal>,
     host: Option<IpAddr>,
@@ -156,7 +156,7 @@ impl Subject {
     }
 
     /// What it may do with a resource.
-    pub(super) fn operations(&self, accounts: &Accounts, resource: Resource<'_>) -> Operations {
+    pub(crate) fn operations(&self, accounts: &Accounts, resource: Resource<'_>) -> Operations {
         let in_scope = self.scope.as_ref().map_or(Operations::ALL, |scope| scope.operations(resource));
         if self.is_hidden(accounts, resource) {
             return Operations::NONE;
@@ -173,7 +173,7 @@ impl Subject {
     }
 
     /// Whether it may read every topic that begins with `prefix`, whichever topics exist. Internal topics do not count.
-    pub(super) fn reads_all(&self, accounts: &Accounts, prefix: &str) -> bool {
+    pub(crate) fn reads_all(&self, accounts: &Accounts, prefix: &str) -> bool {
         let pattern = NamePattern::Prefix(prefix.to_owned());
         let has_all = |scope: &Scope| scope.all_operations().has(Operation::Read) && scope.topics.iter().any(|own| own.covers(&pattern));
         let counts = |acl: &Acl, permission| acl.permission == permission && self.applies(acl) && acl.operations().has(Operation::Read);
@@ -189,7 +189,7 @@ impl Subject {
     }
 
     /// Whether an ACL and the scope allow writing to any topic. ACLs that deny do not count.
-    pub(super) fn writes_any(&self, accounts: &Accounts) -> bool {
+    pub(crate) fn writes_any(&self, accounts: &Accounts) -> bool {
         let allows = |acl: &Acl| acl.permission == Permission::Allow && self.applies(acl) && acl.operations().has(Operation::Write);
         let has_acl = || self.principals.iter().any(|principal| accounts.acls().below(principal, Resource::topic("")).any(allows));
         let is_in_scope = self.scope.as_ref().is_none_or(|scope| scope.all_operations().has(Operation::Write) && !scope.topics.is_empty());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::Duration;
 
-use crate::principal::Principal;
+use super::principal::Principal;
 
 /// A user and an address may fail so many times at once, and then once in each interval.
 const FAILURES_MAX: u32 = 10;

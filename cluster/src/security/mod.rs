@@ -13,7 +13,7 @@
 //! | [`revision`] | whether a change concerns existing callers |
 //! | [`identity`] | what a credential proves, and what that allows |
 //! | [`entry`] | the stored forms of accounts |
-//! | [`caller`] | an identity on a connection |
+//! | [`crate::caller`] | an identity on a connection |
 //! | [`quota`] | rates, and their meters |
 //! | [`audit`] | the queue of events for the audit topic |
 //! | [`outbox`] | the events that wait in the metadata |
@@ -23,7 +23,6 @@ pub mod accounts;
 pub mod acl;
 pub mod acl_index;
 pub mod audit;
-pub mod caller;
 pub mod entry;
 pub mod error;
 pub mod identity;
@@ -31,6 +30,7 @@ pub mod logins;
 pub mod outbox;
 pub mod password;
 pub mod password_checks;
+pub mod principal;
 pub mod quota;
 pub mod revision;
 pub mod scope;

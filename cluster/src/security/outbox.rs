@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::audit::AuditKind;
-use crate::principal::Principal;
+use super::principal::Principal;
 
 // All nodes must refuse the same events, so other limits need another cluster version.
 /// The weight of the events of one kind, and of one principal's share of them.

@@ -30,7 +30,7 @@ impl Password {
         Self::derive(text, salt, ITERATIONS)
     }
 
-    pub(super) fn derive(text: &str, salt: Salt, iterations: NonZeroU32) -> Self {
+    pub(crate) fn derive(text: &str, salt: Salt, iterations: NonZeroU32) -> Self {
         let mut salted = [0; 32];
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, text.as_bytes(), &mut salted);
         let (key, mut server_key) = (hmac::Key::new(hmac::HMAC_SHA256, &salted), [0; 32]);

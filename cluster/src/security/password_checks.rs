@@ -15,7 +15,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use tokio::sync::OwnedMutexGuard;
 
 use super::logins::{Login, Logins, SITE_BITS, network};
-use crate::principal::Principal;
+use super::principal::Principal;
 
 /// The hashes that wait in a first lane.
 const WAITING_MAX: usize = 64;

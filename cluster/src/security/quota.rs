@@ -84,7 +84,7 @@ pub enum Direction {
 
 /// What one principal or token has used.
 #[derive(Debug)]
-pub(super) struct Meter {
+pub(crate) struct Meter {
     rate: Rate,
     used: Mutex<Used>,
 }
@@ -125,13 +125,13 @@ impl Meter {
 
 /// The meters of one caller: that of its principal, then those of its tokens from parent to child. So the locks are always taken in one
 /// order.
-pub(super) type Chain = Arc<[Arc<Meter>]>;
+pub(crate) type Chain = Arc<[Arc<Meter>]>;
 
 /// Counts a request in all meters, or in none. With `holds`, it is in flight until the result is dropped.
 ///
 /// # Errors
 /// The limit that keeps the request waiting for the longest time, and that time.
-pub(super) fn admit(meters: &Chain, now: Duration, holds: bool) -> Result<InFlight, Refusal> {
+pub(crate) fn admit(meters: &Chain, now: Duration, holds: bool) -> Result<InFlight, Refusal> {
     count_request(meters, nanos(now), holds, None)?;
     Ok(InFlight(holds.then(|| Arc::clone(meters))))
 }
@@ -164,13 +164,13 @@ fn limiting_in_flight(meters: &[Arc<Meter>]) -> impl Iterator<Item = &Arc<Meter>
 }
 
 /// Counts a request as in flight, whatever the limits are.
-pub(super) fn hold(meters: &Chain) -> InFlight {
+pub(crate) fn hold(meters: &Chain) -> InFlight {
     limiting_in_flight(meters).for_each(|meter| meter.used().in_flight += 1);
     InFlight(Some(Arc::clone(meters)))
 }
 
 /// Counts bytes. Returns how long a stream has to pause to keep to all rates.
-pub(super) fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes: u64) -> Duration {
+pub(crate) fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes: u64) -> Duration {
     let now = nanos(now);
     let count = |meter: &Arc<Meter>| {
         let used = &mut *meter.used();
@@ -218,7 +218,7 @@ struct MeterTable {
 }
 
 impl Meters {
-    pub(super) fn of(&self, owner: String, rate: Rate, now: Duration) -> Arc<Meter> {
+    pub(crate) fn of(&self, owner: String, rate: Rate, now: Duration) -> Arc<Meter> {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if table.meters.len() >= (2 * table.kept).max(METERS_KEPT_MIN) {
             let is_in_debt = |used: &Used| used.requests.max(used.bytes_in).max(used.bytes_out) > nanos(now);

@@ -55,7 +55,7 @@ impl Scope {
         self.actions.iter().fold(Operations::NONE, |all, action| all | action.implied())
     }
 
-    pub(super) fn operations(&self, resource: Resource<'_>) -> Operations {
+    pub(crate) fn operations(&self, resource: Resource<'_>) -> Operations {
         let is_inside = match resource.resource_type {
             ResourceType::Topic => self.topics.iter().any(|pattern| pattern.matches(resource.name)),
             ResourceType::Group => self.groups.iter().any(|pattern| pattern.matches(resource.name)),

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 
 use super::password::{Salt, sha256};
+use super::principal::Principal;
 use super::quota::Rate;
 use super::scope::Scope;
-use crate::principal::Principal;
 
 const PREFIX: &str = "tg_";
 const TIME_DIGITS: usize = 8;
@@ -23,7 +23,7 @@ const TEXT_BYTES: usize = 48;
 /// The public name of a token: the first 8 bytes of its hash.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(transparent)]
-pub struct TokenId(pub(super) u64);
+pub struct TokenId(pub(crate) u64);
 
 impl TokenId {
     /// Reads 16 hexadecimal digits in lower case.
@@ -31,7 +31,7 @@ impl TokenId {
         u64::from_str_radix(text, 16).ok().map(Self).filter(|id| id.to_string() == text)
     }
 
-    pub(super) fn of(hash: &[u8; 32]) -> Self {
+    pub(crate) fn of(hash: &[u8; 32]) -> Self {
         Self(u64::from_be_bytes(hash.as_chunks::<8>().0[0]))
     }
 }

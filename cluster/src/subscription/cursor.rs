@@ -4,10 +4,10 @@ use tidegate_types::Offset;
 
 use super::fetched::{Fetched, ReadBound};
 use super::position::StartPosition;
-use super::read::Batches;
 use crate::error::Error;
 use crate::forward::{Leaders, Log};
 use crate::partition::{Found, PartitionOffsets};
+use crate::stored::read::Batches;
 
 /// The next offset to read in a partition.
 #[derive(Debug)]

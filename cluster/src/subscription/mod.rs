@@ -10,11 +10,9 @@ mod changes;
 mod context;
 mod cursor;
 mod fetched;
-mod file_ranges;
 mod key_index;
 mod log_handle;
 mod position;
-mod read;
 
 use std::collections::{BTreeSet, HashMap};
 use std::hash::{DefaultHasher, Hasher as _};
@@ -27,16 +25,16 @@ use self::changes::{Change, PartitionChanges};
 pub(crate) use self::context::FetchContext;
 use self::cursor::Cursor;
 pub use self::fetched::{FetchError, FetchLimits, Fetched, ReadBound};
-pub use self::file_ranges::{FileRanges, Pieces};
 pub(crate) use self::key_index::KeyIndexes;
 pub use self::key_index::LatestOffsets;
 pub use self::log_handle::{LogChanges, LogHandle, LogVersion};
 pub use self::position::{OffsetAnswer, OffsetQuery, OffsetReset, StartPosition};
 pub(crate) use self::position::{answer, resolve};
-pub(crate) use self::read::{Batches, blocking, find, read};
 use crate::error::Error;
 use crate::fetch_wait::FetchWait;
 use crate::forward::Log;
+pub use crate::stored::file_ranges::{FileRanges, Pieces};
+pub(crate) use crate::stored::read::{Batches, blocking, find, read};
 
 /// Reads on from a position in each of its partitions.
 #[derive(Debug)]

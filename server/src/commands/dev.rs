@@ -14,8 +14,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
-use tidegate_cli::output::Output;
 use tidegate_cli::signals::Signals;
+use tidegate_cli::terminal::output::Output;
 use tidegate_cli::{Failure, Session, status_text};
 use tidegate_client::{Client, ClusterDescription, RequestHeaders};
 

@@ -3,8 +3,8 @@
 use std::io::ErrorKind;
 
 use tidegate_cli::Failure;
-use tidegate_cli::output::Output;
 use tidegate_cli::signals::{Signals, StopSignal};
+use tidegate_cli::terminal::output::Output;
 
 use super::config::{NodeArguments, load_or_fail};
 use crate::banner::Credentials;

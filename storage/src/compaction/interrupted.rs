@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use tidegate_types::Offset;
 
 use crate::Error;
-use crate::batch_scan::scan;
 use crate::error::is_unreadable;
+use crate::files::segment_files::{CLEANED, SWAP, file_name, parse_any_file_name, remove_if_there};
 use crate::io::Io;
-use crate::segment_files::{CLEANED, SWAP, file_name, parse_any_file_name, remove_if_there};
-use crate::segment_manifest;
+use crate::segment::batch_scan::scan;
+use crate::segment::manifest;
 
 /// Finishes or undoes the interrupted compaction in a log's directory. It may itself be interrupted and repeated.
 pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Error> {
@@ -55,10 +55,10 @@ fn check_covered(io: &dyn Io, directory: &Path, path: &Path, logs: &[Offset], ba
 
 /// Removes the replaced segments from the manifest.
 fn forget(io: &dyn Io, directory: &Path, base: Offset, end: Offset) -> Result<(), Error> {
-    let known = segment_manifest::read(io, directory)?;
+    let known = manifest::read(io, directory)?;
     let left: Vec<_> = known.iter().copied().filter(|known| !(base..end).contains(&known.base)).collect();
     // A damaged manifest is replaced by an empty one.
-    if left.len() == known.len() && !known.is_empty() { Ok(()) } else { segment_manifest::write(io, directory, &left) }
+    if left.len() == known.len() && !known.is_empty() { Ok(()) } else { manifest::write(io, directory, &left) }
 }
 
 /// Segment files with their base offsets, in order.

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use tidegate_types::{Offset, Timestamp, TopicConfig};
 
-use crate::arrivals::Arrivals;
+use crate::segment::arrivals::Arrivals;
 
 /// The topic configs for compaction.
 #[derive(Debug, Clone, Copy, PartialEq)]

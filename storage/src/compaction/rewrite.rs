@@ -10,14 +10,14 @@ use tidegate_types::{BatchError, LeaderEpoch, Offset, Record, StoredBatch, Times
 use super::keep_rule::KeepRule;
 use super::rate_limiter::RateLimiter;
 use crate::Error;
-use crate::arrivals::Arrivals;
-use crate::batch_scan::scan;
-use crate::disk::{Disk, FreeSpaceGuard};
+use crate::files::segment_files::{CLEANED, file_name, remove_if_there};
 use crate::io::File;
+use crate::segment::arrivals::Arrivals;
+use crate::segment::batch_scan::scan;
+use crate::segment::cache::OpenSegment;
+use crate::segment::disk::{Disk, FreeSpaceGuard};
+use crate::segment::manifest::ManifestEntry;
 use crate::segment::{ActiveSegment, IndexFiles, Segment};
-use crate::segment_cache::OpenSegment;
-use crate::segment_files::{CLEANED, file_name, remove_if_there};
-use crate::segment_manifest::ManifestEntry;
 
 /// Bytes that are collected before a write.
 const WRITE_BYTES: usize = 1 << 20;

@@ -12,10 +12,10 @@ use super::plan::{self, CompactionPolicy, DirtyRatio, SegmentSummary};
 use super::rate_limiter::RateLimiter;
 use super::rewrite::{Compacted, LogDirectory, RewriteResult, ScanEnd, ScanError, each_batch, rewrite};
 use crate::Error;
-use crate::checkpoint::CheckpointEntry;
+use crate::files::checkpoint::CheckpointEntry;
+use crate::files::segment_files::{CLEANED, file_name, remove_if_there};
 use crate::segment::Segment;
-use crate::segment_files::{CLEANED, file_name, remove_if_there};
-use crate::segment_list::SegmentList;
+use crate::segment::list::SegmentList;
 
 /// Compacts one log. [`crate::PartitionLog::compactor`] creates it, and [`crate::PartitionLog::install`] installs the compacted segments.
 #[derive(Debug, Clone)]

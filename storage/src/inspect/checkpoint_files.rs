@@ -8,9 +8,9 @@ use tidegate_types::{Offset, TopicPartition};
 use super::finding::{Finding, Kind};
 use super::small_file::{SmallFile, read};
 use crate::Error;
-use crate::checkpoint::{self, FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
+use crate::files::checkpoint::{self, FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
+use crate::files::partition_metadata::partition_of;
 use crate::io::Io;
-use crate::partition_metadata::partition_of;
 
 /// The checkpoints of a data directory.
 #[derive(Debug, Clone, Default)]

@@ -13,11 +13,11 @@ use super::partition::check_partition;
 use super::segment_paths::log_files;
 use super::small_file::{SmallFile, read};
 use crate::Error;
-use crate::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
-use crate::directory_identity::read_identity;
+use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
+use crate::files::directory_identity::read_identity;
+use crate::files::partition_metadata::{parse_topic_id, partition_of};
+use crate::files::segment_files::SWAP;
 use crate::io::Io;
-use crate::partition_metadata::{parse_topic_id, partition_of};
-use crate::segment_files::SWAP;
 
 /// The result of [`verify_all`].
 #[derive(Debug, Clone, Default, PartialEq, Eq)]

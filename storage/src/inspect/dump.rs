@@ -8,19 +8,19 @@ use tidegate_types::{Moment, Offset, StoredBatch, Timestamp, TopicId, TopicParti
 use super::finding::{Finding, Kind};
 use super::small_file::{SmallFile, read};
 use crate::Error;
-use crate::batch_scan::scan;
-use crate::checkpoint::{self, FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
-use crate::directory_identity::read_identity;
-use crate::index::{IndexEntry, OffsetIndex};
+use crate::files::checkpoint::{self, FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
+use crate::files::directory_identity::read_identity;
+use crate::files::leader_epochs::{self, LeaderEpochs};
+use crate::files::partition_metadata::parse_topic_id;
+use crate::files::segment_files::{parse_any_file_name, parse_file_name_of};
 use crate::io::Io;
 use crate::journal::checkpoint::Checkpoint;
 use crate::journal::{self, files::read_frames};
-use crate::leader_epochs::{self, LeaderEpochs};
-use crate::partition_metadata::parse_topic_id;
 use crate::producer_state::{IdempotencyConfig, IdempotencyEntry, ProducerEntry, ProducerState, kafka_snapshot, state_file};
-use crate::segment_files::{parse_any_file_name, parse_file_name_of};
-use crate::segment_manifest;
-use crate::time_index::TimeIndex;
+use crate::segment::batch_scan::scan;
+use crate::segment::index::{IndexEntry, OffsetIndex};
+use crate::segment::manifest;
+use crate::segment::time_index::TimeIndex;
 
 /// Passes every batch of a `.log` file and its position to `show`. Returns the damage after the last good batch, if there is any.
 ///
@@ -162,7 +162,7 @@ enum Format {
 
 fn format_of(path: &Path) -> Option<Format> {
     match path.file_name()?.to_str()? {
-        segment_manifest::FILE => Some(Format::Segments),
+        manifest::FILE => Some(Format::Segments),
         leader_epochs::FILE => Some(Format::Epochs),
         "partition.metadata" => Some(Format::Partition),
         RECOVERY_POINT | HIGH_WATERMARK | LOG_START | FIRST_DIRTY => Some(Format::Offsets),
@@ -212,8 +212,8 @@ pub fn show<E>(io: &dyn Io, path: &Path, visit: &mut dyn FnMut(&DumpEntry) -> Re
                 DumpEntry::TimeIndex { timestamp, offset: base + u64::from(u32::from_be_bytes([i, j, k, l])) }
             },
         ),
-        Some(Format::Segments) => all(io, path, Kind::SegmentCheckpoint, visit, segment_manifest::parse, |known| {
-            let of = |known: &segment_manifest::ManifestEntry| DumpEntry::Segment {
+        Some(Format::Segments) => all(io, path, Kind::SegmentCheckpoint, visit, manifest::parse, |known| {
+            let of = |known: &manifest::ManifestEntry| DumpEntry::Segment {
                 base: known.base,
                 end: known.end,
                 bytes: known.bytes,

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 
 use super::finding::{Finding, Kind};
 use crate::Error;
-use crate::directory_identity::{JOURNAL_FORMAT, read_identity};
+use crate::files::directory_identity::{JOURNAL_FORMAT, read_identity};
+use crate::files::shutdown_marker;
+use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
 use crate::journal::checkpoint::{self, Checkpoint};
 use crate::journal::replay::{Mode, Replayed, Target, log_directories, no_directory, replay};
 use crate::journal::{DIRECTORY, Journal};
-use crate::shutdown_marker;
-use crate::suspect_segments::SuspectSegments;
 
 /// The result of checking the journal.
 #[derive(Debug, Default)]

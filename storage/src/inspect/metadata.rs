@@ -17,13 +17,13 @@ use tidegate_types::{ClusterId, LeaderEpoch, NodeId, TopicId, TopicName, TopicPa
 use uuid::Uuid;
 
 use crate::Error;
-use crate::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
-use crate::directory_check::{has_metadata, is_partition};
-use crate::directory_identity::{DirectoryIdentity, FIRST_FORMAT, lock_root, read_identity, write_identity};
+use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
+use crate::files::directory_check::{has_metadata, is_partition};
+use crate::files::directory_identity::{DirectoryIdentity, FIRST_FORMAT, lock_root, read_identity, write_identity};
+use crate::files::leader_epochs::LeaderEpochs;
+use crate::files::partition_metadata::{METADATA, parse_topic_id, partition_of, write_topic_id};
 use crate::io::{Io, Lock, read_small};
 use crate::kv::KvStore;
-use crate::leader_epochs::LeaderEpochs;
-use crate::partition_metadata::{METADATA, parse_topic_id, partition_of, write_topic_id};
 
 const NEW: &str = "metadata.new";
 

@@ -17,7 +17,7 @@
 
 mod checkpoint_files;
 mod data_directory;
-mod dump;
+pub mod dump;
 mod finding;
 mod index_entries;
 mod journal;

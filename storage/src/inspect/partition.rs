@@ -11,18 +11,18 @@ use super::segment::{Indexes, SegmentCheck, SegmentExpectation, check_segment};
 use super::segment_paths::log_files;
 use super::small_file::{SmallFile, read};
 use crate::Error;
-use crate::batch_scan::Damage;
 use crate::compaction::with_good_swaps;
+use crate::files::leader_epochs::{self, LeaderEpochs};
+use crate::files::partition_metadata::{parse_topic_id, partition_of};
+use crate::files::segment_files::{CLEANED, SWAP, parse_file_name_of};
 use crate::io::{DirEntry, Io};
-use crate::leader_epochs::{self, LeaderEpochs};
+use crate::log::truncation;
 use crate::log::without_trimmed;
-use crate::partition_metadata::{parse_topic_id, partition_of};
 use crate::producer_state::{kafka_snapshot, state_file};
-use crate::segment_files::{CLEANED, SWAP, parse_file_name_of};
-use crate::segment_manifest::{self, ManifestEntry};
-use crate::segment_order::{check_first_segment, check_log_end, check_segment_start, check_synced_bytes, check_synced_records};
-use crate::torn_tail::{RecoveryBounds, UNSYNCED_BYTES_MAX, why_refused};
-use crate::truncation;
+use crate::segment::batch_scan::Damage;
+use crate::segment::manifest::{self, ManifestEntry};
+use crate::segment::order::{check_first_segment, check_log_end, check_segment_start, check_synced_bytes, check_synced_records};
+use crate::segment::torn_tail::{RecoveryBounds, UNSYNCED_BYTES_MAX, why_refused};
 
 /// The result of checking a partition.
 #[derive(Debug, Clone)]
@@ -58,7 +58,7 @@ pub(super) struct PartitionCheck {
 pub(super) fn check_partition(io: &dyn Io, directory: &Path, checkpoints: &CheckpointFiles) -> Result<PartitionCheck, Error> {
     let tp = partition_of(directory);
     // First what speaks of the others: beside a running node it may be older than they are, but not newer.
-    let manifest = read(io, &directory.join(segment_manifest::FILE), segment_manifest::parse)?;
+    let manifest = read(io, &directory.join(manifest::FILE), manifest::parse)?;
     let epochs = read(io, &directory.join(leader_epochs::FILE), LeaderEpochs::parse)?;
     let topic = read(io, &directory.join("partition.metadata"), parse_topic_id)?;
     let saved = tp.as_ref().map(|tp| checkpoints.of(tp)).unwrap_or_default();
@@ -247,7 +247,7 @@ impl PartitionCheck {
 
     /// Checks that the segments have what `segment-checkpoint` says.
     fn check_manifest(&mut self) {
-        let path = self.directory.join(segment_manifest::FILE);
+        let path = self.directory.join(manifest::FILE);
         let mut found = Vec::new();
         match &self.manifest {
             SmallFile::Absent if self.segments.len() < 2 => {}

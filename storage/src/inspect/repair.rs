@@ -14,17 +14,17 @@ use super::journal::{JournalCheck, check_journal, empty_journal, replay_readable
 use super::partition::{PartitionCheck, check_partition};
 use super::repair_plan::{RebuiltIndex, RepairAction, RepairPlan, plan};
 use crate::Error;
-use crate::batch_scan::scan;
-use crate::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
 use crate::compaction::finish_interrupted;
-use crate::directory_identity::read_identity;
-use crate::index::INDEX_INTERVAL_BYTES;
+use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT, read_offsets, write_offsets};
+use crate::files::directory_identity::read_identity;
+use crate::files::partition_metadata::partition_of;
+use crate::files::segment_files::file_name;
 use crate::io::{Io, Lock};
 use crate::journal;
-use crate::partition_metadata::partition_of;
 use crate::segment::ActiveSegment;
-use crate::segment_files::file_name;
-use crate::segment_manifest::{self, ManifestEntry};
+use crate::segment::batch_scan::scan;
+use crate::segment::index::INDEX_INTERVAL_BYTES;
+use crate::segment::manifest::{self, ManifestEntry};
 
 /// A repair of a data directory, or of one partition in it. It is planned first and carried out on request. The data directory stays
 /// locked.
@@ -289,7 +289,7 @@ impl RepairRun<'_> {
         let made = self.plan.indexes.iter().map(|remade| make_indexes(self.io(), remade)).collect::<Result<Vec<_>, _>>()?;
         let mut all: Vec<_> = self.plan.manifest.iter().copied().chain(made).collect();
         all.sort_by_key(|known| known.base);
-        segment_manifest::write(self.io(), &self.plan.directory, &all)
+        manifest::write(self.io(), &self.plan.directory, &all)
     }
 
     /// Sets the partition's entry in a checkpoint of the data directory. A damaged checkpoint is written later, from all logs.

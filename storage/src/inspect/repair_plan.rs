@@ -22,9 +22,9 @@ use super::finding::{Finding, Kind};
 use super::partition::PartitionCheck;
 use super::segment::{Indexes, SegmentCheck};
 use super::small_file::SmallFile;
-use crate::leader_epochs::{self, LeaderEpochs};
-use crate::segment_files::file_name;
-use crate::segment_manifest::{self, ManifestEntry};
+use crate::files::leader_epochs::{self, LeaderEpochs};
+use crate::files::segment_files::file_name;
+use crate::segment::manifest::{self, ManifestEntry};
 
 /// An action of a repair.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -130,10 +130,10 @@ impl RepairAction {
             Self::Settle => "complete or undo the compaction that was cut off".to_owned(),
             Self::Cut { file, bytes } => format!("cut {} at byte {bytes}", file.display()),
             Self::Begin { base } => format!("begin an empty segment at offset {base}"),
-            Self::Index { segments } if segments.is_empty() => format!("write {} again", segment_manifest::FILE),
+            Self::Index { segments } if segments.is_empty() => format!("write {} again", manifest::FILE),
             Self::Index { segments } => {
                 let bases = segments.iter().map(|base| base.to_string()).collect::<Vec<_>>().join(", ");
-                format!("write the indexes of the segments at {bases} again, and {}", segment_manifest::FILE)
+                format!("write the indexes of the segments at {bases} again, and {}", manifest::FILE)
             }
             Self::Epochs => format!("write {} again from the batches", leader_epochs::FILE),
             Self::RaiseStart { to } => format!("note that the log begins at offset {to}"),

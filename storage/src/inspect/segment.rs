@@ -8,12 +8,12 @@ use super::finding::{Finding, Kind};
 use super::index_entries::{Entries, IndexError, read_index};
 use super::tail::{has_header, valid_end_after};
 use crate::Error;
-use crate::batch_scan::{Damage, check_next, scan, written_behind};
-use crate::index::{IndexEntry, OffsetIndex};
+use crate::files::leader_epochs::LeaderEpochs;
 use crate::io::Io;
-use crate::leader_epochs::LeaderEpochs;
-use crate::segment_manifest::ManifestEntry;
-use crate::time_index::{TimeEntry, TimeIndex};
+use crate::segment::batch_scan::{Damage, check_next, scan, written_behind};
+use crate::segment::index::{IndexEntry, OffsetIndex};
+use crate::segment::manifest::ManifestEntry;
+use crate::segment::time_index::{TimeEntry, TimeIndex};
 
 /// What is known of a segment before it is read.
 #[derive(Debug, Clone, Copy)]

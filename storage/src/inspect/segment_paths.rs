@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 use tidegate_types::Offset;
 
 use crate::Error;
-use crate::checkpoint::{LOG_START, read_offsets};
 use crate::compaction::with_swaps;
+use crate::files::checkpoint::{LOG_START, read_offsets};
+use crate::files::partition_metadata::partition_of;
+use crate::files::segment_files::{file_name, parse_file_name};
 use crate::io::Io;
 use crate::log::without_trimmed;
-use crate::partition_metadata::partition_of;
-use crate::segment_files::{file_name, parse_file_name};
 
 /// The segment files of a partition and their base offsets, in order, as the next start would have them: without trimmed segments, and with
 /// those of an interrupted compaction.

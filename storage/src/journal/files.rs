@@ -10,8 +10,8 @@ use super::checkpoint::Checkpoint;
 use super::frame::{BLOCK_BYTES, HEAD_BYTES, Head, StoredGroup};
 use crate::Error;
 use crate::error::is_unreadable;
+use crate::files::segment_files::remove_if_there;
 use crate::io::{File, Io, read_exact_at};
-use crate::segment_files::remove_if_there;
 
 /// Zeros that are written at a time. Linux caches a larger write in larger units, which makes each later small write and sync slower.
 const ZEROS: [u8; 16 << 10] = [0; 16 << 10];

@@ -12,8 +12,8 @@ use super::ring::{FILES, Ring, file_of};
 use super::state::{OpenJournal, Phase};
 use super::{Journal, lock};
 use crate::Error;
+use crate::files::segment_files::remove_if_there;
 use crate::io::File;
-use crate::segment_files::remove_if_there;
 
 /// The journal takes at most this part of its disk.
 const DISK_PART: u64 = 64;

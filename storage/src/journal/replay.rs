@@ -12,10 +12,10 @@ use super::checkpoint::Checkpoint;
 use super::files::{Frame, read_frames};
 use super::frame::{LogKey, StoredGroup};
 use crate::Error;
+use crate::files::partition_metadata::partition_ids;
+use crate::files::segment_files::{file_name, parse_file_name};
+use crate::files::suspect_segments::SuspectSegments;
 use crate::io::{File, Io, read_exact_at};
-use crate::partition_metadata::partition_ids;
-use crate::segment_files::{file_name, parse_file_name};
-use crate::suspect_segments::SuspectSegments;
 
 /// Consecutive groups of a log are compared and written together, up to this many bytes.
 const RUN_BYTES_MAX: usize = 256 << 10;

@@ -12,9 +12,9 @@ use super::replay::{Mode, Target, log_directories, no_directory, replay};
 use super::state::{JournaledLog, Phase, State};
 use super::{DIRECTORY, Journal, LogKey, lock};
 use crate::Error;
+use crate::files::partition_metadata::partition_of;
+use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
-use crate::partition_metadata::partition_of;
-use crate::suspect_segments::SuspectSegments;
 
 /// The most threads that sync segments after a replay.
 const SYNC_THREADS_MAX: usize = 8;

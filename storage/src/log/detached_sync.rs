@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use super::{MANIFEST_INTERVAL_BYTES, PartitionLog};
 use crate::Error;
-use crate::disk::Disk;
+use crate::segment::cache::OpenSegment;
+use crate::segment::disk::Disk;
+use crate::segment::torn_tail::UNSYNCED_BYTES_MAX;
 use crate::segment::{SegmentEnd, SyncGate};
-use crate::segment_cache::OpenSegment;
-use crate::torn_tail::UNSYNCED_BYTES_MAX;
 
 /// The syncs of a log's active segment that one thread has to run.
 #[derive(Debug)]

@@ -15,9 +15,9 @@ use tidegate_types::{BatchHeader, Moment, Offset, SequencedBatch, limits};
 use super::{MANIFEST_INTERVAL_BYTES, PartitionLog};
 use crate::Error;
 use crate::error::is_unreadable;
+use crate::files::segment_files::{file_name, parse_file_name_of, remove_if_there};
 use crate::io::{File, read_small, write_atomically};
 use crate::producer_state::{HistoryCoverage, ProducerState, kafka_snapshot, state_file};
-use crate::segment_files::{file_name, parse_file_name_of, remove_if_there};
 
 impl PartitionLog {
     /// The state of the producers.

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use super::PartitionLog;
 use crate::Error;
 use crate::compaction::{Compacted, Compactor, LogDirectory, arrivals_of};
+use crate::files::segment_files::{SWAP, file_name, remove_if_there};
 use crate::io::Io;
 use crate::producer_state::kafka_snapshot;
+use crate::segment::list::SegmentList;
 use crate::segment::{IndexFiles, Segment};
-use crate::segment_files::{SWAP, file_name, remove_if_there};
-use crate::segment_list::SegmentList;
 
 /// Segments that a compacted one has replaced. Their files stay until [`ReplacedSegments::finish`], or until the next start.
 #[derive(Debug)]

@@ -9,7 +9,7 @@
 //!
 //! The active segment is deleted only when all segments are too old, itself included: the log rolls first, and continues in an empty
 //! segment. So `retention.bytes` never deletes the last appended records, and `retention.ms` deletes all old ones. Timestamps do not
-//! matter: a record is kept for `retention.ms` after its arrival ([`crate::arrivals`]).
+//! matter: a record is kept for `retention.ms` after its arrival ([`crate::segment::arrivals`]).
 
 use std::sync::Arc;
 

@@ -1,6 +1,6 @@
 //! How a log takes writes again after its disk has failed, without a restart.
 //!
-//! The last segment is rewritten (see [`crate::suspect_segments`]). The new file must hold all synced records, from the old file or from
+//! The last segment is rewritten (see [`crate::files::suspect_segments`]). The new file must hold all synced records, from the old file or from
 //! the journal; otherwise the log stays closed to writes.
 //! Unsynced records behind them are kept as far as complete batches can be read, as at a start. The rest is cut.
 
@@ -10,13 +10,13 @@ use tidegate_types::{Moment, Offset};
 
 use super::{PartitionLog, ProducerFiles, no_active_segment};
 use crate::Error;
-use crate::batch_scan::{check_next, scan};
+use crate::files::segment_files::{parse_file_name, remove_if_there};
+use crate::files::suspect_segments::RewrittenSegment;
 use crate::journal::LogKey;
 use crate::journal::replay::{Mode, Target};
 use crate::producer_state::ProducerState;
 use crate::segment::ActiveSegment;
-use crate::segment_files::{parse_file_name, remove_if_there};
-use crate::suspect_segments::RewrittenSegment;
+use crate::segment::batch_scan::{check_next, scan};
 
 impl PartitionLog {
     /// Makes a poisoned log take writes again. Its end may be earlier than before, but not earlier than [`PartitionLog::synced_end`]. All

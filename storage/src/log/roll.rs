@@ -7,7 +7,7 @@ use tidegate_types::{ErrorCode, Offset};
 use super::{PartitionLog, no_active_segment};
 use crate::Error;
 use crate::segment::ActiveSegment;
-use crate::segment_manifest::{self, ManifestEntry};
+use crate::segment::manifest::{self, ManifestEntry};
 
 impl PartitionLog {
     pub(super) fn roll_if_needed(&mut self, incoming_bytes: u64, end: Offset) -> Result<(), Error> {
@@ -108,6 +108,6 @@ impl PartitionLog {
         let first = self.shared.segments.load().first().map_or(Offset::ZERO, |first| first.base);
         self.manifest.retain(|sealed| sealed.base >= first);
         let all: Vec<_> = self.manifest.iter().copied().chain(active).collect();
-        segment_manifest::write(self.disk.io.as_ref(), &self.directory, &all)
+        manifest::write(self.disk.io.as_ref(), &self.directory, &all)
     }
 }

@@ -19,10 +19,10 @@ use tidegate_types::{ErrorCode, Offset};
 
 use super::PartitionLog;
 use crate::Error;
+use crate::files::segment_files::{parse_any_file_name, remove_if_there};
 use crate::io::Io;
 use crate::producer_state::kafka_snapshot;
-use crate::segment_files::{parse_any_file_name, remove_if_there};
-use crate::segment_list::SegmentList;
+use crate::segment::list::SegmentList;
 
 /// Segments that a trim has taken out of a log. Their files stay until [`RemovedSegments::remove`], or until the next start.
 #[derive(Debug)]

@@ -1,6 +1,6 @@
 //! Removing records from the end of a log, or all of them: what a follower does before it copies the leader's log.
 //!
-//! The steps on the disk are those of [`crate::truncation`]. The truncated segment never becomes the active one again. The log continues in
+//! The steps on the disk are those of [`super::truncation`]. The truncated segment never becomes the active one again. The log continues in
 //! a new segment, since the truncated one may have gaps, and readers may still read its old end.
 
 use std::sync::Arc;
@@ -8,15 +8,15 @@ use std::sync::Arc;
 use tidegate_types::{Moment, Offset};
 
 use super::PartitionLog;
+use super::truncation::{self, KeptSegment, Truncation};
 use crate::Error;
-use crate::batch_scan::scan;
 use crate::compaction::finish_interrupted;
-use crate::index::OffsetIndex;
+use crate::files::segment_files::{SWAP, remove_if_there};
+use crate::segment::batch_scan::scan;
+use crate::segment::index::OffsetIndex;
+use crate::segment::manifest::{IndexChecksums, ManifestEntry};
+use crate::segment::time_index::TimeIndex;
 use crate::segment::{ActiveSegment, Segment};
-use crate::segment_files::{SWAP, remove_if_there};
-use crate::segment_manifest::{IndexChecksums, ManifestEntry};
-use crate::time_index::TimeIndex;
-use crate::truncation::{self, KeptSegment, Truncation};
 
 /// The part of a log that a truncation keeps.
 #[derive(Default)]
@@ -192,7 +192,7 @@ impl PartitionLog {
         self.poison_unless(finished)
     }
 
-    /// Steps 3 to 8 of [`crate::truncation`].
+    /// Steps 3 to 8 of [`super::truncation`].
     fn finish_steps(&mut self, truncation: Truncation, now: Moment) -> Result<(), Error> {
         let io = Arc::clone(&self.disk.io);
         // False if an earlier attempt has come as far as the new segment.

@@ -6,8 +6,8 @@ use tidegate_types::{BatchError, BatchHeader, LeaderEpoch, Offset, StoredBatch, 
 
 use super::{LogReader, ReadMode, ReadResult};
 use crate::Error;
-use crate::leader_epochs::FILE as EPOCHS_FILE;
-use crate::segment_list::holding;
+use crate::files::leader_epochs::FILE as EPOCHS_FILE;
+use crate::segment::list::holding;
 
 impl LogReader {
     /// The leader epochs of the log in their order, each with its first offset.

@@ -11,11 +11,11 @@ use tidegate_types::{BatchError, BatchHeader, Offset};
 
 use super::{ExpectedOffset, LogReader, ReadMode, SCAN_BYTES, corrupt, fill};
 use crate::Error;
-use crate::index::IndexEntry;
 use crate::io::File;
 use crate::segment::Segment;
-use crate::segment_cache::OpenSegment;
-use crate::segment_list::holding;
+use crate::segment::cache::OpenSegment;
+use crate::segment::index::IndexEntry;
+use crate::segment::list::holding;
 
 /// A range of an open file. Cheap to clone.
 #[derive(Debug, Clone)]

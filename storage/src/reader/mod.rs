@@ -9,8 +9,8 @@ use tidegate_types::{BatchError, Offset, StoredBatch, Timestamp};
 
 use crate::Error;
 use crate::segment::Segment;
-use crate::segment_list::{SegmentList, holding};
-use crate::time_index::TimeEntry;
+use crate::segment::list::{SegmentList, holding};
+use crate::segment::time_index::TimeEntry;
 
 mod epochs;
 mod file_range;

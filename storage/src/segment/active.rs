@@ -6,19 +6,19 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use tidegate_types::{BatchHeader, Offset, SequencedBatch};
 
+use super::arrivals::{Arrivals, SharedArrivals, Traces};
+use super::cache::OpenSegment;
+use super::disk::Disk;
+use super::index::{IndexEntry, IndexRule, OffsetIndex};
 use super::index_files::IndexFiles;
+use super::manifest::{IndexChecksums, ManifestEntry};
 use super::sync_gate::SyncGate;
+use super::time_index::{TimeEntry, TimeIndex};
 use super::{Body, Sealed, Segment};
 use crate::Error;
-use crate::arrivals::{Arrivals, SharedArrivals, Traces};
-use crate::disk::Disk;
 use crate::error::is_full;
-use crate::index::{IndexEntry, IndexRule, OffsetIndex};
+use crate::files::segment_files::file_name;
 use crate::io::{File, Io};
-use crate::segment_cache::OpenSegment;
-use crate::segment_files::file_name;
-use crate::segment_manifest::{IndexChecksums, ManifestEntry};
-use crate::time_index::{TimeEntry, TimeIndex};
 
 /// The active segment of a log.
 #[derive(Debug)]

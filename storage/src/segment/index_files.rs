@@ -4,13 +4,13 @@ use std::path::Path;
 
 use tidegate_types::Offset;
 
+use super::batch_scan::{check_next, scan};
+use super::index::{INDEX_INTERVAL_BYTES, IndexRule, OffsetIndex};
+use super::manifest::IndexChecksums;
+use super::time_index::{TimeEntry, TimeIndex};
 use crate::Error;
-use crate::batch_scan::{check_next, scan};
 use crate::error::is_unreadable;
-use crate::index::{INDEX_INTERVAL_BYTES, IndexRule, OffsetIndex};
 use crate::io::{File, Io, read_small, write_atomically};
-use crate::segment_manifest::IndexChecksums;
-use crate::time_index::{TimeEntry, TimeIndex};
 
 /// The contents of a segment's `.index` and `.timeindex`.
 #[derive(Debug)]

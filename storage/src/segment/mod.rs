@@ -8,15 +8,25 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use arc_swap::ArcSwapOption;
 use tidegate_types::Offset;
 
+use self::arrivals::SharedArrivals;
+use self::cache::{CacheKey, OpenSegment};
+use self::disk::Disk;
+use self::manifest::{IndexChecksums, ManifestEntry};
 use crate::Error;
-use crate::arrivals::SharedArrivals;
-use crate::disk::Disk;
-use crate::segment_cache::{CacheKey, OpenSegment};
-use crate::segment_manifest::{IndexChecksums, ManifestEntry};
 
 mod active;
+pub(crate) mod arrivals;
+pub(crate) mod batch_scan;
+pub(crate) mod cache;
+pub(crate) mod disk;
+pub mod index;
 mod index_files;
+pub(crate) mod list;
+pub(crate) mod manifest;
+pub(crate) mod order;
 mod sync_gate;
+pub mod time_index;
+pub(crate) mod torn_tail;
 
 #[cfg(test)]
 pub(crate) use active::prepare_to;

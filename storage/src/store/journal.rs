@@ -5,7 +5,7 @@ use std::sync::PoisonError;
 
 use super::Store;
 use crate::Error;
-use crate::directory_identity::{DirectoryIdentity, JOURNAL_FORMAT, write_identity};
+use crate::files::directory_identity::{DirectoryIdentity, JOURNAL_FORMAT, write_identity};
 use crate::journal::{Journal, LogKey};
 
 impl Store {

@@ -8,8 +8,8 @@ use uuid::Uuid;
 
 use super::Store;
 use crate::Error;
+use crate::files::segment_files::{DELETED_DIRECTORY, remove_set_aside};
 use crate::journal::LogKey;
-use crate::segment_files::{DELETED_DIRECTORY, remove_set_aside};
 
 /// The suffix of a damaged replica that is being copied anew.
 const DAMAGED: &str = "damaged";

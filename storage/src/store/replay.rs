@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use crate::checkpoint::OffsetCheckpoint;
-use crate::directory_identity::JOURNAL_FORMAT;
+use crate::Error;
+use crate::files::checkpoint::OffsetCheckpoint;
+use crate::files::directory_identity::JOURNAL_FORMAT;
+use crate::files::shutdown_marker;
+use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
 use crate::journal::Journal;
-use crate::suspect_segments::SuspectSegments;
-use crate::{Error, shutdown_marker};
 
 /// Opens and replays the journal of a directory with the format version `format`, before the marker of a clean shutdown is removed.
 pub(super) fn recover(

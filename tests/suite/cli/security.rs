@@ -13,10 +13,10 @@ use tidegate_client::{NewRecord, ProduceOptions};
 use tidegate_tests::process::binary;
 use tokio::net::{TcpListener, TcpStream};
 
+use super::terminal::on_terminal;
 use super::transcript::Scene;
 use super::{Person, Ran, node};
-use crate::cli_terminal::on_terminal;
-use crate::client_tokens::Secured;
+use crate::client::tokens::Secured;
 
 fn run(person: &Person, line: &str, input: &str) -> Ran {
     person.run_with(&line.split(' ').collect::<Vec<_>>(), input)

@@ -4,7 +4,7 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_tests::failover::load;
+use tidegate_tests::campaigns::failover::load;
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::nodes::Nodes;

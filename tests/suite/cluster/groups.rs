@@ -1,7 +1,7 @@
 //! A group whose coordinator moves.
 
 use serde_json::{Value, json};
-use tidegate_tests::failover::load;
+use tidegate_tests::campaigns::failover::load;
 use tidegate_tests::nodes::Nodes;
 use tidegate_types::GroupId;
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tidegate_tests::histories::{self, Event, Plan};
+use tidegate_tests::campaigns::histories::{self, Event, Plan};
 
 #[test]
 fn no_acknowledged_record_is_lost() {

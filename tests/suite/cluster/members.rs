@@ -1,7 +1,7 @@
 //! Nodes that are added, removed and replaced, and voters that have lost their data directories.
 
 use serde_json::{Value, json};
-use tidegate_tests::failover::load::Load;
+use tidegate_tests::campaigns::failover::load::Load;
 use tidegate_tests::http;
 use tidegate_tests::nodes::Nodes;
 

@@ -2,7 +2,7 @@
 
 use rustix::process::Signal;
 use serde_json::{Value, json};
-use tidegate_tests::failover::load::{Load, TOPIC};
+use tidegate_tests::campaigns::failover::load::{Load, TOPIC};
 use tidegate_tests::guarded::Caller;
 use tidegate_tests::nodes::Nodes;
 

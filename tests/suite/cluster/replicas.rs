@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 use tidegate_client::{Client, StartPosition, Until};
-use tidegate_tests::failover::load;
+use tidegate_tests::campaigns::failover::load;
 use tidegate_tests::http::metric;
 use tidegate_tests::nodes::Nodes;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use tidegate_cluster::metadata::version::Versions;
-use tidegate_tests::failover::load::Load;
+use tidegate_tests::campaigns::failover::load::Load;
 use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::Request;
 use tidegate_tests::nodes::Nodes;

@@ -6,7 +6,7 @@ use tidegate_server::config;
 use tidegate_tests::oracle::root;
 use tidegate_types::{ErrorCode, SideEffects, cluster_config, metric, topic_config};
 
-use crate::kafka_producers;
+use crate::produce::kafka_producers;
 
 /// A page, and a function that returns the names and contents of its generated parts.
 type Page = (&'static str, fn() -> Vec<(&'static str, String)>);

@@ -134,7 +134,7 @@ fn lost_records_are_a_gap() {
     });
 
     site.node.kill().unwrap();
-    crate::group_starts::damage(site.data.path(), "t-0", "second");
+    crate::groups::starts::damage(site.data.path(), "t-0", "second");
     process::run(&["log", "repair", site.data.path().to_str().unwrap(), "--yes"]).unwrap();
     site.node = Process::start(site.data.path()).unwrap();
     site.caller().write(0, "x y z").unwrap();

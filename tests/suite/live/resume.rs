@@ -141,7 +141,7 @@ fn a_shortened_log_is_reported() {
     (0..4).for_each(|n| site.produce([json!({"text": format!("record {n}")})]));
     let cursor = site.stream("").frame().unwrap()["cursor"].clone();
     site.node.kill().unwrap();
-    crate::group_starts::damage(site.data.path(), "t-0", "record 2");
+    crate::groups::starts::damage(site.data.path(), "t-0", "record 2");
     tidegate_tests::process::run(&["log", "repair", site.data.path().to_str().unwrap(), "--yes"]).unwrap();
     site.node = Process::start(site.data.path()).unwrap();
     // The gap precedes `caught_up`, and the cursors before it still lead to it.

@@ -59,7 +59,7 @@ fn the_first_start_makes_one_key() {
 fn a_terminal_shows_the_first_key() {
     let data = tempfile::tempdir().unwrap();
     let serve = format!("exec {} serve --listen 127.0.0.1:0 --set auth.required=true", process::binary().unwrap().display());
-    let (mut terminal, _done) = crate::cli_terminal::on_terminal(&format!("{serve} --data-dir {}", data.path().display()));
+    let (mut terminal, _done) = crate::cli::terminal::on_terminal(&format!("{serve} --data-dir {}", data.path().display()));
     let lines = BufReader::new(terminal.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
     let shown: String = lines.take_while(|line| !line.contains("Ctrl-C")).collect();
     terminal.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use tidegate_client::{Client, NewRecord};
-use tidegate_tests::failover::load;
+use tidegate_tests::campaigns::failover::load;
 use tidegate_tests::http::{Request, metric};
 use tidegate_tests::nodes::Nodes;
 

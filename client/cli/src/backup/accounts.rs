@@ -11,7 +11,7 @@ use super::manifest::{AccountsFile, Backup};
 use super::retry::RetryLimit;
 use super::seal::Key;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::terminal::output::Output;
 
 /// What happens to the accounts.
 #[derive(Debug, clap::Args)]

@@ -20,9 +20,9 @@ use super::seal::Key;
 use super::selection::{brokers, matching};
 use super::{groups, history};
 use crate::failure::Failure;
-use crate::output::{Field, Output, styled_table};
 use crate::record::progress::Progress;
 use crate::session::Session;
+use crate::terminal::output::{Field, Output, styled_table};
 
 /// The result for one topic.
 #[derive(Debug, Serialize)]

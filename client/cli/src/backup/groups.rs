@@ -10,7 +10,7 @@ use tidegate_types::ErrorCode;
 use super::manifest::{GroupOffsets, OffsetBackup, TopicBackup};
 use super::retry::{RetryLimit, unless};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::terminal::output::Output;
 
 /// Groups that are read or written at the same time.
 const CALLS_MAX: usize = 16;

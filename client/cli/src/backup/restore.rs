@@ -21,9 +21,9 @@ use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
 use super::{history, verify};
 use crate::failure::Failure;
-use crate::output::{Field, Output, styled_table};
 use crate::record::progress::Progress;
 use crate::session::Session;
+use crate::terminal::output::{Field, Output, styled_table};
 
 const NEVER_SAVED: &str = "a backup has no members of groups, producer names, idempotency keys, audit events or configs of nodes";
 

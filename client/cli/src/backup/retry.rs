@@ -7,8 +7,8 @@ use tidegate_types::ErrorCode;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
-use crate::output::Output;
 use crate::session::Session;
+use crate::terminal::output::Output;
 
 /// How long a failing call is repeated without `--timeout`.
 const TIMEOUT_DEFAULT: Duration = Duration::from_secs(30);

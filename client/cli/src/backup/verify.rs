@@ -8,8 +8,8 @@ use super::accounts;
 use super::folder::{Folder, read_key};
 use super::manifest::{Backup, BatchFile, PartitionBackup};
 use crate::failure::Failure;
-use crate::numbers::count;
-use crate::output::{Output, table};
+use crate::terminal::numbers::count;
+use crate::terminal::output::{Output, table};
 
 /// A damaged file.
 #[derive(Debug, Serialize)]

@@ -9,7 +9,7 @@ use tidegate_client::Acks;
 use tidegate_types::{Codec, Limits};
 
 use crate::failure::Failure;
-use crate::time::parse_positive_duration;
+use crate::syntax::time::parse_positive_duration;
 
 /// The duration of a run without `--duration` and `--records`.
 const DURATION_DEFAULT: Duration = Duration::from_secs(5);

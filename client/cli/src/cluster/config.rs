@@ -6,10 +6,10 @@ use clap_complete::ArgValueCompleter;
 use tidegate_client::Client;
 use tidegate_types::{cluster_config, topic_config};
 
-use crate::config_keys::{self, key_value};
 use crate::failure::Failure;
-use crate::output::{Format, Output};
 use crate::session::Session;
+use crate::syntax::config_keys::{self, key_value};
+use crate::terminal::output::{Format, Output};
 use crate::topic::{cluster_plan, configs_text};
 
 /// The subcommands of `cluster config`.

@@ -4,7 +4,7 @@ use serde_json::json;
 use tidegate_client::{Client, NodeVersions, UpgradePlan};
 
 use crate::failure::Failure;
-use crate::output::{Field, Look, Output, styled_table};
+use crate::terminal::output::{Field, Look, Output, styled_table};
 
 /// The subcommands of `cluster` that change nodes.
 #[derive(Debug, clap::Subcommand)]

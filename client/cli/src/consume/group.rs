@@ -6,11 +6,11 @@ use tidegate_client::{Client, GroupConsumer, GroupGap};
 use tokio::time::{Instant, timeout};
 
 use crate::failure::Failure;
-use crate::numbers::gap;
 use crate::record::position::PositionArgument;
 use crate::record::show::Show;
 use crate::session::Session;
 use crate::signals::Signals;
+use crate::terminal::numbers::gap;
 
 /// How long one poll waits for records.
 const WAIT: Duration = Duration::from_secs(25);

@@ -11,9 +11,9 @@ use tidegate_types::time::SystemClock;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::failure::Failure;
-use crate::numbers::{records, things};
 use crate::session::Session;
-use crate::time::{self, parse_positive_duration};
+use crate::syntax::time::{self, parse_positive_duration};
+use crate::terminal::numbers::{records, things};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  tidegate group lag billing\n  tidegate group lag billing -w --interval 10s")]

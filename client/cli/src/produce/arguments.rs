@@ -14,8 +14,8 @@ use crate::record::input::{Additions, InputFormat};
 use crate::record::row::ColumnMapping;
 use crate::record::scan::Scan;
 use crate::record::template::Template;
-use crate::time::parse_duration;
-use crate::topic_name;
+use crate::syntax::time::parse_duration;
+use crate::syntax::topic_name;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -7,11 +7,11 @@ use tidegate_client::{Error, Problem, ProducerError};
 use tidegate_types::{ErrorCode, SideEffects};
 
 use crate::failure::Failure;
-use crate::output::Format;
 use crate::record::delivery_report::DeliveryReport;
 use crate::record::split::InputError;
 use crate::session::Session;
 use crate::signals::StopSignal;
+use crate::terminal::output::Format;
 
 /// Why `produce` ended.
 #[derive(Debug)]

@@ -23,7 +23,7 @@ use crate::record::progress::Progress;
 use crate::record::split::InputError;
 use crate::session::Session;
 use crate::signals::Signals;
-use crate::time::took;
+use crate::syntax::time::took;
 
 /// No more input is read while so many deliveries are pending. One slow delivery holds up those behind it, which may be complete.
 const PENDING_MAX: usize = 200_000;

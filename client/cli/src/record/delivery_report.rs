@@ -6,8 +6,8 @@ use std::time::Duration;
 use serde::Serialize;
 use tidegate_types::SideEffects;
 
-use crate::numbers::{count, records};
-use crate::time::took;
+use crate::syntax::time::took;
+use crate::terminal::numbers::{count, records};
 
 /// Partitions that a summary for people lists.
 const PARTITIONS_LISTED: usize = 8;

@@ -12,7 +12,7 @@ use serde_json::value::RawValue;
 use tidegate_client::{Header, NewRecord, Record, Value};
 use tidegate_types::Offset;
 
-use crate::screen::{cut, visible};
+use crate::terminal::screen::{cut, visible};
 
 /// Writes a record as a JSON object on one line.
 pub fn to_line(record: &Record) -> Result<String, String> {

@@ -5,7 +5,7 @@
 //! | `start`, `end` | the first stored record, the current end |
 //! | `12345` | an offset |
 //! | `-100` | 100 records before the end of each partition |
-//! | `@2026-11-21T07:00`, `@2026-11-21`, `@1700000000000` | the first record from this time on; see [`time`](crate::time) |
+//! | `@2026-11-21T07:00`, `@2026-11-21`, `@1700000000000` | the first record from this time on; see [`time`](crate::syntax::time) |
 //! | `1h`, `30m`, `2d`, `1h30m` | a duration before now |
 
 use std::fmt;
@@ -14,7 +14,7 @@ use std::str::FromStr;
 use jiff::{SignedDuration, Span, SpanRelativeTo};
 use tidegate_types::Offset;
 
-use crate::time::{parse_time, shown};
+use crate::syntax::time::{parse_time, shown};
 
 /// Words of other tools, with ours.
 const OTHER_WORDS: [(&str, &str); 9] = [
@@ -139,7 +139,7 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::time::MILLIS_PLAUSIBLE;
+    use crate::syntax::time::MILLIS_PLAUSIBLE;
 
     /// All documented notations are accepted.
     #[test]

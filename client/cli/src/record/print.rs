@@ -8,8 +8,8 @@ use tidegate_client::{Header, Record, Value};
 
 use super::object;
 use super::template::{Field, Piece, Shape, Template};
-use crate::screen::{cut, visible, visible_json};
-use crate::time::shown;
+use crate::syntax::time::shown;
+use crate::terminal::screen::{cut, visible, visible_json};
 
 /// The least width of the value's column. Other columns are left out for it.
 const VALUE_WIDTH_MIN: usize = 32;

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle, TermLike};
 
-use crate::numbers::records;
+use crate::terminal::numbers::records;
 
 /// The most redraws in a second.
 const REDRAWS: u8 = 20;

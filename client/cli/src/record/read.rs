@@ -12,7 +12,7 @@ use tidegate_client::{Client, ConsumedBatch, Consumer, Error, OffsetQuery, Recor
 
 use super::span::{Known, Range, Span};
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::terminal::output::Output;
 
 /// Bytes that are fetched ahead.
 const PREFETCH_BYTES: usize = 16 << 20;

@@ -12,7 +12,7 @@ use super::object;
 use super::pointer::find;
 use super::row_input::RowInput;
 use super::split::{InputError, first_line};
-use crate::screen::{cut, visible};
+use crate::terminal::screen::{cut, visible};
 
 /// The most columns that an error message lists.
 const COLUMNS_LISTED: usize = 50;

@@ -13,8 +13,8 @@ use tidegate_client::{Header, NewRecord, Value};
 use super::split::{Ended, InputError, Splitter, without_carriage_return};
 use super::template::{Field, Piece, Shape, Template};
 use super::{object, plain_value};
-use crate::screen::visible;
-use crate::time::parse_time;
+use crate::syntax::time::parse_time;
+use crate::terminal::screen::visible;
 
 /// A field and the text behind it.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use tidegate_client::Record;
 use super::print::{Printer, RecordFormat};
 use super::template::Template;
 use crate::failure::Failure;
-use crate::output::{Format, Output};
+use crate::terminal::output::{Format, Output};
 
 /// The size of the output buffer.
 const BUFFER_BYTES: usize = 64 << 10;

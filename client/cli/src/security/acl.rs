@@ -6,8 +6,8 @@ use tidegate_client::security::{
 
 use super::words::{Resource, api_name, operation, principal, resource_text, safe};
 use crate::failure::Failure;
-use crate::output::{CellColor, Field, Look, paint, styled_table};
 use crate::session::Session;
+use crate::terminal::output::{CellColor, Field, Look, paint, styled_table};
 
 /// The subcommands of `acl`.
 #[derive(Debug, clap::Subcommand)]

@@ -7,10 +7,10 @@ use tidegate_types::ErrorCode;
 
 use super::prompt;
 use super::words::{end_text, lifetime, listed, safe, scope_text};
-use crate::contexts::{Contexts, Login};
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::time::shown;
+use crate::session::contexts::{Contexts, Login};
+use crate::syntax::time::shown;
 
 /// The default lifetime of a login with a password: 12 hours.
 const LIFETIME_DEFAULT_MS: u64 = 12 * 3_600_000;

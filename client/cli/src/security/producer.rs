@@ -4,8 +4,8 @@ use tidegate_client::security::ProducerName;
 
 use super::words::{principal, safe};
 use crate::failure::Failure;
-use crate::output::{Field, Look, styled_table};
 use crate::session::Session;
+use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `producer`.
 #[derive(Debug, clap::Subcommand)]

@@ -6,9 +6,9 @@ use tidegate_client::security::{CreatedToken, NamePattern, NewToken, Operation, 
 use super::quota::{RATE_COLUMNS, RateArguments, rate_fields};
 use super::words::{end_text, lifetime, listed, operation, principal, safe, scope_text};
 use crate::failure::Failure;
-use crate::output::{Field, Look, Output, styled_table};
 use crate::session::Session;
-use crate::time::shown;
+use crate::syntax::time::shown;
+use crate::terminal::output::{Field, Look, Output, styled_table};
 
 const CREATE_HELP: &str = "\
 Examples:

@@ -8,9 +8,9 @@ use super::token::{TokenArguments, show_created};
 use super::words::{listed, safe};
 use super::{acl, prompt, token};
 use crate::failure::Failure;
-use crate::output::{Field, Look, styled_table};
 use crate::session::Session;
-use crate::time::shown;
+use crate::syntax::time::shown;
+use crate::terminal::output::{Field, Look, styled_table};
 
 /// The subcommands of `user`.
 #[derive(Debug, clap::Subcommand)]

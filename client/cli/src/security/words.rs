@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::de::DeserializeOwned;
 use tidegate_client::security::{Acl, NamePattern, Operation, PatternType, ResourceType, Scope};
 
-use crate::screen::visible;
-use crate::time::{parse_positive_duration, shown};
+use crate::syntax::time::{parse_positive_duration, shown};
+use crate::terminal::screen::visible;
 
 /// Parses `User:NAME` or `Group:NAME`. A name alone is a user's.
 pub(super) fn principal(text: &str) -> Result<String, String> {

@@ -7,10 +7,10 @@ use tidegate_client::{Client, Error, NewTopic, TopicChange, TopicDescription};
 use tidegate_types::{cluster_config, topic_config};
 
 use super::plan::{self, Plan};
-use crate::config_keys::{self, key_value};
 use crate::failure::{Failure, UNKNOWN_CALL};
-use crate::output::Output;
-use crate::topic_name::{self, TopicName};
+use crate::syntax::config_keys::{self, key_value};
+use crate::syntax::topic_name::{self, TopicName};
+use crate::terminal::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -8,8 +8,8 @@ use tidegate_client::{Client, PartitionDescription, TopicDescription};
 
 use super::list::{count, describe_all, number};
 use crate::failure::Failure;
-use crate::output::{CellColor, Field, Look, Output, styled_table};
-use crate::topic_name;
+use crate::syntax::topic_name;
+use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = "Examples:\n  tidegate topic health\n  tidegate topic health orders payments && deploy")]

@@ -9,10 +9,10 @@ use tidegate_types::{Clock, amount};
 
 use super::plan;
 use crate::failure::Failure;
-use crate::output::{CellColor, Field, Format, Look, Output, styled_table};
 use crate::record::position::PositionArgument;
-use crate::topic_name::{self, TopicName};
-use crate::{config_keys, time};
+use crate::syntax::topic_name::{self, TopicName};
+use crate::syntax::{config_keys, time};
+use crate::terminal::output::{CellColor, Field, Format, Look, Output, styled_table};
 
 /// Concurrent calls, if a command needs one for each topic or partition.
 const CONCURRENT_CALLS: usize = 16;

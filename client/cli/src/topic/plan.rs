@@ -8,8 +8,8 @@ use serde_json::{Value, json};
 use tidegate_client::{ConfigEntry, NewTopic, TopicDescription};
 use tidegate_types::{amount, cluster_config, topic_config};
 
-use crate::output::{CellColor, Field, Look, paint, styled_table};
-use crate::setting::{name, value};
+use crate::syntax::setting::{name, value};
+use crate::terminal::output::{CellColor, Field, Look, paint, styled_table};
 
 /// The effect of a change on one topic or on the cluster.
 #[derive(Debug, Serialize)]

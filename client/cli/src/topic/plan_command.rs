@@ -9,9 +9,9 @@ use super::change::{
     ConfigSetArguments, ConfigUnsetArguments, CreateArguments, DeleteArguments, PartitionsAddArguments, caution, defaults, show,
 };
 use super::plan;
-use crate::config_keys;
 use crate::failure::Failure;
-use crate::output::Output;
+use crate::syntax::config_keys;
+use crate::terminal::output::Output;
 
 #[derive(Debug, clap::Args)]
 #[command(

@@ -8,9 +8,9 @@ use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
 use crate::failure::Failure;
-use crate::output::{CellColor, Field, Output, styled_table};
 use crate::record::position::PositionArgument;
-use crate::topic_name::TopicName;
+use crate::syntax::topic_name::TopicName;
+use crate::terminal::output::{CellColor, Field, Output, styled_table};
 
 #[derive(Debug, clap::Args)]
 #[command(

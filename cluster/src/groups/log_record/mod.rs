@@ -14,7 +14,7 @@ use self::wire::{Reader, Writer};
 use super::assignor::{Assignment, Assignor};
 pub(crate) use super::state::GroupRecord;
 use super::state::{AwaitedTopic, AwaitedTopics, CommittedOffset, Ownership, Subscription};
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 /// Kafka's numbers of record types.
 mod kind {

@@ -7,7 +7,7 @@ use super::{id, image, member, subscription};
 use crate::error::Error;
 use crate::groups::coordinator::{Coordinator, Step};
 use crate::groups::{GroupCall, OffsetCommit};
-use crate::principal::Principal;
+use crate::security::principal::Principal;
 
 fn step() -> Step {
     Step { now: Instant::now(), wall: Timestamp::from_millis(0), records: Vec::new() }

@@ -31,15 +31,15 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use uuid::Uuid;
 
+use super::contacts::Heard;
+use super::network::{self, Network};
 use super::pre_votes::{PreVote, PreVoteCall, PreVoteReply, PreVotes, is_majority};
 use super::pulses::send_pulses;
+use super::raft::{LogIdRecord, Member, TypeConfig};
 use super::raft_config::RaftTimeouts;
 use super::stamps::StampKeeper;
 use super::unelected;
-use crate::metadata::contacts::Heard;
 use crate::metadata::image::{Node, NodeState, VersionedImage};
-use crate::metadata::network::{self, Network};
-use crate::metadata::raft::{LogIdRecord, Member, TypeConfig};
 use crate::peer::client::PeerClient;
 use crate::peer::message::{Kind, NodeIdentity, PeerError, PeerRequest, json, parse};
 

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
+use super::raft::{LogIdRecord, Member};
 use super::stamps::Stamps;
 use crate::faults::name_nodes;
-use crate::metadata::raft::{LogIdRecord, Member};
 
 #[derive(Serialize, Deserialize)]
 pub(super) struct PreVoteCall {

@@ -7,9 +7,9 @@ use futures_util::stream::FuturesUnordered;
 use openraft::{Raft, ServerState};
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
+use super::network::Network;
+use super::raft::{TypeConfig, VoteRecord};
 use super::raft_config::RaftTimeouts;
-use crate::metadata::network::Network;
-use crate::metadata::raft::{TypeConfig, VoteRecord};
 use crate::peer::client::PeerClient;
 use crate::peer::message::Kind;
 

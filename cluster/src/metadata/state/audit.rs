@@ -37,8 +37,8 @@ mod tests {
     use super::*;
     use crate::metadata::command::{Command, CommandResult};
     use crate::metadata::version::OWNERS;
-    use crate::principal::Principal;
     use crate::security::Rate;
+    use crate::security::principal::Principal;
 
     const EVENT: &str = r#"{"id":"00000000-0000-0000-0000-000000000001","kind":"token","owner":"User:a","json":"{}"}"#;
 

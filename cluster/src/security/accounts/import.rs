@@ -4,10 +4,10 @@
 //! each entry once, and only one whole backup. So a repeated restore brings back no key that was revoked since.
 
 use super::{ACLS_PER_NAME_MAX, AccountRejection, Accounts, Changing, key};
-use crate::principal::Principal;
 use crate::security::acl::Permission;
 use crate::security::acl_index::key_of;
 use crate::security::entry::{AccountEntry, IMPORT, ImportPart, ImportProgress, User};
+use crate::security::principal::Principal;
 use crate::security::token::TokenKind;
 
 impl Accounts {

@@ -3,12 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use serde_json::{Value, json};
-use tidegate_cli::numbers::{count, records};
-use tidegate_cli::output::Output;
+use tidegate_cli::Failure;
 use tidegate_cli::record::object;
 use tidegate_cli::record::show::Show;
-use tidegate_cli::screen::visible;
-use tidegate_cli::{Failure, time};
+use tidegate_cli::syntax::time;
+use tidegate_cli::terminal::numbers::{count, records};
+use tidegate_cli::terminal::output::Output;
+use tidegate_cli::terminal::screen::visible;
 use tidegate_storage::inspect::{self, DumpEntry, Finding};
 use tidegate_storage::io::{Io, RealIo};
 use tidegate_storage::journal::Entry;

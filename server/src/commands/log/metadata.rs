@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::json;
-use tidegate_cli::output::table;
+use tidegate_cli::terminal::output::table;
 use tidegate_cli::{Failure, Session};
 use tidegate_cluster::metadata::image::ClusterSecret;
 use tidegate_cluster::metadata::rebuild::{CONFIG, rebuild};

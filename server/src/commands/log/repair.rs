@@ -4,9 +4,10 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use serde_json::{Value, json};
-use tidegate_cli::numbers::{count, records};
-use tidegate_cli::output::Output;
-use tidegate_cli::{Failure, time};
+use tidegate_cli::Failure;
+use tidegate_cli::syntax::time;
+use tidegate_cli::terminal::numbers::{count, records};
+use tidegate_cli::terminal::output::Output;
 use tidegate_storage::inspect::{Repair, RepairAction, RepairPlan};
 use tidegate_storage::io::RealIo;
 use tidegate_types::Clock;

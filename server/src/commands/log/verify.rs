@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_cli::Failure;
-use tidegate_cli::numbers::count;
-use tidegate_cli::output::{Output, table};
+use tidegate_cli::terminal::numbers::count;
+use tidegate_cli::terminal::output::{Output, table};
 use tidegate_storage::inspect::{CheckResult, Finding, Kind, Summary, verify_all};
 use tidegate_storage::io::RealIo;
 

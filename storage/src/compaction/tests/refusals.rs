@@ -83,9 +83,9 @@ fn missing_offsets_are_compaction_or_damage() {
     // With the manifest, the start would not read the segments.
     unnoted.remove_file(&directory().join("segment-checkpoint")).unwrap();
     let lacking = whole.after_crash(Crash::KeepAll);
-    lacking.remove_file(&directory().join(crate::segment_files::file_name(bases[1], "log"))).unwrap();
+    lacking.remove_file(&directory().join(crate::files::segment_files::file_name(bases[1], "log"))).unwrap();
     let cut = whole.after_crash(Crash::KeepAll);
-    let path = directory().join(crate::segment_files::file_name(active, "log"));
+    let path = directory().join(crate::files::segment_files::file_name(active, "log"));
     let file = cut.open(&path).unwrap();
     let bytes = file.len().unwrap();
     let mut all = vec![0; usize::try_from(bytes).unwrap()];

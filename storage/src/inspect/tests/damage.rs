@@ -1,7 +1,7 @@
 //! Damage of every kind is reported, and repaired without losing good batches.
 
 use super::*;
-use crate::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
+use crate::files::checkpoint::{FIRST_DIRTY, HIGH_WATERMARK, LOG_START, RECOVERY_POINT};
 
 /// The log start, the log end and all records after a start; `None` if the start fails.
 fn start(disk: &Faulty) -> Option<(Offset, Offset, Vec<u64>)> {
@@ -203,7 +203,7 @@ fn a_compacted_log_can_be_cut() {
             file.set_len(0).unwrap();
             file.write_all_at(&[&bytes], 0).unwrap();
             let noted = [(tp(0), at(20))].into();
-            crate::checkpoint::write_offsets(&disk, &Path::new(ROOT).join(FIRST_DIRTY), &noted).unwrap();
+            crate::files::checkpoint::write_offsets(&disk, &Path::new(ROOT).join(FIRST_DIRTY), &noted).unwrap();
             forget_segments(&disk);
             let disk = disk.after_crash(Crash::KeepAll);
             assert!(find_all(&disk).0.is_empty() && open(&disk.after_crash(Crash::KeepAll)).is_ok(), "it is whole so far");
@@ -309,7 +309,7 @@ fn checkpoints_of_the_directory_are_written_again() {
     }
     let disk = stopped();
     for name in [RECOVERY_POINT, HIGH_WATERMARK, FIRST_DIRTY] {
-        crate::checkpoint::write_offsets(&disk, &Path::new(ROOT).join(name), &[(tp(0), at(50))].into()).unwrap();
+        crate::files::checkpoint::write_offsets(&disk, &Path::new(ROOT).join(name), &[(tp(0), at(50))].into()).unwrap();
     }
     let (damage, notes) = find_all(&disk);
     assert_eq!((damage.len(), notes.len()), (2, 1), "they are after the log's end");

@@ -5,9 +5,9 @@ use super::super::repair_plan::plan;
 use super::super::segment::{Indexes, SegmentCheck, ValidPart};
 use super::super::small_file::SmallFile;
 use super::*;
-use crate::arrivals::Arrivals;
-use crate::batch_scan::Damage;
-use crate::segment_manifest::{IndexChecksums, ManifestEntry};
+use crate::segment::arrivals::Arrivals;
+use crate::segment::batch_scan::Damage;
+use crate::segment::manifest::{IndexChecksums, ManifestEntry};
 
 /// A segment with one byte for each record.
 fn segment(base: u64, end: u64) -> SegmentCheck {
@@ -71,7 +71,7 @@ fn check_of(segments: Vec<SegmentCheck>) -> PartitionCheck {
 fn words(plan: &RepairPlan) -> String {
     let word = |action: &RepairAction| match action {
         RepairAction::Copy { file } | RepairAction::Move { file } => {
-            let base = crate::segment_files::parse_file_name(file.file_name().unwrap().to_str().unwrap()).unwrap();
+            let base = crate::files::segment_files::parse_file_name(file.file_name().unwrap().to_str().unwrap()).unwrap();
             format!("{} {base}", if matches!(action, RepairAction::Copy { .. }) { "copy" } else { "move" })
         }
         RepairAction::Cut { bytes, .. } => format!("cut {bytes}"),

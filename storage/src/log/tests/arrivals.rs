@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::compaction::{CompactionPolicy, CompactionRun};
-use crate::segment_manifest;
+use crate::segment::manifest;
 
 /// Long after the last arrival.
 const LATER: u64 = 1_000_000;
@@ -41,7 +41,7 @@ fn opened(disk: &Faulty, config: &TopicConfig) -> (PartitionLog, Vec<(u64, u64)>
 }
 
 fn lose_checkpoint(disk: &Faulty) {
-    disk.remove_file(&segment_path(0).with_file_name(segment_manifest::FILE)).unwrap();
+    disk.remove_file(&segment_path(0).with_file_name(manifest::FILE)).unwrap();
 }
 
 /// Arrivals survive a stop, a kill and a power cut, with `segment-checkpoint` and without it. In a copied directory without

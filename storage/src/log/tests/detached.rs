@@ -53,6 +53,6 @@ fn unsynced_bytes_are_bounded() {
     for _ in 0..60 {
         append(&mut log, 16, 60_000);
         waiting.extend(log.detach_sync());
-        assert!(log.log_end().since(log.synced_end()) * 60_000 <= crate::torn_tail::UNSYNCED_BYTES_MAX);
+        assert!(log.log_end().since(log.synced_end()) * 60_000 <= crate::segment::torn_tail::UNSYNCED_BYTES_MAX);
     }
 }

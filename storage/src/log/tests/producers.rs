@@ -158,7 +158,7 @@ fn requests_in_headers_arrive_at_the_start() {
 fn producers_of_cut_records_are_forgotten() {
     let longer = Faulty::new();
     of_keys(&longer, 4).close().unwrap();
-    let (directory, name) = (Path::new(ROOT).join("t-0"), crate::segment_files::file_name(Offset::new(4).unwrap(), "idempotency"));
+    let (directory, name) = (Path::new(ROOT).join("t-0"), crate::files::segment_files::file_name(Offset::new(4).unwrap(), "idempotency"));
     let stale = crate::io::read_small(&longer, &directory.join(&name)).unwrap().unwrap();
     let disk = Faulty::new();
     drop(filled(&disk, 1));

@@ -8,7 +8,7 @@
 use std::time::Duration;
 
 use anyhow::Context;
-use tidegate_tests::chaos::{self, Form, KillSchedule, Mode, RunConfig, Work};
+use tidegate_tests::campaigns::chaos::{self, Form, KillSchedule, Mode, RunConfig, Work};
 use tidegate_tests::proxy::Faults;
 
 use crate::settings::setting;

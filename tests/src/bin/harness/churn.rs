@@ -6,8 +6,8 @@
 
 use std::time::Duration;
 
-use tidegate_tests::chaos::RunConfig;
-use tidegate_tests::churn::{self, ChurnConfig};
+use tidegate_tests::campaigns::chaos::RunConfig;
+use tidegate_tests::campaigns::churn::{self, ChurnConfig};
 use tidegate_tests::proxy::Faults;
 
 use crate::settings::setting;

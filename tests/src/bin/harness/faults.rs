@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use serde_json::{Value, json};
-use tidegate_tests::failover::{self, Account, Fault, load};
-use tidegate_tests::histories::{self, Event, Plan};
+use tidegate_tests::campaigns::failover::{self, Account, Fault, load};
+use tidegate_tests::campaigns::histories::{self, Event, Plan};
 use tidegate_tests::nodes::Nodes;
 use tidegate_tests::usage::{cpu_seconds, resident_mib};
 

@@ -7,8 +7,8 @@ use openraft::error::{ClientWriteError, RaftError};
 use tidegate_types::NodeId;
 
 use super::{RaftQuorum, stopped};
+use crate::metadata::quorum::raft::Member;
 use crate::metadata::quorum::status::{QuorumError, QuorumMember, QuorumMembership};
-use crate::metadata::raft::Member;
 use crate::peer::client::PeerClient;
 use crate::peer::message::NodeIdentity;
 

@@ -1,0 +1,174 @@
+//! The OpenAPI 3.1 document, generated from the handlers, so that no route can be missing.
+//!
+//! It is committed as `openapi/openapi.json`, and a test compares the two. `make openapi` updates it.
+
+mod common;
+mod frames;
+#[cfg(test)]
+mod generator_rules;
+
+use utoipa::OpenApi;
+use utoipa::openapi::path::Operation;
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::routes;
+use crate::state::ApiState;
+
+#[derive(OpenApi)]
+#[openapi(
+    info(
+        title = "Tidegate",
+        description = "A durable event log over plain HTTP. The body of every error response is a problem (RFC 9457). Its `retryable` says whether the same request can succeed later, and `side_effects` whether the failed request may have changed something.\n\nAny node of a cluster answers any request. Two request headers apply to all operations. `Metadata-Version` repeats that header of an earlier response, and makes the node wait until it has this version of the metadata. With `Route: direct`, a request for one partition gets 421 `not-leader` instead of being forwarded.\n\nA node on loopback needs no credentials by default. On other nodes each operation needs the right that its description names after `Access`.",
+        license(name = "Apache-2.0", identifier = "Apache-2.0")
+    ),
+    tags(
+        (name = "topics", description = "Create, change, list and delete topics"),
+        (name = "records", description = "Produce and fetch records"),
+        (name = "groups", description = "Consumer groups: clients share the partitions of topics, and the group stores their offsets"),
+        (name = "live", description = "Follow topics as they are written: server-sent events, NDJSON and WebSocket"),
+        (name = "producers", description = "Producer ids and epochs: a producer can repeat requests without writing records twice"),
+        (name = "cluster", description = "Nodes, the metadata quorum, leaders and replicas of partitions, configs and limits"),
+        (name = "security", description = "Users, API keys, tokens, ACLs and quotas"),
+        (name = "stats", description = "Sizes, rates and lag, now and in the last hour"),
+        (name = "kafka-rest", description = "Produce records with senders that are made for the Kafka REST proxy, version 2"),
+        (name = "health", description = "Health checks, metrics and the OpenAPI document"),
+    ),
+    components(schemas(crate::schemas::problem::Problem, crate::schemas::problem::ProblemItem))
+)]
+struct Base;
+
+/// All documented routes.
+pub(crate) fn routes() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::with_openapi(Base::openapi())
+        .merge(routes::node::health::router())
+        .merge(routes::node::docs::documented(document_json))
+        .merge(routes::topics::router())
+        .merge(routes::produce::records::router())
+        .merge(routes::produce::raw::router())
+        .merge(routes::produce::batches::router())
+        .merge(routes::produce::producers::router())
+        .merge(routes::produce::lines::router())
+        .merge(routes::produce::values::router())
+        .merge(routes::read::fetch::router())
+        .merge(routes::read::fetch::partitions::router())
+        .merge(routes::read::search::router())
+        .merge(routes::read::export::router())
+        .merge(routes::read::stream::router())
+        .merge(routes::read::websocket::router())
+        .merge(routes::read::offsets::router())
+        .merge(routes::groups::members::router())
+        .merge(routes::groups::admin::router())
+        .merge(routes::groups::offsets::router())
+        .merge(routes::topics::trim::router())
+        .merge(routes::security::backup::router())
+        .merge(routes::topics::restore::router())
+        .merge(routes::cluster::nodes::router())
+        .merge(routes::cluster::config::router())
+        .merge(routes::cluster::members::router())
+        .merge(routes::cluster::quorum::router())
+        .merge(routes::cluster::reassignments::router())
+        .merge(routes::cluster::elections::router())
+        .merge(routes::security::tokens::router())
+        .merge(routes::security::usage::router())
+        .merge(routes::security::users::router())
+        .merge(routes::security::logins::router())
+        .merge(routes::security::acls::router())
+        .merge(routes::node::stats::router())
+        .merge(routes::node::limits::router())
+        .merge(routes::produce::kafka_rest::router())
+}
+
+/// The document.
+pub fn document() -> utoipa::openapi::OpenApi {
+    let mut document = routes().into_openapi();
+    frames::add_to(&mut document);
+    common::apply(&mut document);
+    document
+}
+
+/// All operations with their methods and paths.
+pub(crate) fn operations(document: &utoipa::openapi::OpenApi) -> Vec<(&'static str, &str, &Operation)> {
+    let mut all = Vec::new();
+    for (path, item) in &document.paths.paths {
+        let methods = [
+            ("GET", &item.get),
+            ("PUT", &item.put),
+            ("POST", &item.post),
+            ("DELETE", &item.delete),
+            ("PATCH", &item.patch),
+            ("HEAD", &item.head),
+        ];
+        all.extend(methods.into_iter().filter_map(|(method, operation)| Some((method, path.as_str(), operation.as_ref()?))));
+    }
+    all
+}
+
+/// The document as JSON, indented and with a line feed at its end.
+///
+/// # Panics
+/// Never, because the document has only strings, numbers and lists.
+pub fn document_json() -> String {
+    to_json(&document())
+}
+
+/// The AsyncAPI 3 document of the frames of live streams, as JSON.
+pub fn async_api_json() -> String {
+    to_json(&frames::async_api(&document()))
+}
+
+/// The document at `/docs/openapi.json`. Its server is relative to that path, so that the page finds the API behind any proxy.
+pub(crate) fn page_document_json() -> String {
+    let mut document = document();
+    document.servers = Some(vec![utoipa::openapi::Server::new("..")]);
+    to_json(&document)
+}
+
+fn to_json(document: &impl serde::Serialize) -> String {
+    let mut json = serde_json::to_string_pretty(document).unwrap_or_else(|error| panic!("the document is JSON: {error}"));
+    json.push('\n');
+    json
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    /// The committed document is the generated one.
+    #[test]
+    fn the_committed_document_is_current() {
+        let committed = include_str!("../../../openapi/openapi.json");
+        assert!(committed == document_json(), "openapi/openapi.json is out of date: `make openapi`");
+        assert!(include_str!("../../../openapi/asyncapi.json") == async_api_json(), "openapi/asyncapi.json is out of date: `make openapi`");
+    }
+
+    /// Each operation has a unique name in lowerCamelCase, one described tag, and a default response.
+    #[test]
+    fn operations_suit_generators() {
+        let document = document();
+        let tags: BTreeSet<_> = document.tags.iter().flatten().map(|tag| tag.name.as_str()).collect();
+        let mut names = BTreeSet::new();
+        for (method, path, operation) in operations(&document) {
+            let name = operation.operation_id.as_deref().unwrap_or_else(|| panic!("{method} {path} has no operationId"));
+            assert!(names.insert(name), "{name} names two operations");
+            assert!(name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(|c| c.is_ascii_alphanumeric()), "{name}");
+            assert_eq!(operation.tags.as_ref().map_or(0, Vec::len), 1, "{name}");
+            assert!(operation.tags.iter().flatten().all(|tag| tags.contains(tag.as_str())), "{name}");
+            assert!(operation.responses.responses.contains_key("default"), "{name}");
+        }
+        assert!(names.len() > 4, "{names:?}");
+    }
+
+    /// All references lead to something in the document.
+    #[test]
+    fn references_resolve() {
+        let json: serde_json::Value = serde_json::from_str(&document_json()).unwrap();
+        let text = json.to_string();
+        let references: BTreeSet<&str> = text.split("\"$ref\":\"#").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+        assert!(!references.is_empty());
+        for reference in references {
+            assert!(json.pointer(reference).is_some(), "{reference} does not exist");
+        }
+    }
+}

@@ -1,0 +1,6 @@
+//! What a produce over HTTP shares with one on a socket.
+
+pub(crate) mod hints;
+pub(crate) mod idempotency_headers;
+pub(crate) mod problem;
+pub(crate) mod response;

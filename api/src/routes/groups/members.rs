@@ -1,0 +1,248 @@
+//! Members of consumer groups: joining, polling, heartbeats, leaving.
+//!
+//! The cursor in each answer has the member's positions. The next call returns it. A call that is repeated with the same cursor, because
+//! its answer was lost, gets the same records.
+
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use serde::{Deserialize, Serialize};
+use tidegate_cluster::{FetchLimits, Fetched, GroupMember, GroupPoll};
+use tidegate_types::{GroupId, Limits, MemberId, Offset};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::error::ApiError;
+use crate::records::write_json::ValueShape;
+use crate::records::write_page::PageLimits;
+use crate::request::{GroupMemberPath, Handling, Json, NoParameters, Query, parse_json_as, read_body, require_range};
+use crate::response::json::JsonBody;
+use crate::response::page;
+use crate::routes::read::fetch::partitions::{PARTITIONS_MAX, body_page_limits, body_wait};
+use crate::routes::read::fetch::query::MAX_BYTES_DEFAULT;
+use crate::schemas::groups::{
+    JoinGroup, MemberState, PartitionName, PartitionPosition, PausedPartition, PollResponse, SeekPosition, SkippedRecords,
+};
+use crate::state::ApiState;
+
+/// How long a poll and a heartbeat wait, unless the request says. Most proxies end requests after 30 seconds or more.
+const MAX_WAIT_MS_DEFAULT: u64 = 25_000;
+
+pub(crate) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(join_group, leave_group))
+        .routes(routes!(poll_group))
+        .routes(routes!(heartbeat))
+        .routes(routes!(leave_group_by_post))
+}
+
+/// The request for new records.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"cursor": "AQEAAA", "max_records": 500, "max_wait_ms": 25000}))]
+struct PollGroup {
+    /// The cursor of the member's last answer.
+    cursor: String,
+    /// Whether all records before the cursor are processed: the group then commits their offsets.
+    #[schema(nullable = false, default = true)]
+    ack: Option<bool>,
+    /// Offsets at which the member goes on, instead of those in the cursor. The committed offset does not move back.
+    #[schema(nullable = false, max_items = 10_000)]
+    seek: Option<Vec<SeekPosition>>,
+    /// Partitions of which this poll returns no records.
+    #[schema(nullable = false, max_items = 10_000)]
+    paused: Option<Vec<PausedPartition>>,
+    /// Maximum number of records.
+    #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
+    max_records: Option<usize>,
+    /// Maximum size of the records in the response, in bytes. The first record is returned even if it is larger.
+    #[schema(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
+    max_bytes: Option<usize>,
+    /// Maximum time to wait for records, in ms. The member counts as alive for this time and its session timeout.
+    #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 25_000)]
+    max_wait_ms: Option<u64>,
+    /// The shape of the values, as in `fetchRecords`.
+    #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
+    encoding: Option<ValueShape>,
+}
+
+/// A sign of life.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"cursor": "AQEAAA", "max_wait_ms": 25000}))]
+struct Heartbeat {
+    /// The cursor of the member's last answer.
+    cursor: String,
+    /// Whether all records before the cursor are processed: the group then commits their offsets.
+    #[schema(nullable = false, default = false)]
+    ack: Option<bool>,
+    /// Maximum time to wait for a change of the member's partitions, in ms.
+    #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
+    max_wait_ms: Option<u64>,
+}
+
+/// The end of a membership.
+#[derive(Debug, Default, Deserialize, IntoParams, ToSchema)]
+#[into_params(parameter_in = Query)]
+#[schema(example = json!({"cursor": "AQEAAA"}))]
+struct LeaveGroup {
+    /// The cursor of the member's last answer, if all records before it are processed: the group then commits their offsets.
+    #[param(nullable = false)]
+    #[schema(nullable = false)]
+    cursor: Option<String>,
+    /// Whether to keep the member's partitions for its session timeout, because it will come back under its name or with its `instance_id`.
+    #[param(nullable = false, default = false)]
+    #[schema(nullable = false, default = false)]
+    hold: Option<bool>,
+}
+
+/// Join a group
+///
+/// Adds a member, or replaces it: a client that has lost its cursor joins again with the same name. The client chooses the member's name,
+/// such as a UUID. With `cursor`, the member changes only its subscription and goes on with its partitions.
+#[utoipa::path(
+    put, path = "/v1/groups/{group}/members/{member}", operation_id = "joinGroup", tag = "groups", params(GroupMemberPath),
+    request_body(content = JoinGroup, content_type = "application/json"),
+    responses((status = 200, description = "The member, with its first partitions", body = MemberState))
+)]
+async fn join_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<JoinGroup>) -> Result<Response, ApiError> {
+    let gateway = state.gateway()?;
+    let cursor = body.value.cursor.as_deref().map(|cursor| path.read_cursor(cursor)).transpose()?;
+    let (start, takes_over) = (body.value.start(), body.value.takes_over());
+    let subscription = body.value.into_subscription()?;
+    let member = gateway.join_group(&path.group, &path.member, subscription, start, cursor.as_ref(), takes_over).await?;
+    Ok((body.ignored, JsonBody(member_state(&member, &path))).into_response())
+}
+
+/// Poll a group
+///
+/// Returns the next records of the member's partitions, and commits the offsets of the records before them. Waits until there are records.
+/// If the response is lost, repeat the request: it returns the same records.
+///
+/// When the member's partitions change, a poll returns at once, possibly without records. Continue with the new cursor.
+#[utoipa::path(
+    post, path = "/v1/groups/{group}/members/{member}/poll", operation_id = "pollGroup", tag = "groups", params(GroupMemberPath),
+    request_body(content = PollGroup, content_type = "application/json"),
+    responses((status = 200, description = "The records, possibly none, and the next cursor", body = PollResponse))
+)]
+async fn poll_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<PollGroup>) -> Result<Response, ApiError> {
+    let Json { value: poll, ignored, permit: _ } = body;
+    let (limits, page_limits) = poll.limits(state.limits())?;
+    let cursor = path.read_cursor(&poll.cursor)?;
+    let gateway = state.gateway()?;
+    let (mut member, fetched) = gateway.poll_group(&path.group, &path.member, &cursor, &poll.what(limits)?).await?;
+    let end = move |read: &[(Fetched, Offset)]| {
+        read.iter().filter(|(fetched, next)| *next > fetched.start).for_each(|(fetched, next)| member.advance(fetched, *next));
+        let MemberState { cursor, member_epoch, assignment, rejected, skipped, .. } = member_state(&member, &path);
+        PollEnd { cursor, member_epoch, assignment, rejected, skipped }
+    };
+    page::respond(gateway, fetched, page_limits, ignored, end).await
+}
+
+/// Send a heartbeat
+///
+/// Shows that the member is alive while it processes records, and returns its partitions. With `max_wait_ms`, waits until they change. A
+/// client that sends heartbeats has to go on with them: from then on its session timeout counts.
+#[utoipa::path(
+    post, path = "/v1/groups/{group}/members/{member}/heartbeat", operation_id = "heartbeat", tag = "groups", params(GroupMemberPath),
+    request_body(content = Heartbeat, content_type = "application/json"),
+    responses((status = 200, description = "The member", body = MemberState))
+)]
+async fn heartbeat(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<Heartbeat>) -> Result<Response, ApiError> {
+    let max_wait = body_wait(body.value.max_wait_ms.unwrap_or(0), state.limits())?;
+    let cursor = path.read_cursor(&body.value.cursor)?;
+    let acknowledges = body.value.ack.unwrap_or(false);
+    let member = state.gateway()?.heartbeat(&path.group, &path.member, &cursor, acknowledges, max_wait).await?;
+    Ok((body.ignored, JsonBody(member_state(&member, &path))).into_response())
+}
+
+/// Leave a group
+///
+/// Other members get the partitions at once, or with `hold` after the session timeout, if the member does not come back.
+#[utoipa::path(
+    delete, path = "/v1/groups/{group}/members/{member}", operation_id = "leaveGroup", tag = "groups", params(GroupMemberPath, LeaveGroup),
+    responses((status = 204, description = "The group has no such member any more"))
+)]
+async fn leave_group(state: ApiState, path: GroupMemberPath, Query(leave): Query<LeaveGroup>) -> Result<StatusCode, ApiError> {
+    leave.run(&state, &path).await
+}
+
+/// Leave a group with POST
+///
+/// The same as `leaveGroup`, for browsers: when a page is closed, `navigator.sendBeacon` can send only POST requests. The body can be
+/// empty, and its content type does not matter.
+#[utoipa::path(
+    post, path = "/v1/groups/{group}/members/{member}/leave", operation_id = "leaveGroupByPost", tag = "groups", params(GroupMemberPath),
+    request_body(content = LeaveGroup, content_type = "application/json"),
+    responses((status = 204, description = "The group has no such member any more"))
+)]
+async fn leave_group_by_post(
+    state: ApiState,
+    path: GroupMemberPath,
+    _: Query<NoParameters>,
+    request: Request,
+) -> Result<StatusCode, ApiError> {
+    let (parts, body) = request.into_parts();
+    let (body, _permit) = read_body(&state, &parts.headers, body).await?;
+    let leave = if body.is_empty() { LeaveGroup::default() } else { parse_json_as(&body, Handling::of(&parts.headers))?.0 };
+    leave.run(&state, &path).await
+}
+
+impl LeaveGroup {
+    async fn run(&self, state: &ApiState, path: &GroupMemberPath) -> Result<StatusCode, ApiError> {
+        let cursor = self.cursor.as_deref().map(|cursor| path.read_cursor(cursor)).transpose()?;
+        state.gateway()?.leave_group(&path.group, &path.member, cursor.as_ref(), self.hold.unwrap_or(false)).await?;
+        Ok(StatusCode::NO_CONTENT)
+    }
+}
+
+impl PollGroup {
+    fn what(&self, limits: FetchLimits) -> Result<GroupPoll, ApiError> {
+        let (seek, paused) = (self.seek.as_deref().unwrap_or_default(), self.paused.as_deref().unwrap_or_default());
+        require_range("/seek", seek.len(), 0, PARTITIONS_MAX)?;
+        require_range("/paused", paused.len(), 0, PARTITIONS_MAX)?;
+        let seek = seek.iter().enumerate().map(|(index, at)| at.parse(&format!("/seek/{index}")));
+        let paused = paused.iter().enumerate().map(|(index, at)| at.parse(&format!("/paused/{index}")));
+        Ok(GroupPoll {
+            acknowledges: self.ack.unwrap_or(true),
+            seek: seek.collect::<Result<_, _>>()?,
+            paused: paused.collect::<Result<_, _>>()?,
+            limits,
+        })
+    }
+
+    fn limits(&self, limits: &Limits) -> Result<(FetchLimits, PageLimits), ApiError> {
+        let max_bytes = self.max_bytes.unwrap_or(MAX_BYTES_DEFAULT.min(limits.max_bytes));
+        let page = body_page_limits(self.max_records, max_bytes, self.encoding, limits)?;
+        let max_wait = body_wait(self.max_wait_ms.unwrap_or(MAX_WAIT_MS_DEFAULT.min(limits.max_wait_ms)), limits)?;
+        Ok((FetchLimits { max_bytes, min_bytes: 1, max_wait, max_offsets: None }, page))
+    }
+}
+
+fn write_cursor(member: &GroupMember, group: &GroupId, id: &MemberId) -> String {
+    URL_SAFE_NO_PAD.encode(member.cursor().encode(group, id))
+}
+
+fn member_state(member: &GroupMember, path: &GroupMemberPath) -> MemberState {
+    MemberState {
+        member_id: path.member.to_string(),
+        member_epoch: member.epoch(),
+        session_timeout_ms: member.subscription.session_timeout_ms,
+        max_poll_interval_ms: member.subscription.max_poll_interval_ms,
+        assignment: member.assignment.iter().map(PartitionPosition::from).collect(),
+        rejected: member.rejected.iter().map(PartitionName::from).collect(),
+        skipped: member.gaps.iter().map(SkippedRecords::from).collect(),
+        cursor: write_cursor(member, &path.group, &path.member),
+    }
+}
+
+/// The fields after the records of a [`PollResponse`].
+#[derive(Serialize)]
+struct PollEnd {
+    cursor: String,
+    member_epoch: i32,
+    assignment: Vec<PartitionPosition>,
+    rejected: Vec<PartitionName>,
+    skipped: Vec<SkippedRecords>,
+}

@@ -1,0 +1,179 @@
+//! Producing the body of a request as it is: one value, a CloudEvent, or a batch of them.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, HeaderName, StatusCode};
+use axum::response::Response;
+use serde::Deserialize;
+use tidegate_cluster::{Gateway, PendingProduce, ProduceOptions, ProduceResponse as Produced, Topic, Work};
+use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::records::{AckOptions, AcksName, finish, utf8};
+use crate::error::ApiError;
+use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
+use crate::produce::problem::{Form, produce_problem};
+use crate::produce::response::{ProduceResponse, respond};
+use crate::records::cloud_events::Batch;
+use crate::records::kept_headers::KeptHeaders;
+use crate::records::read_raw::{RawRecord, RawValue};
+use crate::records::schemas::RawBytes;
+use crate::request::{Query, TopicPath, read_body};
+use crate::routes::require_partition;
+use crate::state::ApiState;
+
+const PREFER: HeaderName = HeaderName::from_static("prefer");
+
+pub(crate) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().routes(routes!(produce_raw))
+}
+
+/// The partition of the record, the headers to keep, and the acknowledgement that the request waits for.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+pub(crate) struct ProduceRawQuery {
+    /// The partition. If it is absent, the key determines the partition.
+    #[param(nullable = false)]
+    pub(crate) partition: Option<u32>,
+    /// Names of request headers to store as headers of the record, with commas between them: `X-GitHub-Event,X-Hub-Signature-256`. The
+    /// record has them in lower case. Headers that the request does not have are left out.
+    #[param(nullable = false)]
+    pub(super) keep_headers: Option<String>,
+    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's write, `none` at once.
+    #[param(inline, nullable = false)]
+    pub(crate) acks: Option<AcksName>,
+    /// Maximum time to wait for the acknowledgement, in ms.
+    #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
+    pub(super) timeout_ms: Option<u64>,
+}
+
+/// Produce the body as one record
+///
+/// The body is the record's value, in any format. The headers `Record-Key` or `Record-Key-Base64`, `Record-Timestamp` and
+/// `Record-Header-<name>` contain the record's key, timestamp and headers. The content type is stored with the record.
+///
+/// A request can also be a CloudEvent, in the binary or the structured mode of its HTTP binding, or a batch of events in JSON
+/// (`application/cloudevents-batch+json`). A batch becomes one record for each event. If one event is invalid, none is written. The
+/// attribute `partitionkey` is the key of the record, unless the request has another one.
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}/raw", operation_id = "produceRaw", tag = "records",
+    params(
+        TopicPath, ProduceRawQuery, KeyHeader,
+        ("Record-Key" = Option<String>, Header, description = "The key, if it is visible ASCII", nullable = false),
+        ("Record-Key-Base64" = Option<String>, Header, description = "The key, as base64", nullable = false),
+        ("Record-Timestamp" = Option<i64>, Header, description = "The timestamp, in ms since 1970-01-01 UTC", nullable = false, minimum = 0,
+            maximum = 9_007_199_254_740_991_i64),
+        ("Record-Partition" = Option<u32>, Header, description = "The partition", nullable = false),
+    ),
+    request_body(content = RawBytes, content_type = "application/octet-stream", description = "The value"),
+    responses(
+        (status = 200, description = "The record is written, with the durability that `durability` names", body = ProduceResponse),
+        (status = 204, description = "The record is written. Senders of CloudEvents with `Prefer: reply`, such as Knative, get no body"),
+        (status = 202, description = "With `acks=none`: the record is accepted, but can still fail to be written", body = ProduceResponse),
+    )
+)]
+pub(crate) async fn produce_raw(
+    state: ApiState,
+    path: TopicPath,
+    Query(query): Query<ProduceRawQuery>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (parts, body) = request.into_parts();
+    produce_body(&state, path.topic.as_str(), &query, parts.headers, body).await
+}
+
+/// Produces the body of a request, which its headers describe.
+pub(super) async fn produce_body(
+    state: &ApiState,
+    topic: &str,
+    query: &ProduceRawQuery,
+    headers: HeaderMap,
+    body: Body,
+) -> Result<Response, ApiError> {
+    let waiting = AckOptions::new(query.acks, query.timeout_ms, state.limits())?;
+    let identity = read_identity(&headers, RequestTarget::Topic, waiting.acks)?;
+    let (partition, kept) = (query.partition, KeptHeaders::parse(query.keep_headers.as_deref())?);
+    let record = RawRecord::read(&headers, partition, &kept)?;
+    let (form, reads_events) = (form_of(record.is_batch()), record.is_event() && prefers_reply(&headers));
+    let topic = state.gateway()?.topic(topic)?;
+    if let Some(partition) = record.partition {
+        require_partition(&topic, partition)?;
+    }
+    let (body, _permit) = read_body(state, &headers, body).await?;
+    let (gateway, json_depth, work) = (state.gateway()?, state.limits().json_depth, Work::Bytes(body.len()));
+    let options = gateway.route(&topic, ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() }).await?;
+    let pending = if work.is_inline() {
+        let pending = submit(gateway, &topic, options, &record, &body, json_depth)?;
+        drop(record);
+        drop((headers, body));
+        pending
+    } else {
+        drop(record);
+        let (own_gateway, topic) = (gateway.clone(), Arc::clone(&topic));
+        // The record borrows the headers, so it is read again on the other thread.
+        let submit = move || submit(&own_gateway, &topic, options, &RawRecord::read(&headers, partition, &kept)?, &body, json_depth);
+        Box::pin(gateway.compute(work, submit)).await??
+    };
+    let response = match pending {
+        Some(pending) => finish(gateway, &topic, pending, waiting, form).await?,
+        None => respond(waiting.acks, &Produced::default()),
+    };
+    Ok(if reads_events { without_body(response) } else { response })
+}
+
+/// Whether the client reads the response as another event. Knative says so with this header. It takes any other body for a failure, and
+/// sends the event again.
+fn prefers_reply(headers: &HeaderMap) -> bool {
+    let preferences = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split([',', ';']));
+    preferences.into_iter().any(|preference| preference.trim().eq_ignore_ascii_case("reply"))
+}
+
+fn without_body(response: Response) -> Response {
+    let (mut parts, _) = response.into_parts();
+    parts.headers.remove(CONTENT_TYPE);
+    if parts.status == StatusCode::OK {
+        parts.status = StatusCode::NO_CONTENT;
+    }
+    Response::from_parts(parts, Body::empty())
+}
+
+/// Submits the body as one record, or as one for each event of a batch. Returns `None` if there is no event.
+fn submit(
+    gateway: &Gateway,
+    topic: &Topic,
+    options: ProduceOptions,
+    record: &RawRecord<'_>,
+    body: &[u8],
+    json_depth: usize,
+) -> Result<Option<PendingProduce>, ApiError> {
+    // The size of the body limits the number of events.
+    let divisible_records = record.is_batch().then_some(usize::MAX);
+    let is_keyed = options.identity.is_key();
+    let mut produce = gateway.produce(topic, ProduceOptions { divisible_records, ..options })?;
+    if is_keyed {
+        record.fields(body).iter().for_each(|field| produce.add_content(field));
+    }
+    let refused = |error| produce_problem(error, form_of(record.is_batch()));
+    let mut push = |value: &RawValue<'_>| produce.push(&record.as_new(value, &record.headers(value))).map_err(refused);
+    if record.is_batch() {
+        let mut events = Batch::new(utf8(body)?, json_depth)?;
+        while let Some((event, key)) = events.next_event()? {
+            push(&RawValue::of_event(event, key))?;
+        }
+    } else {
+        push(&record.value(body, json_depth)?)?;
+    }
+    if produce.record_count() == 0 {
+        return Ok(None);
+    }
+    produce.submit().map(Some).map_err(refused)
+}
+
+fn form_of(is_batch: bool) -> Form {
+    if is_batch { Form::List } else { Form::Record }
+}

@@ -1,0 +1,233 @@
+//! Producing plain events: JSON values or lines of text that are records by themselves, as log shippers send them.
+//!
+//! | media type | the body is |
+//! |---|---|
+//! | JSON | values one after the other; the elements of an array are records |
+//! | JSON lines, under any of its names | values one after the other; an array is one record |
+//! | `text/plain` | lines of text |
+//! | none, or one that clients add by themselves | JSON if it begins so ([`JsonStart`]), else lines of text |
+//!
+//! With `key` or `timestamp`, text is JSON too. A body with a known length, and each JSON body, is checked completely before a record is
+//! written. Other lines are written as they arrive.
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::HeaderMap;
+use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
+use axum::http::request::Parts;
+use axum::response::Response;
+use bytes::Bytes;
+use serde::Deserialize;
+use tidegate_cluster::{Error, Permit, ProduceOptions};
+use tidegate_types::{ErrorCode, PartitionIndex};
+use utoipa::IntoParams;
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use super::line_form::LineForm;
+use super::raw::{ProduceRawQuery, produce_body};
+use super::records::{AckOptions, AcksName};
+use super::write_lines::{LineStream, read_lines, write_lines};
+use super::write_values::{Layout, ValueBody, write_values};
+use crate::error::ApiError;
+use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
+use crate::produce::response::StreamResponse;
+use crate::records::event_fields::EventFields;
+use crate::records::kept_headers::KeptHeaders;
+use crate::records::schemas::RawBytes;
+use crate::request::{BodyLines, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body, without_mark};
+use crate::routes::require_partition;
+use crate::state::ApiState;
+
+const SUPPORTED: [&str; 3] = ["application/json", "application/x-ndjson", "text/plain"];
+
+pub(crate) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().routes(routes!(produce_values))
+}
+
+/// Where key and timestamp are in each value, the partition, the headers to keep, and the acknowledgement that the request waits for.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+struct ProduceValuesQuery {
+    /// A JSON pointer (RFC 6901) to the key in each value, such as `/user/id`. The key is the text of a string, or the JSON of a number or
+    /// boolean. A value without this field, or with `null`, has no key.
+    #[param(nullable = false, pattern = "^/")]
+    key: Option<String>,
+    /// A JSON pointer to the timestamp in each value, such as `/time`: seconds or milliseconds since 1970-01-01 UTC, or ISO 8601 with a
+    /// time zone. Numbers below 100000000000 are seconds. A value without this field, or with `null` or an empty text, gets the current
+    /// time.
+    #[param(nullable = false, pattern = "^/")]
+    timestamp: Option<String>,
+    /// The partition of all records. If it is absent, the keys determine the partitions.
+    #[param(nullable = false)]
+    partition: Option<u32>,
+    /// Names of request headers to store as headers of each record, with commas between them: `X-Syslog-Host,X-Syslog-Program`. The records
+    /// have them in lower case. Headers that the request does not have are left out.
+    #[param(nullable = false)]
+    keep_headers: Option<String>,
+    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's write, `none` at once.
+    #[param(inline, nullable = false)]
+    acks: Option<AcksName>,
+    /// Maximum time to wait for the acknowledgement, in ms.
+    #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
+    timeout_ms: Option<u64>,
+}
+
+/// Produce plain events
+///
+/// Each JSON value of the body is the value of a record, with its exact bytes: a single value, the elements of an array, or values one
+/// after the other. In an NDJSON type, an array is one record. With `Content-Type: text/plain`, each line is the text of a record. Without
+/// a content type, a body that begins like a JSON object or a list of them is JSON; any other is text. So log shippers need no template.
+/// CloudEvents are written and answered as by `produceRaw`.
+///
+/// A JSON body, and any body with a `Content-Length` or an `Idempotency-Key`, is checked before it is written: after a 4xx response,
+/// nothing is written. Other lines are written as they arrive, as in `produceStream`. A repeated request with the same `Idempotency-Key`
+/// is written only once.
+#[utoipa::path(
+    post, path = "/v1/topics/{topic}/values", operation_id = "produceValues", tag = "records",
+    params(TopicPath, ProduceValuesQuery, KeyHeader),
+    request_body(content = RawBytes, content_type = "application/x-ndjson", description = "JSON values, or lines of text"),
+    responses(
+        (status = 200, description = "All records are written", body = StreamResponse),
+        (status = 202, description = "With `acks=none`: the records are accepted, but can still fail to be written", body = StreamResponse),
+    )
+)]
+async fn produce_values(
+    state: ApiState,
+    path: TopicPath,
+    Query(query): Query<ProduceValuesQuery>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let waiting = AckOptions::new(query.acks, query.timeout_ms, state.limits())?;
+    let fields = EventFields::new(query.key, query.timestamp)?;
+    if is_cloud_event(request.headers()) {
+        if !fields.is_empty() {
+            return Err(ApiError::malformed_parameter("key", "the key of a CloudEvent is its attribute partitionkey"));
+        }
+        let ProduceValuesQuery { partition, keep_headers, acks, timeout_ms, .. } = query;
+        let query = ProduceRawQuery { partition, keep_headers, acks, timeout_ms };
+        let (parts, body) = request.into_parts();
+        return produce_body(&state, path.topic.as_str(), &query, parts.headers, body).await;
+    }
+    let topic = state.gateway()?.topic(path.topic.as_str())?;
+    let partition = query.partition.map(PartitionIndex::new);
+    partition.map_or(Ok(()), |partition| require_partition(&topic, partition))?;
+    let (parts, body) = request.into_parts();
+    let fields = fields.keeping(&KeptHeaders::parse(query.keep_headers.as_deref())?, &parts.headers);
+    let identity = read_identity(&parts.headers, RequestTarget::Topic, waiting.acks)?;
+    let stated = stated_layout(&parts.headers)?;
+    let options = ProduceOptions { identity, partition, ..waiting.options() };
+    match read(&state, &parts, body, stated, &fields, &options).await? {
+        Arrival::Whole(layout, text, _permit) => write_values(&state, &topic, options, waiting, ValueBody { text, layout, fields }).await,
+        Arrival::Lines(layout, lines) => {
+            let form = if layout == Layout::Text { LineForm::Text(fields) } else { LineForm::Value(fields) };
+            write_lines(state, &parts, *lines, LineStream { topic, options, waiting, form }).await
+        }
+    }
+}
+
+/// Whether the request contains CloudEvents, in any mode of their HTTP binding.
+fn is_cloud_event(headers: &HeaderMap) -> bool {
+    const MEDIA_TYPES: &[u8] = b"application/cloudevents";
+    let content_type = headers.get(CONTENT_TYPE).and_then(|value| value.as_bytes().get(..MEDIA_TYPES.len()));
+    headers.contains_key("ce-specversion") || content_type.is_some_and(|start| start.eq_ignore_ascii_case(MEDIA_TYPES))
+}
+
+/// How a body arrives.
+enum Arrival {
+    /// It has arrived completely.
+    Whole(Layout, Bytes, Permit),
+    /// Its lines are still arriving.
+    Lines(Layout, Box<BodyLines>),
+}
+
+/// Reads the whole body, or its beginning if its lines are written as they arrive.
+async fn read(
+    state: &ApiState,
+    parts: &Parts,
+    body: Body,
+    stated: Option<Layout>,
+    fields: &EventFields,
+    options: &ProduceOptions,
+) -> Result<Arrival, ApiError> {
+    // Only JSON has keys and timestamps.
+    let stated = if stated == Some(Layout::Text) && !fields.is_empty() { None } else { stated };
+    let layout = |is_json: bool| match stated {
+        Some(layout) => layout,
+        None if is_json || !fields.is_empty() => Layout::Json,
+        None => Layout::Text,
+    };
+    // Under a key, the records must not depend on how the body is sent: a proxy may add or remove its length.
+    let is_keyed = !options.identity.is_none();
+    if stated == Some(Layout::Json) || is_keyed || parts.headers.contains_key(CONTENT_LENGTH) {
+        let (text, permit) = read_body(state, &parts.headers, body).await.map_err(|error| match error.code() {
+            ErrorCode::BodyTooLarge if stated != Some(Layout::Json) && !is_keyed => error
+                .adding("lines are written as they arrive, without such a limit, if the request has no Content-Length (curl -X POST -T -)"),
+            _ => error,
+        })?;
+        let text = text.slice_ref(without_mark(&text));
+        return Ok(Arrival::Whole(layout(matches!(JsonStart::of(&text), JsonStart::Json(_))), text, permit));
+    }
+    let mut lines = read_lines(state, parts, body, options)?;
+    if stated.is_some() {
+        return Ok(Arrival::Lines(layout(false), Box::new(lines)));
+    }
+    let gateway = state.gateway()?;
+    let first = tokio::select! {
+        first = lines.json_start() => first?,
+        () = gateway.until_draining() => return Err(Error::Draining.into()),
+    };
+    if first == Some(b'[') {
+        let (text, permit) = lines.rest().await?;
+        return Ok(Arrival::Whole(Layout::Json, text.slice_ref(without_mark(&text)), permit));
+    }
+    Ok(Arrival::Lines(layout(first.is_some()), Box::new(lines)))
+}
+
+/// What the body consists of, by its media type; `None` if the type does not say it.
+fn stated_layout(headers: &HeaderMap) -> Result<Option<Layout>, ApiError> {
+    let Some(essence) = content_type(headers)? else { return Ok(None) };
+    match essence.as_str() {
+        "text/plain" => Ok(Some(Layout::Text)),
+        "application/octet-stream" => Ok(None),
+        "text/json" | "application/x-json" | "application/json-seq" => Ok(Some(Layout::Json)),
+        essence if is_json_lines(essence) => Ok(Some(Layout::JsonLines)),
+        essence if is_json(essence) || essence.ends_with("+json-seq") => Ok(Some(Layout::Json)),
+        _ => {
+            let detail = format!("this path takes {}", SUPPORTED.join(", "));
+            Err(ApiError::new(ErrorCode::UnsupportedMediaType, detail).with("supported", SUPPORTED.to_vec()))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::http::HeaderValue;
+
+    use super::*;
+
+    /// Media types that programs send for JSON, lines of JSON and text are known by all their names. Other types are refused.
+    #[test]
+    fn media_types_are_known() {
+        let layout = |value: &str| stated_layout(&HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_str(value).unwrap())]));
+        for (expected, values) in [
+            (Some(Layout::Json), &["application/json", "Application/JSON; charset=utf-8", "text/json", "application/vnd.api+json"][..]),
+            (Some(Layout::Json), &["application/json-seq", "application/geo+json-seq"]),
+            (
+                Some(Layout::JsonLines),
+                &["application/x-ndjson", "application/jsonl", "application/x-json-stream", "application/stream+json"],
+            ),
+            (Some(Layout::JsonLines), &["application/jsonlines", "text/x-ndjson"]),
+            (Some(Layout::Text), &["text/plain", "text/plain;charset=UTF-8"]),
+            (None, &["application/x-www-form-urlencoded", "application/octet-stream", ""]),
+        ] {
+            for value in values {
+                assert_eq!(layout(value).unwrap(), expected, "{value}");
+            }
+        }
+        for other in ["text/csv", "application/msgpack", "multipart/form-data; boundary=x", "text/plain; charset=latin1"] {
+            assert_eq!(layout(other).unwrap_err().code(), ErrorCode::UnsupportedMediaType, "{other}");
+        }
+    }
+}

@@ -1,0 +1,260 @@
+//! Writes the lines of a body as they arrive, each as a record.
+//!
+//! A body may last for days. It is cut into pieces of up to 1,000 lines. The pieces are written one after the other, each completely or not
+//! at all. If a stream fails, **all lines before `line` are written**, and no later line is, unless `in_doubt` says that some may be. So a
+//! client can continue at `line`. `side_effects` is about the whole body, as everywhere: it is `none` only if no line is written.
+//!
+//! | | without an `Idempotency-Key` | with one |
+//! |---|---|---|
+//! | a piece ends | behind the last complete line that has arrived | after 1,000 lines, or at the proper end of the body |
+//! | if the connection breaks | all complete lines are written | the incomplete piece is not written |
+//! | the client may pause | as long as it is reachable | as with any body |
+//! | the stream may last | without limit | up to ten minutes |
+//!
+//! With a key, the pieces depend on the body alone: a repeated request is recognised piece by piece, and a shorter piece would be a
+//! different one. Producer headers are refused: they number the records of one partition, and the lines of a stream go to several.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::http::Version;
+use axum::http::request::Parts;
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use tidegate_cluster::{Gateway, Produce, ProduceOptions, Topic};
+use tidegate_types::{ErrorCode, SideEffects, TopicConfig};
+use tokio::time::Instant;
+
+use super::line_form::LineForm;
+use super::records::AckOptions;
+use super::tally::Tally;
+use crate::connection::{IdleAllowed, RequestConnection};
+use crate::error::ApiError;
+use crate::produce::problem::produce_problem;
+use crate::request::{BodyLines, Cut, Lines, ROOM_WAIT_MAX, ROOM_WAIT_STEP, is_utf16, without_mark};
+use crate::state::ApiState;
+
+/// Lines of a piece. After a failure, it is unknown of at most one piece whether it was written.
+const PIECE_LINES: usize = 1_000;
+/// Bytes of a piece, and of the lines that are read while it is written.
+const PIECE_BYTES: usize = 1 << 20;
+/// How long a request with a key may last.
+const DURATION_MAX: Duration = Duration::from_secs(600);
+
+/// What becomes of the lines of a body.
+pub(super) struct LineStream {
+    pub(super) topic: Arc<Topic>,
+    /// The options of each piece.
+    pub(super) options: ProduceOptions,
+    pub(super) waiting: AckOptions,
+    pub(super) form: LineForm,
+}
+
+/// A reader of the lines of a body. With an `Idempotency-Key`, they are read in pieces that depend on the body alone.
+pub(super) fn read_lines(state: &ApiState, parts: &Parts, body: Body, options: &ProduceOptions) -> Result<BodyLines, ApiError> {
+    let cut = if options.identity.is_none() { Cut::Arrived } else { Cut::Counted };
+    BodyLines::new(state, &parts.headers, body, cut)
+}
+
+/// Writes the lines of a body and responds at its end.
+pub(crate) async fn write_lines(state: ApiState, parts: &Parts, lines: BodyLines, stream: LineStream) -> Result<Response, ApiError> {
+    let LineStream { topic, mut options, waiting, form } = stream;
+    let is_live = options.identity.is_none();
+    if is_live {
+        // Records without a key have one partition, so that they keep the order of the lines. With an `Idempotency-Key`, each piece has its
+        // own.
+        options.keyless_partition = Some(state.gateway()?.keyless_partition(&topic));
+    }
+    let quiet = parts.extensions.get::<RequestConnection>().filter(|_| is_live).cloned().map(RequestConnection::allow_idle);
+    let answer = Stream { state, topic, options, waiting, form, tally: Tally::default(), _quiet: quiet }.answer(lines);
+    if is_live && parts.version == Version::HTTP_2 {
+        // HTTP/2 drops the call when the client disconnects. A separate task still writes the complete lines that have arrived.
+        return tokio::spawn(answer).await.unwrap_or_else(|error| Err(ApiError::fault(ErrorCode::Internal, error)));
+    }
+    answer.await
+}
+
+/// A stream that is being read.
+struct Stream {
+    state: ApiState,
+    topic: Arc<Topic>,
+    options: ProduceOptions,
+    waiting: AckOptions,
+    form: LineForm,
+    tally: Tally,
+    _quiet: Option<IdleAllowed>,
+}
+
+/// Why a stream ended early.
+struct Stopped {
+    /// The first line that is not written, counted from 1.
+    line: u64,
+    error: ApiError,
+}
+
+/// The first line of a piece that cannot be written, by its index.
+struct BadLine {
+    index: usize,
+    error: ApiError,
+}
+
+impl Stream {
+    async fn answer(mut self, lines: BodyLines) -> Result<Response, ApiError> {
+        let ended = self.run(lines).await;
+        ended.map_err(|Stopped { line, error }| self.tally.problem(error).with("line", line).closing())?;
+        Ok((self.form.into_ignored(), self.tally.respond(self.waiting.acks)).into_response())
+    }
+
+    async fn run(&mut self, mut body: BodyLines) -> Result<(), Stopped> {
+        let state = self.state.clone();
+        let ends = longest(self.options.identity.is_key(), &self.topic.config).map(|longest| (Instant::now() + longest, longest));
+        loop {
+            let line = body.next_line();
+            let stopped = |error| Stopped { line, error };
+            let gateway = state.gateway().map_err(stopped)?;
+            let piece = tokio::select! {
+                biased;
+                piece = body.next_lines(PIECE_LINES, PIECE_BYTES) => piece.map_err(stopped)?,
+                () = gateway.until_draining() => continue, // `state.gateway` returns the error.
+                longest = over(ends) => return Err(stopped(too_long(longest))),
+            };
+            let Some(piece) = piece else { return Ok(()) };
+            tokio::select! {
+                biased;
+                written = self.write_piece(gateway, &piece) => written?,
+                never = body.read_ahead(PIECE_BYTES) => match never {},
+            }
+        }
+    }
+
+    /// Writes the lines of a piece up to the first one that cannot be written.
+    async fn write_piece(&mut self, gateway: &Gateway, piece: &Lines) -> Result<(), Stopped> {
+        let (mut end, mut failure, begun) = (piece.lines.len(), None, Instant::now());
+        while end > 0 {
+            match self.write_lines(gateway, &piece.lines[..end], piece.first_line).await {
+                Ok(()) => break,
+                // Other requests are refused at once and sent again. The lines of a stream have already arrived, and their client slows
+                // down while they wait.
+                Err(bad) if is_for_room(&bad.error) && begun.elapsed() < ROOM_WAIT_MAX => tokio::time::sleep(ROOM_WAIT_STEP).await,
+                // The lines before the bad one are still written.
+                Err(bad) => {
+                    end = bad.index;
+                    failure = Some(bad.error);
+                }
+            }
+        }
+        failure.map_or(Ok(()), |error| Err(Stopped { line: piece.first_line + end as u64, error }))
+    }
+
+    /// Writes all lines or, unless the write fails in between, none.
+    async fn write_lines(&mut self, gateway: &Gateway, lines: &[Bytes], first_line: u64) -> Result<(), BadLine> {
+        let request_bytes = lines.iter().map(Bytes::len).sum();
+        let options = ProduceOptions { piece: first_line, divisible_records: Some(PIECE_LINES), request_bytes, ..self.options.clone() };
+        let options = gateway.route(&self.topic, options).await.map_err(|error| BadLine { index: 0, error: error.into() })?;
+
+        let (produce, bad) = self.read_lines(gateway, lines, options)?;
+        if produce.record_count() == 0 {
+            return Ok(());
+        }
+        let (result, retry_by) = match produce.submit() {
+            Ok(pending) => {
+                let retry_by = pending.retry_by();
+                (pending.wait(self.waiting.timeout).await, retry_by)
+            }
+            Err(error) => (Err(error), None),
+        };
+        match (result, bad) {
+            (Ok(response), _) => {
+                self.tally.add(&response);
+                Ok(())
+            }
+            // No earlier request has written these lines.
+            (Err(_), Some(bad)) => Err(bad),
+            (Err(error), None) => {
+                Err(BadLine { index: 0, error: produce_problem(error, self.form.problems()).with_retry_advice(retry_by) })
+            }
+        }
+    }
+
+    /// Reads lines. With an `Idempotency-Key`, lines that break a rule of the topic do not end this: an earlier request may have written
+    /// them before the rule existed. The first of them is returned.
+    fn read_lines<'g>(
+        &mut self,
+        gateway: &'g Gateway,
+        lines: &[Bytes],
+        options: ProduceOptions,
+    ) -> Result<(Produce<'g>, Option<BadLine>), BadLine> {
+        let first_line = options.piece;
+        let topic = Arc::clone(&self.topic);
+        let mut produce = gateway.produce(&topic, options).map_err(|error| BadLine { index: 0, error: error.into() })?;
+        let mut bad = None;
+        for (index, line) in lines.iter().enumerate() {
+            let number = first_line + index as u64;
+            let text = if number == 1 { without_mark(line) } else { line };
+            let read = if number == 1 && is_utf16(text) {
+                Err(ApiError::malformed_body("it is UTF-16"))
+            } else {
+                self.form.read(text, &mut produce, self.state.limits().json_depth)
+            };
+            let bad_line = |error| BadLine { index, error: self.form.at_line(error, number, text, topic.name.as_str()) };
+            read.map_err(bad_line)?;
+            if bad.is_none()
+                && let Some(refusal) = produce.refusal()
+            {
+                let refused = bad_line(produce_problem(refusal, self.form.problems()));
+                if self.options.identity.is_none() {
+                    return Err(refused);
+                }
+                bad = Some(refused);
+            }
+            produce.add_content(line);
+        }
+        self.form.add_content(&mut produce);
+        if let Some(partition) = self.options.partition {
+            produce.add_content(&partition.get().to_be_bytes());
+        }
+        Ok((produce, bad))
+    }
+}
+
+/// Whether nothing was written because the node had no memory for it. That may change soon.
+fn is_for_room(error: &ApiError) -> bool {
+    error.code() == ErrorCode::Overloaded && error.side_effects() == SideEffects::None
+}
+
+/// How long a stream may last, if it has a limit. With a key, the limit is half of the time for which a key is remembered: if the stream is
+/// sent again at the same speed, each piece still meets its first copy.
+fn longest(has_key: bool, config: &TopicConfig) -> Option<Duration> {
+    let window = Duration::from_millis(config.key_window_ms.unsigned_abs());
+    has_key.then(|| DURATION_MAX.min(window / 2))
+}
+
+/// Waits until the stream's time limit is reached. Never returns if it has none.
+async fn over(ends: Option<(Instant, Duration)>) -> Duration {
+    let Some((ends, longest)) = ends else { return std::future::pending().await };
+    tokio::time::sleep_until(ends).await;
+    longest
+}
+
+fn too_long(longest: Duration) -> ApiError {
+    let why = if longest < DURATION_MAX { ", half of idempotency.window.ms" } else { "" };
+    let detail = format!("under a key a stream goes on for at most {longest:?}{why}: go on at `line`, under another key");
+    ApiError::new(ErrorCode::RequestTimeout, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A stream with a key ends early enough that it can be sent again at the same speed while its pieces are remembered.
+    #[test]
+    fn a_stream_can_be_sent_again_within_the_window() {
+        let of_window = |key_window_ms| TopicConfig { key_window_ms, ..TopicConfig::default() };
+        for (has_key, window_ms, seconds) in
+            [(false, 1_000, None), (true, 600_000, Some(300)), (true, 10_000, Some(5)), (true, i64::MAX, Some(600))]
+        {
+            assert_eq!(longest(has_key, &of_window(window_ms)), seconds.map(Duration::from_secs), "{has_key} {window_ms}");
+        }
+    }
+}

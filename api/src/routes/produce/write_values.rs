@@ -1,0 +1,123 @@
+//! Writes a body of plain events that has arrived completely.
+
+use std::sync::Arc;
+
+use axum::response::Response;
+use bytes::Bytes;
+use tidegate_cluster::{Gateway, PendingProduce, ProduceError, ProduceOptions, Topic, Work};
+
+use super::records::{AckOptions, utf8};
+use super::tally::Tally;
+use crate::error::ApiError;
+use crate::produce::hints;
+use crate::produce::problem::{Form, produce_problem, read_problem};
+use crate::records::event_fields::EventFields;
+use crate::records::read_error::ReadError;
+use crate::records::read_values::Values;
+use crate::request::is_utf16;
+use crate::state::ApiState;
+
+/// Records of one body. In memory, a small record takes more than in the body.
+const RECORDS_MAX: usize = 1_000_000;
+
+/// What a body consists of.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// JSON values. The elements of an array are records.
+    Json,
+    /// JSON values. An array is one record.
+    JsonLines,
+    /// Lines of text.
+    Text,
+}
+
+/// A whole body.
+pub(super) struct ValueBody {
+    pub(super) text: Bytes,
+    pub(super) layout: Layout,
+    pub(super) fields: EventFields,
+}
+
+/// A body whose records are queued.
+struct Submitted {
+    pending: PendingProduce,
+    /// The problem with the first record that breaks a rule of the topic, unless an earlier request has written the body.
+    refused: Option<ApiError>,
+}
+
+/// Writes all records of a body, or none if one of them is invalid.
+pub(crate) async fn write_values(
+    state: &ApiState,
+    topic: &Arc<Topic>,
+    options: ProduceOptions,
+    waiting: AckOptions,
+    body: ValueBody,
+) -> Result<Response, ApiError> {
+    let (gateway, json_depth, work) = (state.gateway()?, state.limits().json_depth, Work::Bytes(body.text.len()));
+    let options = gateway.route(topic, options).await?;
+    let (own_gateway, topic) = (gateway.clone(), Arc::clone(topic));
+    let submitted = gateway.compute(work, move || body.submit(&own_gateway, &topic, options, json_depth)).await??;
+    let mut tally = Tally::default();
+    if let Some(Submitted { pending, refused }) = submitted {
+        let retry_by = pending.retry_by();
+        let written = pending.wait(waiting.timeout).await;
+        tally.add(&written.map_err(|error| problem(error, refused).with_retry_advice(retry_by))?);
+    }
+    Ok(tally.respond(waiting.acks))
+}
+
+/// The problem of a produce. `refused` says more about a record that breaks a rule.
+fn problem(error: ProduceError, refused: Option<ApiError>) -> ApiError {
+    refused.filter(|refused| refused.code() == error.code()).unwrap_or_else(|| produce_problem(error, Form::Values))
+}
+
+impl ValueBody {
+    /// Reads, checks and queues all records. Returns `None` if there are none.
+    fn submit(&self, gateway: &Gateway, topic: &Topic, options: ProduceOptions, json_depth: usize) -> Result<Option<Submitted>, ApiError> {
+        let mut values = match self.layout {
+            Layout::Text if is_utf16(&self.text) => return Err(ApiError::malformed_body("it is UTF-16")),
+            Layout::Text => Values::of_text(&self.text),
+            layout => Values::of_json(utf8(&self.text)?, &self.fields, layout == Layout::Json, json_depth),
+        };
+        let (can_be_retry, partition) = (!options.identity.is_none(), options.partition);
+        let options = ProduceOptions { divisible_records: Some(RECORDS_MAX), request_bytes: self.text.len(), ..options };
+        let mut produce = gateway.produce(topic, options)?;
+        // The same values in another layout, or with another key, timestamp or partition are other records.
+        produce.add_content(&self.text);
+        produce.add_content(format!("{:?} {partition:?}", self.layout).as_bytes());
+        self.fields.content().into_iter().for_each(|field| produce.add_content(field));
+        let (headers, mut refused) = (self.fields.headers(), None);
+        while let Some((start, event)) = values.next().map_err(|error| self.unreadable(error, json_depth))? {
+            let index = produce.record_count();
+            match event {
+                Ok(event) => produce.push(&event.as_new(&headers)).map_err(|error| self.refused(error, index, start))?,
+                Err(error) => produce.reject(error),
+            }
+            if refused.is_none() {
+                refused = produce.refusal().map(|error| self.refused(error, index, start));
+            }
+            if let Some(refused) = refused.take_if(|_| !can_be_retry) {
+                return Err(refused);
+            }
+        }
+        if produce.record_count() == 0 {
+            return Ok(None);
+        }
+        match produce.submit() {
+            Ok(pending) => Ok(Some(Submitted { pending, refused })),
+            Err(error) => Err(problem(error, refused)),
+        }
+    }
+
+    fn unreadable(&self, error: ReadError, json_depth: usize) -> ApiError {
+        let text = std::str::from_utf8(&self.text).unwrap_or_default();
+        hints::on_values(read_problem(error, text, Form::Values, json_depth), text)
+    }
+
+    /// The problem with the record `index` at the position `start`.
+    fn refused(&self, error: ProduceError, index: usize, start: usize) -> ApiError {
+        let line = 1 + memchr::memchr_iter(b'\n', &self.text[..start]).count();
+        let problem = produce_problem(error, Form::Values).with("index", index).with("line", line);
+        problem.rephrased(|detail| format!("record {index} in line {line}: {detail}"))
+    }
+}

@@ -1,0 +1,282 @@
+//! Reading records: a page as JSON, one value as it was produced, and stored batches.
+//!
+//! The request holds the position, so a client can repeat it if the response was lost.
+
+mod cursor;
+mod page;
+pub(crate) mod partitions;
+pub(crate) mod query;
+
+use std::time::Duration;
+
+use axum::extract::Request;
+use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE, ETAG};
+use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use tidegate_cluster::error::RangeReason;
+use tidegate_cluster::{Error, FetchLimits, FetchRequest, Fetched, Gateway, OffsetReset, StartPosition, Topic, Work};
+use tidegate_types::{ErrorCode, LeaderEpoch, Offset, PartitionIndex};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use self::cursor::CursorStart;
+use self::query::{FetchBatchesQuery, FetchQuery};
+use crate::error::ApiError;
+use crate::records::schemas::{FetchResponse, RawBytes};
+use crate::records::write_value;
+use crate::request::{NoParameters, PartitionPath, Query, RecordPath, etag_matches};
+use crate::response::{counted_body, stored_batches};
+use crate::routes::partition_of;
+use crate::routes::produce::batches::BATCHES;
+use crate::state::ApiState;
+
+const NEXT_OFFSET: HeaderName = HeaderName::from_static("next-offset");
+const HIGH_WATERMARK: HeaderName = HeaderName::from_static("high-watermark");
+const LOG_START_OFFSET: HeaderName = HeaderName::from_static("log-start-offset");
+const CAUGHT_UP: HeaderName = HeaderName::from_static("caught-up");
+const LEADER_EPOCH: HeaderName = HeaderName::from_static("leader-epoch");
+const PREFERRED_REPLICA: HeaderName = HeaderName::from_static("preferred-replica");
+/// Records below the high watermark do not change, but a new topic may get the same name. A cache has to compare the tag with each use.
+const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
+const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+
+pub(crate) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().routes(routes!(fetch_records)).routes(routes!(fetch_value)).routes(routes!(fetch_batches))
+}
+
+/// Fetch records
+///
+/// Returns records of one partition, in order. With `max_wait_ms`, the request waits for new records. If none arrive, the response has no
+/// records, and `next_offset` is the start offset. Values are returned in the shape in which they were produced.
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "fetchRecords", tag = "records",
+    params(PartitionPath, FetchQuery),
+    responses(
+        (status = 200, description = "The records, possibly none", body = FetchResponse, headers(
+            ("Next-Offset" = u64, description = "The offset for the next request"),
+            ("High-Watermark" = u64, description = "The high watermark: records below it can be read"),
+            ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
+            ("Caught-Up" = bool, description = "Whether all acknowledged records are below `Next-Offset`"),
+            ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
+            ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
+            ("ETag" = String, description = "Identifies this page. Absent if the page can still change"),
+        )),
+        (status = 304, description = "The page matches `If-None-Match`"),
+    )
+)]
+async fn fetch_records(
+    state: ApiState,
+    path: PartitionPath,
+    Query(query): Query<FetchQuery>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let (cursor, rack) = (query.cursor.clone(), query.rack.clone());
+    let (mut fetch, page_limits) = query.into_request(state.limits())?;
+    let gateway = state.gateway()?;
+    let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
+    let start = match cursor {
+        Some(text) => Some(CursorStart::find(gateway, &topic, path.partition, &text).await?),
+        None => None,
+    };
+    if let Some(start) = &start {
+        start.check(fetch.reset, start.next)?;
+        fetch.position = StartPosition::Offset(start.next.get());
+    }
+    // Each offset is then one record of the page. Later batches would be verified for nothing.
+    if page_limits.filter.is_none() && !topic.config.cleanup_policy.compact {
+        fetch.limits.max_offsets = Some(page_limits.max_records as u64);
+    }
+    let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
+    let work = page_limits.work(Work::on_batches(&fetched.batches));
+    let write = {
+        let (fetched, poll_after_ms, in_flight) = (fetched.clone(), poll_after_ms(gateway), gateway.in_flight().clone());
+        move || page::write(&fetched, &page_limits, poll_after_ms, &in_flight)
+    };
+    let page = gateway.compute(work, write).await??;
+    if let Some(start) = &start {
+        start.check(fetch.reset, page.next_offset)?;
+    }
+    let mut headers = position_headers(&topic, &fetched, page.next_offset);
+    headers.extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
+    if is_known(request.headers(), &headers) {
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    gateway.count_read(&topic, path.partition, page.records as u64, stored_bytes(&fetched, page.next_offset));
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    Ok(counted_body::response(headers, page.body, page.permit))
+}
+
+/// Fetch one value
+///
+/// Returns the value of the record at an offset: the bytes that were produced, with their content type. A CloudEvent is returned in the
+/// binary mode of its HTTP binding: each record header `ce_<name>` is a response header `ce-<name>`.
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/partitions/{partition}/records/{offset}", operation_id = "fetchValue", tag = "records",
+    params(RecordPath),
+    responses(
+        (status = 200, description = "The value", body = RawBytes, content_type = "*/*", headers(
+            ("ETag" = String, description = "Identifies this record"),
+            ("Record-Key" = String, description = "The record's key, if it is visible ASCII"),
+            ("Record-Key-Base64" = String, description = "The record's key, as base64, if it is not visible ASCII"),
+            ("Record-Timestamp" = i64, description = "The record's timestamp, in ms since 1970-01-01 UTC"),
+            ("Record-Event-Omitted" = bool, description = "`true` if the record has headers `ce_<name>` that cannot be response headers, \
+                because they are too long or not UTF-8. Then the response has none of them. `fetchRecords` returns them"),
+        )),
+        (status = 204, description = "The record is a tombstone: it has no value", headers(
+            ("Record-Tombstone" = bool, description = "`true`"),
+        )),
+        (status = 304, description = "The record matches `If-None-Match`"),
+    )
+)]
+async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
+    let gateway = state.gateway()?;
+    let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
+    let one_batch = FetchRequest {
+        position: StartPosition::Offset(path.offset),
+        reset: OffsetReset::Error,
+        limits: FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None },
+    };
+    let fetched = gateway.fetch(&topic, path.partition, one_batch).await?;
+    let Fetched { batches, log_start: earliest, high_watermark: latest, is_end_known, leader_epoch, .. } = fetched;
+    let Some(offset) = Offset::new(path.offset).filter(|offset| *offset < latest) else {
+        let future = Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future };
+        return Err(if is_end_known { future } else { Error::LeaderUnavailable }.into());
+    };
+    let (work, in_flight) = (Work::on_batches(&batches), gateway.in_flight().clone());
+    let found = gateway.compute(work, move || write_value::find(&batches, path.partition, offset, &in_flight)).await??;
+    let (found, permit) =
+        found.ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "no record stands at that offset").with("offset", offset.get()))?;
+    let mut headers = write_value::headers(&found);
+    headers.insert(CACHE_CONTROL, REVALIDATE);
+    headers.insert(ETAG, tag(&topic, leader_epoch, &format!("{}-{offset}", path.partition)));
+    if is_known(request.headers(), &headers) {
+        headers.remove(CONTENT_TYPE);
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    gateway.count_read(&topic, path.partition, 1, found.value.as_ref().map_or(0, Bytes::len) as u64);
+    match found.value {
+        None => Ok((StatusCode::NO_CONTENT, headers).into_response()),
+        Some(bytes) => Ok(counted_body::response(headers, bytes, permit)),
+    }
+}
+
+/// Fetch stored batches
+///
+/// Returns whole record batches (version 2), one after the other, as they are stored on disk. The first batch can begin below the requested
+/// offset.
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/partitions/{partition}/batches", operation_id = "fetchBatches", tag = "records",
+    params(PartitionPath, FetchBatchesQuery),
+    responses(
+        (status = 200, description = "The batches, possibly none", body = RawBytes, content_type = "application/vnd.tidegate.batches", headers(
+            ("Next-Offset" = u64, description = "The offset for the next request"),
+            ("High-Watermark" = u64, description = "The high watermark: records below it can be read"),
+            ("Log-Start-Offset" = u64, description = "The partition's earliest offset"),
+            ("Caught-Up" = bool, description = "Whether all acknowledged records are below `Next-Offset`"),
+            ("Leader-Epoch" = i32, description = "The partition's leader epoch"),
+            ("Preferred-Replica" = u64, description = "The id of a node in `rack` that has an in-sync replica. Absent if there is none"),
+            ("ETag" = String, description = "Identifies these batches. Absent if the response can still change"),
+        )),
+        (status = 304, description = "The batches match `If-None-Match`"),
+    )
+)]
+async fn fetch_batches(
+    state: ApiState,
+    path: PartitionPath,
+    Query(query): Query<FetchBatchesQuery>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let rack = query.rack.clone();
+    let fetch = query.into_request(state.limits())?;
+    let gateway = state.gateway()?;
+    let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
+    let mut response = if gateway.has_files(&topic, path.partition) {
+        let fetched = gateway.fetch_files(&topic, path.partition, fetch).await?;
+        let bytes = fetched.batches.bytes();
+        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, files| {
+            Ok(stored_batches::response(headers, files, gateway.in_flight())?)
+        })?
+    } else {
+        let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
+        let bytes = fetched.batches.len() as u64;
+        batches_response(gateway, &topic, (fetched, bytes), request.headers(), |headers, batches| {
+            // The read has counted the batches only for the node, and a slow client keeps them.
+            let share = gateway.in_flight().admit(if gateway.is_trusted() { 0 } else { batches.len() })?;
+            Ok(counted_body::response(headers, batches, share))
+        })?
+    };
+    response.headers_mut().extend(preferred_replica(gateway, &topic, path.partition, rack.as_deref()));
+    Ok(response)
+}
+
+/// The header that names an in-sync replica in the client's rack.
+fn preferred_replica(gateway: &Gateway, topic: &Topic, partition: PartitionIndex, rack: Option<&str>) -> Option<(HeaderName, HeaderValue)> {
+    let (rack, image) = (rack?, gateway.metadata().image);
+    let node = image.replica_in(image.topic(topic.name.as_str())?.partition(partition)?, rack)?;
+    Some((PREFERRED_REPLICA, node.get().into()))
+}
+
+/// The response with stored batches of so many bytes, unless the client has them.
+fn batches_response<T>(
+    gateway: &Gateway,
+    topic: &Topic,
+    (fetched, bytes): (Fetched<T>, u64),
+    request: &HeaderMap,
+    respond: impl FnOnce(HeaderMap, T) -> Result<Response, ApiError>,
+) -> Result<Response, ApiError> {
+    let mut headers = position_headers(topic, &fetched, fetched.next_offset);
+    if is_known(request, &headers) {
+        return Ok((StatusCode::NOT_MODIFIED, headers).into_response());
+    }
+    gateway.count_read(topic, fetched.partition.partition, fetched.next_offset.since(fetched.start), bytes);
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static(BATCHES));
+    respond(headers, fetched.batches)
+}
+
+/// The number of stored bytes below `next`, where the page ends. Only whole batches have a length, so the share is estimated by offsets.
+fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
+    let bytes = fetched.batches.len() as u64;
+    // A batch begins with its first offset.
+    let Some(base) = fetched.batches.first_chunk().and_then(|base| Offset::new(u64::from_be_bytes(*base))) else { return 0 };
+    let (returned, read) = (next.since(base.max(fetched.start)), fetched.next_offset.since(base));
+    bytes.saturating_mul(returned).checked_div(read).unwrap_or(bytes)
+}
+
+/// The offsets around a page. A page below the high watermark gets a tag, because it stays the same, unless the topic is compacted.
+fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
+    let mut headers = HeaderMap::with_capacity(12);
+    headers.insert(NEXT_OFFSET, next_offset.get().into());
+    headers.insert(HIGH_WATERMARK, fetched.high_watermark.get().into());
+    headers.insert(LOG_START_OFFSET, fetched.log_start.get().into());
+    headers.insert(CAUGHT_UP, HeaderValue::from_static(if fetched.is_caught_up(next_offset) { "true" } else { "false" }));
+    headers.insert(LEADER_EPOCH, fetched.leader_epoch.get().into());
+    if next_offset >= fetched.high_watermark || topic.config.cleanup_policy.compact {
+        headers.insert(CACHE_CONTROL, NO_STORE);
+        return headers;
+    }
+    headers.insert(CACHE_CONTROL, REVALIDATE);
+    headers.insert(ETAG, tag(topic, fetched.leader_epoch, &format!("{}-{}-{next_offset}", fetched.partition.partition, fetched.start)));
+    headers
+}
+
+/// A weak tag: the same records may come with other headers, such as the high watermark.
+/// In another epoch, other records may have the same offsets.
+fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
+    let tag = format!("W/\"{}-{epoch}-{records}\"", topic.id.get().simple());
+    HeaderValue::try_from(tag).unwrap_or(HeaderValue::from_static("\"\"")) // It has digits, letters and hyphens only.
+}
+
+/// Whether the client already has the response with this tag.
+fn is_known(request: &HeaderMap, response: &HeaderMap) -> bool {
+    response.get(ETAG).is_some_and(|tag| etag_matches(request, tag))
+}
+
+/// How long the client should wait before the next request, in ms. A stopping node answers all waiting requests at once, so it spreads
+/// their return over a second.
+fn poll_after_ms(gateway: &Gateway) -> u32 {
+    if !gateway.is_draining() {
+        return 0;
+    }
+    u32::try_from(gateway.now().millis().rem_euclid(1_000)).unwrap_or(0) + 1
+}

@@ -1,0 +1,312 @@
+//! Following a topic in one long response: server-sent events, or one line of JSON for each frame.
+//!
+//! Sizes, heartbeats and the answer of a stopping node suit clients with default settings (`docs/decisions/live-streams.md`).
+
+use std::collections::BTreeSet;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, VARY};
+use axum::http::{HeaderMap, HeaderName, Method, Uri, Version};
+use axum::response::{IntoResponse, Response};
+use bytes::Bytes;
+use futures_util::stream;
+use serde::{Deserialize, Serialize};
+use tidegate_cluster::{Error, Gateway};
+use utoipa::{IntoParams, ToSchema};
+use utoipa_axum::router::OpenApiRouter;
+use utoipa_axum::routes;
+
+use crate::auth::rights::RightsWatch;
+use crate::error::ApiError;
+use crate::filter::FilterFields;
+use crate::headers::{EVENT_STREAM, REQUEST_ID};
+use crate::live::cache::admit_message;
+use crate::live::chunk::{Credit, Format};
+use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
+use crate::live::frames;
+use crate::live::reader::ReadOptions;
+use crate::live::schemas::{OkFrame, PingFrame, ReconnectFrame};
+use crate::live::start::{LiveStart, Place};
+use crate::records::write_json::{ValueFormat, ValueShape};
+use crate::request::{Query, TopicPath, is_json_lines, require_range};
+use crate::response::counted_body::counted;
+use crate::state::ApiState;
+
+const EVENT_BYTES_DEFAULT: usize = 60_000;
+const HEARTBEAT: Duration = Duration::from_secs(3);
+/// Some clients count comments as part of the next event. After so many, a blank line ends that event.
+const COMMENTS_MAX: u32 = 1_000;
+const RETRY_MS: u64 = 1_000;
+/// TCP is the flow control: hyper asks for a frame only when it can write.
+const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
+
+pub(crate) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().routes(routes!(follow_topic))
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize, ToSchema)]
+#[serde(rename_all = "lowercase")]
+enum Syntax {
+    Sse,
+    Ndjson,
+}
+
+/// Frames, each as the data of an unnamed event, or as a line.
+#[derive(ToSchema)]
+#[schema(value_type = String)]
+struct FrameStream(#[expect(dead_code, reason = "it is a schema")] String);
+
+/// What to follow.
+#[derive(Debug, Default, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+#[serde(default)]
+struct FollowQuery {
+    /// Begin at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key (`state`).
+    #[param(nullable = false, inline)]
+    at: Option<Place>,
+    /// Begin after the frame that had this cursor.
+    #[param(nullable = false)]
+    cursor: Option<String>,
+    /// Begin at this offset in each partition.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    offset: Option<u64>,
+    /// Begin at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    timestamp: Option<i64>,
+    /// Begin this number of records before the end of each partition.
+    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    tail: Option<u64>,
+    /// Only these partitions, such as `0,4-7`. The default is all, also those that are added later. Events hold 256 partitions.
+    #[param(nullable = false)]
+    partitions: Option<String>,
+    /// `sse` or `ndjson`. The default is `ndjson` with `Accept: application/x-ndjson`, otherwise `sse`.
+    #[param(nullable = false, inline)]
+    format: Option<Syntax>,
+    /// With `false`, the response ends after `caught_up`.
+    #[param(nullable = false, default = true)]
+    follow: Option<bool>,
+    /// The size of an event (default 60,000) or of a line (default 4 MiB). A record that does not fit is sent as `omitted`.
+    #[param(nullable = false, minimum = 32_768, maximum = 4_194_304)]
+    max_event_bytes: Option<usize>,
+    /// The shape of the values, as in `fetchRecords`.
+    #[param(nullable = false, inline)]
+    encoding: Option<ValueShape>,
+    /// Only records with this key.
+    #[param(nullable = false)]
+    key: Option<String>,
+    /// Only records whose key begins with this text.
+    #[param(nullable = false)]
+    key_prefix: Option<String>,
+    /// Only records whose key, value or header values contain this text, in any case.
+    #[param(nullable = false, max_length = 256)]
+    contains: Option<String>,
+    /// Only records with all of these headers, each given as `name:value`.
+    #[param(nullable = false, max_items = 32)]
+    header: Option<Vec<String>>,
+    /// Only records for which this CEL expression is true, such as `value.total > 100`.
+    #[param(nullable = false, max_length = 2000)]
+    filter: Option<String>,
+}
+
+/// Follow a topic
+///
+/// Sends the records of a topic as they are written. Each event or line is a frame: a JSON object whose `op` is `ok`, `records`,
+/// `caught_up`, `gap`, `ping`, `reconnect` or `error`. To continue after a frame, send its `cursor`. It is also the id of the event, and
+/// `Last-Event-ID` takes precedence over the position in the query.
+///
+/// Clients of server-sent events give up after an error status. So with `Accept: text/event-stream`, each retryable error becomes a 200
+/// with only `retry:` and the code as a comment.
+#[utoipa::path(
+    get, path = "/v1/topics/{topic}/stream", operation_id = "followTopic", tag = "live",
+    params(TopicPath, FollowQuery, ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event")),
+    responses(
+        (status = 200, description = "The frames", body = FrameStream, content_type = "text/event-stream"),
+    )
+)]
+async fn follow_topic(
+    state: ApiState,
+    path: TopicPath,
+    Query(query): Query<FollowQuery>,
+    uri: Uri,
+    version: Version,
+    headers: HeaderMap,
+) -> Result<Response, ApiError> {
+    let header = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default();
+    let accepts_lines = header(ACCEPT.as_str()).split([',', ';']).any(|accepted| is_json_lines(accepted.trim()));
+    let (is_event, follows) = (query.format.map_or(!accepts_lines, |syntax| syntax == Syntax::Sse), query.follow != Some(false));
+    let head = head(is_event);
+    let mut feed = query.open(&state, &path, header("last-event-id"), is_event).await?;
+    let (gateway, request_id, cursor) = (state.gateway_of_admitted()?.clone(), header(REQUEST_ID.as_str()), feed.cursor(false));
+    let follower = Follower {
+        feed: Some(feed),
+        rights: RightsWatch::default(),
+        gateway,
+        request_id,
+        path: uri.path().to_owned(),
+        version,
+        is_event,
+        follows,
+        comments: 0,
+    };
+    // The first event has an id. So a client that began at the end and reconnects before the first record misses nothing.
+    let ok = follower.wrap(frames::encode(&OkFrame { id: None, sub: None, cursor: Some(cursor.clone()) }, false), &cursor);
+    let retry = if is_event { format!("retry: {RETRY_MS}\n") } else { String::new() };
+    let first = Bytes::from([retry.as_bytes(), &ok].concat());
+    let frames = stream::unfold((Some(first), follower), async |(first, mut follower)| {
+        let bytes = if let Some(first) = first { first } else { follower.next().await? };
+        Some((Ok::<_, Infallible>(bytes), (None, follower)))
+    });
+    Ok((head, Body::from_stream(frames)).into_response())
+}
+
+fn head(is_event: bool) -> [(HeaderName, &'static str); 4] {
+    [
+        (CONTENT_TYPE, if is_event { EVENT_STREAM } else { "application/x-ndjson" }),
+        (CACHE_CONTROL, "no-store, no-transform"),
+        (VARY, "accept"),
+        (HeaderName::from_static("x-accel-buffering"), "no"),
+    ]
+}
+
+/// Whether a request is from a client of server-sent events. `template` is the path of its route.
+pub(crate) fn is_from_event_source(request: &Request, template: Option<&str>) -> bool {
+    let accepts_events = || request.headers().get_all(ACCEPT).iter().any(|it| it.to_str().is_ok_and(|it| it.contains(EVENT_STREAM)));
+    template == Some("/v1/topics/{topic}/stream") && request.method() == Method::GET && accepts_events()
+}
+
+/// What such a client gets in place of a retryable error. After any status but 200, an `EventSource` never connects again (HTML Standard,
+/// "Server-sent events"). The comment names the error for people.
+pub(crate) fn reconnect_later(error: &ApiError) -> Response {
+    let wait_ms = error.extras().get("retry_after_ms").and_then(serde_json::Value::as_u64).unwrap_or(0).max(RETRY_MS);
+    (head(true), format!("retry: {wait_ms}\n: {}\n\n", error.code().as_str())).into_response()
+}
+
+impl FollowQuery {
+    async fn open(self, state: &ApiState, path: &TopicPath, last_event_id: String, is_event: bool) -> Result<Feed, ApiError> {
+        let max_bytes = self.max_event_bytes.unwrap_or(if is_event { EVENT_BYTES_DEFAULT } else { MESSAGE_BYTES_MAX });
+        require_range("?max_event_bytes", max_bytes, MESSAGE_BYTES_MIN, MESSAGE_BYTES_MAX)?;
+        let chosen = read_partitions(self.partitions.as_deref())?;
+        let from = if last_event_id.is_empty() {
+            LiveStart { at: self.at, cursor: self.cursor, offset: self.offset, offsets: None, timestamp: self.timestamp, tail: self.tail }
+        } else {
+            LiveStart { cursor: Some(last_event_id), ..LiveStart::default() }
+        };
+        let options = ReadOptions {
+            filter: FilterFields {
+                key: self.key,
+                key_prefix: self.key_prefix,
+                contains: self.contains,
+                header: self.header,
+                filter: self.filter,
+            }
+            .compile('?')?,
+            gateway: state.gateway()?.clone(),
+            cache: Arc::clone(state.live()),
+            format: Format::Line(ValueFormat { shape: self.encoding.unwrap_or_default(), json_depth: state.limits().json_depth }),
+            accepted: Vec::new(),
+        };
+        Feed::of_topic(options, Framing { sub: None, max_bytes, max_records: u64::MAX, is_event }, path.topic.as_str(), chosen, from).await
+    }
+}
+
+/// Reads the parameter `partitions`.
+///
+/// # Errors
+/// 400 `malformed-parameter`.
+pub(super) fn read_partitions(text: Option<&str>) -> Result<Option<BTreeSet<u32>>, ApiError> {
+    let malformed = || ApiError::malformed_parameter("partitions", "it lists numbers and ranges, such as 0,4-7, each partition once");
+    text.map(|text| parse_partitions(text).ok_or_else(malformed)).transpose()
+}
+
+fn parse_partitions(text: &str) -> Option<BTreeSet<u32>> {
+    let mut all = BTreeSet::new();
+    for range in text.split(',') {
+        let (first, last) = range.split_once('-').unwrap_or((range, range));
+        let mut range = first.parse::<u16>().ok()?..=last.parse().ok()?;
+        if range.is_empty() || !range.all(|partition| all.insert(partition.into())) {
+            return None;
+        }
+    }
+    Some(all)
+}
+
+/// The body of the response.
+struct Follower {
+    /// `None` after the last frame.
+    feed: Option<Feed>,
+    rights: RightsWatch,
+    gateway: Gateway,
+    request_id: String,
+    path: String,
+    version: Version,
+    is_event: bool,
+    follows: bool,
+    comments: u32,
+}
+
+impl Follower {
+    async fn next(&mut self) -> Option<Bytes> {
+        let (feed, rights, gateway) = (self.feed.as_mut()?, &mut self.rights, &self.gateway);
+        let next = poll_fn(|context| {
+            if rights.is_due(gateway, context) {
+                feed.check_rights()?;
+            }
+            feed.poll_frame(context, UNLIMITED)
+        });
+        let frame = tokio::select! {
+            biased;
+            () = self.gateway.until_draining() => return Some(self.end(&ReconnectFrame { after_ms: 1_000, reason: "draining" })),
+            () = self.gateway.until_unconfirmed() => Err(Error::Unconfirmed.into()),
+            frame = next => frame,
+            () = tokio::time::sleep(HEARTBEAT) => return Some(self.heartbeat()),
+        };
+        let sent = frame.and_then(|frame| {
+            self.feed.take_if(|_| frame.effect == Effect::CaughtUp && !self.follows);
+            let permit = admit_message(&self.gateway, frame.bytes.len(), self.version)?;
+            Ok(counted(self.wrap(frame.bytes, &frame.cursor), Arc::new(permit)))
+        });
+        Some(sent.unwrap_or_else(|error| self.end(&frames::error(&error, &self.request_id, &self.path))))
+    }
+
+    fn heartbeat(&mut self) -> Bytes {
+        if !self.is_event {
+            return self.wrap(frames::encode(&PingFrame { t: self.gateway.now().millis() }, false), "").into();
+        }
+        self.comments = (self.comments + 1) % COMMENTS_MAX;
+        Bytes::from_static(if self.comments == 0 { b":\n\n" } else { b":\n" })
+    }
+
+    fn end(&mut self, frame: &impl Serialize) -> Bytes {
+        self.feed = None;
+        self.wrap(frames::encode(frame, false), "").into()
+    }
+
+    /// The event or line of a frame. The id comes last, so that no client takes it from an event that was cut off.
+    fn wrap(&self, mut json: Vec<u8>, cursor: &str) -> Vec<u8> {
+        json.push(b'\n');
+        match (self.is_event, cursor) {
+            (false, _) => json,
+            (true, "") => [b"data: ", &*json, b"\n"].concat(),
+            (true, _) => [b"data: ", &*json, b"id: ", cursor.as_bytes(), b"\n\n"].concat(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Partitions are numbers and ranges, without repetitions.
+    #[test]
+    fn partitions_are_read() {
+        assert_eq!(parse_partitions("7,0,2-4"), Some([0, 2, 3, 4, 7].into()));
+        for wrong in ["", "1,", "-1", "3-2", "1-2-3", "0-3,2", "0-99999", "a"] {
+            assert_eq!(parse_partitions(wrong), None, "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,117 @@
+//! Passes produces to their handlers without the router, which takes a fifth of the instructions of a small produce.
+//!
+//! The middleware and the handlers are the same on both ways. A request whose path or query cannot be read takes the router, so only the
+//! extractors make those problems.
+
+use std::convert::Infallible;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+use axum::extract::Request;
+use axum::http::header::CONNECTION;
+use axum::http::{Method, Version};
+use axum::response::{IntoResponse, Response};
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use tidegate_types::{PartitionIndex, TopicName};
+
+use super::produce::raw::{ProduceRawQuery, produce_raw};
+use super::produce::records::{ProduceQuery, produce_records, produce_to_partition};
+use crate::connection::Shortcut;
+use crate::error::ApiError;
+use crate::middleware::MiddlewareLayer;
+use crate::request::{PartitionPath, Query, TopicPath, parse_query, path_number};
+use crate::state::ApiState;
+
+/// The shortcut to `produceRaw`, `produceRecords` and `produceToPartition`.
+pub(crate) fn to_produces(state: ApiState, middleware: MiddlewareLayer) -> Shortcut {
+    Arc::new(move |request, client| match Produce::of(&request) {
+        Some(produce) => {
+            let (template, state) = (Some(produce.template()), state.clone());
+            let handle = |request, caller| produce.call(state.for_caller(caller), request).map(respond);
+            ControlFlow::Break(middleware.around(request, template, client, handle))
+        }
+        None => ControlFlow::Continue(request),
+    })
+}
+
+fn respond(result: Result<Response, ApiError>) -> Result<Response, Infallible> {
+    Ok(result.unwrap_or_else(IntoResponse::into_response))
+}
+
+/// A handler, and what it takes from the path and the query.
+enum Produce {
+    Raw(TopicPath, ProduceRawQuery),
+    Records(TopicPath, ProduceQuery),
+    ToPartition(PartitionPath, ProduceQuery),
+}
+
+impl Produce {
+    /// `None` if the request takes the router.
+    fn of(request: &Request) -> Option<Self> {
+        if request.method() != Method::POST || request.version() != Version::HTTP_11 {
+            return None;
+        }
+        // Only the router prepares upgrades.
+        if request.headers().get(CONNECTION).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"keep-alive")) {
+            return None;
+        }
+        let (topic, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once(['/'])?;
+        let (topic, query) = (TopicName::new(topic).ok()?, request.uri().query().unwrap_or_default());
+        Some(match rest {
+            "raw" => Self::Raw(TopicPath { topic }, parse_query(query).ok()?),
+            "records" => Self::Records(TopicPath { topic }, parse_query(query).ok()?),
+            _ => {
+                let partition = PartitionIndex::new(path_number(rest.strip_prefix("partitions/")?.strip_suffix("/records")?)?);
+                Self::ToPartition(PartitionPath { topic, partition }, parse_query(query).ok()?)
+            }
+        })
+    }
+
+    /// The path of the route in the OpenAPI document.
+    fn template(&self) -> &'static str {
+        match self {
+            Self::Raw(..) => "/v1/topics/{topic}/raw",
+            Self::Records(..) => "/v1/topics/{topic}/records",
+            Self::ToPartition(..) => "/v1/topics/{topic}/partitions/{partition}/records",
+        }
+    }
+
+    fn call(self, state: ApiState, request: Request) -> BoxFuture<'static, Result<Response, ApiError>> {
+        match self {
+            Self::Raw(path, query) => Box::pin(produce_raw(state, path, Query(query), request)),
+            Self::Records(path, query) => Box::pin(produce_records(state, path, Query(query), request)),
+            Self::ToPartition(path, query) => Box::pin(produce_to_partition(state, path, Query(query), request)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use axum::body::Body;
+
+    use super::*;
+
+    fn operation(method: &str, uri: &str) -> Option<String> {
+        let template = Produce::of(&Request::builder().method(method).uri(uri).body(Body::empty()).unwrap())?.template();
+        let document = crate::openapi::routes().into_openapi();
+        document.paths.paths[template].post.as_ref().unwrap().operation_id.clone()
+    }
+
+    /// Each shortcut names the route of its handler.
+    #[test]
+    fn produces_have_their_routes() {
+        assert_eq!(operation("POST", "/v1/topics/t/raw?partition=1").unwrap(), "produceRaw");
+        assert_eq!(operation("POST", "/v1/topics/t/records").unwrap(), "produceRecords");
+        assert_eq!(operation("POST", "/v1/topics/t/partitions/10/records?acks=none").unwrap(), "produceToPartition");
+    }
+
+    /// Other operations take the router, and so do paths and queries that need decoding or are wrong.
+    #[test]
+    fn other_requests_take_the_router() {
+        assert_eq!(operation("GET", "/v1/topics/t/records"), None);
+        for rest in ["t/records/stream", "t/raw/", "%74/raw", "/raw", "t/raw?partition=x", "t/records?other", "t/partitions/01/records"] {
+            assert_eq!(operation("POST", &format!("/v1/topics/{rest}")), None, "{rest}");
+        }
+    }
+}

@@ -1,0 +1,5 @@
+//! The JSON types that several routes, or routes and frames, share.
+
+pub(crate) mod groups;
+pub(crate) mod health;
+pub(crate) mod problem;

@@ -1,0 +1,238 @@
+//! The schema of problems (RFC 9457) with the fields of all error codes, so that clients in typed languages can read them by name. A test
+//! compares them with the fields that handlers write.
+
+use utoipa::ToSchema;
+
+use crate::produce::response::LastOffset;
+use crate::routes::produce::kafka_rest::KafkaRestOffset;
+
+/// The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may add fields.
+#[derive(Debug, ToSchema)]
+#[schema(example = json!({
+    "type": "https://tidegate.dev/problems/topic-not-found", "title": "No such topic", "status": 404,
+    "detail": "there is no such topic", "instance": "/v1/topics/flights", "code": "topic-not-found",
+    "request_id": "019aa4f0-5c3a-7d2e-9b1f-0a4c6e8d2b10", "retryable": false, "side_effects": "none", "topic": "flights"
+}))]
+#[expect(dead_code, reason = "written by hand; the struct is its schema")]
+pub(crate) struct Problem {
+    /// The code as a URI.
+    #[schema(rename = "type")]
+    kind: String,
+    /// A short title, the same for every occurrence of the code.
+    title: String,
+    /// The HTTP status.
+    #[schema(minimum = 400, maximum = 599)]
+    status: u16,
+    /// A description of this occurrence.
+    detail: String,
+    /// The path of the request.
+    instance: String,
+    /// The error code, in kebab-case. Later versions may add codes.
+    code: String,
+    /// The request's id, as in the header `Request-Id` and in the node's log.
+    request_id: String,
+    /// Whether the same request can succeed later.
+    retryable: bool,
+    /// Whether the failed request may have changed something: `none` or `possible`.
+    side_effects: String,
+    /// The rules that the request breaks.
+    #[schema(nullable = false)]
+    errors: Option<Vec<ProblemItem>>,
+    /// The most similar existing name, if there is a similar one.
+    #[schema(nullable = false)]
+    did_you_mean: Option<String>,
+
+    /// The topic.
+    #[schema(nullable = false)]
+    topic: Option<String>,
+    /// The partition.
+    #[schema(nullable = false)]
+    partition: Option<u32>,
+    /// The topic's number of partitions.
+    #[schema(nullable = false)]
+    partition_count: Option<u32>,
+    /// The offset.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    offset: Option<u64>,
+    /// The requested offset (`offset-out-of-range`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    requested_offset: Option<u64>,
+    /// The partition's earliest offset (`offset-out-of-range`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    earliest_offset: Option<u64>,
+    /// The partition's high watermark: records below it can be read (`offset-out-of-range`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    latest_offset: Option<u64>,
+    /// The assignor of the group (`inconsistent-assignor`).
+    #[schema(nullable = false)]
+    assignor: Option<String>,
+    /// The member that has the instance id (`instance-id-in-use`).
+    #[schema(nullable = false)]
+    member_id: Option<String>,
+    /// The number of the group's members (`group-not-empty`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    members: Option<u64>,
+    /// The committed offset (`offset-changed`). Absent if there is none. Where the reader of a cursor continues (`offset-out-of-range`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    next_offset: Option<u64>,
+    /// The `expected_offset` of the request (`offset-mismatch`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    expected_offset: Option<u64>,
+    /// The partition's log end offset, which the next record gets (`offset-mismatch`).
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    log_end_offset: Option<u64>,
+    /// Why the offset has no records: `trimmed` or `future`, and for a cursor also `truncated`, `compacted` or `missing`
+    /// (`offset-out-of-range`). What is wrong with the credential: `missing`, `invalid`, `expired` or `revoked` (`unauthenticated`).
+    #[schema(nullable = false)]
+    reason: Option<String>,
+    /// The operation for which the caller lacks the right.
+    #[schema(nullable = false)]
+    operation: Option<String>,
+    /// The type of that operation's resource: `topic`, `group` or `cluster`.
+    #[schema(nullable = false)]
+    resource_type: Option<String>,
+    /// The name of that resource, which need not exist.
+    #[schema(nullable = false)]
+    resource: Option<String>,
+    /// The quota that is used up: a field of `Rate`, `failed_logins` or `producer_ids`.
+    #[schema(nullable = false)]
+    quota: Option<String>,
+    /// The time until the quota admits a request, in ms.
+    #[schema(nullable = false)]
+    retry_after_ms: Option<u32>,
+    /// The node's id.
+    #[schema(nullable = false)]
+    node_id: Option<u32>,
+    /// The id of the node that leads the partition (`not-leader`).
+    #[schema(nullable = false)]
+    leader: Option<u32>,
+
+    /// JSON pointer to the field in the request.
+    #[schema(nullable = false)]
+    pointer: Option<String>,
+    /// The unknown field of the request.
+    #[schema(nullable = false)]
+    field: Option<String>,
+    /// The query parameter.
+    #[schema(nullable = false)]
+    parameter: Option<String>,
+    /// The request header.
+    #[schema(nullable = false)]
+    header: Option<String>,
+    /// The topic config.
+    #[schema(nullable = false)]
+    config: Option<String>,
+    /// The line in the request's body, counted from 1. For a stream, it is the first line that was not written.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    line: Option<u64>,
+    /// The column in the line, counted from 1.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    column: Option<u64>,
+    /// The record's index in the request, counted from 0.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    index: Option<u64>,
+    /// The stored batch's index in the request, counted from 0.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    batch: Option<u64>,
+    /// The limit that was exceeded.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    limit: Option<u64>,
+    /// The value that exceeds the limit.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    actual: Option<u64>,
+    /// The supported media types or content encodings.
+    #[schema(nullable = false)]
+    supported: Option<Vec<String>>,
+    /// The differences between the existing topic and the requested one (`topic-differs`).
+    #[schema(nullable = false)]
+    differences: Option<Vec<TopicDifference>>,
+
+    /// The outcome for each record (`partial-write` of up to 10,000 records).
+    #[schema(nullable = false)]
+    results: Option<Vec<RecordOutcome>>,
+    /// The code of the first failure (`partial-write`).
+    #[schema(nullable = false)]
+    cause: Option<String>,
+    /// Whether all failures are timeouts (`partial-write`).
+    #[schema(nullable = false)]
+    timed_out: Option<bool>,
+    /// Number of records that the stream, or a larger request, wrote before it failed.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    committed_records: Option<u64>,
+    /// Whether more records may be written than `committed_records`.
+    #[schema(nullable = false)]
+    in_doubt: Option<bool>,
+    /// The last record that was written to each partition.
+    #[schema(nullable = false)]
+    last: Option<Vec<LastOffset>>,
+
+    /// The sequence that the partition expects next from the producer (`sequence-gap`).
+    #[schema(nullable = false)]
+    expected_seq: Option<i32>,
+    /// The sequence in the request (`sequence-gap`).
+    #[schema(nullable = false)]
+    received_seq: Option<i32>,
+    /// The producer's current epoch (`producer-fenced`).
+    #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    current_epoch: Option<i64>,
+    /// The failed checks of `/readyz`.
+    #[schema(nullable = false)]
+    checks: Option<Vec<String>>,
+
+    /// The error code of the Kafka REST proxy, on the paths of its API.
+    #[schema(nullable = false)]
+    error_code: Option<i32>,
+    /// The same as `detail`, on the paths of the Kafka REST proxy's API.
+    #[schema(nullable = false)]
+    message: Option<String>,
+    /// The outcome for each record (`partial-write`), on the paths of the Kafka REST proxy's API.
+    #[schema(nullable = false)]
+    offsets: Option<Vec<KafkaRestOffset>>,
+}
+
+/// A rule that the request breaks.
+#[derive(Debug, ToSchema)]
+#[schema(example = json!({"pointer": "/partitions", "code": "out-of-range", "detail": "a topic has 1 to 10000 partitions"}))]
+#[expect(dead_code, reason = "written by hand; the struct is its schema")]
+pub(crate) struct ProblemItem {
+    /// JSON pointer to the value in the request.
+    #[schema(nullable = false)]
+    pointer: Option<String>,
+    /// The record's index in the request, counted from 0, if the rule concerns a record.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    index: Option<u64>,
+    /// The rule's name, in kebab-case.
+    code: String,
+    /// A description of this occurrence.
+    detail: String,
+}
+
+/// A difference between an existing topic and the requested one.
+#[derive(Debug, ToSchema)]
+#[schema(example = json!({"pointer": "/partitions", "wanted": "4", "actual": "1"}))]
+#[expect(dead_code, reason = "written by hand; the struct is its schema")]
+pub(crate) struct TopicDifference {
+    /// JSON pointer to the value in the request.
+    pointer: String,
+    /// The requested value.
+    wanted: String,
+    /// The topic's value.
+    actual: String,
+}
+
+/// The outcome for a record of a partly written request.
+#[derive(Debug, ToSchema)]
+#[schema(example = json!({"index": 0, "state": "committed", "partition": 7, "offset": 100}))]
+#[expect(dead_code, reason = "written by hand; the struct is its schema")]
+pub(crate) struct RecordOutcome {
+    /// The record's index in the request, counted from 0.
+    #[schema(maximum = 9_007_199_254_740_991_i64)]
+    index: u64,
+    /// `committed`, `not_written`, or `unknown`.
+    state: String,
+    /// The record's partition.
+    partition: u32,
+    /// The record's offset, if `state` is `committed`.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    offset: Option<u64>,
+}

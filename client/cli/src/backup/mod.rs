@@ -1,0 +1,88 @@
+//! `backup …`: copies topics, the offsets of groups, configs and accounts into a folder while the node runs, and restores them.
+//!
+//! ```text
+//! DIR/backup.json                                the manifest of the last finished run, replaced atomically
+//!     progress.json                              the manifest of an unfinished run, which the next run continues
+//!     accounts-0123456789abcdef.sealed           the encrypted accounts; the name has the hash of the file
+//!     orders-0/00000000000000000000.batches      stored batches as the node returns them; the file never changes
+//! ```
+
+mod accounts;
+mod create;
+mod download;
+mod folder;
+mod groups;
+mod history;
+mod manifest;
+mod restore;
+mod retry;
+mod seal;
+mod selection;
+mod upload;
+mod verify;
+
+use std::path::PathBuf;
+
+use clap::ValueHint;
+use clap_complete::ArgValueCompleter;
+
+use self::accounts::AccountOptions;
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::syntax::topic_name;
+
+/// The subcommands of `backup`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum BackupCommand {
+    /// Back up topics, groups' offsets, configs and accounts to a directory. Another run adds what is new
+    #[command(
+        after_help = "Producers and consumers can continue meanwhile. Each partition is copied up to its end at the start\nof the run. After an interruption, the next run continues. Records that are trimmed or deleted on\nthe node stay in the backup. Compacted topics are copied completely each time.\n\nExamples:\n  tidegate backup create /backup/tidegate\n  tidegate backup create /backup/tidegate --key-file backup.key\n  tidegate backup create /backup/tidegate orders 'payments-*'"
+    )]
+    Create {
+        /// The backup's directory; it is created if it does not exist
+        #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
+        path: PathBuf,
+        /// Only topics that match, where `*` stands for any characters and `?` for one
+        #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(topic_name::complete))]
+        topics: Vec<String>,
+        #[command(flatten)]
+        accounts: AccountOptions,
+    },
+    /// Restore topics, groups' offsets, configs and accounts
+    #[command(
+        after_help = "The backup is checked before anything is written. A topic must not exist yet, or have only records\nof the backup, so that an interrupted restore can continue. Clients get 503 until it has finished.\n\nExamples:\n  tidegate backup restore /backup/tidegate\n  tidegate backup restore /backup/tidegate --key-file backup.key\n  tidegate backup restore /backup/tidegate orders --as orders-of-monday"
+    )]
+    Restore {
+        /// The backup's directory
+        #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
+        path: PathBuf,
+        /// Only topics that match, where `*` stands for any characters and `?` for one
+        #[arg(value_name = "TOPIC", add = ArgValueCompleter::new(topic_name::complete))]
+        topics: Vec<String>,
+        /// Restore the topic under this name
+        #[arg(long = "as", value_name = "NAME", value_parser = topic_name::parse)]
+        new_name: Option<String>,
+        #[command(flatten)]
+        accounts: AccountOptions,
+    },
+    /// Check a backup, without a node; exit code 1 if anything is damaged
+    #[command(after_help = "Examples:\n  tidegate backup verify /backup/tidegate\n  tidegate backup verify /backup/tidegate -o json")]
+    Verify {
+        /// The backup's directory
+        #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
+        path: PathBuf,
+        /// Also check that the key in this file decrypts the accounts
+        #[arg(long, value_name = "FILE", value_hint = ValueHint::FilePath)]
+        key_file: Option<PathBuf>,
+    },
+}
+
+pub(crate) fn run(command: &BackupCommand, session: &Session) -> Result<(), Failure> {
+    match command {
+        BackupCommand::Create { path, topics, accounts } => session.block_on(create::run(session, path, topics, accounts)),
+        BackupCommand::Restore { path, topics, new_name, accounts } => {
+            session.block_on(restore::run(session, path, topics, new_name.as_deref(), accounts))
+        }
+        BackupCommand::Verify { path, key_file } => verify::run(path, key_file.as_deref(), &session.output),
+    }
+}

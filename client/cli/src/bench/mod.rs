@@ -1,0 +1,89 @@
+//! `bench produce|consume|e2e|mixed`: measures a node over HTTP, and checks that acknowledged records can be read.
+//!
+//! ```text
+//!   schedule ──due──> produce ──POST──> node ──> acknowledged: a latency, and a sum of hashes (integrity)
+//!   (closed or       consume ──GET───> node ──> pages: a latency; after the run: a sum of hashes to compare
+//!    open loop)
+//! ```
+//!
+//! Everything runs on one thread. If the node is on the same machine, they share it, so the result has the CPU time of this process.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`arguments`] | the flags |
+//! | [`payload`] | request bodies, which are built before the run |
+//! | [`connection`], [`page`] | one request and its response |
+//! | [`schedule`] | the times of requests |
+//! | [`produce`], [`consume`], [`workers`] | tasks that send and fetch |
+//! | [`run`](mod@run) | a complete run with its topic |
+//! | [`integrity`] | comparing acknowledged with stored records |
+//! | [`tally`], [`meter`], [`outcome`], [`file`](mod@file) | counters, CPU time, the result and its file |
+
+mod arguments;
+mod connection;
+mod consume;
+mod file;
+mod integrity;
+mod meter;
+mod outcome;
+mod page;
+mod payload;
+mod produce;
+mod progress;
+pub(crate) mod run;
+mod schedule;
+mod tally;
+mod workers;
+
+use std::path::PathBuf;
+
+use crate::failure::Failure;
+use crate::session::Session;
+use arguments::Load;
+
+/// The subcommands of `bench`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum BenchCommand {
+    /// Write records: throughput, and latency of acknowledgements
+    #[command(after_help = PRODUCE_EXAMPLES)]
+    Produce(Box<Load>),
+    /// Read existing records: throughput, and latency of pages
+    #[command(after_help = CONSUME_EXAMPLES)]
+    Consume(Box<ConsumeArguments>),
+    /// Measure the time from sending a record to its arrival at a waiting consumer
+    #[command(after_help = E2E_EXAMPLES)]
+    E2e(Box<Load>),
+    /// Write and read at the same time
+    #[command(after_help = "Examples:\n  tidegate bench mixed --rate 5000 --duration 30s")]
+    Mixed(Box<Load>),
+}
+
+const PRODUCE_EXAMPLES: &str = "Examples:
+  tidegate bench produce --connections 16
+  tidegate bench produce --rate 10000 --records-per-request 1 --duration 30s
+  tidegate bench produce --form batches --codec lz4 --keep --result r.json";
+const CONSUME_EXAMPLES: &str = "Examples:
+  tidegate bench consume --records 500000
+  tidegate bench consume --topic bench-1234abcd --verify r.json";
+const E2E_EXAMPLES: &str = "Examples:
+  tidegate bench e2e --rate 1000 --records-per-request 1 --connections 4";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct ConsumeArguments {
+    #[command(flatten)]
+    load: Load,
+    /// Check that the topic has all records that this result of `bench produce` lists as acknowledged; needs --topic
+    #[arg(long, value_name = "FILE", requires = "topic")]
+    verify: Option<PathBuf>,
+}
+
+pub(crate) fn run(command: &BenchCommand, session: &Session) -> Result<(), Failure> {
+    let (load, kind) = match command {
+        BenchCommand::Produce(load) => (load.as_ref(), run::BenchKind::Produce),
+        BenchCommand::Consume(arguments) => (&arguments.load, run::BenchKind::Consume { verify: arguments.verify.clone() }),
+        BenchCommand::E2e(load) => (load.as_ref(), run::BenchKind::EndToEnd),
+        BenchCommand::Mixed(load) => (load.as_ref(), run::BenchKind::Mixed),
+    };
+    load.check(!matches!(kind, run::BenchKind::Produce))?;
+    session.block_on_to_end(Box::pin(run::run(load, &kind, session)))
+}

@@ -1,0 +1,253 @@
+//! `cluster status` and `cluster health`: nodes, controller and problems.
+
+mod config;
+mod members;
+
+use std::time::Duration;
+
+use clap::ArgAction;
+use serde::Serialize;
+use tidegate_client::{Client, ClusterDescription, Error, Fault};
+use tidegate_types::Clock;
+use tidegate_types::time::SystemClock;
+use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
+
+use crate::failure::Failure;
+use crate::node::nodes_table;
+use crate::session::Session;
+use crate::syntax::time::{self, parse_positive_duration};
+use crate::terminal::output::{CellColor, Look, Output, paint};
+
+/// The subcommands of `cluster`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum ClusterCommand {
+    /// Show the nodes, the controller, and problems
+    #[command(after_help = "Examples:\n  tidegate cluster status\n  tidegate cluster status -o json")]
+    Status,
+    /// Show whether the cluster is healthy; exit code 6 if not
+    Health(HealthArguments),
+    /// Show and change the cluster's configs, which are the topics' defaults
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config set log.retention.hours=720")]
+    Config(config::ConfigCommand),
+    #[command(flatten)]
+    Members(members::MembersCommand),
+}
+
+#[derive(Debug, clap::Args)]
+#[command(
+    after_help = "Examples:\n  tidegate cluster health -w\n  tidegate cluster health --exit-when-healthy --timeout 2m    # in a script, after a restart"
+)]
+pub(crate) struct HealthArguments {
+    /// Keep watching. A terminal is redrawn; other output gets a line for each check
+    #[arg(short, long)]
+    watch: bool,
+    /// Watch until the cluster is healthy, then exit with 0; --timeout limits the whole wait
+    #[arg(long)]
+    exit_when_healthy: bool,
+    /// Time between two checks
+    #[arg(long, value_name = "DURATION", value_parser = parse_positive_duration, default_value = "1s", action = ArgAction::Set)]
+    interval: Duration,
+}
+
+pub(crate) fn run(command: &ClusterCommand, session: &Session) -> Result<(), Failure> {
+    if let ClusterCommand::Config(command) = command {
+        return config::run(command, session);
+    }
+    session.block_on(async {
+        let client = &session.read_client()?;
+        match command {
+            ClusterCommand::Config(_) => Ok(()),
+            ClusterCommand::Members(command) => session.watched(members::run(command, &session.client()?, &session.output)).await,
+            ClusterCommand::Status => session.watched(status(client, &session.output)).await,
+            ClusterCommand::Health(arguments) if arguments.watch || arguments.exit_when_healthy => {
+                watch(client, arguments, session.timeout(), &session.output).await
+            }
+            ClusterCommand::Health(_) => {
+                let health = Health::of(&session.watched(client.describe_cluster()).await?);
+                session.output.result(&health, |look| health.text(look))?;
+                if health.healthy { Ok(()) } else { Err(Failure::CheckFailed) }
+            }
+        }
+    })
+}
+
+/// One line for a fault. With `names_node`, it says which node has it.
+fn fault_line(fault: &Fault, names_node: bool) -> String {
+    let node = fault.node_id.filter(|_| names_node).map(|node| format!(" on node {node}")).unwrap_or_default();
+    let partition = fault.topic.as_ref().zip(fault.partition).map(|(topic, partition)| format!(" {topic}-{partition}")).unwrap_or_default();
+    format!("{}{partition}{node}: {}", fault.code, fault.detail)
+}
+
+/// Returns what is wrong with a cluster, one sentence for each problem.
+pub fn problems_of(cluster: &ClusterDescription) -> Vec<String> {
+    Health::of(cluster).problems.into_iter().map(|problem| problem.detail).collect()
+}
+
+async fn status(client: &Client, output: &Output) -> Result<(), Failure> {
+    let cluster = client.describe_cluster().await?;
+    output.named(&cluster.cluster_id, &cluster, |look| status_text(look, &cluster))
+}
+
+/// The text of `cluster status`.
+pub fn status_text(look: Look, cluster: &ClusterDescription) -> String {
+    let health = Health::of(cluster);
+    let controller = cluster.controller.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
+    let voters = cluster.voters.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
+    let lacking: Vec<_> = cluster.partitions_lacking_racks.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
+    let few_racks = match lacking.as_slice() {
+        [] => String::new(),
+        names => format!("\nreplicas in fewer racks than they could be (see `tidegate partition move plan`): {}", names.join(", ")),
+    };
+    let head = format!(
+        "cluster {}\ncontroller {controller}, voters {voters}, metadata version {}\n{}{few_racks}",
+        cluster.cluster_id,
+        cluster.metadata_version,
+        health.line(look)
+    );
+    let few_replicas = match cluster.topics_below_default_replication.as_slice() {
+        [] => String::new(),
+        topics => format!("\n\ntopics with fewer replicas than the default: {}", topics.join(", ")),
+    };
+    format!("{head}\n\n{}{few_replicas}", nodes_table(look, &cluster.nodes))
+}
+
+/// The health of a cluster.
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Health {
+    healthy: bool,
+    /// The problems, the most severe first.
+    problems: Vec<Problem>,
+}
+
+#[derive(Debug, PartialEq, Eq, Serialize)]
+struct Problem {
+    /// The kind of problem in kebab-case.
+    code: String,
+    detail: String,
+}
+
+impl Health {
+    fn of(cluster: &ClusterDescription) -> Self {
+        let partitions = |n: u64| if n == 1 { "1 partition".to_owned() } else { format!("{n} partitions") };
+        let mut problems = Vec::new();
+        let mut add = |code: &str, detail| problems.push(Problem { code: code.to_owned(), detail });
+        if cluster.controller.is_none() && !cluster.health.faults.iter().any(|fault| fault.code == "no-controller") {
+            add("no-controller", "there is no controller: topics cannot be created or changed".to_owned());
+        }
+        for fault in &cluster.health.faults {
+            add(&fault.code, fault_line(fault, cluster.nodes.len() > 1));
+        }
+        let unlisted = cluster.health.fault_count.saturating_sub(cluster.health.faults.len() as u64);
+        if unlisted > 0 {
+            add("more-faults", format!("{unlisted} faults more"));
+        }
+        if cluster.offline_partitions > 0 && cluster.health.faults.is_empty() {
+            add("offline-partitions", format!("{} without a leader", partitions(cluster.offline_partitions)));
+        }
+        for node in cluster.nodes.iter().filter(|node| !["online", "draining", "drained"].contains(&node.state.as_str())) {
+            add("node-not-online", format!("node {} is {}", node.node_id, node.state));
+        }
+        if cluster.under_replicated_partitions > 0 {
+            add(
+                "under-replicated-partitions",
+                format!("{} with fewer in-sync replicas than replicas", partitions(cluster.under_replicated_partitions)),
+            );
+        }
+        Self { healthy: problems.is_empty(), problems }
+    }
+
+    /// The health if no node answers.
+    fn unreachable(error: &Error) -> Self {
+        Self { healthy: false, problems: vec![Problem { code: "no-answer".to_owned(), detail: error.to_string() }] }
+    }
+
+    /// One line with all problems.
+    fn line(&self, look: Look) -> String {
+        if self.healthy {
+            return paint(look.colour, CellColor::Good, "healthy");
+        }
+        let details = self.problems.iter().map(|problem| problem.detail.as_str()).collect::<Vec<_>>().join("; ");
+        format!("{}: {details}", paint(look.colour, CellColor::Bad, "not healthy"))
+    }
+
+    /// One line for each problem.
+    fn text(&self, look: Look) -> String {
+        match self.problems.as_slice() {
+            [] | [_] => self.line(look),
+            several => {
+                let lines = several.iter().map(|problem| format!("\n  {}", problem.detail)).collect::<String>();
+                format!("{}:{lines}", paint(look.colour, CellColor::Bad, "not healthy"))
+            }
+        }
+    }
+}
+
+/// Shows the health repeatedly. A node that does not answer is shown as a problem.
+async fn watch(client: &Client, arguments: &HealthArguments, timeout: Option<Duration>, output: &Output) -> Result<(), Failure> {
+    let deadline = timeout.filter(|_| arguments.exit_when_healthy).map(|timeout| Instant::now() + timeout);
+    let mut ticks = interval(arguments.interval);
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut rows = 0;
+    let watching = async {
+        loop {
+            ticks.tick().await;
+            let health = match client.describe_cluster().await {
+                Ok(cluster) => Health::of(&cluster),
+                Err(error) if is_temporary(&error) => Health::unreachable(&error),
+                Err(error) => return Err(Failure::from(error)),
+            };
+            let line = |look: Look| format!("{}  {}", time::shown(SystemClock::new().wall().millis()), health.line(look));
+            if output.is_screen() {
+                rows = output.redraw(rows, &line(output.look()))?;
+            } else {
+                output.item(&health, || line(output.look()))?;
+            }
+            if health.healthy && arguments.exit_when_healthy {
+                return Ok(());
+            }
+        }
+    };
+    match deadline {
+        None => watching.await,
+        Some(deadline) => timeout_at(deadline, watching)
+            .await
+            .unwrap_or_else(|_| Err(Failure::TooLate(format!("not healthy within {} s", timeout.unwrap_or_default().as_secs_f64())))),
+    }
+}
+
+/// Whether the next request may succeed.
+fn is_temporary(error: &Error) -> bool {
+    matches!(error, Error::Connect { .. } | Error::Timeout(_) | Error::Broken(_)) || error.is_retryable()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cluster(json: &str) -> ClusterDescription {
+        serde_json::from_str(json).unwrap()
+    }
+
+    /// Each problem has its code. A cluster without problems is healthy.
+    #[test]
+    fn problems() {
+        let well = r#"{"cluster_id":"c","metadata_version":7,"controller":1,"nodes":[{"node_id":1,"state":"online","roles":[],"client_address":"a"}],
+            "voters":[1],"offline_partitions":0,"under_replicated_partitions":0}"#;
+        assert!(Health::of(&cluster(well)).healthy);
+        for (from, to, code) in [
+            (r#""controller":1,"#, "", "no-controller"),
+            (r#""offline_partitions":0"#, r#""offline_partitions":1"#, "offline-partitions"),
+            (r#""under_replicated_partitions":0"#, r#""under_replicated_partitions":2"#, "under-replicated-partitions"),
+            (r#""online""#, r#""fenced""#, "node-not-online"),
+        ] {
+            let health = Health::of(&cluster(&well.replace(from, to)));
+            assert_eq!((health.healthy, health.problems[0].code.as_str(), health.problems.len()), (false, code, 1));
+        }
+        let faults = r#""offline_partitions":1,"health":{"status":"degraded","fault_count":3,"faults":[
+            {"code":"partition-offline","topic":"t","partition":0,"since":0,"detail":"open t-0: no such file","advice":"a"}]}"#;
+        let health = Health::of(&cluster(&well.replace(r#""offline_partitions":0"#, faults)));
+        let details: Vec<_> = health.problems.iter().map(|problem| problem.detail.as_str()).collect();
+        assert_eq!(details, ["partition-offline t-0: open t-0: no such file", "2 faults more"]);
+    }
+}

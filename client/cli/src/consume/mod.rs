@@ -1,0 +1,169 @@
+//! `consume`: writes a topic's records in a chosen range and format.
+
+mod group;
+
+use std::io::IsTerminal;
+
+use bytes::Bytes;
+use clap_complete::ArgValueCompleter;
+use futures_util::FutureExt;
+use tidegate_types::time::{Clock, SystemClock};
+
+use crate::failure::Failure;
+use crate::record::position::PositionArgument;
+use crate::record::read::{Event, ReadOptions, Reader, known, spans};
+use crate::record::show::{Show, record_format};
+use crate::record::span::Range;
+use crate::record::template::Template;
+use crate::record::{parse_partition, parse_records};
+use crate::session::Session;
+use crate::syntax::topic_name;
+
+const EXAMPLES: &str = "\
+Examples:
+  tidegate consume flights                              all current records
+  tidegate consume flights --from -10 --follow          the last 10 of each partition, then new ones
+  tidegate consume flights --from @2026-11-21T07:00 --until 1h -o ndjson
+  tidegate consume flights -p 0 --from 1000 -n 5 -f '%o %k %v\\n'
+  tidegate consume flights --group billing --follow     share the topic with other members of the group
+
+Without -f and -o, a terminal gets a table, and a pipe or file gets only the values, one on each line.
+
+Places: start, end, 12345 (offset), -100 (before the end), 1h (ago), @2026-11-21T07:00 (UTC), @1700000000000,
+        @2026-11-21T07:00+01:00, @2026-11-21T08:00[Europe/Berlin]
+Format: %t topic  %p partition  %o offset  %k key  %v value  %h headers  %T timestamp  %K %V lengths
+        %k{hex} %v{base64} %v{json} %h{json} %T{rfc3339}   \\n \\t \\0 \\xNN %%";
+
+/// The arguments of `consume`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Arguments {
+    /// The topic's name
+    #[arg(add = ArgValueCompleter::new(topic_name::complete))]
+    topic: String,
+    /// Only this partition; can be repeated
+    #[arg(short, long = "partition", value_name = "N", value_parser = parse_partition)]
+    partitions: Vec<u32>,
+    /// Read as a member of this consumer group, which shares the partitions and stores how far it is
+    #[arg(short, long, value_name = "NAME", conflicts_with_all = ["partitions", "until", "key"])]
+    group: Option<String>,
+    /// Where to start
+    #[arg(long, value_name = "PLACE", default_value = "start", allow_hyphen_values = true)]
+    from: PositionArgument,
+    /// Where to stop [default: the current end]
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true)]
+    until: Option<PositionArgument>,
+    /// Keep reading new records
+    #[arg(long)]
+    follow: bool,
+    /// The maximum number of records
+    #[arg(short = 'n', long, value_name = "RECORDS", value_parser = parse_records)]
+    limit: Option<u64>,
+    /// Only records with this key
+    #[arg(short, long, value_name = "KEY", allow_hyphen_values = true)]
+    key: Option<String>,
+    /// Output format of each record; see below
+    #[arg(short, visible_short_alias = 'F', long, value_name = "FORMAT", allow_hyphen_values = true)]
+    format: Option<Template>,
+}
+
+pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
+    let mut show = Show::new(record_format(&session.output, arguments.format.as_ref())?, &arguments.topic);
+    session.block_on_to_end(async {
+        if let Some(group) = &arguments.group {
+            let Arguments { topic, from, follow, limit, .. } = arguments;
+            let reading = group::Reading { group, topic, from: *from, follow: *follow, limit: *limit };
+            let result = group::consume(&reading, session, &mut show).await;
+            return finish(result, &mut show);
+        }
+        let result = tokio::select! {
+            result = consume(arguments, session, &mut show) => result,
+            _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),
+        };
+        finish(result, &mut show)
+    })
+}
+
+/// Completes the output, so that it can be parsed even after an error. Returns the first error.
+pub(crate) fn finish(result: Result<(), Failure>, show: &mut Show<'_>) -> Result<(), Failure> {
+    match result {
+        // Without records there is no output to complete.
+        Err(failure) if show.written() == 0 && !matches!(failure, Failure::Interrupted | Failure::Signalled(_)) => Err(failure),
+        result => {
+            let ended = show.end();
+            result.and(ended)
+        }
+    }
+}
+
+async fn consume(arguments: &Arguments, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
+    let client = session.client()?;
+    let topic = session.watched(client.describe_topic(&arguments.topic)).await?;
+    let known = known(&client, &topic, &arguments.partitions, &session.output).await?;
+    let range = Range { from: arguments.from, until: arguments.until, follow: arguments.follow };
+    let now = SystemClock::new().wall().millis();
+    let spans = spans(&client, &topic.name, &known, &range, now).await?;
+    let key = arguments.key.as_ref().map(|key| Bytes::copy_from_slice(key.as_bytes()));
+    // With a key, the number of records to read is not known.
+    let limit = arguments.limit.filter(|_| key.is_none());
+    let options = ReadOptions { follow: arguments.follow, key, limit, timeout: session.timeout() };
+    let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
+    copy(&mut reader, session, show, arguments.limit).await?;
+    // Programs do not need the note.
+    if show.written() == 0 && arguments.limit != Some(0) && std::io::stderr().is_terminal() {
+        let is_empty = known.iter().all(|partition| partition.earliest == partition.latest);
+        session.output.note(if is_empty { "no records: the topic is empty" } else { "no records in this range" });
+    }
+    Ok(())
+}
+
+/// Returns a hint for arguments that clap refuses: `-f` is the format in `consume`, as in kcat, and `--follow` in `tail`.
+pub(crate) fn tip(words: &[&str], kind: clap::error::ErrorKind) -> Option<&'static str> {
+    use clap::error::ErrorKind::{InvalidValue, MissingRequiredArgument, UnknownArgument};
+    let has = |word: &str| words.contains(&word);
+    match kind {
+        InvalidValue | MissingRequiredArgument | UnknownArgument
+            if has("-f") && has("consume") && !words.iter().any(|word| word.contains('%')) =>
+        {
+            Some("-f is the format of each record (-f '%k %v\\n'); to keep reading new records, use --follow")
+        }
+        UnknownArgument if has("-f") && has("tail") && words.iter().any(|word| word.contains('%')) => {
+            Some("-f means --follow here, as in other tail commands; the format of each record is -F")
+        }
+        _ => None,
+    }
+}
+
+/// Writes the reader's records, `limit` at most. Flushes the output before it waits.
+pub(crate) async fn copy(reader: &mut Reader, session: &Session, show: &mut Show<'_>, limit: Option<u64>) -> Result<(), Failure> {
+    let is_complete = |show: &Show<'_>| limit.is_some_and(|limit| show.written() >= limit);
+    let mut is_retrying = false;
+    while !is_complete(show) {
+        let event = match reader.next().now_or_never() {
+            Some(event) => event?,
+            None => {
+                show.flush()?;
+                reader.next().await?
+            }
+        };
+        match event {
+            None => break,
+            Some(Event::Page(page)) => {
+                is_retrying = false;
+                for record in &page.records {
+                    if is_complete(show) {
+                        break;
+                    }
+                    show.record(record)?;
+                }
+            }
+            Some(Event::Retry(reason)) => {
+                if !is_retrying {
+                    session.output.note(&format!("{reason}; trying again"));
+                }
+                is_retrying = true;
+            }
+        }
+    }
+    Ok(())
+}

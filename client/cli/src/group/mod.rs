@@ -1,0 +1,242 @@
+//! `group …`: shows consumer groups, and changes where they go on.
+
+mod lag;
+mod offsets_file;
+
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
+
+use serde::Serialize;
+use tidegate_client::{Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, OffsetQuery};
+use tidegate_types::Clock;
+use tidegate_types::time::SystemClock;
+
+use crate::failure::Failure;
+use crate::record::position::PositionArgument;
+use crate::session::Session;
+use crate::terminal::numbers::{records, things};
+use crate::terminal::output::{CellColor, Field, Look, Output, styled_table};
+
+/// The subcommands of `group`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum GroupCommand {
+    /// List the groups
+    #[command(after_help = "Examples:\n  tidegate group list")]
+    List,
+    /// Show a group's members, and how far it is in each partition
+    #[command(after_help = "Examples:\n  tidegate group describe billing")]
+    Describe {
+        /// The group's name
+        group: String,
+    },
+    /// Show how many records a group has not read yet
+    Lag(lag::LagArguments),
+    /// Set the offsets at which a group without members goes on. Without --yes, show the plan
+    #[command(
+        after_help = "Examples:\n  tidegate group seek billing --to start\n  tidegate group seek billing --to @2026-11-21T07:00 --yes\n  \
+                      tidegate group seek billing --file offsets.csv"
+    )]
+    Seek(SeekArguments),
+    /// Write a group's offsets as lines of topic,partition,offset
+    #[command(after_help = "Examples:\n  tidegate group export billing > offsets.csv")]
+    Export {
+        /// The group's name
+        group: String,
+    },
+    /// Delete a group without members, or a group's offsets in one topic
+    #[command(after_help = "Examples:\n  tidegate group delete billing\n  tidegate group delete billing --topic refunds")]
+    Delete {
+        /// The group's name
+        group: String,
+        /// Delete only the group's offsets in this topic. The group can have members that read other topics
+        #[arg(short, long, value_name = "NAME")]
+        topic: Option<String>,
+    },
+}
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct SeekArguments {
+    /// The group's name
+    group: String,
+    /// Only this topic; can be repeated. A topic that the group has not read yet has to be named
+    #[arg(short, long = "topic", value_name = "NAME")]
+    topics: Vec<String>,
+    /// Where the group goes on: start, end, an offset, or a time (@2026-11-21T07:00, 1h for an hour ago)
+    #[arg(long, value_name = "PLACE", allow_hyphen_values = true, required_unless_present_any = ["file", "by"])]
+    to: Option<PositionArgument>,
+    /// Move by this number of offsets in each partition; back if it is negative
+    #[arg(long, value_name = "N", allow_negative_numbers = true, conflicts_with = "to")]
+    by: Option<i64>,
+    /// Go on at the offsets in this file, with lines of topic,partition,offset as `group export` writes them. `-` is standard input
+    #[arg(long, value_name = "PATH", conflicts_with_all = ["to", "by", "topics"])]
+    file: Option<PathBuf>,
+    /// Make the change
+    #[arg(long)]
+    yes: bool,
+}
+
+/// A group with the offsets at which it continues. They are below the committed ones if a log has lost its end.
+async fn exported(client: &Client, name: &str) -> Result<GroupDescription, Failure> {
+    let mut group = client.describe_group(name).await?;
+    let offsets = client.export_offsets(name).await?;
+
+    let offsets: HashMap<_, _> = offsets.iter().map(|at| ((at.topic.clone(), at.partition), at.next_offset)).collect();
+    for at in &mut group.partitions {
+        at.next_offset = offsets.get(&(at.topic.clone(), at.partition)).copied().or(at.next_offset);
+    }
+    Ok(group)
+}
+
+pub(crate) fn run(command: &GroupCommand, session: &Session) -> Result<(), Failure> {
+    let output = &session.output;
+    session.block_on(async {
+        let client = session.read_client()?;
+        match command {
+            GroupCommand::List => list(&session.watched(client.list_groups()).await?, output),
+            GroupCommand::Describe { group } => {
+                let group = session.watched(client.describe_group(group)).await?;
+                output.named(&group.group_id, &group, |look| text(look, &group))
+            }
+            GroupCommand::Lag(arguments) => lag::run(arguments, session).await,
+            GroupCommand::Seek(arguments) => session.watched(seek(&client, arguments, output)).await,
+            GroupCommand::Export { group } => {
+                let group = session.watched(exported(&client, group)).await?;
+                let name = |at: &GroupPartition| format!("{}-{}", at.topic, at.partition);
+                output.list(&group.partitions, name, |_| offsets_file::write(&group.partitions))
+            }
+            GroupCommand::Delete { group, topic: Some(topic) } => {
+                session.watched(client.delete_offsets(group, topic)).await?;
+                output.note(&format!("group {group} has no offsets in {topic} now"));
+                Ok(())
+            }
+            GroupCommand::Delete { group, topic: None } => {
+                session.watched(client.delete_group(group)).await?;
+                output.note(&format!("group {group} is deleted"));
+                Ok(())
+            }
+        }
+    })
+}
+
+fn list(groups: &[GroupSummary], output: &Output) -> Result<(), Failure> {
+    output.list(
+        groups,
+        |group| group.group_id.clone(),
+        |look| {
+            let row = |group: &GroupSummary| {
+                vec![group.group_id.as_str().into(), group.state.as_str().into(), Field::count(group.member_count as u64)]
+            };
+            styled_table(look, &["GROUP", "STATE", "MEMBERS"], groups.iter().map(row))
+        },
+    )
+}
+
+fn text(look: Look, group: &GroupDescription) -> String {
+    let row = |at: &GroupPartition| {
+        vec![
+            at.topic.as_str().into(),
+            Field::number(at.partition),
+            at.next_offset.map_or_else(|| "-".into(), Field::number),
+            at.latest_offset.map_or_else(|| "?".into(), Field::number),
+            at.lag_records.map_or_else(|| "?".into(), Field::count).coloured(if at.lag_records != Some(0) {
+                CellColor::Bad
+            } else {
+                CellColor::Good
+            }),
+            at.member_id.as_deref().unwrap_or("-").into(),
+        ]
+    };
+    let table = styled_table(look, &["TOPIC", "PARTITION", "NEXT", "END", "LAG", "MEMBER"], group.partitions.iter().map(row));
+    let unknown = lag::unavailable_note(lag::unavailable(group));
+    let count = things(group.members.len() as u64, "member");
+    let members = if group.members.is_empty() { String::new() } else { format!("{}\n\n", members(look, &group.members)) };
+    format!("group {}: {}, {count}, {} behind{unknown}\n\n{members}{table}", group.group_id, group.state, records(group.lag_records))
+}
+
+/// The table of the members. That of the partitions names only those that have some.
+fn members(look: Look, members: &[GroupMember]) -> String {
+    let row = |member: &GroupMember| {
+        let instance = member.instance_id.as_deref().unwrap_or("-");
+        let client = Some(member.client_id.as_str()).filter(|client| !client.is_empty()).unwrap_or("-");
+        vec![member.member_id.as_str().into(), client.into(), instance.into(), Field::count(member.assignment.len() as u64)]
+    };
+    styled_table(look, &["MEMBER", "CLIENT", "INSTANCE", "PARTITIONS"], members.iter().map(row)).trim_end().to_owned()
+}
+
+/// The change of one partition.
+#[derive(Debug, Serialize)]
+struct Change {
+    topic: String,
+    partition: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next_offset: Option<u64>,
+    new_offset: u64,
+    applied: bool,
+}
+
+async fn seek(client: &Client, arguments: &SeekArguments, output: &Output) -> Result<(), Failure> {
+    let plan = match &arguments.file {
+        Some(path) => plan_file(client, &arguments.group, path).await?,
+        None => client.plan_reset(&arguments.group, &arguments.topics, arguments.target()).await?,
+    };
+    if arguments.yes && !plan.is_empty() {
+        client.commit_offsets(&arguments.group, &plan).await?;
+    }
+    let change = |GroupOffset { topic, partition, next_offset, expected_next_offset }| Change {
+        topic,
+        partition,
+        next_offset: expected_next_offset,
+        new_offset: next_offset,
+        applied: arguments.yes,
+    };
+    show(&plan.into_iter().map(change).collect::<Vec<_>>(), output)?;
+    if arguments.yes { Ok(()) } else { Err(Failure::Unconfirmed("nothing was changed; confirm with --yes".to_owned())) }
+}
+
+impl SeekArguments {
+    fn target(&self) -> GroupReset {
+        match self.to {
+            None => GroupReset::Shift(self.by.unwrap_or(0)),
+            Some(PositionArgument::Start) => GroupReset::Earliest,
+            Some(PositionArgument::Offset(offset)) => GroupReset::Offset(offset),
+            Some(PositionArgument::BeforeEnd(records)) => GroupReset::Tail(records),
+            Some(place) => place.time(SystemClock::new().wall().millis()).map_or(GroupReset::Latest, GroupReset::Timestamp),
+        }
+    }
+}
+
+/// The offsets of a file, each within its partition.
+async fn plan_file(client: &Client, group: &str, path: &Path) -> Result<Vec<GroupOffset>, Failure> {
+    let known = match client.describe_group(group).await {
+        // Offsets can be set before the first member joins.
+        Err(error) if error.problem().is_some_and(|problem| problem.code == "group-not-found") => Vec::new(),
+        described => described?.partitions,
+    };
+    let mut plan = Vec::new();
+    for offsets_file::FileOffset { topic, partition, offset } in offsets_file::read(path)? {
+        let ends = client.offsets(&topic, partition, Some(OffsetQuery::Latest)).await?;
+        let next_offset = offset.min(ends.latest_offset).max(ends.earliest_offset);
+        let expected_next_offset = known.iter().find(|at| at.topic == topic && at.partition == partition).and_then(|at| at.next_offset);
+        plan.push(GroupOffset { topic, partition, next_offset, expected_next_offset });
+    }
+    Ok(plan)
+}
+
+fn show(plan: &[Change], output: &Output) -> Result<(), Failure> {
+    output.list(
+        plan,
+        |change| format!("{}-{}", change.topic, change.partition),
+        |look| {
+            let row = |change: &Change| {
+                vec![
+                    change.topic.as_str().into(),
+                    Field::number(change.partition),
+                    change.next_offset.map_or_else(|| "-".into(), Field::number),
+                    "→".into(),
+                    Field::number(change.new_offset),
+                ]
+            };
+            styled_table(look, &["TOPIC", "PARTITION", "NEXT", "", "THEN"], plan.iter().map(row))
+        },
+    )
+}

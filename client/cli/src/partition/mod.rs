@@ -1,0 +1,235 @@
+//! `partition list|elect|transfer` and `partition move plan|apply|status|cancel`.
+
+mod plan;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use clap_complete::ArgValueCompleter;
+use serde::Serialize;
+use tidegate_client::{Client, MovePlan, NodeDescription, PartitionDescription, PlannedMove, Reassignment};
+
+use crate::failure::Failure;
+use crate::session::Session;
+use crate::syntax::topic_name;
+use crate::terminal::output::{Field, Look, Output, styled_table};
+
+/// The time between two looks at a move.
+const WAIT_INTERVAL: Duration = Duration::from_millis(200);
+
+/// The subcommands of `partition`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum PartitionCommand {
+    /// List partitions with their leaders and replicas
+    #[command(after_help = "Examples:\n  tidegate partition list orders\n  tidegate partition list --node 2")]
+    List {
+        /// The topics [default: all except internal ones]
+        #[arg(value_name = "TOPIC", value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
+        topics: Vec<String>,
+        /// Only partitions with a replica on this node, those of internal topics included
+        #[arg(long, value_name = "ID")]
+        node: Option<u64>,
+    },
+    /// Make the first replica of each partition its leader
+    #[command(after_help = "Examples:\n  tidegate partition elect\n  tidegate partition elect orders 0 --unclean")]
+    Elect {
+        /// The topic [default: all partitions]
+        #[arg(requires = "partition")]
+        #[arg(value_name = "TOPIC", value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
+        topic: Option<String>,
+        /// The partition
+        partition: Option<u32>,
+        /// Give a partition without a leader one that may lack acknowledged records; those are lost
+        #[arg(long, requires = "topic")]
+        unclean: bool,
+    },
+    /// Make an in-sync replica the leader of a partition, and its first replica
+    #[command(after_help = "Examples:\n  tidegate partition transfer orders 0 2")]
+    Transfer {
+        /// The topic
+        #[arg(value_name = "TOPIC", value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
+        topic: String,
+        /// The partition
+        partition: u32,
+        /// The id of the new leader
+        node: u64,
+    },
+    /// Move replicas to other nodes
+    #[command(subcommand)]
+    #[command(after_help = "Examples:\n  tidegate partition move plan -o json > plan.json\n  tidegate partition move apply plan.json")]
+    Move(MoveCommand),
+}
+
+/// The subcommands of `partition move`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum MoveCommand {
+    /// Plan the moves that spread topics over nodes and racks; changes nothing
+    #[command(
+        after_help = "Examples:\n  tidegate partition move plan orders --raise 3\n  tidegate partition move plan --nodes 1,2,4 -o json"
+    )]
+    Plan {
+        /// The topics [default: all, internal ones included]
+        #[arg(value_name = "TOPIC", value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
+        topics: Vec<String>,
+        /// The nodes that get the replicas [default: all brokers that are online and not drained]
+        #[arg(long, value_name = "IDS", value_delimiter = ',')]
+        nodes: Vec<u64>,
+        /// Give each partition at least this number of replicas
+        #[arg(long, value_name = "REPLICAS")]
+        raise: Option<u8>,
+    },
+    /// Begin the moves of a plan
+    #[command(after_help = "Examples:\n  tidegate partition move apply plan.json --throttle 10485760 --wait")]
+    Apply {
+        /// The output of `plan -o json`
+        file: PathBuf,
+        /// The limit for copying to each node, in bytes per second
+        #[arg(long, value_name = "BYTES")]
+        throttle: Option<u64>,
+        /// Wait until all partitions are moved; --timeout limits the wait
+        #[arg(long)]
+        wait: bool,
+    },
+    /// Show the moves in progress, and the last ones that have ended
+    #[command(after_help = "Examples:\n  tidegate partition move status")]
+    Status,
+    /// Give the partitions that are still being moved their former replicas back
+    #[command(after_help = "Examples:\n  tidegate partition move cancel 17")]
+    Cancel {
+        /// The id of the reassignment
+        id: u64,
+    },
+}
+
+#[derive(Debug, Serialize)]
+struct Listed {
+    topic: String,
+    #[serde(flatten)]
+    of: PartitionDescription,
+}
+
+pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), Failure> {
+    let (output, client) = (&session.output, session.client()?);
+    session.block_on(async {
+        match command {
+            PartitionCommand::List { topics, node } => {
+                let mut listed = partitions(&client, topics).await?;
+                let is_shown = |topic: &str| !topics.is_empty() || node.is_some() || !topic.starts_with("__");
+                listed.retain(|it| is_shown(&it.topic) && node.is_none_or(|node| it.of.replicas.contains(&node)));
+                output.list(&listed, |it| format!("{}-{}", it.topic, it.of.partition), |look| partitions_table(look, &listed))
+            }
+            PartitionCommand::Elect { topic, partition, unclean } => {
+                let results = client.elect_leaders(topic.as_deref().zip(*partition), *unclean).await?;
+                let rows = results
+                    .iter()
+                    .map(|it| vec![it.topic.as_str().into(), Field::number(it.partition), it.result.as_str().into(), ids(&it.leader)]);
+                let table = |look| styled_table(look, &["TOPIC", "PARTITION", "RESULT", "LEADER"], rows);
+                output.list(&results, |it| format!("{}-{}", it.topic, it.partition), table)
+            }
+            PartitionCommand::Transfer { topic, partition, node } => transfer(&client, topic, *partition, *node, output).await,
+            PartitionCommand::Move(MoveCommand::Plan { topics, nodes, raise }) => show_plan(&client, topics, nodes, *raise, output).await,
+            PartitionCommand::Move(MoveCommand::Apply { file, throttle, wait }) => apply(&client, file, *throttle, *wait, session).await,
+            PartitionCommand::Move(MoveCommand::Status) => show_moves(&client.reassignments().await?, output),
+            PartitionCommand::Move(MoveCommand::Cancel { id }) => {
+                client.cancel_reassignment(*id).await?;
+                show_moves(&[client.reassignment(*id).await?], output)
+            }
+        }
+    })
+}
+
+/// The partitions of these topics, or of all.
+async fn partitions(client: &Client, topics: &[String]) -> Result<Vec<Listed>, Failure> {
+    let mut topics = topics.to_vec();
+    if topics.is_empty() {
+        topics.extend(client.list_topics("").await?.into_iter().map(|topic| topic.name));
+    }
+    let mut listed = Vec::new();
+    for topic in topics {
+        listed.extend(client.describe_topic(&topic).await?.partitions.into_iter().map(|of| Listed { topic: topic.clone(), of }));
+    }
+    Ok(listed)
+}
+
+async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, output: &Output) -> Result<(), Failure> {
+    let described = client.describe_topic(topic).await?.partitions.into_iter().find(|it| it.partition == partition);
+    let Some(PartitionDescription { mut replicas, in_sync_replicas, .. }) = described.filter(|it| it.in_sync_replicas.contains(&node))
+    else {
+        return Err(Failure::Local(format!("node {node} has no in-sync replica of {topic}-{partition}")));
+    };
+    // The new order of the replicas is a move, which ends only when all of them are in sync.
+    if let Some(behind) = replicas.iter().find(|replica| !in_sync_replicas.contains(replica)) {
+        return Err(Failure::Local(format!("the replica on node {behind} is not in sync; wait for it, or drain the leader's node")));
+    }
+    replicas.sort_by_key(|replica| *replica != node);
+    let partitions = vec![PlannedMove { topic: topic.to_owned(), partition, replicas }];
+    client.reassign(&MovePlan { partitions, throttle_bytes_per_second: None }).await?;
+    match client.elect_leaders(Some((topic, partition)), false).await?.pop().filter(|election| election.leader == Some(node)) {
+        Some(election) => output.named(&node.to_string(), &election, |_| format!("node {node} leads {topic}-{partition}")),
+        None => Err(Failure::Local(format!("node {node} cannot lead {topic}-{partition} yet: it is drained, or a replica is not in sync"))),
+    }
+}
+
+async fn show_plan(client: &Client, topics: &[String], nodes: &[u64], raise: Option<u8>, output: &Output) -> Result<(), Failure> {
+    let is_chosen = |node: &NodeDescription| if nodes.is_empty() { node.state == "online" } else { nodes.contains(&node.node_id) };
+    let brokers = client.list_nodes().await?.into_iter().filter(|node| node.roles.iter().any(|role| role == "broker"));
+    let racks: plan::Racks = brokers.filter(is_chosen).map(|node| (node.node_id, node.rack)).collect();
+    if let Some(unknown) = nodes.iter().find(|node| !racks.contains_key(node)) {
+        return Err(Failure::Local(format!("there is no broker {unknown}")));
+    }
+    let listed = partitions(client, topics).await?;
+    let planned = plan::plan(&Vec::from_iter(listed.iter().map(|it| it.of.replicas.clone())), &racks, raise.unwrap_or(0).into());
+    let planned = planned.ok_or_else(|| Failure::Local(format!("a partition needs more nodes than {}", racks.len())))?;
+    let moves: Vec<_> = listed.iter().zip(planned).filter(|(it, replicas)| it.of.replicas != *replicas).collect();
+    let planned =
+        |(it, to): &(&Listed, Vec<u64>)| PlannedMove { topic: it.topic.clone(), partition: it.of.partition, replicas: to.clone() };
+    let rows = moves.iter().map(|(it, to)| vec![it.topic.as_str().into(), Field::number(it.of.partition), ids(&it.of.replicas), ids(to)]);
+    output.result(&MovePlan { partitions: moves.iter().map(planned).collect(), throttle_bytes_per_second: None }, |look| {
+        if moves.is_empty() { "nothing to move".to_owned() } else { styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows) }
+    })
+}
+
+async fn apply(client: &Client, file: &Path, throttle: Option<u64>, waits: bool, session: &Session) -> Result<(), Failure> {
+    let refuse = |error: &dyn std::fmt::Display| Failure::Local(format!("{}: {error}", file.display()));
+    let text = std::fs::read(file).map_err(|error| refuse(&error))?;
+    let mut plan: MovePlan = serde_json::from_slice(&text).map_err(|error| refuse(&error))?;
+    if plan.partitions.is_empty() {
+        return show_moves(&[], &session.output);
+    }
+    plan.throttle_bytes_per_second = throttle.or(plan.throttle_bytes_per_second);
+    let (mut moved, begun) = (client.reassign(&plan).await?, tokio::time::Instant::now());
+    while waits && moved.state == "running" {
+        if session.timeout().is_some_and(|timeout| begun.elapsed() >= timeout) {
+            return Err(Failure::TooLate(format!(
+                "reassignment {} is still moving {} partitions",
+                moved.reassignment_id,
+                moved.moving.len()
+            )));
+        }
+        tokio::time::sleep(WAIT_INTERVAL).await;
+        moved = client.reassignment(moved.reassignment_id).await?;
+    }
+    show_moves(&[moved], &session.output)
+}
+
+fn show_moves(moves: &[Reassignment], output: &Output) -> Result<(), Failure> {
+    let row = |it: &Reassignment| {
+        let waiting: std::collections::BTreeSet<_> = it.moving.iter().flat_map(|partition| &partition.waiting_for).collect();
+        let counts = [Field::number(it.partition_count), Field::number(it.moving.len())];
+        [Field::number(it.reassignment_id), it.state.as_str().into()].into_iter().chain(counts).chain([ids(waiting)]).collect()
+    };
+    let table = |look| styled_table(look, &["ID", "STATE", "PARTITIONS", "MOVING", "WAITS FOR NODES"], moves.iter().map(row));
+    output.list(moves, |it| it.reassignment_id.to_string(), table)
+}
+
+fn partitions_table(look: Look, listed: &[Listed]) -> String {
+    let row = |Listed { topic, of }: &Listed| {
+        vec![topic.as_str().into(), Field::number(of.partition), ids(&of.leader), ids(&of.replicas), ids(&of.in_sync_replicas)]
+    };
+    styled_table(look, &["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], listed.iter().map(row))
+}
+
+fn ids<'n>(nodes: impl IntoIterator<Item = &'n u64>) -> Field {
+    let text = nodes.into_iter().map(u64::to_string).collect::<Vec<_>>().join(",");
+    if text.is_empty() { "-".into() } else { text.into() }
+}

@@ -1,0 +1,84 @@
+//! `produce`: sends lines, JSON, CSV or a whole file as records, and reports exactly which records were written, even after a failure.
+//!
+//! ```text
+//!   input ──(a thread, at most four chunks ahead)──> transfer ──> the client's producer ──> each partition's leader
+//!                                                       └── deliveries, in line order ──> report, positions
+//! ```
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`arguments`] | the flags and their combinations |
+//! | [`input`] | the records to send |
+//! | [`sender`] | the client's producer, configured to write no duplicates |
+//! | [`transfer`] | sending records and processing deliveries |
+//! | [`outage_notice`] | when to report that the node does not answer |
+//! | [`report`] | the final message and the exit code |
+
+mod arguments;
+mod input;
+mod outage_notice;
+mod report;
+mod sender;
+mod transfer;
+
+use std::io::IsTerminal;
+use std::time::Instant;
+
+use tidegate_client::{Client, TopicDescription};
+
+use crate::failure::Failure;
+use crate::record::progress::Progress;
+use crate::record::read::require_partitions;
+use crate::session::Session;
+use crate::signals::Signals;
+use crate::terminal::output::Format;
+pub(crate) use arguments::Arguments;
+use arguments::Plan;
+use input::Input;
+use report::Report;
+use sender::Sender;
+use transfer::{PositionFormat, Transfer};
+
+pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failure> {
+    let plan = arguments.plan()?;
+    session.block_on_to_end(async {
+        let mut signals = Signals::listen()?;
+        let client = session.client()?;
+        let topic = tokio::select! {
+            topic = session.watched(client.describe_topic(&arguments.topic)) => topic?,
+            stop = signals.next() => return Err(stop.failure()),
+        };
+        require_partitions(&topic, plan.additions.partition.as_slice())?;
+        Box::pin(produce(arguments, plan, session, &client, &topic, &mut signals)).await
+    })
+}
+
+async fn produce(
+    arguments: &Arguments,
+    plan: Plan,
+    session: &Session,
+    client: &Client,
+    topic: &TopicDescription,
+    signals: &mut Signals,
+) -> Result<(), Failure> {
+    let sender = Sender::start(arguments, client, topic, session.timeout())?;
+    let is_typed = plan.only.is_none() && plan.is_stdin() && std::io::stdin().is_terminal();
+    // Typed input cannot be read again from a later line.
+    let can_resume = plan.only.is_none() && plan.form.is_by_lines() && !is_typed;
+    if is_typed {
+        session.output.note("type one record on each line; Ctrl-D ends the input");
+    }
+    let (input, length) = Input::open(plan, arguments.from_line, topic)?;
+    let positions = match session.output.format() {
+        Format::Ndjson => PositionFormat::Json,
+        Format::Table | Format::Wide | Format::Name if is_typed => PositionFormat::Text,
+        Format::Table | Format::Wide | Format::Name | Format::Json | Format::Yaml => PositionFormat::None,
+    };
+    let progress = Progress::new(length, !session.output.is_quiet() && !is_typed);
+    let started = Instant::now();
+    let mut transfer = Transfer::new(session, sender, progress, positions);
+    let end = transfer.run(input, signals).await;
+    let (deliveries, failed) = transfer.into_result();
+    Report { session, topic: &topic.name, from_line: arguments.from_line, can_resume, deliveries, failed, elapsed: started.elapsed() }
+        .finish(end)
+}

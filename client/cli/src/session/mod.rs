@@ -1,0 +1,372 @@
+//! What a command works with: the server it calls, the time limit of a call, the output, and a runtime that Ctrl-C ends.
+
+pub(crate) mod access;
+pub(crate) mod contexts;
+
+use std::ffi::OsString;
+use std::future::Future;
+use std::path::Path;
+use std::time::Duration;
+
+use tidegate_client::tls::CLIENT_CERTIFICATE_REFUSED;
+use tidegate_client::{Client, ClientBuilder, Error, Problem};
+
+use self::access::Access;
+use self::contexts::{Contexts, Destination};
+use crate::failure::advice;
+use crate::failure::{Failure, UNKNOWN_CALL, is_foreign};
+use crate::terminal::output::{Format, Output};
+use tidegate_types::ErrorCode;
+use tidegate_types::suggest::nearest;
+
+/// The address of a node with the default configuration.
+const SERVER_DEFAULT: &str = "http://127.0.0.1:8080";
+/// The origin of [`SERVER_DEFAULT`].
+const DEFAULT: &str = "default";
+/// The default time limit of calls that only read metadata.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
+/// A command that takes longer than this reports what it waits for.
+const SILENCE_MAX: Duration = Duration::from_secs(3);
+/// The time limit for looking up a similar name, or the caller, for advice.
+const SUGGESTION_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// A value, and the flag or variable that set it.
+#[derive(Debug, Clone)]
+pub(crate) struct Named {
+    source: &'static str,
+    value: String,
+}
+
+impl Named {
+    pub(crate) fn by(source: &'static str, value: String) -> Self {
+        Self { source, value }
+    }
+
+    fn is_flag(&self) -> bool {
+        self.source.starts_with("--")
+    }
+}
+
+/// What flags and variables add to requests.
+#[derive(Debug, Default)]
+pub(crate) struct GivenAccess {
+    pub(crate) flags: Access,
+    pub(crate) variables: Access,
+}
+
+/// How the arguments and the environment name the server.
+#[derive(Debug, Clone)]
+pub(crate) enum Target {
+    /// By its URL.
+    Server(Named),
+    /// By the name of a context.
+    Context(Named),
+    /// Not at all: the current context counts, or [`SERVER_DEFAULT`].
+    Default,
+}
+
+impl Target {
+    /// Whether a flag names another server than the environment does. Then the environment's token and certificates are not meant for it.
+    pub(crate) fn is_foreign_to_environment(&self) -> bool {
+        let (server, context) = (variable("TIDEGATE_SERVER"), variable("TIDEGATE_CONTEXT"));
+        match self {
+            Self::Server(named) if named.is_flag() => server.or(context).is_some_and(|own| own != named.value),
+            Self::Context(named) if named.is_flag() => server.is_some() || context.is_some_and(|own| own != named.value),
+            Self::Server(_) | Self::Context(_) | Self::Default => false,
+        }
+    }
+}
+
+/// The value of an environment variable that is not empty.
+fn variable(name: &str) -> Option<String> {
+    std::env::var(name).ok().filter(|text| !text.is_empty())
+}
+
+/// What a command works with.
+#[derive(Debug)]
+pub struct Session {
+    /// Where results and messages go.
+    pub output: Output,
+    target: Target,
+    given: GivenAccess,
+    timeout: Option<Duration>,
+}
+
+/// The server that a command calls.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Server {
+    /// Its base URL.
+    pub url: String,
+    /// Where the URL comes from: a flag, a variable, a context or `default`.
+    pub origin: String,
+}
+
+impl Session {
+    pub(crate) fn new(output: Output, target: Target, given: GivenAccess, timeout: Option<Duration>) -> Self {
+        Self { output, target, given, timeout }
+    }
+
+    /// The headers and authorities that flags name.
+    pub(crate) const fn flags(&self) -> &Access {
+        &self.given.flags
+    }
+
+    /// The value of `--timeout`.
+    pub(crate) fn timeout(&self) -> Option<Duration> {
+        self.timeout
+    }
+
+    /// Returns the server to call.
+    ///
+    /// # Errors
+    /// If there is no context of the given name, or the file of contexts cannot be read.
+    pub fn server(&self) -> Result<Server, Failure> {
+        self.destination().map(|(server, _)| server)
+    }
+
+    /// The server to call, and what requests to it carry. Flags win over variables, and variables over a context that no flag names.
+    ///
+    /// A server that is named by its URL gets the login of a context with the same URL.
+    pub(crate) fn destination(&self) -> Result<(Server, Access), Failure> {
+        let GivenAccess { flags, variables } = &self.given;
+        // A command with a URL works without the file of contexts, so an invalid file is no error here.
+        let login = |url: &str| Contexts::read().ok().and_then(|contexts| contexts.login_for(url)).unwrap_or_default().and(variables);
+        let (url, origin, access) = match &self.target {
+            Target::Server(named) => (named.value.clone(), named.source.to_owned(), login(&named.value)),
+            Target::Context(named) => {
+                let Destination { server, access } = Contexts::read()?.destination(&named.value, &format!(" ({})", named.source))?;
+                let access = if named.is_flag() { variables.clone().and(&access) } else { access.and(variables) };
+                (server, format!("context {}, named by {}", named.value, named.source), access)
+            }
+            Target::Default => match Contexts::read()?.current() {
+                Some((name, Destination { server, access })) => {
+                    (server, format!("context {name}, which is the current"), access.and(variables))
+                }
+                None => (SERVER_DEFAULT.to_owned(), DEFAULT.to_owned(), login(SERVER_DEFAULT)),
+            },
+        };
+        Ok((Server { url, origin }, access.and(flags)))
+    }
+
+    /// The name of the context that has the server to call.
+    pub(crate) fn context_name(&self, contexts: &Contexts) -> Option<String> {
+        let name = match &self.target {
+            Target::Server(named) => contexts.name_of(&named.value),
+            Target::Context(named) => Some(named.value.as_str()),
+            Target::Default => contexts.current().map(|(name, _)| name).or_else(|| contexts.name_of(SERVER_DEFAULT)),
+        };
+        name.map(str::to_owned)
+    }
+
+    /// Whether `TIDEGATE_TOKEN` applies to the server.
+    pub(crate) fn has_token_variable(&self) -> bool {
+        self.given.variables.has_authorization()
+    }
+
+    /// The server's URL, if a flag or a variable has it.
+    pub(crate) fn named_server(&self) -> Option<String> {
+        match &self.target {
+            Target::Server(named) => Some(named.value.clone()),
+            Target::Context(_) | Target::Default => None,
+        }
+    }
+
+    /// The session of an unfinished command line, for its completion.
+    pub(crate) fn of_words(words: &[OsString], timeout: Duration) -> Self {
+        let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
+        let value = |flag: &str| {
+            let after = words.windows(2).filter(|pair| pair[0] == flag).map(|pair| pair[1].to_owned());
+            let attached = words.iter().filter_map(|word| word.strip_prefix(flag)?.strip_prefix('=').map(str::to_owned));
+            after.chain(attached).next()
+        };
+        let target = if let Some(url) = value("--server") {
+            Target::Server(Named::by("--server", url))
+        } else if let Some(name) = value("--context") {
+            Target::Context(Named::by("--context", name))
+        } else if let Some(url) = variable("TIDEGATE_SERVER") {
+            Target::Server(Named::by("TIDEGATE_SERVER", url))
+        } else {
+            variable("TIDEGATE_CONTEXT").map_or(Target::Default, |name| Target::Context(Named::by("TIDEGATE_CONTEXT", name)))
+        };
+        let access = |[token, ca, cert, key]: [Option<String>; 4]| {
+            // Standard input belongs to the shell.
+            let token = token.filter(|token| token != "@-");
+            let [ca, cert, key] = [&ca, &cert, &key].map(|path| path.as_deref().map(Path::new));
+            Access::new(&[], token.as_deref(), ca).and_then(|access| access.with_certificate(cert, key)).unwrap_or_default()
+        };
+        let own = |name: &str| variable(name).filter(|_| !target.is_foreign_to_environment());
+        let given = GivenAccess {
+            flags: access(["--token", "--ca", "--cert", "--cert-key"].map(value)),
+            variables: access(["TIDEGATE_TOKEN", "TIDEGATE_CA", "TIDEGATE_CERT", "TIDEGATE_CERT_KEY"].map(own)),
+        };
+        Self::new(Output::new(Format::Name, true, false), target, given, Some(timeout))
+    }
+
+    /// Returns a client whose calls end after `--timeout`.
+    pub(crate) fn client(&self) -> Result<Client, Failure> {
+        self.client_within(self.timeout)
+    }
+
+    /// Returns a client for calls that only read metadata. Without `--timeout` they end after 10 s.
+    ///
+    /// # Errors
+    /// As [`Session::server`], or if the URL is invalid.
+    pub fn read_client(&self) -> Result<Client, Failure> {
+        self.client_within(self.timeout.or(Some(READ_TIMEOUT)))
+    }
+
+    fn client_within(&self, timeout: Option<Duration>) -> Result<Client, Failure> {
+        let builder = self.client_builder()?;
+        let builder = match timeout {
+            Some(timeout) => builder.timeout(timeout),
+            None => builder,
+        };
+        Ok(builder.build()?)
+    }
+
+    /// Returns a client with another access than the session's. Without `--timeout` its calls end after 10 s.
+    pub(crate) fn client_with(&self, url: &str, access: &Access) -> Result<Client, Failure> {
+        Ok(access.apply(Client::builder(url))?.timeout(self.timeout.unwrap_or(READ_TIMEOUT)).build()?)
+    }
+
+    /// Returns a builder with the server, headers and authorities.
+    pub(crate) fn client_builder(&self) -> Result<ClientBuilder, Failure> {
+        let (server, access) = self.destination()?;
+        access.apply(Client::builder(&server.url))
+    }
+
+    /// Runs `work`. If it takes longer than 3 s, a note names the server that it waits for.
+    pub async fn watched<T>(&self, work: impl Future<Output = T>) -> T {
+        let mut work = std::pin::pin!(work);
+        match tokio::time::timeout(SILENCE_MAX, &mut work).await {
+            Ok(result) => result,
+            Err(_) => {
+                if let Ok(server) = self.server() {
+                    self.output.note(&format!("still waiting for {}", server.url));
+                }
+                work.await
+            }
+        }
+    }
+
+    /// Runs `work` until it ends or Ctrl-C cancels it. Work that has to clean up uses [`Session::block_on_to_end`].
+    ///
+    /// # Errors
+    /// Those of `work`, and [`Failure::Interrupted`].
+    pub fn block_on<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        self.block_on_to_end(async {
+            tokio::select! {
+                // The first poll installs the handler. Without it, Ctrl-C at a prompt would leave the terminal without echo.
+                biased;
+                _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),
+                result = work => result,
+            }
+        })
+    }
+
+    /// Runs `work`, which handles signals itself.
+    pub(crate) fn block_on_to_end<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let result = runtime.block_on(async {
+            match work.await {
+                Ok(value) => Ok(value),
+                Err(failure) => Err(self.with_advice(failure).await),
+            }
+        });
+        // A DNS look-up may still run on a thread. Its result is not needed.
+        runtime.shutdown_background();
+        result
+    }
+
+    /// Adds advice to an error: what to do, or which server was called and where its address comes from.
+    async fn with_advice(&self, failure: Failure) -> Failure {
+        let failure = match failure {
+            Failure::Advised(Error::Problem(problem), advice) if is_refusal(&problem) => {
+                let advice = format!("{advice}\n  {}", self.advice_on_refusal(&problem).await);
+                return Failure::Advised(Error::Problem(problem), advice);
+            }
+            Failure::Advised(error @ Error::Problem(_), advice) => match self.with_nearest_topic(Failure::Client(error)).await {
+                Failure::Client(error) => return Failure::Advised(error, advice),
+                other => return other,
+            },
+            other => other,
+        };
+        let (Failure::Client(error), Ok(server)) = (&failure, self.server()) else { return failure };
+        let advice = match error {
+            Error::Connect { .. } if server.origin == DEFAULT => {
+                "start a node with `tidegate serve`, or name one: --server URL, TIDEGATE_SERVER, or `tidegate context add`".to_owned()
+            }
+            Error::Connect { .. } => format!("this address comes from {}", server.origin),
+            Error::Certificate { .. } => {
+                "--ca FILE trusts the certificate authorities, or the server's own certificate, in a file".to_owned()
+            }
+            Error::Problem(problem) if is_foreign(error) && matches!(problem.status, Some(401 | 403)) => {
+                format!("a proxy before the node refuses access to {}: --token and --http-header send what it wants", server.url)
+            }
+            Error::Problem(problem) if is_refusal(problem) => self.advice_on_refusal(problem).await,
+            Error::Problem(problem) if problem.code == CLIENT_CERTIFICATE_REFUSED => {
+                "--cert and --cert-key name a certificate of an authority that the server trusts".to_owned()
+            }
+            Error::Timeout(_) => format!("the server is {} ({}); --timeout sets the time limit", server.url, server.origin),
+            Error::Problem(problem) if problem.code == UNKNOWN_CALL => match path_of(&server.url) {
+                "" => "the node does not support this request: is it older than this command?".to_owned(),
+                path => format!("the address {} ({}) has the path {path}: is that right?", server.url, server.origin),
+            },
+            Error::Problem(problem) if problem.code == "topic-not-found" => return self.with_nearest_topic(failure).await,
+            error if is_foreign(error) => format!("is the server at {} a Tidegate node? ({})", server.url, server.origin),
+            Error::Broken(_) => format!("the server is {} ({})", server.url, server.origin),
+            _ => return failure,
+        };
+        match failure {
+            Failure::Client(error) => Failure::Advised(error, advice),
+            other => other,
+        }
+    }
+
+    /// The flag or variable that has the credential.
+    fn credential_source(&self) -> Option<&'static str> {
+        let is_hidden_by_context = matches!(&self.target, Target::Context(named) if named.is_flag());
+        let variable = (self.has_token_variable() && !is_hidden_by_context).then_some("TIDEGATE_TOKEN");
+        self.given.flags.has_authorization().then_some("--token or --http-header").or(variable)
+    }
+
+    async fn advice_on_refusal(&self, problem: &Problem) -> String {
+        if problem.status == Some(401) {
+            return advice::unauthenticated(problem, self.credential_source());
+        }
+        let caller = async { self.client_within(Some(SUGGESTION_TIMEOUT)).ok()?.whoami().await.ok() };
+        advice::forbidden(problem, caller.await.as_ref())
+    }
+
+    /// Adds the nearest existing name to the error `topic-not-found`, if the server lists its topics in time.
+    async fn with_nearest_topic(&self, failure: Failure) -> Failure {
+        let Failure::Client(Error::Problem(mut problem)) = failure else { return failure };
+        if problem.code != "topic-not-found" {
+            return Failure::Client(Error::Problem(problem));
+        }
+        let names = async {
+            let client = self.client_within(Some(SUGGESTION_TIMEOUT)).ok()?;
+            let topics = tokio::time::timeout(SUGGESTION_TIMEOUT, client.list_topics("")).await.ok()?.ok()?;
+            Some(topics.into_iter().map(|topic| topic.name).collect::<Vec<_>>())
+        };
+        if let Some(wrong) = problem.extras.get("topic").and_then(serde_json::Value::as_str).map(str::to_owned)
+            && !problem.extras.contains_key("did_you_mean")
+            && let Some(names) = names.await
+            && let Some(near) = nearest(&wrong, names.iter().map(String::as_str))
+        {
+            problem.extras.insert("did_you_mean".to_owned(), near.into());
+        }
+        Failure::Client(Error::Problem(problem))
+    }
+}
+
+/// Whether a node has refused the credential, or the caller lacks a right.
+fn is_refusal(problem: &Problem) -> bool {
+    matches!(problem.known_code(), Some(ErrorCode::Unauthenticated | ErrorCode::Forbidden))
+}
+
+/// The path of a URL, without a slash at its end.
+fn path_of(url: &str) -> &str {
+    let after = url.split_once("://").map_or(url, |(_, after)| after);
+    after.find('/').map_or("", |at| after[at..].trim_end_matches('/'))
+}

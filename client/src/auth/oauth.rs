@@ -1,0 +1,138 @@
+//! Tokens from an identity provider, by the client credentials grant of OAuth 2.0 (RFC 6749, section 4.4).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use percent_encoding::utf8_percent_encode;
+use reqwest::Url;
+use reqwest::header::{ACCEPT, CONTENT_TYPE};
+use serde_json::Value;
+
+use super::secret::Secret;
+use super::token_source::{Token, TokenSource};
+use crate::error::{Error, Problem};
+use crate::transport::address::{ESCAPED, is_encrypted, is_loopback};
+use crate::transport::tls;
+use crate::transport::{causes, http_builder};
+
+/// The limit for a provider's response.
+const ANSWER_BYTES_MAX: usize = 1 << 20;
+
+/// A client that is registered with an identity provider.
+#[derive(Debug, Clone)]
+pub struct OAuthClient {
+    token_url: String,
+    id: String,
+    secret: Secret,
+    parameters: Vec<(String, String)>,
+    certificates: tls::Certificates,
+}
+
+impl OAuthClient {
+    /// Returns a client of the provider's token endpoint. It sends its id and secret as `Authorization: Basic`.
+    pub fn new(token_url: &str, id: &str, secret: impl Into<Secret>) -> Self {
+        let parameters = vec![("grant_type".to_owned(), "client_credentials".to_owned())];
+        Self { token_url: token_url.to_owned(), id: id.to_owned(), secret: secret.into(), parameters, certificates: Default::default() }
+    }
+
+    /// Adds a parameter of the token request, such as `scope`, `audience` or `resource`.
+    #[must_use]
+    pub fn parameter(mut self, name: &str, value: &str) -> Self {
+        self.parameters.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    /// Sets the certificate authorities that the provider is checked against, in PEM format, instead of the system's.
+    #[must_use]
+    pub fn authorities(mut self, pem: impl Into<Vec<u8>>) -> Self {
+        self.certificates.authorities = Some(pem.into());
+        self
+    }
+
+    /// Returns the source of this client's tokens. No request is sent yet. A refusal by the provider is a problem `token-refused`.
+    ///
+    /// # Errors
+    /// [`Error::Input`] if the URL is neither `https://` nor on this machine, or if the authorities are invalid.
+    pub fn source(self) -> Result<TokenSource, Error> {
+        let is_safe = |url: &Url| (is_encrypted(url) || url.scheme() == "http" && is_loopback(url)) && !url.authority().contains('@');
+        let wrong = || Error::Input("a token URL begins with https://, or with http:// on this machine, and has no user name".to_owned());
+        let url = Url::parse(&self.token_url).ok().filter(is_safe).ok_or_else(wrong)?;
+        let http = http_builder(std::slice::from_ref(&url), &self.certificates)?.build().map_err(|error| Error::Input(causes(&error)))?;
+        let shared = Arc::new((self, http, url));
+        Ok(TokenSource::new(move || {
+            let shared = Arc::clone(&shared);
+            async move {
+                let (client, http, url) = &*shared;
+                client.fetch(http, url).await
+            }
+        }))
+    }
+
+    async fn fetch(&self, http: &reqwest::Client, url: &Url) -> Result<Token, Error> {
+        let escape = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
+        let form: Vec<_> = self.parameters.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))).collect();
+        let request = http.post(url.clone()).basic_auth(escape(&self.id), Some(escape(self.secret.expose())));
+        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded").header(ACCEPT, "application/json");
+        let failed = |error: reqwest::Error| {
+            let address = url.origin().ascii_serialization();
+            tls::explain(&address, &error).unwrap_or_else(|| Error::Connect { addresses: address, reason: causes(&error.without_url()) })
+        };
+        let mut response = request.body(form.join("&")).send().await.map_err(failed)?;
+        let mut body = Vec::new();
+        while body.len() <= ANSWER_BYTES_MAX
+            && let Some(part) = response.chunk().await.map_err(failed)?
+        {
+            body.extend_from_slice(&part);
+        }
+        parse(response.status().as_u16(), &body)
+    }
+}
+
+/// Reads a provider's response. An error has only its code, because other fields could repeat a secret.
+fn parse(status: u16, body: &[u8]) -> Result<Token, Error> {
+    let answer: Value = serde_json::from_slice(body).unwrap_or_default();
+    if let (200, Some(token)) = (status, answer["access_token"].as_str()) {
+        // Some providers send the number as a string.
+        let seconds = answer["expires_in"].as_u64().or_else(|| answer["expires_in"].as_str()?.parse().ok());
+        return Ok(Token { secret: token.into(), expires_in: seconds.map(Duration::from_secs) });
+    }
+    let code = answer["error"].as_str().filter(|code| code.len() <= 64 && code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'));
+    let detail = format!("the identity provider answers with status {status} and {}", code.unwrap_or("no token"));
+    let problem = Problem::local("token-refused", "No token from the identity provider", detail);
+    Err(Error::Problem(Box::new(Problem { retryable: matches!(status, 408 | 429 | 500..), ..problem })))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The lifetime is optional. Only a provider's own failures are temporary.
+    #[test]
+    fn responses() {
+        for (lifetime, seconds) in [("", None), (r#","expires_in":300"#, Some(300)), (r#","expires_in":"300""#, Some(300))] {
+            let token = parse(200, format!(r#"{{"access_token":"abc"{lifetime}}}"#).as_bytes()).unwrap();
+            assert_eq!((token.secret.expose(), token.expires_in), ("abc", seconds.map(Duration::from_secs)));
+        }
+        for (status, body, words, is_temporary) in [
+            (401, r#"{"error":"invalid_client","error_description":"SECRET"}"#, "401 and invalid_client", false),
+            (400, r#"{"error":"SECRET"}"#, "400 and no token", false),
+            (200, "<html>SECRET", "200 and no token", false),
+            (503, "[]", "503", true),
+        ] {
+            let error = parse(status, body.as_bytes()).unwrap_err();
+            assert!(error.to_string().contains(words) && !format!("{error:?}").contains("SECRET"), "{error}");
+            assert_eq!(error.may_pass(), is_temporary, "{error}");
+        }
+    }
+
+    /// The secret does not leave the machine without TLS, and no output shows it.
+    #[test]
+    fn urls() {
+        for url in ["http://example.org/token", "ftp://localhost/token", "https://me:SECRET@example.org", "token"] {
+            let client = OAuthClient::new(url, "id", "SECRET");
+            assert!(!client.source().unwrap_err().to_string().contains("SECRET"), "{url}");
+        }
+        let client = OAuthClient::new("http://127.0.0.1:1/token", "id", "SECRET");
+        assert!(!format!("{client:?}").contains("SECRET") && client.source().is_ok());
+    }
+}

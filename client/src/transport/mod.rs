@@ -1,0 +1,365 @@
+//! Sends requests to the servers of a client and reads their responses.
+//!
+//! A request is sent once. If no connection can be made, nothing was sent, and the next server is tried. If a server accepts the connection
+//! and fails then, the call fails, and the next call starts with another server.
+//!
+//! One response leads to a second request: after a 401, the call is repeated once if the token source has another token.
+
+pub(crate) mod address;
+pub(crate) mod backoff;
+pub(crate) mod call;
+pub mod headers;
+pub(crate) mod routing;
+pub(crate) mod socket;
+pub mod tls;
+
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+use bytes::{Bytes, BytesMut};
+use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, RETRY_AFTER};
+use reqwest::{Response, Url};
+
+use self::address::{is_encrypted, is_loopback, parse_server};
+use self::call::{ANSWER_BYTES, Answer, Call, ResponseLimit};
+use self::headers::RequestHeaders;
+use self::tls::Certificates;
+use crate::auth::token_source::{Issued, TokenSource};
+use crate::error::{Error, Problem, RETRY_AFTER_FIELD};
+
+const METADATA_VERSION: &str = "metadata-version";
+/// How long a metadata version is sent on. The address may later belong to a new cluster, which would not reach it.
+const VERSION_AGE_MAX: Duration = Duration::from_secs(10);
+/// The time limit for a new connection.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The most memory that is reserved for a response because of its `Content-Length`.
+const RESERVED_BYTES_MAX: usize = 1 << 20;
+
+/// Clones share connections, the current server and the metadata version.
+#[derive(Debug, Clone)]
+pub(crate) struct Transport {
+    http: reqwest::Client,
+    servers: Vec<Url>,
+    /// The index of the server that gets the next call: the last one that answered, or the one behind it if that failed.
+    current: Arc<AtomicUsize>,
+    timeout: Duration,
+    /// The highest `Metadata-Version` of a response, and when that has arrived. A node waits for this version before it answers.
+    metadata_version: Arc<Mutex<Option<(u64, Instant)>>>,
+    tokens: Option<TokenSource>,
+}
+
+/// Returns the settings of an HTTP client for `servers`.
+pub(crate) fn http_builder(servers: &[Url], certificates: &Certificates) -> Result<reqwest::ClientBuilder, Error> {
+    let http = reqwest::Client::builder()
+        .http1_only()
+        .tcp_nodelay(true)
+        .retry(reqwest::retry::never())
+        // A redirect could send headers and records to another server.
+        .redirect(reqwest::redirect::Policy::none())
+        .tls_backend_preconfigured(tls::config(servers.iter().any(is_encrypted), certificates)?)
+        .connect_timeout(CONNECT_TIMEOUT)
+        .user_agent(concat!("tidegate-rust/", env!("CARGO_PKG_VERSION")));
+    Ok(if servers.iter().all(is_loopback) { http.no_proxy() } else { http })
+}
+
+impl Transport {
+    /// # Errors
+    /// [`Error::Address`] for an invalid address, [`Error::Input`] for invalid `certificates`.
+    pub(crate) fn new(
+        addresses: &[String],
+        headers: &RequestHeaders,
+        certificates: &Certificates,
+        timeout: Duration,
+    ) -> Result<Self, Error> {
+        let servers = addresses.iter().map(|address| parse_server(address)).collect::<Result<Vec<_>, _>>()?;
+        let http = http_builder(&servers, certificates)?.default_headers(headers.map().clone()).timeout(timeout);
+        let http = http.build().map_err(|error| Error::Input(format!("the HTTP client cannot be created: {}", causes(&error))))?;
+        Ok(Self { http, servers, current: Arc::default(), timeout, metadata_version: Arc::default(), tokens: None })
+    }
+
+    /// Sets the source of the tokens of all requests.
+    pub(crate) fn with_tokens(self, tokens: Option<TokenSource>) -> Self {
+        Self { tokens, ..self }
+    }
+
+    pub(crate) const fn tokens(&self) -> Option<&TokenSource> {
+        self.tokens.as_ref()
+    }
+
+    /// Runs `attempt` with the source's token. If that is refused, it runs once more with the next one.
+    async fn with_token<T, F>(&self, call: &Call, attempt: impl Fn(Option<Arc<Issued>>) -> F) -> Result<T, Error>
+    where
+        F: Future<Output = Result<T, Error>>,
+    {
+        let limit = self.timeout_of(call);
+        let mut refused: Option<(Arc<Issued>, Error)> = None;
+        loop {
+            let token = match &self.tokens {
+                Some(source) => Some(source.current_within(limit).await?),
+                None => None,
+            };
+            if let Some((_, error)) = refused.take_if(|(old, _)| token.as_ref().is_some_and(|token| token.secret == old.secret)) {
+                return Err(error);
+            }
+            match (attempt(token.clone()).await, self.tokens.as_ref().zip(token)) {
+                (Err(error), Some((source, token))) if refused.is_none() && error.is_unauthenticated() => {
+                    source.discard(&token);
+                    refused = Some((token, error));
+                }
+                (result, _) => return result,
+            }
+        }
+    }
+
+    /// Sends `call` and reads the whole response.
+    pub(crate) async fn send(&self, call: &Call) -> Result<Answer, Error> {
+        self.with_token(call, |token| self.send_once(call, token)).await
+    }
+
+    async fn send_once(&self, call: &Call, token: Option<Arc<Issued>>) -> Result<Answer, Error> {
+        let (index, response) = self.open(call, token.as_deref()).await?;
+        let answer = match response {
+            Ok(response) => self.read(call, response).await,
+            Err(error) => Err(error),
+        };
+        if answer.as_ref().is_err_and(is_server_failure) {
+            self.skip(index);
+        }
+        answer
+    }
+
+    /// Sends a `call` that asks for another protocol, and returns the connection and its token.
+    pub(crate) async fn upgrade(&self, call: &Call) -> Result<(reqwest::Upgraded, Option<Arc<Issued>>), Error> {
+        self.with_token(call, |token| async move { Ok((self.upgrade_once(call, token.as_deref()).await?, token)) }).await
+    }
+
+    async fn upgrade_once(&self, call: &Call, token: Option<&Issued>) -> Result<reqwest::Upgraded, Error> {
+        let (index, response) = self.open(call, token).await?;
+        let error = match response {
+            Ok(response) if response.status() == 101 => return response.upgrade().await.map_err(|error| self.broken(call, &error)),
+            Ok(response) => self.read(call, response).await.map_or_else(|error| error, |answer| answer.unexpected("it is no upgrade")),
+            Err(error) => error,
+        };
+        if is_server_failure(&error) {
+            self.skip(index);
+        }
+        Err(error)
+    }
+
+    /// Sends `call` to `server` only; `None` means any server.
+    pub(crate) async fn send_to(&self, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
+        let Some(server) = server else { return self.send(call).await };
+        self.with_token(call, |token| self.send_once_to(server, call, true, token)).await
+    }
+
+    /// Sends `call` to `server` only, which need not lead the partition.
+    pub(crate) async fn send_to_follower(&self, server: &Url, call: &Call) -> Result<Answer, Error> {
+        self.with_token(call, |token| self.send_once_to(server, call, false, token)).await
+    }
+
+    async fn send_once_to(&self, server: &Url, call: &Call, is_direct: bool, token: Option<Arc<Issued>>) -> Result<Answer, Error> {
+        let request = self.request(server, call, token.as_deref())?;
+        let request = if is_direct { request.header("route", "direct") } else { request };
+        let answer = match request.send().await {
+            Ok(response) => self.read(call, response).await,
+            Err(error) if error.is_connect() => Err(tls::explain(server.as_str(), &error)
+                .unwrap_or_else(|| Error::Connect { addresses: server.to_string(), reason: causes(&error.without_url()) })),
+            Err(error) => Err(self.broken(call, &error)),
+        };
+        if answer
+            .as_ref()
+            .is_err_and(|error| is_server_failure(error) || matches!(error, Error::Connect { .. } | Error::Certificate { .. }))
+        {
+            self.skip_server(Some(server));
+        }
+        answer
+    }
+
+    /// Lets the next call start with another server than `server`; `None` means the current one.
+    pub(crate) fn skip_server(&self, server: Option<&Url>) {
+        let index = match server {
+            None => Some(self.current.load(Ordering::Relaxed)),
+            Some(server) => self.servers.iter().position(|known| known == server),
+        };
+        index.into_iter().for_each(|index| self.skip(index));
+    }
+
+    /// The time limit of `call`.
+    pub(crate) fn timeout_of(&self, call: &Call) -> Duration {
+        call.timeout.unwrap_or(self.timeout)
+    }
+
+    /// The configured servers.
+    pub(crate) fn servers(&self) -> &[Url] {
+        &self.servers
+    }
+
+    /// Makes the server behind `index` the current one, unless another call has changed it already.
+    fn skip(&self, index: usize) {
+        let next = (index + 1) % self.servers.len();
+        let _ = self.current.compare_exchange(index, next, Ordering::Relaxed, Ordering::Relaxed);
+    }
+
+    async fn read(&self, call: &Call, response: Response) -> Result<Answer, Error> {
+        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let is_success = (200..300).contains(&status);
+        if let Some(version) = headers.get(METADATA_VERSION).and_then(|value| value.to_str().ok()?.parse().ok()) {
+            let mut known = self.metadata_version();
+            *known = known.filter(|(known, _)| *known > version).or(Some((version, Instant::now())));
+        }
+        let limit = if is_success { call.bound } else { ResponseLimit::Bytes(ANSWER_BYTES) };
+        let body = self.read_body(call, response, limit).await?;
+        if is_success {
+            return Ok(Answer { call: call.describe(), status, headers, body });
+        }
+        let is_problem = headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/problem+json"));
+        let problem: Option<Problem> = if is_problem { serde_json::from_slice(&body).ok() } else { None };
+        let location = headers.get(LOCATION).and_then(|value| value.to_str().ok());
+        let mut problem = problem.unwrap_or_else(|| Problem::foreign(status, location));
+        problem.status.get_or_insert(status);
+        // A 503 always asks for a second. A client that waited that long would find a new leader late.
+        if let Some(seconds) = headers.get(RETRY_AFTER).filter(|_| status == 429).and_then(|value| value.to_str().ok()?.parse::<u64>().ok())
+        {
+            problem.extras.insert(RETRY_AFTER_FIELD.to_owned(), seconds.into());
+        }
+        Err(Error::Problem(Box::new(problem)))
+    }
+
+    /// Reads the body, and fails as soon as it is longer than `limit`.
+    async fn read_body(&self, call: &Call, mut response: Response, limit: ResponseLimit) -> Result<Bytes, Error> {
+        let announced = usize::try_from(response.content_length().unwrap_or(0)).unwrap_or(usize::MAX);
+        let mut body = BytesMut::new();
+        while let Some(part) = response.chunk().await.map_err(|error| self.broken(call, &error))? {
+            if body.is_empty() {
+                body.reserve(announced.min(RESERVED_BYTES_MAX));
+            }
+            body.extend_from_slice(&part);
+            let limit = limit.bytes(&body);
+            if body.len() > limit {
+                return Err(Error::Answer {
+                    call: call.describe(),
+                    reason: format!("it has more than the {limit} bytes that the answer to this call can have"),
+                });
+            }
+        }
+        Ok(body.freeze())
+    }
+
+    /// Sends `call` to the first server that accepts a connection, starting with the current one. Returns the index of the server and the
+    /// start of its response.
+    async fn open(&self, call: &Call, token: Option<&Issued>) -> Result<(usize, Result<Response, Error>), Error> {
+        let servers = &self.servers;
+        let first = self.current.load(Ordering::Relaxed);
+        let (mut reason, mut certificate) = (String::new(), None);
+        for index in (first..first + servers.len()).map(|n| n % servers.len()) {
+            match self.request(&servers[index], call, token)?.send().await {
+                Ok(response) => {
+                    self.current.store(index, Ordering::Relaxed);
+                    return Ok((index, Ok(response)));
+                }
+                Err(error) if error.is_connect() => match tls::explain(servers[index].as_str(), &error) {
+                    Some(Error::Connect { reason: explained, .. }) => reason = explained,
+                    None => reason = innermost(&error),
+                    refused => certificate = refused,
+                },
+                Err(error) => return Ok((index, Err(self.broken(call, &error)))),
+            }
+        }
+        if let Some(refused) = certificate {
+            return Err(refused);
+        }
+        let addresses = servers.iter().map(|url| url.as_str().trim_end_matches('/')).collect::<Vec<_>>().join(", ");
+        Err(Error::Connect { addresses, reason })
+    }
+
+    fn request(&self, server: &Url, call: &Call, token: Option<&Issued>) -> Result<reqwest::RequestBuilder, Error> {
+        address::check(&call.path)?;
+        let url = address::locate(server, call.version, &call.path);
+        let mut request = self.http.request(call.method.clone(), url);
+        if !call.query.is_empty() {
+            request = request.query(&call.query);
+        }
+        if let Some((content_type, body)) = &call.body {
+            request = request.header(CONTENT_TYPE, content_type).body(body.clone());
+        }
+        if let Some((version, _)) = *self.metadata_version() {
+            request = request.header(METADATA_VERSION, version);
+        }
+        for (name, value) in &call.headers {
+            request = request.header(*name, value);
+        }
+        if let Some(token) = token {
+            request = request.header(AUTHORIZATION, token.header.clone());
+        }
+        if let Some(timeout) = call.timeout {
+            request = request.timeout(timeout);
+        }
+        Ok(request)
+    }
+
+    fn metadata_version(&self) -> MutexGuard<'_, Option<(u64, Instant)>> {
+        let mut known = self.metadata_version.lock().unwrap_or_else(PoisonError::into_inner);
+        known.take_if(|(_, since)| since.elapsed() > VERSION_AGE_MAX);
+        known
+    }
+
+    fn broken(&self, call: &Call, error: &reqwest::Error) -> Error {
+        if error.is_timeout() {
+            Error::Timeout(self.timeout_of(call))
+        } else {
+            tls::refusal(error).unwrap_or_else(|| Error::Broken(causes(error)))
+        }
+    }
+}
+
+/// Whether another server may answer although this one, or a gateway before it, failed.
+fn is_server_failure(error: &Error) -> bool {
+    match error {
+        Error::Timeout(_) | Error::Broken(_) => true,
+        Error::Problem(problem) => matches!(problem.status, Some(502..=504)),
+        Error::Address { .. } | Error::Input(_) | Error::Connect { .. } | Error::Certificate { .. } | Error::Answer { .. } => false,
+    }
+}
+
+/// The error with all its causes.
+pub(crate) fn causes(error: &dyn std::error::Error) -> String {
+    let mut text = error.to_string();
+    let mut source = error.source();
+    while let Some(cause) = source {
+        text.push_str(": ");
+        text.push_str(&cause.to_string());
+        source = cause.source();
+    }
+    text
+}
+
+/// The last cause. If a connection fails, the errors around it add nothing.
+fn innermost(error: &dyn std::error::Error) -> String {
+    let mut cause = error;
+    while let Some(next) = cause.source() {
+        cause = next;
+    }
+    cause.to_string()
+}
+
+#[cfg(test)]
+mod tests {
+    use reqwest::Method;
+
+    use super::*;
+
+    /// If no server accepts a connection, the error names all of them and has no side effects.
+    #[tokio::test]
+    async fn no_server_answers() {
+        // A port that is bound without a listener refuses connections, and no other test gets it.
+        let bound = tokio::net::TcpSocket::new_v4().unwrap();
+        bound.bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let closed = bound.local_addr().unwrap();
+        let addresses = [format!("http://{closed}"), format!("http://{closed}/2")];
+        let transport = Transport::new(&addresses, &RequestHeaders::default(), &Certificates::default(), Duration::from_secs(5)).unwrap();
+        let error = transport.send(&Call::new(Method::GET, ["topics"])).await.unwrap_err();
+        assert!(matches!(&error, Error::Connect { addresses, .. } if addresses.contains("/2")), "{error}");
+        assert_eq!(error.side_effects(), tidegate_types::SideEffects::None);
+    }
+}

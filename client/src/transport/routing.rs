@@ -1,0 +1,390 @@
+//! Finds the leader of each partition: from the descriptions of the topic and the nodes, which are kept until they prove wrong.
+//!
+//! ```text
+//!   leader known  ──> the leader's address ──(no connection, not-leader)──> refresh ──> the new leader, or any server
+//!        │                  └──(no answer, broken, a gateway's error)──> the call fails; the next call refreshes first
+//!   one node, or leader unknown ────────────────────────────────────────────────────> any server
+//! ```
+//!
+//! A cluster of one node is always called at the address that the caller has configured, not at the one that the node advertises. The same
+//! holds if there can be a proxy in between: [`is_direct`].
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, PoisonError, RwLock};
+use std::time::{Duration, Instant};
+
+use reqwest::{Method, Url};
+use tidegate_types::ErrorCode;
+use tidegate_types::limits::BATCH_BYTES_DEFAULT;
+use tokio::time::Instant as Deadline;
+
+use super::address::{is_direct, parse_server};
+use super::backoff::deadline;
+use super::call::{Answer, Call, Page};
+use crate::admin::description::{NodeDescription, TopicDescription};
+use crate::error::Error;
+use crate::transport::Transport;
+
+/// A route younger than this is not refreshed.
+const REFRESH_PAUSE: Duration = Duration::from_millis(200);
+/// The time that a server has to describe a topic while others can still be asked. The last one has the time limit of a call.
+const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long reads go to the leader after a follower has failed.
+const AVOID_TIME: Duration = Duration::from_secs(300);
+
+/// The leaders of a topic's partitions.
+#[derive(Debug)]
+pub(crate) struct TopicRoute {
+    pub(crate) name: Arc<str>,
+    /// The leader's address by partition; `None` means any server.
+    leaders: Vec<Option<Url>>,
+    /// The address of an in-sync follower in the client's rack, for the partitions whose leader is elsewhere.
+    followers: HashMap<u32, Url>,
+    /// The topic's `max.message.bytes`.
+    pub(crate) max_batch_bytes: usize,
+    pub(crate) learned: Instant,
+    /// A leader has not answered, so the route may be old.
+    is_doubtful: AtomicBool,
+}
+
+impl TopicRoute {
+    /// The number of partitions.
+    pub(crate) fn partitions(&self) -> u32 {
+        u32::try_from(self.leaders.len()).unwrap_or(u32::MAX)
+    }
+
+    fn leader(&self, partition: u32) -> Option<&Url> {
+        self.leaders.get(partition as usize)?.as_ref()
+    }
+
+    fn new(name: &Arc<str>, topic: &TopicDescription, cluster: &[NodeDescription], servers: &[Url], rack: Option<&str>) -> Self {
+        let mut nodes = HashMap::new();
+        if cluster.len() > 1 {
+            // Calls to a node without a usable address go to any server.
+            let address = |node: &NodeDescription| parse_server(&node.client_address).ok().filter(|url| is_direct(servers, url));
+            nodes.extend(cluster.iter().filter_map(|node| Some((node.node_id, address(node)?))));
+        }
+        let leaders = topic.partitions.iter().map(|partition| nodes.get(&partition.leader?).cloned()).collect();
+        let is_near = |id: &&u64| rack.is_some() && cluster.iter().any(|node| node.node_id == **id && node.rack.as_deref() == rack);
+        let far = topic.partitions.iter().filter(|partition| partition.leader.iter().all(|leader| !is_near(&leader)));
+        let followers = far.filter_map(|of| Some((of.partition, nodes.get(of.in_sync_replicas.iter().find(is_near)?)?.clone()))).collect();
+        let limit = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
+        Self {
+            name: Arc::clone(name),
+            leaders,
+            followers,
+            max_batch_bytes: limit.unwrap_or(BATCH_BYTES_DEFAULT),
+            learned: Instant::now(),
+            is_doubtful: AtomicBool::new(false),
+        }
+    }
+}
+
+/// Sends calls to partitions' leaders, and keeps the routes of all topics that were used.
+#[derive(Debug)]
+pub(crate) struct Router {
+    transport: Transport,
+    rack: Option<String>,
+    /// When each follower has last failed.
+    avoided: Mutex<HashMap<Url, Instant>>,
+    topics: RwLock<HashMap<Arc<str>, Arc<TopicRoute>>>,
+    /// Held during a refresh. Others wait for its result instead of sending the same requests.
+    refreshing: tokio::sync::Mutex<()>,
+}
+
+impl Router {
+    pub(crate) fn new(transport: Transport, rack: Option<String>) -> Self {
+        Self { transport, rack, avoided: Mutex::default(), topics: RwLock::default(), refreshing: tokio::sync::Mutex::default() }
+    }
+
+    pub(crate) const fn transport(&self) -> &Transport {
+        &self.transport
+    }
+
+    pub(crate) fn known(&self, topic: &str) -> Option<Arc<TopicRoute>> {
+        self.topics.read().unwrap_or_else(PoisonError::into_inner).get(topic).cloned()
+    }
+
+    pub(crate) fn forget(&self, topic: &str) {
+        self.topics.write().unwrap_or_else(PoisonError::into_inner).remove(topic);
+    }
+
+    /// Returns the topic's route. The servers are asked only if it is not known.
+    pub(crate) async fn route(&self, topic: &str) -> Result<Arc<TopicRoute>, Error> {
+        match self.known(topic) {
+            Some(route) => Ok(route),
+            None => self.refresh(topic, None).await,
+        }
+    }
+
+    /// Asks the servers for the topic's route, unless there is a newer one than `old` already.
+    pub(crate) async fn refresh(&self, topic: &str, old: Option<&Arc<TopicRoute>>) -> Result<Arc<TopicRoute>, Error> {
+        self.refresh_within(topic, old, Duration::MAX).await
+    }
+
+    async fn refresh_within(&self, topic: &str, old: Option<&Arc<TopicRoute>>, timeout: Duration) -> Result<Arc<TopicRoute>, Error> {
+        let end = deadline(timeout);
+        let late = |_| Error::Timeout(timeout);
+        tokio::time::timeout_at(end, self.refresh_until(topic, old, end)).await.map_err(late)?
+    }
+
+    async fn refresh_until(&self, topic: &str, old: Option<&Arc<TopicRoute>>, end: Deadline) -> Result<Arc<TopicRoute>, Error> {
+        let _guard = self.refreshing.lock().await;
+        if let Some(known) = self.known(topic)
+            && (known.learned.elapsed() < REFRESH_PAUSE || old.is_none_or(|old| old.learned < known.learned))
+        {
+            return Ok(known);
+        }
+        let (described, cluster) = match self.describe_anywhere(topic, end).await {
+            Ok(descriptions) => descriptions,
+            Err(error) => {
+                if error.problem().and_then(|problem| problem.known_code()) == Some(ErrorCode::TopicNotFound) {
+                    self.forget(topic);
+                }
+                return Err(error);
+            }
+        };
+        let is_numbered = (0_u32..).zip(&described.partitions).all(|(index, partition)| partition.partition == index);
+        if described.partitions.is_empty() || !is_numbered {
+            let reason = "a topic without partitions, or with some that are not numbered from 0 on";
+            return Err(Error::Answer { call: format!("GET /v1/topics/{topic}"), reason: reason.to_owned() });
+        }
+        let name: Arc<str> = old.map_or_else(|| topic.into(), |old| Arc::clone(&old.name));
+        let route = Arc::new(TopicRoute::new(&name, &described, &cluster, self.transport.servers(), self.rack.as_deref()));
+        self.topics.write().unwrap_or_else(PoisonError::into_inner).insert(Arc::clone(&route.name), Arc::clone(&route));
+        Ok(route)
+    }
+
+    /// Asks one server after the other for the descriptions of the topic and the nodes, until one answers.
+    async fn describe_anywhere(&self, topic: &str, end: Deadline) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
+        let mut others = self.transport.servers().len() - 1;
+        loop {
+            let timeout = if others > 0 { DESCRIBE_TIMEOUT.min(share(end, others)) } else { Duration::MAX };
+            match self.describe(topic, timeout).await {
+                Err(error) if others > 0 && error.may_pass() => others -= 1,
+                other => return other,
+            }
+        }
+    }
+
+    async fn describe(&self, topic: &str, timeout: Duration) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
+        let limited = |call: Call| {
+            let limit = self.transport.timeout_of(&call).min(timeout / 2);
+            call.within(limit)
+        };
+        let described = self.transport.send(&limited(Call::new(Method::GET, ["topics", topic]))).await?.json()?;
+        // Every valid credential may list the nodes. The cluster's description needs an ACL.
+        let nodes: Page<_> = self.transport.send(&limited(Call::new(Method::GET, ["nodes"]))).await?.json()?;
+        Ok((described, nodes.items))
+    }
+
+    /// Sends `call` to the partition's leader, or to any server if the leader is not known.
+    ///
+    /// If the leader cannot be reached or leads no more, nothing was done, and the call is sent once more to the new leader. If the leader
+    /// does not answer, the call fails, and the next call refreshes the route first. All this stays within the time limit of the call.
+    pub(crate) async fn send_to_leader(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
+        let limit = self.transport.timeout_of(call);
+        let end = deadline(limit);
+        let Some(mut route) = self.known(topic) else { return self.transport.send(call).await };
+        if route.is_doubtful.load(Ordering::Relaxed)
+            && let Ok(fresh) = self.refresh_within(topic, Some(&route), limit / 2).await
+        {
+            route = fresh;
+        }
+        let leader = route.leader(partition);
+        let error = match self.send_until(end, leader, call).await {
+            Ok(answer) => return Ok(answer),
+            Err(error) => error,
+        };
+        match reaction(&error, leader.is_some()) {
+            Reaction::Fail => return Err(error),
+            Reaction::FailAndRefresh => {
+                route.is_doubtful.store(true, Ordering::Relaxed);
+                return Err(error);
+            }
+            Reaction::Redirect => {}
+        }
+        // If the refresh fails, the first error is more useful.
+        let Ok(fresh) = self.refresh_within(topic, Some(&route), end - Deadline::now()).await else { return Err(error) };
+        let Some(server) = redirect(&error, leader, fresh.leader(partition)) else { return Err(error) };
+        self.send_until(end, server, call).await
+    }
+
+    /// Sends a read to the follower in the client's rack, or else to the leader.
+    pub(crate) async fn send_to_replica(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
+        let avoided = || self.avoided.lock().unwrap_or_else(PoisonError::into_inner);
+        let follower = self.known(topic).and_then(|route| route.followers.get(&partition).cloned());
+        if let Some(follower) = follower.filter(|follower| avoided().get(follower).is_none_or(|since| since.elapsed() > AVOID_TIME)) {
+            match self.transport.send_to_follower(&follower, call).await {
+                Err(error) if reaction(&error, true) != Reaction::Fail => _ = avoided().insert(follower, Instant::now()),
+                answer => return answer,
+            }
+        }
+        self.send_to_leader(topic, partition, call).await
+    }
+
+    async fn send_until(&self, end: Deadline, server: Option<&Url>, call: &Call) -> Result<Answer, Error> {
+        tokio::time::timeout_at(end, self.transport.send_to(server, call)).await.unwrap_or_else(|_| {
+            self.transport.skip_server(server);
+            Err(Error::Timeout(self.transport.timeout_of(call)))
+        })
+    }
+}
+
+/// Divides the remaining time between the server that is asked now and `others`.
+fn share(end: Deadline, others: usize) -> Duration {
+    (end - Deadline::now()) / u32::try_from(others + 1).unwrap_or(u32::MAX)
+}
+
+/// What to do after a call has failed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Reaction {
+    /// The leader is not the cause.
+    Fail,
+    /// The call may have had an effect, so it is not repeated. The next call refreshes the route.
+    FailAndRefresh,
+    /// The call had no effect and belongs to another node.
+    Redirect,
+}
+
+fn reaction(error: &Error, had_leader: bool) -> Reaction {
+    match error {
+        // A client behind a proxy may not trust the authority of the nodes.
+        Error::Connect { .. } | Error::Certificate { .. } if had_leader => Reaction::Redirect,
+        Error::Problem(problem) if problem.status == Some(421) || problem.known_code() == Some(ErrorCode::NotLeader) => Reaction::Redirect,
+        Error::Problem(problem) if had_leader && problem.known_code() == Some(ErrorCode::NodeUnconfirmed) => Reaction::Redirect,
+        // An overloaded leader still leads.
+        Error::Problem(problem) if problem.known_code() == Some(ErrorCode::Overloaded) => Reaction::Fail,
+        Error::Problem(problem) if had_leader && matches!(problem.status, Some(502..=504)) => Reaction::FailAndRefresh,
+        Error::Timeout(_) | Error::Broken(_) if had_leader => Reaction::FailAndRefresh,
+        Error::Connect { .. }
+        | Error::Problem(_)
+        | Error::Timeout(_)
+        | Error::Broken(_)
+        | Error::Address { .. }
+        | Error::Certificate { .. }
+        | Error::Input(_)
+        | Error::Answer { .. } => Reaction::Fail,
+    }
+}
+
+/// The server for a redirected call: the new leader, or any server if the leader is the same and cannot be reached. `None` if the same
+/// leader has refused the call.
+fn redirect<'u>(error: &Error, before: Option<&'u Url>, now: Option<&'u Url>) -> Option<Option<&'u Url>> {
+    match (before == now, error) {
+        (false, _) => Some(now),
+        (true, Error::Problem(_)) => None,
+        (true, _) => Some(None),
+    }
+}
+
+#[cfg(test)]
+impl TopicRoute {
+    /// A topic without known leaders.
+    pub(crate) fn made_up(name: &str, partitions: usize) -> Self {
+        Self {
+            name: name.into(),
+            leaders: vec![None; partitions],
+            followers: HashMap::new(),
+            max_batch_bytes: BATCH_BYTES_DEFAULT,
+            learned: Instant::now(),
+            is_doubtful: AtomicBool::new(false),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::error::Problem;
+
+    fn problem(status: u16, code: &str) -> Error {
+        Error::Problem(Box::new(serde_json::from_value::<Problem>(json!({"status": status, "code": code})).unwrap()))
+    }
+
+    fn described(leaders: &[Option<u64>], config: &serde_json::Value) -> TopicDescription {
+        let partition = |(index, leader): (usize, &Option<u64>)| {
+            let mut partition = json!({"partition": index, "replicas": [1], "in_sync_replicas": [1]});
+            if let Some(leader) = leader {
+                partition["leader"] = (*leader).into();
+            }
+            partition
+        };
+        let partitions: Vec<_> = leaders.iter().enumerate().map(partition).collect();
+        let topic =
+            json!({"name": "t", "topic_id": "x", "partitions": partitions, "replication_factor": 1, "config": config, "internal": false});
+        serde_json::from_value(topic).unwrap()
+    }
+
+    fn cluster(nodes: &[(u64, &str)]) -> Vec<NodeDescription> {
+        nodes.iter().map(|(id, address)| serde_json::from_value(json!({"node_id": id, "client_address": address})).unwrap()).collect()
+    }
+
+    /// Calls go to the leader's address if that is known and the cluster has several nodes.
+    #[test]
+    fn leaders_are_found() {
+        let nodes = [(1, "10.0.0.1:80"), (2, "http://10.0.0.2:8080"), (3, "no address"), (4, "ftp://x")];
+        let leaders = [Some(1), Some(2), Some(3), Some(4), Some(9), None];
+        let route = TopicRoute::new(&"t".into(), &described(&leaders, &json!({})), &cluster(&nodes), &[], None);
+        let found: Vec<_> = (0..7).map(|partition| route.leader(partition).map(Url::as_str)).collect();
+        assert_eq!(found, [Some("http://10.0.0.1/"), Some("http://10.0.0.2:8080/"), None, None, None, None, None]);
+        assert_eq!((route.partitions(), route.max_batch_bytes), (6, BATCH_BYTES_DEFAULT));
+        let small = json!({"max.message.bytes": {"value": "5000", "source": "topic"}});
+        let alone = TopicRoute::new(&"t".into(), &described(&leaders, &small), &cluster(&nodes[..1]), &[], None);
+        assert_eq!((alone.leader(0), alone.max_batch_bytes), (None, 5_000));
+        let odd = json!({"max.message.bytes": {"value": "many", "source": "topic"}});
+        let odd = TopicRoute::new(&"t".into(), &described(&leaders, &odd), &cluster(&[]), &[], None);
+        assert_eq!(odd.max_batch_bytes, BATCH_BYTES_DEFAULT);
+    }
+
+    /// A call is redirected only if it certainly had no effect.
+    #[test]
+    fn reactions() {
+        let connect = || Error::Connect { addresses: String::new(), reason: String::new() };
+        for (error, with_leader, without) in [
+            (connect(), Reaction::Redirect, Reaction::Fail),
+            (Error::Certificate { address: String::new(), reason: String::new() }, Reaction::Redirect, Reaction::Fail),
+            (problem(421, "not-leader"), Reaction::Redirect, Reaction::Redirect),
+            (problem(421, Problem::FOREIGN), Reaction::Redirect, Reaction::Redirect),
+            (Error::Timeout(Duration::ZERO), Reaction::FailAndRefresh, Reaction::Fail),
+            (Error::Broken(String::new()), Reaction::FailAndRefresh, Reaction::Fail),
+            (problem(502, Problem::FOREIGN), Reaction::FailAndRefresh, Reaction::Fail),
+            (problem(503, "draining"), Reaction::FailAndRefresh, Reaction::Fail),
+            (problem(503, "overloaded"), Reaction::Fail, Reaction::Fail),
+            (problem(504, Problem::FOREIGN), Reaction::FailAndRefresh, Reaction::Fail),
+            (problem(404, "topic-not-found"), Reaction::Fail, Reaction::Fail),
+            (problem(500, "internal-error"), Reaction::Fail, Reaction::Fail),
+            (Error::Input(String::new()), Reaction::Fail, Reaction::Fail),
+            (Error::Answer { call: String::new(), reason: String::new() }, Reaction::Fail, Reaction::Fail),
+        ] {
+            assert_eq!((reaction(&error, true), reaction(&error, false)), (with_leader, without), "{error:?}");
+            let is_certain =
+                error.side_effects() == tidegate_types::SideEffects::None || matches!(&error, Error::Problem(p) if p.status == Some(421));
+            assert!(reaction(&error, true) != Reaction::Redirect || is_certain, "{error:?}");
+        }
+    }
+
+    /// A redirected call goes to the new leader. It does not go back to a leader that refused it.
+    #[test]
+    fn redirects() {
+        let (a, b) = (parse_server("a:1").unwrap(), parse_server("b:1").unwrap());
+        let (a, b) = (Some(&a), Some(&b));
+        let connect = Error::Connect { addresses: String::new(), reason: String::new() };
+        let no = problem(421, "not-leader");
+        for (error, before, now, wanted) in [
+            (&connect, a, b, Some(b)),
+            (&connect, a, None, Some(None)),
+            (&connect, a, a, Some(None)),
+            (&no, a, b, Some(b)),
+            (&no, None, a, Some(a)),
+            (&no, a, None, Some(None)),
+            (&no, a, a, None),
+            (&no, None, None, None),
+        ] {
+            assert_eq!(redirect(error, before, now), wanted, "{error:?}, {before:?}, {now:?}");
+        }
+    }
+}

@@ -1,0 +1,157 @@
+//! A WebSocket to a node, and the token that keeps it open.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::{SinkExt as _, StreamExt as _};
+use reqwest::{Method, Upgraded};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+use tokio::time::Instant;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::handshake::client::generate_key;
+use tokio_tungstenite::tungstenite::protocol::{CloseFrame, Role};
+
+use super::backoff::deadline;
+use super::call::Call;
+use crate::auth::token_source::{Issued, TokenSource};
+use crate::error::{Error, Problem};
+use crate::transport::Transport;
+
+/// A node sends a ping every 20 seconds.
+const SILENCE_MAX: Duration = Duration::from_secs(45);
+/// The shortest time between two new tokens of a socket, and between two sockets that are refused.
+const RENEWAL_PAUSE: Duration = Duration::from_millis(100);
+/// The id of `auth` frames. No other request of this client has an id.
+const AUTH_ID: u64 = 1;
+
+/// The fields of the frames that this client uses.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Frame {
+    pub(crate) op: String,
+    pub(crate) cursor: Option<String>,
+    pub(crate) partition: u32,
+    pub(crate) records: Vec<Box<RawValue>>,
+    pub(crate) bytes: u64,
+    pub(crate) from: u64,
+    pub(crate) to: u64,
+    id: Option<u64>,
+    in_ms: u64,
+    problem: Option<Problem>,
+}
+
+pub(crate) struct Socket {
+    stream: WebSocketStream<Upgraded>,
+    opened: Instant,
+    /// The source, and the last of its tokens that the socket has seen.
+    token: Option<(TokenSource, Arc<Issued>)>,
+    /// The renewal that is due, after the node has announced the token's end.
+    renewal: Option<Renewal>,
+}
+
+#[derive(Clone, Copy)]
+struct Renewal {
+    at: Instant,
+    token_end: Instant,
+}
+
+impl Renewal {
+    /// A renewal after half of the token's remaining time. A node announces the end of a short token at once, so an immediate renewal would
+    /// be an endless loop.
+    fn before(token_end: Instant) -> Self {
+        Self { at: deadline(((token_end - Instant::now()) / 2).max(RENEWAL_PAUSE)), token_end }
+    }
+}
+
+/// The stream's buffers can have a token.
+impl std::fmt::Debug for Socket {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Socket")
+    }
+}
+
+impl Socket {
+    pub(crate) async fn open(transport: &Transport) -> Result<Self, Error> {
+        let mut call = Call::new(Method::GET, ["ws"]);
+        let headers =
+            [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13"), ("sec-websocket-key", &generate_key())];
+        call.headers.extend(headers.map(|(name, value)| (name, value.to_owned())));
+        let (connection, token) = transport.upgrade(&call).await?;
+        let stream = WebSocketStream::from_raw_socket(connection, Role::Client, None).await;
+        Ok(Self { stream, opened: Instant::now(), token: transport.tokens().cloned().zip(token), renewal: None })
+    }
+
+    pub(crate) async fn send(&mut self, frame: &Value) -> Result<(), Error> {
+        self.stream.send(Message::text(frame.to_string())).await.map_err(|error| Error::Broken(error.to_string()))
+    }
+
+    /// Whether a socket with a new token helps after `error`. It does not if this socket `is_reopened` itself and has ended at once.
+    pub(crate) fn can_be_reopened(&self, error: &Error, is_reopened: bool) -> bool {
+        self.token.is_some() && error.is_unauthenticated() && !(is_reopened && self.opened.elapsed() < RENEWAL_PAUSE)
+    }
+
+    /// Returns the next frame that is not about the token. An error frame is an error.
+    pub(crate) async fn receive(&mut self) -> Result<Frame, Error> {
+        loop {
+            let mut frame = self.next_frame().await?;
+            match frame.problem.take() {
+                // If the node refuses a new token, the old one stays until its end.
+                _ if frame.id == Some(AUTH_ID) => {}
+                Some(problem) => return Err(Error::Problem(Box::new(problem))),
+                None if frame.op == "token_expiring" => self.renewal = Some(Renewal::before(deadline(Duration::from_millis(frame.in_ms)))),
+                None => return Ok(frame),
+            }
+        }
+    }
+
+    async fn next_frame(&mut self) -> Result<Frame, Error> {
+        let mut silence_end = deadline(SILENCE_MAX);
+        loop {
+            // The renewal comes first, because a busy socket always has a message.
+            if let Some(due) = self.renewal.take_if(|renewal| renewal.at <= Instant::now()) {
+                self.renew(due.token_end).await;
+            }
+            let wake_at = self.renewal.map_or(silence_end, |renewal| renewal.at.min(silence_end));
+            match tokio::time::timeout_at(wake_at, self.stream.next()).await {
+                Ok(Some(Ok(Message::Text(text)))) => return parse(&text),
+                Ok(Some(Ok(Message::Close(Some(close))))) => return Err(closed(&close)),
+                Ok(Some(Ok(_))) => silence_end = deadline(SILENCE_MAX),
+                Ok(Some(Err(error))) => return Err(Error::Broken(error.to_string())),
+                Ok(None) => return Err(Error::Broken("the socket was closed".to_owned())),
+                Err(_) if wake_at == silence_end => return Err(Error::Timeout(SILENCE_MAX)),
+                Err(_) => {}
+            }
+        }
+    }
+
+    /// Sends a new token. If the source has none yet, it is asked again until `token_end`.
+    async fn renew(&mut self, token_end: Instant) {
+        let Some((source, old)) = &mut self.token else { return };
+        if let Ok(Ok(new)) = tokio::time::timeout_at(token_end, source.newer_than(old)).await
+            && std::mem::replace(old, new).secret != old.secret
+        {
+            let frame = json!({"op": "auth", "id": AUTH_ID, "token": old.secret});
+            // If the node has closed the socket, a later frame has the reason.
+            drop(self.send(&frame).await);
+        } else if Instant::now() < token_end {
+            self.renewal = Some(Renewal::before(token_end));
+        }
+    }
+}
+
+/// The error for a socket that the node has closed without an error frame.
+fn closed(close: &CloseFrame) -> Error {
+    let (status, code, title, detail) = match u16::from(close.code) {
+        4401 => (401, "unauthenticated", "Unauthenticated", "the socket's credential has ended or was revoked"),
+        4403 => (403, "forbidden", "Forbidden", "the socket's principal may read its topics no more"),
+        _ => return Error::Broken(format!("the node has closed the socket: {close}")),
+    };
+    Error::Problem(Box::new(Problem { status: Some(status), ..Problem::local(code, title, detail.to_owned()) }))
+}
+
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, Error> {
+    serde_json::from_str(json).map_err(|error| Error::Answer { call: "GET /v1/ws".to_owned(), reason: error.to_string() })
+}

@@ -1,0 +1,392 @@
+//! The [`Broker`]: the state of a running node, and the start and stop of its parts.
+
+mod changes;
+mod cluster_config;
+mod compaction;
+mod health;
+pub mod peer_service;
+mod registration;
+
+use std::net::IpAddr;
+use std::num::NonZeroUsize;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+
+use futures_util::future::BoxFuture;
+use tidegate_storage::{PreviousShutdown, Store};
+use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+use self::changes::Changes;
+use crate::Admission;
+use crate::caller::{Caller, Context};
+use crate::config::BrokerConfig;
+use crate::controller::Controller;
+use crate::error::Error;
+use crate::forward::{AppendQueues, Leaders, Logs, PartitionRef, reply};
+use crate::groups::{GroupCall, GroupReply, Groups};
+use crate::idempotence::ProducerIds;
+use crate::metadata::command::{Command, CommandRejection, CommandResult};
+use crate::metadata::image::{NodeProcess, Topic, VersionedImage};
+use crate::metadata::quorum::MetadataQuorum;
+use crate::metadata::version::Versions;
+use crate::partition::Partition;
+use crate::peer::Transport;
+use crate::peer::body::PeerBody;
+use crate::peer::message::{Kind, PeerRequest, PeerResponse};
+use crate::pools::Pools;
+use crate::rates::RateHistory;
+use crate::replica_manager::{PartitionRegistry, RoleChanges};
+use crate::security::audit::AuditQueue;
+use crate::security::password_checks::PasswordChecks;
+use crate::security::quota::Meters;
+use crate::security::{Accounts, Identity};
+use crate::standing::Standing;
+use crate::subscription::{FetchContext, KeyIndexes};
+
+/// The parts of a broker. Nothing else may write to the store while the broker runs.
+#[derive(Debug)]
+pub struct BrokerParts {
+    /// The configuration of the node.
+    pub config: BrokerConfig,
+    /// The data directory.
+    pub store: Arc<Store>,
+    /// The cluster's metadata.
+    pub quorum: Arc<dyn MetadataQuorum>,
+    /// The cluster's tasks on this node; `None` if the node accepts no peers.
+    pub controller: Option<Arc<Controller>>,
+    /// The connection to the other nodes.
+    pub peers: Arc<dyn Transport>,
+    /// The wall clock and the monotonic clock.
+    pub clock: Arc<dyn Clock>,
+}
+
+/// A running node without its protocols. Cheap to clone.
+#[derive(Debug, Clone)]
+pub struct Broker {
+    inner: Arc<Inner>,
+}
+
+#[derive(Debug)]
+struct Inner {
+    config: BrokerConfig,
+    quorum: Arc<dyn MetadataQuorum>,
+    controller: Option<Arc<Controller>>,
+    clock: Arc<dyn Clock>,
+    directory_id: uuid::Uuid,
+    process: NodeProcess,
+    metadata: watch::Receiver<VersionedImage>,
+    partitions: Arc<PartitionRegistry>,
+    in_flight: Admission,
+    producer_ids: ProducerIds,
+    pools: Pools,
+    /// Cancelled when the node begins to stop: fetches that wait for records return at once.
+    draining: CancellationToken,
+    /// The same, without the lock of the token: each request reads it.
+    is_draining: AtomicBool,
+    fetch_context: Arc<FetchContext>,
+    leaders: Arc<Leaders>,
+    logs: Logs,
+    appends: Arc<AppendQueues>,
+    groups: Groups,
+    key_indexes: KeyIndexes,
+    rates: Mutex<RateHistory>,
+    changes: Changes,
+    meters: Meters,
+    password_checks: PasswordChecks,
+    audit_queue: AuditQueue,
+}
+
+impl Broker {
+    /// Registers the node, opens and checks all of its partitions, and puts the node online. If the cluster has other nodes, this waits
+    /// until it has a controller.
+    ///
+    /// # Errors
+    /// [`Error::Quorum`] if the node cannot be registered, [`Error::Storage`] if the data directory cannot be used. A damaged log stops
+    /// only its own partition.
+    pub fn start(parts: BrokerParts) -> BoxFuture<'static, Result<Self, Error>> {
+        Box::pin(Self::assemble(parts))
+    }
+
+    async fn assemble(parts: BrokerParts) -> Result<Self, Error> {
+        let BrokerParts { config, store, quorum, controller, peers, clock } = parts;
+        let metadata = quorum.watch();
+        let directory_id = store.identity().directory_id;
+        let process = NodeProcess {
+            id: uuid::Uuid::new_v4(),
+            boot_id: store.boot_id(),
+            after_clean_stop: store.last_stop() == PreviousShutdown::Clean,
+            roles: config.roles,
+            versions: Versions::SUPPORTED,
+            release: env!("CARGO_PKG_VERSION").to_owned(),
+        };
+        let partitions = PartitionRegistry::new(config.clone(), store, Arc::clone(&clock), metadata.clone(), peers)?;
+        let in_flight = Admission::new("bytes of requests under way on the node", config.limits.in_flight_bytes);
+        let draining = CancellationToken::new();
+        let leaders = Leaders::new(Arc::clone(&partitions), metadata.clone(), in_flight.clone(), draining.clone());
+        let fetch_context = Arc::new(FetchContext {
+            in_flight,
+            leaders: Arc::clone(&leaders),
+            standing: controller.as_ref().map_or_else(|| Arc::new(Standing::new()), |controller| Arc::clone(controller.standing())),
+            draining,
+            clock: Arc::clone(&clock),
+            metadata: metadata.clone(),
+        });
+        let inner = Inner {
+            logs: Logs::new(Arc::clone(&leaders)),
+            appends: AppendQueues::new(Arc::clone(&leaders), &config.limits),
+            leaders,
+            groups: Groups::start(&partitions, &fetch_context, &config.limits)?,
+            key_indexes: KeyIndexes::default(),
+            rates: Mutex::default(),
+            changes: Changes::default(),
+            meters: Meters::default(),
+            password_checks: PasswordChecks::default(),
+            audit_queue: AuditQueue::default(),
+            producer_ids: ProducerIds::new(Arc::clone(&quorum)),
+            quorum,
+            controller,
+            clock,
+            directory_id,
+            process,
+            metadata,
+            in_flight: fetch_context.in_flight.clone(),
+            pools: Pools::new(&fetch_context.in_flight, thread::available_parallelism().map_or(1, NonZeroUsize::get)),
+            partitions,
+            draining: fetch_context.draining.clone(),
+            is_draining: AtomicBool::new(false),
+            fetch_context,
+            config,
+        };
+        let broker = Self { inner: Arc::new(inner) };
+        broker.register().await?;
+        if let Some(controller) = &broker.inner.controller {
+            controller.begin_stamps();
+        }
+        // Before any partition is opened, because topics inherit configs from the cluster.
+        broker.seed_cluster_config().await?;
+        broker.inner.partitions.start(&broker.inner.quorum.image_at_start()).await?;
+        broker.inner.partitions.spawn(|_| broker.inner.changes.clone().relay(broker.inner.metadata.clone()));
+        if let Err(error) = broker.go_online().await {
+            broker.stop().await;
+            return Err(error);
+        }
+        Ok(broker)
+    }
+
+    /// Refuses new appends, answers fetches that wait, finishes the appends that were admitted, syncs and closes every log.
+    pub async fn stop(&self) {
+        self.drain();
+        self.inner.groups.stop();
+        self.inner.partitions.stop().await;
+    }
+
+    /// Refuses new calls from now on, and ends fetches that wait for records. Appends that were admitted continue.
+    pub fn drain(&self) {
+        self.inner.is_draining.store(true, Ordering::Release);
+        self.inner.draining.cancel();
+    }
+
+    /// Answers another node that follows partitions of this node.
+    pub(crate) async fn answer_peer(&self, request: &PeerRequest) -> PeerBody {
+        self.inner.partitions.answer_peer(request).await
+    }
+
+    /// Reports which partitions of a topic this node leads, now and after each change. The topic need not exist yet.
+    pub fn role_changes(&self, topic: &TopicName) -> RoleChanges {
+        self.inner.partitions.role_changes(topic)
+    }
+
+    /// Whether [`Broker::drain`] was called.
+    pub fn is_draining(&self) -> bool {
+        self.inner.is_draining.load(Ordering::Acquire)
+    }
+
+    /// Waits until [`Broker::drain`] is called.
+    pub async fn until_draining(&self) {
+        self.inner.draining.cancelled().await;
+    }
+
+    /// The configuration of the node.
+    pub fn config(&self) -> &BrokerConfig {
+        &self.inner.config
+    }
+
+    /// The limit on the bytes of all requests that the node is handling. Take the bytes of a body before reading it.
+    pub fn in_flight(&self) -> &Admission {
+        &self.inner.in_flight
+    }
+
+    /// What reads need from the node.
+    pub(crate) fn fetch_context(&self) -> &Arc<FetchContext> {
+        &self.inner.fetch_context
+    }
+
+    /// The wall clock's time, for records without a timestamp.
+    pub fn now(&self) -> Timestamp {
+        self.inner.clock.wall()
+    }
+
+    /// The current metadata on this node.
+    pub fn metadata(&self) -> VersionedImage {
+        self.inner.metadata.borrow().clone()
+    }
+
+    /// Finds a topic.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`].
+    pub fn topic(&self, name: &str) -> Result<Arc<Topic>, Error> {
+        self.inner.metadata.borrow().image.topic(name).cloned().ok_or_else(|| Error::TopicNotFound(name.to_owned()))
+    }
+
+    /// Whether this node may answer clients.
+    pub(crate) fn standing(&self) -> &Standing {
+        &self.inner.fetch_context.standing
+    }
+
+    /// Waits briefly until all online nodes have the metadata of `version`. A client can then use a change through any node.
+    pub(crate) async fn spread(&self, version: u64) {
+        self.partitions().wait_for_version(version).await;
+        if let Some(controller) = self.controller() {
+            controller.spread(version).await;
+        }
+    }
+
+    /// Sets the metrics of partitions and of the full disk to the values that `/v1/cluster` shows.
+    pub fn show_health(&self) {
+        self.inner.partitions.set_health_metrics();
+        metrics::gauge!("tidegate_node_confirmed").set(u8::from(!self.standing().is_lost()));
+    }
+
+    /// The partitions of this node.
+    pub(crate) fn partitions(&self) -> &PartitionRegistry {
+        &self.inner.partitions
+    }
+
+    /// The metadata quorum.
+    pub(crate) fn quorum(&self) -> &dyn MetadataQuorum {
+        self.inner.quorum.as_ref()
+    }
+
+    /// The cluster's tasks on this node; `None` if the node accepts no peers.
+    pub(crate) fn controller(&self) -> Option<&Arc<Controller>> {
+        self.inner.controller.as_ref()
+    }
+
+    /// Answers a call that another node makes for a client. It is never passed on.
+    pub(crate) async fn answer_for_client(&self, request: &PeerRequest) -> PeerResponse {
+        let result = match request.kind {
+            Kind::Group => match self.leaders().receive(request).await {
+                Ok(((of, call), _)) => Ok(reply(self.coordinate(&of, call).await)),
+                Err(error) => Err(error),
+            },
+            _ => self.leaders().answer(request).await,
+        };
+        PeerResponse { from: self.partitions().links().node(), result }
+    }
+
+    /// Has the coordinator of a partition of `__consumer_offsets` answer a call, if it is on this node.
+    pub(crate) async fn coordinate(&self, of: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
+        if self.is_draining() || !self.leaders().is_me(self.leaders().of(of)?.0) {
+            return Err(Error::LeaderUnavailable);
+        }
+        self.groups().coordinator(of.partition).await?.answer(call).await
+    }
+
+    /// The way to the leaders of all partitions.
+    pub(crate) fn leaders(&self) -> &Leaders {
+        &self.inner.leaders
+    }
+
+    /// The logs of all partitions.
+    pub(crate) fn logs(&self) -> &Logs {
+        &self.inner.logs
+    }
+
+    /// The appends that wait for other nodes.
+    pub(crate) fn appends(&self) -> &Arc<AppendQueues> {
+        &self.inner.appends
+    }
+
+    /// The coordinators of consumer groups on this node.
+    pub(crate) fn groups(&self) -> &Groups {
+        &self.inner.groups
+    }
+
+    /// The indexes of the latest records of keys.
+    pub(crate) fn key_indexes(&self) -> &KeyIndexes {
+        &self.inner.key_indexes
+    }
+
+    /// The last hour of rates.
+    pub(crate) fn rates(&self) -> MutexGuard<'_, RateHistory> {
+        self.inner.rates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+        Arc::clone(&self.inner.metadata.borrow().image.accounts)
+    }
+
+    /// A caller of this node. `host` is its address.
+    pub(crate) fn caller(&self, identity: Identity, host: Option<IpAddr>) -> Arc<Caller> {
+        let shares = self.pools().shares(identity.owner(), self.inner.clock.monotonic());
+        Arc::new(Caller::new(identity, host, shares, self.inner.metadata.clone()))
+    }
+
+    /// What the checks of callers need.
+    pub(crate) fn caller_context(&self) -> Context<'_> {
+        let Inner { config, meters, clock, .. } = &*self.inner;
+        Context { super_users: &config.super_users, meters, clock: clock.as_ref() }
+    }
+
+    pub(crate) fn changes(&self) -> &Changes {
+        &self.inner.changes
+    }
+
+    pub(crate) fn password_checks(&self) -> &PasswordChecks {
+        &self.inner.password_checks
+    }
+
+    pub(crate) fn audit_queue(&self) -> &AuditQueue {
+        &self.inner.audit_queue
+    }
+
+    /// The producer ids that this node assigns.
+    pub(crate) fn producer_ids(&self) -> &ProducerIds {
+        &self.inner.producer_ids
+    }
+
+    /// What the callers of this node share.
+    pub(crate) fn pools(&self) -> &Pools {
+        &self.inner.pools
+    }
+
+    /// Finds an open partition that this node leads.
+    ///
+    /// # Errors
+    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not be opened.
+    pub(crate) fn partition(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
+        let Some(state) = topic.partition(partition) else {
+            return Err(Error::PartitionNotFound { topic: topic.name.clone(), partition, partitions: topic.partition_count() });
+        };
+        match state.leader {
+            Some(leader) if leader == self.inner.config.node_id => self.inner.partitions.get(topic.id, partition),
+            Some(leader) => Err(Error::NotLeader { leader }),
+            None => Err(Error::LeaderUnavailable),
+        }
+    }
+
+    /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was rejected.
+    pub(crate) async fn propose(&self, command: Command) -> Result<Result<u64, CommandRejection>, Error> {
+        match self.inner.quorum.propose(command).await? {
+            CommandResult::Done { version } => Ok(Ok(version)),
+            CommandResult::Refused(refusal) => Ok(Err(refusal)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,173 @@
+//! The caller of a gateway: an identity on a connection.
+//!
+//! Each check uses the current accounts and the current time. What was derived from the accounts is kept until their revision changes.
+
+use std::net::IpAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tidegate_types::Clock;
+use tokio::sync::watch;
+
+use crate::metadata::image::VersionedImage;
+use crate::pools::Shares;
+use crate::security::accounts::Accounts;
+use crate::security::acl::{Operation, Operations, Resource, ResourceType};
+use crate::security::error::{AccessError, CredentialFault};
+use crate::security::identity::{Identity, Method, Subject};
+use crate::security::principal::Principal;
+use crate::security::quota::{self, Chain, Direction, InFlight, Meters};
+use crate::security::revision::Revision;
+
+/// What a check needs of the node.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Context<'c> {
+    pub(crate) super_users: &'c [Principal],
+    pub(crate) meters: &'c Meters,
+    pub(crate) clock: &'c dyn Clock,
+}
+
+#[derive(Debug)]
+pub(crate) struct Caller {
+    pub(crate) principal: Principal,
+    pub(crate) host: Option<IpAddr>,
+    /// Whether it needs no credential, and may do everything.
+    pub(crate) is_trusted: bool,
+    pub(crate) shares: Arc<Shares>,
+    state: Mutex<State>,
+}
+
+#[derive(Debug)]
+struct State {
+    identity: Arc<Identity>,
+    /// It tells without a lock whether the metadata has changed since the last check. One request has several checks.
+    metadata: watch::Receiver<VersionedImage>,
+    /// That of the accounts from which `standing` was derived.
+    revision: Revision,
+    /// `None` if the credential was revoked.
+    standing: Option<Standing>,
+}
+
+/// What the accounts say about a valid credential.
+#[derive(Debug)]
+pub(crate) struct Standing {
+    subject: Subject,
+    /// The ACLs of the revision.
+    rights: Accounts,
+    meters: Chain,
+    /// The last resource that was checked. One request checks its resource several times.
+    last: Option<(ResourceType, String, Operations)>,
+}
+
+impl Caller {
+    pub(crate) fn new(
+        identity: Identity,
+        host: Option<IpAddr>,
+        shares: Arc<Shares>,
+        mut metadata: watch::Receiver<VersionedImage>,
+    ) -> Self {
+        metadata.mark_changed();
+        let (principal, is_trusted) = (identity.principal.clone(), identity.method == Method::None);
+        let state = Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
+        Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn identity(&self) -> Arc<Identity> {
+        Arc::clone(&self.state().identity)
+    }
+
+    /// Replaces the identity by one of the same principal.
+    pub(crate) fn renew(&self, identity: Arc<Identity>) {
+        let mut state = self.state();
+        state.identity = identity;
+        state.revision = Revision::default();
+        state.metadata.mark_changed();
+    }
+
+    /// Passes the standing of the caller to `then`.
+    ///
+    /// # Errors
+    /// The credential has expired or was revoked.
+    pub(crate) fn with_standing<T>(&self, context: Context<'_>, then: impl FnOnce(&mut Standing) -> T) -> Result<T, CredentialFault> {
+        let state = &mut *self.state();
+        if state.identity.expires_at.is_some_and(|end| end <= context.clock.wall()) {
+            return Err(CredentialFault::Expired);
+        }
+        if state.metadata.has_changed().unwrap_or(true) {
+            state.refresh(self.host, context);
+        }
+        state.standing.as_mut().map(then).ok_or(CredentialFault::Revoked)
+    }
+}
+
+impl State {
+    /// Derives the standing again if the accounts have another revision.
+    #[cold]
+    fn refresh(&mut self, host: Option<IpAddr>, context: Context<'_>) {
+        let accounts = Arc::clone(&self.metadata.borrow_and_update().image.accounts);
+        if !self.revision.is(&accounts.revision) {
+            self.revision = accounts.revision.clone();
+            self.standing = Standing::new(&self.identity, host, &accounts, context);
+        }
+    }
+}
+
+impl Standing {
+    fn new(identity: &Identity, host: Option<IpAddr>, accounts: &Accounts, context: Context<'_>) -> Option<Self> {
+        let Context { super_users, meters, clock } = context;
+        if !accounts.has_origin(&identity.principal, identity.token, identity.password) {
+            return None;
+        }
+        let subject = Subject::new(identity, host, accounts, super_users);
+        // The default does not apply to super users, so that it cannot lock them out.
+        let quota = accounts.quota(&identity.principal).or_else(|| accounts.quota(&Principal::ANY_USER).filter(|_| !subject.is_super));
+        let limited = accounts.lineage(identity.token).filter(|token| !token.rate.is_empty());
+        let mut rates: Vec<_> = limited.map(|token| (token.id().to_string(), token.rate)).collect();
+        rates.extend(quota.map(|rate| (identity.principal.to_string(), rate)));
+        let meters = rates.into_iter().rev().map(|(owner, rate)| meters.of(owner, rate, clock.monotonic())).collect();
+        Some(Self { subject, rights: accounts.only_acls(), meters, last: None })
+    }
+
+    pub(crate) fn is_super(&self) -> bool {
+        self.subject.is_super
+    }
+
+    pub(crate) fn may(&mut self, operation: Operation, resource: Resource<'_>) -> bool {
+        if let Some((resource_type, name, operations)) = &self.last
+            && (*resource_type, name.as_str()) == (resource.resource_type, resource.name)
+        {
+            return operations.has(operation);
+        }
+        let operations = self.subject.operations(&self.rights, resource);
+        self.last = Some((resource.resource_type, resource.name.to_owned(), operations));
+        operations.has(operation)
+    }
+
+    pub(crate) fn reads_all(&self, prefix: &str) -> bool {
+        self.subject.reads_all(&self.rights, prefix)
+    }
+
+    pub(crate) fn writes_any(&self) -> bool {
+        self.subject.writes_any(&self.rights)
+    }
+
+    pub(crate) fn admit(&self, clock: &dyn Clock, holds: bool) -> Result<InFlight, AccessError> {
+        if self.meters.is_empty() {
+            return Ok(InFlight::default());
+        }
+        quota::admit(&self.meters, clock.monotonic(), holds)
+            .map_err(|(retry_after, quota)| AccessError::QuotaExceeded { quota, retry_after })
+    }
+
+    pub(crate) fn hold(&self) -> InFlight {
+        quota::hold(&self.meters)
+    }
+
+    pub(crate) fn charge(&self, clock: &dyn Clock, direction: Direction, bytes: u64) -> Duration {
+        if self.meters.is_empty() { Duration::ZERO } else { quota::charge(&self.meters, clock.monotonic(), direction, bytes) }
+    }
+}

@@ -1,0 +1,64 @@
+//! Changing the configs of the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_types::cluster_config::{self, ConfigError};
+
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::gateway::topics::config_violation;
+use crate::metadata::command::Command;
+use crate::security::{Operation, Resource};
+
+impl Gateway {
+    /// Sets configs of the cluster, or with `None` resets them to their defaults. When this returns, the new values apply on this node,
+    /// also to existing topics.
+    ///
+    /// # Errors
+    /// [`Error::UnknownClusterConfig`], [`Error::Invalid`], or the error of the quorum. Nothing was changed.
+    pub async fn alter_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<(), Error> {
+        self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
+        let (set, unset) = split(change)?;
+        match self.broker.propose(Command::AlterClusterConfig { set, unset }).await? {
+            Ok(version) => {
+                self.broker.partitions().wait_for_version(version).await;
+                Ok(())
+            }
+            Err(rejection) => Err(Error::Internal(format!("the cluster's configs were not changed: {rejection}"))),
+        }
+    }
+
+    /// Checks a change, and returns the configs that would be set after it. Changes nothing.
+    ///
+    /// # Errors
+    /// [`Error::UnknownClusterConfig`], [`Error::Invalid`].
+    pub fn plan_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<BTreeMap<String, String>, Error> {
+        self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
+        let ((set, unset), mut config) = (split(change)?, self.metadata().image.config.clone().unwrap_or_default());
+        config.retain(|name, _| !unset.contains(name));
+        config.extend(set);
+        Ok(config)
+    }
+}
+
+/// The configs to set, and those to reset.
+fn split(change: &BTreeMap<String, Option<String>>) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
+    let (mut given, mut unset) = (Vec::new(), BTreeSet::new());
+    for (name, value) in change {
+        match value {
+            Some(value) => given.push(cluster_config::resolve(name, value).map_err(|error| refused(name, error))?),
+            None => {
+                let definition = cluster_config::definition(name).ok_or_else(|| Error::UnknownClusterConfig(name.clone()))?;
+                unset.insert(definition.name.to_owned());
+            }
+        }
+    }
+    Ok((cluster_config::settle(given), unset))
+}
+
+fn refused(name: &str, error: ConfigError) -> Error {
+    match error {
+        ConfigError::Unknown(name) => Error::UnknownClusterConfig(name),
+        invalid @ ConfigError::Value { .. } => config_violation(name, invalid.to_string()),
+    }
+}

@@ -1,0 +1,93 @@
+//! An operator's changes of the nodes: members, draining, the cluster version.
+
+use tidegate_types::NodeId;
+
+use crate::controller::MemberChange;
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::quorum::{QuorumMembership, QuorumMetrics};
+use crate::metadata::state::MetadataState;
+use crate::security::{Operation, Resource};
+
+/// The metadata quorum, as this node sees it.
+#[derive(Debug, Clone)]
+pub struct QuorumDescription {
+    /// This node.
+    pub node_id: NodeId,
+    /// The state of this node's Raft.
+    pub metrics: QuorumMetrics,
+    /// The members.
+    pub membership: QuorumMembership,
+    /// The metadata version that `metadata_hash` and `metadata_bytes` are of.
+    pub metadata_version: u64,
+    /// A hash of all metadata. It is the same on all nodes that have the same version.
+    pub metadata_hash: String,
+    /// The size of a snapshot of the metadata.
+    pub metadata_bytes: usize,
+}
+
+impl Gateway {
+    /// Describes the metadata quorum. The time for this grows with the metadata, so it runs on a blocking thread.
+    ///
+    /// # Errors
+    /// [`Error::Internal`] if the node is stopping.
+    pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
+        let (published, quorum) = (self.metadata(), self.broker.quorum());
+        let (metrics, membership) = (quorum.metrics(), quorum.membership());
+        let hash = move || {
+            let snapshot = MetadataState::snapshot_of(&published.image);
+            (published.image.secret.map(|secret| secret.hash_of_snapshot(&snapshot)).unwrap_or_default(), snapshot.len())
+        };
+        let (metadata_hash, metadata_bytes) =
+            tokio::task::spawn_blocking(hash).await.map_err(|error| Error::Internal(error.to_string()))?;
+        let node_id = self.broker.config().node_id;
+        Ok(QuorumDescription { node_id, metrics, membership, metadata_version: published.version, metadata_hash, metadata_bytes })
+    }
+
+    /// Adds, removes or replaces a node. Returns its id.
+    ///
+    /// # Errors
+    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub async fn change_members(&self, change: &MemberChange) -> Result<NodeId, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        let advice = "this node has no peer listener; add PEER://host:port to `listeners`, and start it again";
+        self.broker.controller().ok_or_else(|| Error::ClusterChangeRefused(advice.to_owned()))?.change_members(change).await
+    }
+
+    /// Begins or ends the draining of a node. The partitions that it leads go to other in-sync replicas, now or when there are some.
+    ///
+    /// # Errors
+    /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub async fn drain_node(&self, node_id: NodeId, drained: bool) -> Result<(), Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        self.decide(Command::DrainNode { node_id, drained }).await.map(|_| ())
+    }
+
+    /// Raises the cluster version to the highest that all nodes support. Programs that do not support it cannot be started afterwards.
+    ///
+    /// # Errors
+    /// [`Error::ClusterChangeRefused`] if an older program has registered meanwhile, or the error of the quorum.
+    pub async fn finalize_version(&self) -> Result<(), Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        let image = self.metadata().image;
+        let version = image.highest_common_version();
+        if version > image.cluster_version {
+            self.decide(Command::FinalizeVersion { version }).await?;
+        }
+        Ok(())
+    }
+
+    /// Proposes an operator's command, and waits until the partitions of this node follow it. Returns the metadata version with it.
+    pub(super) async fn decide(&self, command: Command) -> Result<u64, Error> {
+        let version = self.broker.propose(command).await?.map_err(|rejection| match rejection {
+            CommandRejection::UnknownNode { node_id } => Error::NodeNotFound(node_id),
+            CommandRejection::ReassignmentNotFound => Error::ReassignmentNotFound,
+            CommandRejection::ReassignmentInProgress { id } => Error::ReassignmentInProgress(id),
+            other => Error::ClusterChangeRefused(other.to_string()),
+        })?;
+        self.broker.partitions().wait_for_version(version).await;
+        Ok(version)
+    }
+}

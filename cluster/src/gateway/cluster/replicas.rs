@@ -1,0 +1,201 @@
+//! An operator's changes of partitions: elections of leaders, and reassignments of replicas.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_types::{LeaderEpoch, NodeId, PartitionIndex, TopicPartition};
+
+use crate::error::Error;
+use crate::faults::FaultKind;
+use crate::gateway::Gateway;
+use crate::gateway::topics::violation;
+use crate::metadata::command::{Command, PartitionId, RequestedElection};
+use crate::metadata::image::{MetadataImage, PartitionState, Reassignment};
+use crate::security::{Operation, Resource};
+
+/// The most partitions that a request can name. One entry of the metadata log has them all.
+const PARTITIONS_MAX: usize = 10_000;
+
+/// A partition as a request names it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionName {
+    /// The name of the topic.
+    pub topic: String,
+    /// The index.
+    pub partition: PartitionIndex,
+}
+
+/// The replicas that a partition is to have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewMove {
+    /// The partition.
+    pub partition: PartitionName,
+    /// The replicas, the preferred leader first.
+    pub replicas: Vec<NodeId>,
+}
+
+/// A reassignment and its progress.
+#[derive(Debug, Clone)]
+pub struct ReassignmentDescription {
+    /// The id.
+    pub id: u64,
+    /// The request.
+    pub reassignment: Reassignment,
+    /// The partitions that are still being moved.
+    pub moving: Vec<(TopicPartition, PartitionState)>,
+}
+
+/// The result of an election for one partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct PartitionElection {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// What has happened.
+    pub outcome: ElectionOutcome,
+    /// The leader after the election.
+    pub leader: Option<NodeId>,
+}
+
+/// What an election has done with a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ElectionOutcome {
+    /// The partition has got the leader that was asked for.
+    Elected,
+    /// The partition had such a leader already.
+    NotNeeded,
+    /// No such replica can lead now.
+    NotAvailable,
+}
+
+impl Gateway {
+    /// Elects the leaders of these partitions, or of all. Without `partitions`, those that needed no election are left out of the result.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub async fn elect_leaders(
+        &self,
+        kind: RequestedElection,
+        partitions: Option<&[PartitionName]>,
+    ) -> Result<Vec<PartitionElection>, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        let before = self.metadata().image;
+        let ids = partitions.map(|partitions| resolve(&before, partitions.iter())).transpose()?;
+        let named: Option<BTreeSet<_>> = ids.as_ref().map(|ids| ids.iter().copied().collect());
+        let mut diverged = if kind == RequestedElection::Unclean { self.diverged(&before) } else { BTreeMap::new() };
+        diverged.retain(|id, _| named.as_ref().is_none_or(|named| named.contains(id)));
+        if !diverged.is_empty() {
+            self.decide(Command::AcceptLoss { partitions: diverged.clone().into_iter().collect() }).await?;
+        }
+        self.decide(Command::ElectLeaders { kind, partitions: ids }).await?;
+
+        let has_goal = |state: &PartitionState| match kind {
+            RequestedElection::Preferred => state.leader == state.replicas.first().copied(),
+            RequestedElection::Unclean => state.leader.is_some(),
+        };
+        let after = self.metadata().image;
+        let asked = after.partitions().filter(|(topic, index, _)| named.as_ref().is_none_or(|named| named.contains(&(topic.id, *index))));
+        let results = asked.map(|(topic, index, state)| {
+            let had_goal = before.topic(topic.name.as_str()).and_then(|topic| topic.partition(index)).is_none_or(has_goal);
+            let had_goal = had_goal && !diverged.contains_key(&(topic.id, index));
+            let outcome = match (had_goal, has_goal(state)) {
+                (_, false) => ElectionOutcome::NotAvailable,
+                (true, true) => ElectionOutcome::NotNeeded,
+                (false, true) => ElectionOutcome::Elected,
+            };
+            PartitionElection { partition: TopicPartition { topic: topic.name.clone(), partition: index }, outcome, leader: state.leader }
+        });
+        Ok(results.filter(|result| named.is_some() || result.outcome != ElectionOutcome::NotNeeded).collect())
+    }
+
+    /// The partitions in which a follower has acknowledged records that the leader lacks, each with its leader epoch.
+    fn diverged(&self, image: &MetadataImage) -> BTreeMap<PartitionId, LeaderEpoch> {
+        let (faults, _) = self.broker.all_faults();
+        let names = faults.into_iter().filter(|fault| fault.kind == FaultKind::ReplicaDiverged).filter_map(|fault| fault.partition);
+        let with_epoch = |at: TopicPartition| {
+            let topic = image.topic(at.topic.as_str())?;
+            Some(((topic.id, at.partition), topic.partition(at.partition)?.leader_epoch))
+        };
+        names.filter_map(with_epoch).collect()
+    }
+
+    /// Begins to move partitions to other replicas. `throttle` limits the copying, in bytes per second and receiving node.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`Error::ReassignmentInProgress`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub async fn reassign(&self, moves: &[NewMove], throttle: Option<u64>) -> Result<ReassignmentDescription, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        let image = self.metadata().image;
+        let ids = resolve(&image, moves.iter().map(|new| &new.partition))?;
+        for (place, NewMove { replicas, .. }) in moves.iter().enumerate() {
+            let pointer = format!("/partitions/{place}/replicas");
+            if let Some(unknown) = replicas.iter().find(|node| !image.nodes.get(node).is_some_and(|node| node.roles().broker)) {
+                return Err(violation(&pointer, "unknown-node", format!("node {unknown} is no broker of the cluster")));
+            }
+            if replicas.is_empty() || BTreeSet::from_iter(replicas).len() != replicas.len() {
+                return Err(violation(&pointer, "invalid-replicas", "a partition needs at least one replica, and each on another node"));
+            }
+        }
+
+        let added = |NewMove { partition, replicas }: &NewMove| {
+            let state = image.topic(&partition.topic).and_then(|topic| topic.partition(partition.partition));
+            replicas.iter().copied().filter(|node| state.is_none_or(|state| !state.replicas.contains(node))).collect()
+        };
+        let _planned = self.plan_replicas(&moves.iter().map(added).collect::<Vec<_>>(), None)?;
+
+        let moves = ids.into_iter().zip(moves).map(|(id, new)| (id, new.replicas.clone())).collect();
+        let id = self.decide(Command::Reassign { moves, throttle }).await?;
+        self.reassignment(id)
+    }
+
+    /// Gives the partitions of a reassignment that are still being moved their former replicas.
+    ///
+    /// # Errors
+    /// [`Error::ReassignmentNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    pub async fn cancel_reassignment(&self, id: u64) -> Result<ReassignmentDescription, Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        self.decide(Command::CancelReassignment { id }).await?;
+        self.reassignment(id)
+    }
+
+    /// Describes a reassignment.
+    ///
+    /// # Errors
+    /// [`Error::ReassignmentNotFound`].
+    pub fn reassignment(&self, id: u64) -> Result<ReassignmentDescription, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
+        self.reassignments().into_iter().find(|description| description.id == id).ok_or(Error::ReassignmentNotFound)
+    }
+
+    /// The reassignments in progress and the latest that have ended, by id.
+    pub fn reassignments(&self) -> Vec<ReassignmentDescription> {
+        let image = self.metadata().image;
+        let describe = |(id, reassignment): (&u64, &Reassignment)| ReassignmentDescription {
+            id: *id,
+            reassignment: *reassignment,
+            moving: Vec::new(),
+        };
+        let mut all: Vec<_> = image.reassignments.iter().map(describe).collect();
+        for (topic, partition, state) in image.partitions() {
+            if let Some(place) = state.moving.as_ref().and_then(|moving| all.binary_search_by_key(&moving.reassignment, |one| one.id).ok())
+            {
+                all[place].moving.push((TopicPartition { topic: topic.name.clone(), partition }, state.clone()));
+            }
+        }
+        all
+    }
+}
+
+/// Checks the partitions of a request.
+fn resolve<'a>(image: &MetadataImage, names: impl ExactSizeIterator<Item = &'a PartitionName>) -> Result<Vec<PartitionId>, Error> {
+    if !(1..=PARTITIONS_MAX).contains(&names.len()) {
+        return Err(violation("/partitions", "out-of-range", format!("a request names 1 to {PARTITIONS_MAX} partitions")));
+    }
+    let mut seen = BTreeSet::new();
+    let resolve = |(place, name): (usize, &PartitionName)| {
+        let refuse = |field, code, detail: &str| violation(&format!("/partitions/{place}/{field}"), code, detail);
+        let topic = image.topic(&name.topic).ok_or_else(|| refuse("topic", "unknown-topic", "there is no such topic"))?;
+        topic.partition(name.partition).ok_or_else(|| refuse("partition", "unknown-partition", "the topic has no such partition"))?;
+        let id = (topic.id, name.partition);
+        if seen.insert(id) { Ok(id) } else { Err(refuse("partition", "duplicate", "the request names this partition twice")) }
+    };
+    names.enumerate().map(resolve).collect()
+}

@@ -1,0 +1,66 @@
+//! The call of a group's member while it waits.
+
+use std::time::Duration;
+
+use tidegate_types::{GroupId, MemberId};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::error::Error;
+use crate::forward::PartitionRef;
+use crate::gateway::Gateway;
+use crate::groups::{GroupCall, Silence};
+
+/// The longest wait of one call for news to another node.
+const NEWS_WAIT: Duration = Duration::from_secs(25);
+/// The time that a call which nobody awaits may take to its coordinator.
+const NOTICE_TIME: Duration = Duration::from_secs(1);
+
+/// Tells the coordinator that the client has disconnected during a call: from now on its session timeout runs.
+pub(super) struct DisconnectGuard<'c> {
+    pub(super) gateway: &'c Gateway,
+    pub(super) coordinator: &'c PartitionRef,
+    pub(super) ids: (&'c GroupId, &'c MemberId),
+    /// The number of the call.
+    pub(super) call: Option<u64>,
+}
+
+impl DisconnectGuard<'_> {
+    /// Gives the member the time to process records. From `idle_at` on, the log gives it only its session timeout, so this waits until
+    /// the log allows more.
+    ///
+    /// # Errors
+    /// [`Error::Member`], and those of a write. The member must not get the records.
+    pub(super) async fn allow_processing(&self, idle_at: Option<Instant>) -> Result<(), Error> {
+        let Some(end) = self.end(Silence::Processing) else { return Ok(()) };
+        if idle_at.is_some_and(|at| at <= Instant::now() + NOTICE_TIME) {
+            return Box::pin(self.gateway.ask(self.coordinator, end)).await.map(drop);
+        }
+        self.gateway.tell(self.coordinator, end);
+        Ok(())
+    }
+
+    fn end(&self, silence: Silence) -> Option<GroupCall> {
+        let (group, member) = self.ids;
+        self.call.map(|call| GroupCall::EndCall { group: group.clone(), member: member.clone(), call, silence })
+    }
+
+    /// Returns when the member may have to call again.
+    pub(super) async fn until_news(&self, news: Option<watch::Receiver<()>>) {
+        if let Some(mut news) = news {
+            // Without the sender the member was removed, which the next call reports.
+            let _ = news.changed().await;
+        } else if let Some(call) = self.call {
+            let news = GroupCall::News { group: self.ids.0.clone(), member: self.ids.1.clone(), call, wait: NEWS_WAIT };
+            let _ = Box::pin(self.gateway.ask_once(self.coordinator, news)).await;
+        }
+    }
+}
+
+impl Drop for DisconnectGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(end) = self.end(Silence::Session { wait: Duration::ZERO }) {
+            self.gateway.tell(self.coordinator, end);
+        }
+    }
+}

@@ -1,0 +1,131 @@
+//! How far consumer groups are behind, as a time and for the metrics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tidegate_types::{GroupId, Offset, PartitionIndex, StoredBatches, TopicName, TopicPartition};
+use tokio::time::{Instant, timeout_at};
+
+use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::gateway::{Gateway, Work};
+use crate::groups::{GroupCall, GroupReply, OffsetsByTopic};
+use crate::metadata::image::Topic;
+use crate::subscription::{FetchLimits, Fetched, OffsetReset, StartPosition};
+
+/// How long the metrics wait for coordinators that are loading, and for records on a slow disk.
+pub(crate) const STATS_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The next offsets of a group in the partitions of one topic.
+pub(crate) type Positions = Vec<(PartitionIndex, Offset)>;
+
+/// The positions of groups in their topics, and the logs of those.
+pub(crate) struct GroupPositions {
+    pub(crate) positions: BTreeMap<(GroupId, TopicName), Positions>,
+    pub(crate) logs: LogStates,
+    /// Whether every coordinator has answered.
+    pub(crate) is_complete: bool,
+}
+
+/// How far a group is behind in a topic.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupLag {
+    /// The group.
+    pub group: GroupId,
+    /// The topic.
+    pub topic: TopicName,
+    /// The records that the group has not read and that still exist.
+    pub records: u64,
+    /// The age of the oldest of them, by their timestamps. `None` if they could not be read in time.
+    pub age: Option<Duration>,
+}
+
+/// The lag of the groups whose coordinator is this node.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct GroupStats {
+    /// Groups and their topics, by name.
+    pub listed: Vec<GroupLag>,
+    /// The number of others.
+    pub unlisted: usize,
+}
+
+impl Gateway {
+    /// The lag of each group in each topic, for at most `max` of them. Coordinators and partitions that do not answer in time are left out.
+    pub async fn group_stats(&self, max: usize) -> GroupStats {
+        let deadline = Instant::now() + STATS_TIMEOUT;
+        let own = self.coordinators().into_iter().filter(|coordinator| self.coordinates(coordinator));
+        let GroupPositions { positions, logs, .. } = self.group_positions(own.collect(), deadline).await;
+        let unlisted = positions.len().saturating_sub(max);
+        let mut listed = Vec::with_capacity(positions.len() - unlisted);
+        for ((group, topic), positions) in positions.into_iter().take(max) {
+            let Ok(found) = self.topic(topic.as_str()) else { continue };
+            let lags = positions
+                .into_iter()
+                .filter_map(|(partition, next)| Some((partition, next, logs.of(&topic, partition).ok()?.unread(next))));
+            let lags: Vec<_> = lags.filter(|(.., records)| *records > 0).collect();
+            let records = lags.iter().map(|(.., records)| records).sum();
+            let ages = join_all(lags.into_iter().map(|(partition, next, _)| self.unread_age(&found, partition, next)));
+            let ages = timeout_at(deadline, ages).await.ok();
+            let age = ages.map(|ages| ages.into_iter().flatten().max().unwrap_or_default());
+            listed.push(GroupLag { group, topic, records, age });
+        }
+        GroupStats { listed, unlisted }
+    }
+
+    /// The positions of the groups of these coordinators, as far as they answer before `deadline`.
+    pub(crate) async fn group_positions(&self, coordinators: Vec<PartitionRef>, deadline: Instant) -> GroupPositions {
+        let calls: Vec<_> = coordinators.iter().map(|coordinator| self.ask_offsets(coordinator, deadline)).collect();
+        let answers: Vec<_> = join_all(calls).await.into_iter().flatten().collect();
+        let of_topics = || answers.iter().flat_map(|offsets| offsets.topics().map(move |topic| (topic, offsets)));
+
+        let mut wanted = BTreeSet::new();
+        for (topic, offsets) in of_topics() {
+            let partitions: BTreeSet<_> = offsets.groups(topic).flat_map(|(_, all)| all).map(|(partition, _)| partition).collect();
+            wanted.extend(partitions.into_iter().map(|partition| TopicPartition { topic: topic.clone(), partition }));
+        }
+        let logs = self.broker.logs().describe(wanted.into_iter().collect(), Patience::None).await;
+
+        let mut positions = BTreeMap::new();
+        for (topic, offsets) in of_topics() {
+            for (group, committed) in offsets.groups(topic) {
+                let resumed =
+                    committed.map(|(partition, at)| (partition, logs.resume_at(topic, partition, at.next_offset, at.leader_epoch)));
+                positions.insert((group.clone(), topic.clone()), resumed.collect());
+            }
+        }
+        GroupPositions { positions, logs, is_complete: answers.len() == coordinators.len() }
+    }
+
+    /// The committed offsets of a coordinator, if it answers before `deadline`.
+    pub(crate) async fn ask_offsets(&self, coordinator: &PartitionRef, deadline: Instant) -> Option<OffsetsByTopic> {
+        let call = if self.broker.metadata().image.has_evidence() { GroupCall::OffsetsByTopic } else { GroupCall::Offsets };
+        match timeout_at(deadline, self.ask_once(coordinator, call)).await.ok()?.ok()? {
+            GroupReply::OffsetsByTopic(offsets) => Some(offsets),
+            GroupReply::Offsets(list) => Some(OffsetsByTopic::from_list(list)),
+            _ => None,
+        }
+    }
+
+    /// The age of the first record from `next_offset` on, by its timestamp. `None` if there is none, or it cannot be read.
+    pub(crate) async fn unread_age(&self, topic: &Arc<Topic>, partition: PartitionIndex, next_offset: Offset) -> Option<Duration> {
+        let limits = FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
+        // Only a timestamp leaves the node, so the caller need not be allowed to read.
+        let log = self.subscribe_to(topic, partition, StartPosition::Offset(next_offset.get()), OffsetReset::Earliest).await;
+        let fetched: Fetched = log.ok()?.fetch_one(limits).await.ok()?;
+        let work = Work::on_batches(&fetched.batches);
+        let first = move || {
+            for batch in StoredBatches::new(fetched.batches).flatten() {
+                let records = batch.records().ok()?;
+                if let Some(record) = records.iter().flatten().find(|record| record.offset >= next_offset) {
+                    return Some(record.timestamp);
+                }
+            }
+            None
+        };
+        let written = self.compute(work, first).await.ok()??;
+        // The clock of the client may be ahead.
+        let age = self.now().millis().saturating_sub(written.millis());
+        Some(Duration::from_millis(u64::try_from(age).unwrap_or(0)))
+    }
+}

@@ -1,0 +1,187 @@
+//! The positions of a group's member in its partitions.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tidegate_types::{LeaderEpoch, Offset, PartitionIndex, TopicId, TopicPartition};
+
+use crate::cursor::{Gap, GapReason, LogPosition};
+use crate::forward::{LogState, LogStates};
+use crate::gateway::Gateway;
+use crate::groups::{CursorPosition, GroupCursor, GroupSubscription, MemberState, OwnedPartition, Position, Presented};
+use crate::metadata::history::TopicHistory;
+use crate::metadata::image::{MetadataImage, Topic};
+use crate::subscription::{Fetched, LogHandle};
+
+/// A member after a call.
+#[derive(Debug, Clone)]
+pub struct GroupMember {
+    pub(crate) presented: Presented,
+    /// Its partitions, and the offset of the next record in each.
+    pub assignment: Vec<MemberPosition>,
+    /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does not have them.
+    pub rejected: Vec<TopicPartition>,
+    /// The changes of its partitions that the member has to know of.
+    pub gaps: Vec<Gap>,
+    /// What the member has subscribed to.
+    pub subscription: GroupSubscription,
+}
+
+/// The position of a member in a partition.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MemberPosition {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The offset of the next record.
+    pub next_offset: Offset,
+    /// The id of the topic.
+    pub topic_id: TopicId,
+    /// The leader epoch in which the member has reached that offset, if it is known.
+    leader_epoch: Option<LeaderEpoch>,
+    tombstone_floor: Offset,
+    /// The position before the gaps of this call.
+    before: CursorPosition,
+    history: Arc<TopicHistory>,
+}
+
+impl GroupMember {
+    /// The epoch of the member's partitions.
+    pub fn epoch(&self) -> i32 {
+        self.presented.epoch
+    }
+
+    /// The cursor for the member's next call.
+    pub fn cursor(&self) -> GroupCursor {
+        let position = |at: &MemberPosition| {
+            (at.key(), CursorPosition { next_offset: at.next_offset, leader_epoch: at.leader_epoch, tombstone_floor: at.tombstone_floor })
+        };
+        GroupCursor { presented: self.presented, positions: self.assignment.iter().map(position).collect() }
+    }
+
+    /// Adds those of the partitions to `rejected` that the member does not have.
+    pub(super) fn reject_foreign<'p>(&mut self, partitions: impl Iterator<Item = &'p TopicPartition>) {
+        let mut foreign: BTreeSet<_> = partitions.cloned().collect();
+        for known in self.assignment.iter().map(|at| &at.partition).chain(&self.rejected) {
+            foreign.remove(known);
+        }
+        self.rejected.extend(foreign);
+    }
+
+    /// Reports the records and tombstones that were removed while the member waited for `fetched`.
+    pub(super) fn note_gaps(&mut self, fetched: &[Fetched], image: &MetadataImage) {
+        let starts: BTreeMap<_, _> = fetched.iter().map(|fetched| (&fetched.partition, fetched.start)).collect();
+        for at in &mut self.assignment {
+            if let Some(start) = starts.get(&at.partition) {
+                at.history = history_of(image, &at.partition);
+                at.pass_removed(*start, &mut self.gaps);
+            }
+        }
+    }
+
+    /// Moves the position behind the records that the client gets.
+    pub fn advance(&mut self, fetched: &Fetched, next_offset: Offset) {
+        let Some(at) = self.assignment.iter_mut().find(|at| at.partition == fetched.partition) else { return };
+
+        let history = Arc::clone(&at.history);
+        for hole in history.holes(at.partition.partition, at.next_offset).iter().take_while(|hole| hole.start < next_offset) {
+            at.next_offset = at.next_offset.max(hole.start);
+            self.gaps.push(at.move_to(hole.end.min(next_offset), GapReason::Retention));
+        }
+        at.next_offset = next_offset;
+        at.leader_epoch = Some(fetched.leader_epoch);
+    }
+}
+
+fn history_of(image: &MetadataImage, at: &TopicPartition) -> Arc<TopicHistory> {
+    image.topic(at.topic.as_str()).map(|topic| Arc::clone(&topic.history)).unwrap_or_default()
+}
+
+impl MemberPosition {
+    pub(crate) fn key(&self) -> (TopicId, PartitionIndex) {
+        (self.topic_id, self.partition.partition)
+    }
+
+    /// The position before the gaps of this call, for a reader of `log` that reports them itself.
+    pub fn before_gaps(&self, log: &LogHandle) -> LogPosition {
+        let position = log.position(self.before.next_offset);
+        // A client can commit any epoch.
+        let epoch = self.before.leader_epoch.min(self.leader_epoch).unwrap_or(position.epoch);
+        LogPosition { epoch, tombstone_floor: self.before.tombstone_floor, ..position }
+    }
+
+    fn resume(&mut self, log: &LogState, gaps: &mut Vec<Gap>) {
+        let kept = log.resume_at(self.next_offset, self.leader_epoch);
+        if kept < self.next_offset {
+            gaps.push(self.move_to(kept, GapReason::Truncation));
+        }
+        self.leader_epoch = Some(log.epoch);
+        self.pass_removed(log.log_start, gaps);
+    }
+
+    fn pass_removed(&mut self, log_start: Offset, gaps: &mut Vec<Gap>) {
+        if log_start > self.next_offset {
+            gaps.push(self.move_to(log_start, GapReason::Retention));
+        }
+
+        let floor = self.history.tombstone_floor(self.partition.partition);
+        if floor > self.next_offset.max(self.tombstone_floor) {
+            self.tombstone_floor = floor;
+            gaps.push(self.move_to(self.next_offset, GapReason::Compaction));
+        }
+    }
+
+    fn move_to(&mut self, to: Offset, reason: GapReason) -> Gap {
+        let from = std::mem::replace(&mut self.next_offset, to);
+        Gap { partition: self.partition.clone(), from, to, reason }
+    }
+}
+
+impl Gateway {
+    /// Determines the position in each partition of a member: where its cursor is, else what the group has committed, else the earliest
+    /// record.
+    pub(super) fn member(
+        &self,
+        state: MemberState,
+        known: &BTreeMap<(TopicId, PartitionIndex), CursorPosition>,
+        logs: &LogStates,
+    ) -> GroupMember {
+        let image = self.metadata().image;
+        let mut assignment = Vec::with_capacity(state.owned.len());
+        let mut gaps = Vec::new();
+        for OwnedPartition { id, topic, partition: index, committed } in state.owned {
+            let partition = TopicPartition { topic, partition: index };
+            let log = logs.get(&partition).ok();
+            let history = history_of(&image, &partition);
+
+            let earliest = log.map_or(Offset::ZERO, |log| log.log_start);
+            let mut start = committed.unwrap_or(CursorPosition::new(earliest, None));
+            if start.next_offset == Offset::ZERO || committed.is_none() {
+                // The group has no value that a removed tombstone deletes.
+                start.tombstone_floor = history.tombstone_floor(index);
+            }
+
+            let before = known.get(&(id, index)).copied().unwrap_or(start);
+            let CursorPosition { next_offset, leader_epoch, tombstone_floor } = before;
+            let mut at = MemberPosition { partition, next_offset, topic_id: id, leader_epoch, tombstone_floor, before, history };
+            if let Some(log) = log {
+                at.resume(log, &mut gaps);
+            }
+            assignment.push(at);
+        }
+
+        let rejected = self.names(&state.rejected);
+        GroupMember { presented: state.presented, assignment, rejected, gaps, subscription: state.subscription }
+    }
+
+    pub(crate) fn names(&self, positions: &[Position]) -> Vec<TopicPartition> {
+        let image = self.metadata().image;
+        // Positions are in the order of their topics, so each topic is looked for once.
+        let mut last: Option<&Arc<Topic>> = None;
+        let name = |position: &Position| {
+            last =
+                last.filter(|topic| topic.id == position.topic).or_else(|| image.topics.values().find(|topic| topic.id == position.topic));
+            Some(TopicPartition { topic: last?.name.clone(), partition: position.partition })
+        };
+        positions.iter().filter_map(name).collect()
+    }
+}

@@ -1,0 +1,339 @@
+//! Members of consumer groups: joining, reading, leaving.
+
+pub(super) mod admin;
+mod call;
+mod coordinator;
+pub(super) mod lag;
+pub(super) mod member;
+pub(super) mod reset;
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::{GroupId, MemberId, Offset, PartitionIndex, TopicId, TopicName, TopicPartition};
+use tokio::time::Instant;
+
+use self::call::DisconnectGuard;
+use self::coordinator::unexpected;
+use self::member::{GroupMember, MemberPosition};
+use super::Gateway;
+use crate::error::{Error, RangeReason};
+use crate::forward::{LogStates, PartitionRef, Patience};
+use crate::groups::{CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress};
+use crate::metadata::image::{MetadataImage, Topic};
+use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
+
+/// The longest wait of a poll while one of its partitions has no leader.
+const UNAVAILABLE_WAIT: Duration = Duration::from_millis(500);
+
+type Positions = BTreeMap<(TopicId, PartitionIndex), CursorPosition>;
+
+/// Where a group begins in topics that it has not read before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum GroupStart {
+    /// At the earliest record.
+    Earliest,
+    /// At the end, as it is when the group first gets the topic.
+    #[default]
+    Latest,
+}
+
+/// What a poll returns.
+#[derive(Debug, Clone)]
+pub struct GroupPoll {
+    /// Whether all records before the cursor are processed, so that the group commits their offsets.
+    pub acknowledges: bool,
+    /// Offsets at which partitions go on, instead of those in the cursor.
+    pub seek: Vec<(TopicPartition, Offset)>,
+    /// Partitions of which no records are returned.
+    pub paused: BTreeSet<TopicPartition>,
+    /// The limits of the records.
+    pub limits: FetchLimits,
+}
+
+/// Reads the partitions that can be read.
+async fn read(log: &mut Subscription, limits: FetchLimits) -> Result<Vec<Fetched>, Error> {
+    let deadline = Instant::now() + limits.max_wait;
+    loop {
+        let max_wait = deadline.saturating_duration_since(Instant::now());
+        match log.next(FetchLimits { max_wait, ..limits }).await {
+            // It is left out from now on, and does not keep the others from being read.
+            Err(error) if error.partition.is_some() => {}
+            // The node is stopping. The client calls again, with the cursor that it gets.
+            Err(error) if matches!(error.error, Error::Draining) => return Ok(Vec::new()),
+            fetched => return Ok(fetched?),
+        }
+    }
+}
+
+impl Gateway {
+    /// Adds a member to a group, which need not exist. With a cursor, the member goes on with its partitions and gets another subscription.
+    /// Without one, it can take the place of an active member with the same instance id.
+    ///
+    /// # Errors
+    /// [`Error::Invalid`], [`Error::Member`], [`Error::LeaderUnavailable`], and the errors of a write.
+    pub async fn join_group(
+        &self,
+        group: &GroupId,
+        member: &MemberId,
+        subscription: GroupSubscription,
+        start: GroupStart,
+        cursor: Option<&GroupCursor>,
+        takes_over: bool,
+    ) -> Result<GroupMember, Error> {
+        self.authorize_member(group, [])?;
+        self.authorize_reading(subscription.topics.iter().map(TopicName::as_str))?;
+        if let Some(pattern) = subscription.topic_regex.clone() {
+            self.authorize_pattern(pattern).await?;
+        }
+        let coordinator = self.coordinator(group).await?;
+        let (id, group, member, presented) = (group, group.clone(), member.clone(), cursor.map(|cursor| cursor.presented));
+        let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };
+        let GroupReply::Prepared(known) = self.ask(&coordinator, prepare).await? else { return Err(unexpected()) };
+        let starts = self.starts(&subscription, start, &known).await?;
+        let join = GroupCall::Join { group, member, presented, subscription, starts, takes_over, caller: self.owner() };
+        let state = self.ask_member(&coordinator, join).await?;
+        // The member may still own partitions of its earlier subscription.
+        self.authorize_member(id, state.owned.iter().map(|owned| owned.topic.as_str()))?;
+        let known = cursor.map(|cursor| cursor.positions.clone()).unwrap_or_default();
+        let logs = self.logs_of(&state, &known).await;
+        Ok(self.member(state, &known, &logs))
+    }
+
+    /// Shows that a member is alive, and commits its positions if `acknowledges`. Waits until the member's partitions change, for at most
+    /// `max_wait`.
+    ///
+    /// # Errors
+    /// [`Error::Member`], [`Error::LeaderUnavailable`], and the errors of a write.
+    pub async fn heartbeat(
+        &self,
+        group: &GroupId,
+        member: &MemberId,
+        cursor: &GroupCursor,
+        acknowledges: bool,
+        max_wait: Duration,
+    ) -> Result<GroupMember, Error> {
+        let limits = FetchLimits { max_bytes: 0, min_bytes: usize::MAX, max_wait, max_offsets: None };
+        let poll = GroupPoll { acknowledges, seek: Vec::new(), paused: BTreeSet::new(), limits };
+        Ok(self.call(group, member, cursor, &poll).await?.0)
+    }
+
+    /// As [`Gateway::heartbeat`], and returns records of the member's partitions. Waits until there are `min_bytes`.
+    ///
+    /// # Errors
+    /// As [`Gateway::heartbeat`], [`Error::Overloaded`], and [`Error::TopicNotFound`], [`Error::PartitionNotFound`] and
+    /// [`Error::OffsetOutOfRange`] for [`GroupPoll::seek`].
+    pub async fn poll_group(
+        &self,
+        group: &GroupId,
+        member: &MemberId,
+        cursor: &GroupCursor,
+        poll: &GroupPoll,
+    ) -> Result<(GroupMember, Vec<Fetched>), Error> {
+        self.call(group, member, cursor, poll).await
+    }
+
+    /// Removes a member. Others get its partitions at once, or with `holds` after its session timeout if it does not come back. With a
+    /// cursor, its positions are committed first. Returns whether the member was there.
+    ///
+    /// # Errors
+    /// [`Error::LeaderUnavailable`], and the errors of a write.
+    pub async fn leave_group(&self, group: &GroupId, member: &MemberId, cursor: Option<&GroupCursor>, holds: bool) -> Result<bool, Error> {
+        self.authorize_cursor(group, cursor)?;
+        let coordinator = self.coordinator(group).await?;
+        let progress = match cursor {
+            Some(cursor) => Some(self.progress(cursor, true).await),
+            None => None,
+        };
+        let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, holds };
+        if let GroupReply::Left(was_there) = self.ask(&coordinator, leave).await? { Ok(was_there) } else { Err(unexpected()) }
+    }
+
+    /// Checks the right to commit the positions of a cursor.
+    fn authorize_cursor(&self, group: &GroupId, cursor: Option<&GroupCursor>) -> Result<(), Error> {
+        let names = cursor.filter(|_| !self.is_trusted()).map(|cursor| self.names(&positions(cursor))).unwrap_or_default();
+        self.authorize_member(group, names.iter().map(|at| at.topic.as_str()))
+    }
+
+    async fn ask_member(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<MemberState, Error> {
+        // A node that is cut off would otherwise wait for the coordinator until the end of a long poll.
+        let reply = tokio::select! {
+            biased;
+            reply = self.ask(coordinator, call) => reply?,
+            () = self.until_unconfirmed() => return Err(Error::Unconfirmed),
+        };
+        if let GroupReply::Member(state) = reply { Ok(*state) } else { Err(unexpected()) }
+    }
+
+    /// What a cursor tells the coordinator.
+    async fn progress(&self, cursor: &GroupCursor, acknowledges: bool) -> Progress {
+        let acknowledged = if acknowledges { positions(cursor) } else { Vec::new() };
+        let logs = self.current_logs(self.names(&acknowledged), &cursor.positions).await;
+        Progress { presented: cursor.presented, acknowledged, logs }
+    }
+
+    async fn logs_of(&self, state: &MemberState, known: &Positions) -> LogStates {
+        let owned = state.owned.iter().map(|owned| TopicPartition { topic: owned.topic.clone(), partition: owned.partition });
+        self.current_logs(owned.collect(), known).await
+    }
+
+    /// Describes logs. One counts as unavailable if the member has read it from a later leader than this node knows.
+    async fn current_logs(&self, wanted: Vec<TopicPartition>, known: &Positions) -> LogStates {
+        let mut logs = self.broker.logs().describe(wanted, Patience::None).await;
+        if !self.broker.leaders().is_alone() {
+            logs.forget_stale(|at| known.get(&(self.topic(at.topic.as_str()).ok()?.id, at.partition))?.leader_epoch);
+        }
+        logs
+    }
+
+    /// The positions of a cursor after the seeks of a poll.
+    async fn sought(&self, cursor: &GroupCursor, poll: &GroupPoll) -> Result<Positions, Error> {
+        let mut known = cursor.positions.clone();
+        let logs = self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), Patience::Wait).await;
+        for (at, next_offset) in &poll.seek {
+            let (topic, log) = (self.topic(at.topic.as_str())?, logs.get(at)?);
+            if *next_offset > log.log_end {
+                let (requested, reason) = (next_offset.get(), RangeReason::Future);
+                return Err(Error::OffsetOutOfRange { requested, earliest: log.log_start, latest: log.log_end, reason });
+            }
+            let tombstone_floor = topic.history.tombstone_floor(at.partition);
+            known.insert((topic.id, at.partition), CursorPosition { next_offset: *next_offset, leader_epoch: None, tombstone_floor });
+        }
+        Ok(known)
+    }
+
+    async fn call(
+        &self,
+        group: &GroupId,
+        member: &MemberId,
+        cursor: &GroupCursor,
+        poll: &GroupPoll,
+    ) -> Result<(GroupMember, Vec<Fetched>), Error> {
+        self.authorize_cursor(group, Some(cursor))?;
+        self.authorize_reading(poll.seek.iter().map(|(at, _)| at.topic.as_str()))?;
+        let limits = poll.limits;
+        let deadline = Instant::now() + limits.max_wait;
+        let coordinator = self.coordinator(group).await?;
+        let (mut known, mut before, mut rejected) = (self.sought(cursor, poll).await?, None, Vec::new());
+        let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, ids: (group, member), call: None };
+        loop {
+            let progress = self.progress(cursor, poll.acknowledges && before.is_none()).await;
+            let called_at = Instant::now();
+            let wait = deadline.saturating_duration_since(called_at);
+            let call = GroupCall::Call { group: group.clone(), member: member.clone(), progress, wait };
+            let mut state = match (self.ask_member(&coordinator, call).await, before.take()) {
+                // The positions are committed, so this call has succeeded. The next one returns the error.
+                (Err(Error::Member(_)), Some(before)) => return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new())),
+                (Err(_), Some(before)) => return self.confirm().await.map(|()| (before, Vec::new())),
+                (called, _) => called?,
+            };
+            guard.call = Some(state.call);
+            let idle_at = state.idle_in.and_then(|time| called_at.checked_add(time));
+            self.authorize_member(group, state.owned.iter().map(|owned| owned.topic.as_str()))?;
+            rejected.extend(state.rejected.iter().copied());
+            let (news, logs) = (state.news.take(), self.logs_of(&state, &known).await);
+            let mut now = self.member(state, &known, &logs);
+            now.rejected = self.names(&rejected);
+            now.reject_foreign(poll.seek.iter().map(|(at, _)| at));
+            // A client that has to give up partitions confirms that with its next call, so it gets the answer at once.
+            let has_to_confirm = now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
+            let is_heartbeat = limits.max_bytes == 0;
+            let has_changed = !now.assignment.iter().map(MemberPosition::key).eq(cursor.positions.keys().copied());
+            let (mut log, is_whole) = self.positions_of(&now, &logs, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
+            let max_wait = match deadline.saturating_duration_since(Instant::now()) {
+                _ if has_to_confirm || has_changed || !now.gaps.is_empty() => Duration::ZERO,
+                left if is_whole || self.broker.leaders().is_alone() => left,
+                left => left.min(UNAVAILABLE_WAIT),
+            };
+            let fetched = tokio::select! {
+                biased;
+                () = guard.until_news(news), if !max_wait.is_zero() => {
+                    known = now.cursor().positions;
+                    before = Some(now);
+                    continue;
+                }
+                fetched = read(&mut log, FetchLimits { max_wait, ..limits }) => fetched?,
+            };
+            if !fetched.is_empty() {
+                guard.allow_processing(idle_at).await?;
+            }
+            // The node may have lost its standing during the wait, and the caller a right.
+            self.confirm().await?;
+            self.authorize_member(group, now.assignment.iter().map(|at| at.partition.topic.as_str()))?;
+            now.note_gaps(&fetched, &self.metadata().image);
+            guard.call = None;
+            return Ok((now, fetched));
+        }
+    }
+
+    /// Where a group begins in the topics of a subscription, without those in `known`.
+    ///
+    /// # Errors
+    /// If a partition is not available and its end is needed.
+    async fn starts(
+        &self,
+        subscription: &GroupSubscription,
+        start: GroupStart,
+        known: &HashSet<TopicId>,
+    ) -> Result<Vec<(Position, TopicName)>, Error> {
+        let image = self.metadata().image;
+        let new: Vec<_> = subscription.topics_in(&image).filter(|topic| !known.contains(&topic.id)).collect();
+        let patience = if start == GroupStart::Latest { Patience::Wait } else { Patience::None };
+        let logs = self.broker.logs().describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), patience).await;
+        let mut starts = Vec::new();
+        for (topic, at) in new.iter().flat_map(|topic| topic.partition_names().map(|at| (topic.id, at))) {
+            let log = logs.get(&at);
+            let leader_epoch = log.as_ref().ok().map(|log| log.epoch);
+            let next_offset = match start {
+                GroupStart::Earliest => log.map_or(Offset::ZERO, |log| log.log_start),
+                GroupStart::Latest => log.map(|log| log.known_end().unwrap_or(log.log_end))?,
+            };
+            starts.push((Position { topic, partition: at.partition, next_offset, leader_epoch }, at.topic));
+        }
+        Ok(starts)
+    }
+
+    /// Reads on at the positions of a member. Partitions that are not available now are left out. Also returns whether none was.
+    async fn positions_of(
+        &self,
+        member: &GroupMember,
+        logs: &LogStates,
+        is_read: impl Fn(&TopicPartition) -> bool,
+    ) -> Result<(Subscription, bool), Error> {
+        let open = |position: &&MemberPosition| {
+            let log = self.broker.logs().described(&position.partition, logs).ok()?;
+            // The position was checked against the described log. That of another leader may have other records there.
+            let is_checked =
+                self.broker.leaders().is_alone() || logs.get(&position.partition).is_ok_and(|state| state.epoch == log.epoch());
+            is_checked.then_some((log, StartPosition::Offset(position.next_offset.get())))
+        };
+        let positions: Vec<_> = member.assignment.iter().filter(|position| is_read(&position.partition)).collect();
+        let mut readable: Vec<_> = positions.iter().filter_map(open).collect();
+        if readable.len() < positions.len() {
+            // A new partition can be assigned before it is open.
+            self.broker.partitions().wait_for_version(self.metadata().version).await;
+            readable = positions.iter().filter_map(open).collect();
+        }
+        let (context, is_whole) = (Arc::clone(self.broker.fetch_context()), readable.len() == positions.len());
+        Ok((Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark).await?.begin_by_offsets(), is_whole))
+    }
+}
+
+impl GroupSubscription {
+    /// The topics that exist now.
+    fn topics_in<'i>(&self, image: &'i MetadataImage) -> impl Iterator<Item = &'i Arc<Topic>> + use<'i> {
+        let ids: BTreeSet<TopicId> = self.topic_ids(image);
+        image.topics.values().filter(move |topic| ids.contains(&topic.id))
+    }
+}
+
+fn positions(cursor: &GroupCursor) -> Vec<Position> {
+    let position = |((topic, partition), at): (&(TopicId, PartitionIndex), &CursorPosition)| Position {
+        topic: *topic,
+        partition: *partition,
+        next_offset: at.next_offset,
+        leader_epoch: at.leader_epoch,
+    };
+    cursor.positions.iter().map(position).collect()
+}

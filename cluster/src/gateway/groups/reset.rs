@@ -1,0 +1,91 @@
+//! Moves all offsets of a group: first a plan, then one commit.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use tidegate_types::{GroupId, Offset, TopicName, TopicPartition};
+
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::gateway::topics::violation;
+use crate::groups::{CommitError, OffsetCommit};
+use crate::subscription::{OffsetReset, StartPosition, resolve};
+
+/// Partitions of one reset. Their offsets are written as one batch.
+const PARTITIONS_MAX: usize = 10_000;
+
+/// Where a group continues in each partition. An offset outside the partition becomes its nearest end.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ResetTarget {
+    /// At this position.
+    At(StartPosition),
+    /// This number of offsets after the next record of the group; before it if negative.
+    Shift(i64),
+}
+
+/// The change of one offset.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct OffsetChange {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// The committed offset, if there is one.
+    pub before: Option<Offset>,
+    /// The new offset.
+    pub after: Offset,
+}
+
+impl Gateway {
+    /// Plans new offsets in `topics`, or without any in the topics for which the group has offsets. Changes nothing.
+    ///
+    /// # Errors
+    /// [`CommitError::GroupNotFound`] without `topics`, [`Error::TopicNotFound`], [`Error::Invalid`] for too many partitions, or why a
+    /// partition is not available.
+    pub async fn plan_reset(&self, group: &GroupId, mut topics: BTreeSet<TopicName>, to: ResetTarget) -> Result<Vec<OffsetChange>, Error> {
+        let committed: BTreeMap<_, _> = match self.describe_group(group).await {
+            // Offsets can be set before the first member joins.
+            Err(Error::Commit(CommitError::GroupNotFound(_))) if !topics.is_empty() => BTreeMap::new(),
+            described => described?.offsets.into_iter().collect(),
+        };
+        if topics.is_empty() {
+            topics.extend(committed.keys().map(|at| at.topic.clone()));
+        }
+        let mut plan = Vec::new();
+        for name in topics {
+            let topic = self.topic(name.as_str())?;
+            if plan.len() + topic.partitions.len() > PARTITIONS_MAX {
+                return Err(violation("/topics", "out-of-range", format!("a reset changes at most {PARTITIONS_MAX} partitions")));
+            }
+            for open in self.broker.logs().open(&Vec::from_iter(topic.partition_names())).await {
+                let open = open?;
+                let earliest = open.log_start();
+                let latest = open.marks().known_end().ok_or(Error::LeaderUnavailable)?;
+                let before = committed.get(open.id());
+                let within = |offset: u64| Offset::new(offset).unwrap_or(latest).min(latest).max(earliest);
+                let after = match to {
+                    ResetTarget::At(StartPosition::Offset(offset)) => within(offset),
+                    ResetTarget::At(position) => resolve(&open, position, OffsetReset::Error, latest, self.now()).await?,
+                    ResetTarget::Shift(by) => {
+                        let next = before.map_or(earliest, |at| open.resume_at(at.next_offset, at.leader_epoch).max(earliest));
+                        within(next.get().saturating_add_signed(by))
+                    }
+                };
+                plan.push(OffsetChange { partition: open.id().clone(), before: before.map(|at| at.next_offset), after });
+            }
+        }
+        Ok(plan)
+    }
+
+    /// Commits all offsets of a plan, or none.
+    ///
+    /// # Errors
+    /// As [`Gateway::commit_offsets`]: the group has members, or an offset has changed since the plan.
+    pub async fn apply_reset(&self, group: &GroupId, plan: &[OffsetChange]) -> Result<(), Error> {
+        let commit = |change: &OffsetChange| OffsetCommit {
+            partition: change.partition.clone(),
+            next_offset: change.after,
+            leader_epoch: None,
+            metadata: String::new(),
+            expected: change.before,
+        };
+        self.commit_offsets(group, None, plan.iter().map(commit).collect()).await
+    }
+}

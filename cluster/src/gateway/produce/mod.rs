@@ -1,0 +1,400 @@
+//! Producing: records are validated and encoded while a request is read, then queued in all their partitions or in none.
+//!
+//! A request with an identity may be a retry, and may break a rule that was added after the first try. Such a request is not refused before
+//! its partitions have been asked for the records.
+
+pub(super) mod error;
+mod key_routing;
+pub(super) mod options;
+mod part;
+mod partitioner;
+pub(super) mod pending;
+pub(super) mod producers;
+pub(super) mod request_identity;
+pub(super) mod response;
+mod stored_batches;
+pub(super) mod topic_rules;
+mod written_timestamps;
+
+use std::sync::Arc;
+
+use tidegate_types::limits::BATCH_HEADER_BYTES;
+use tidegate_types::{PartitionIndex, ProducerStamp, RecordBatch, RecordSetBuilder, Timestamp};
+
+use self::error::ProduceError;
+use self::key_routing::key_scope;
+use self::options::{KeyRouting, ProduceOptions};
+use self::part::Part;
+use self::partitioner::Partitioner;
+use self::pending::{PendingProduce, State};
+use self::request_identity::{RequestIdentity, RequestStamp};
+use self::response::RecordPlacement;
+use self::topic_rules::{NewRecord, RecordError, RecordErrors, TopicRules, limit_error};
+use super::Gateway;
+use super::topics::restore::check_restored;
+use crate::append::{Acks, BatchStamps, Payload};
+use crate::error::Error;
+use crate::forward::{PartitionRef, Slot};
+use crate::idempotence::{KeyScope, stamp_of_key};
+use crate::metadata::image::Topic;
+use crate::partition::Partition;
+use crate::security::Operation;
+
+/// A produce whose records are being read. Nothing is written before [`Produce::submit`].
+#[derive(Debug)]
+pub struct Produce<'g> {
+    gateway: &'g Gateway,
+    topic: Arc<Topic>,
+    rules: TopicRules<'g>,
+    options: ProduceOptions,
+    stamp: Option<RequestStamp>,
+    partitioner: Partitioner,
+    parts: Vec<Part<'g>>,
+    /// For each partition of the topic, its place in `parts`; 0 if it has the first part or none. Empty until there is a second part.
+    places: Vec<u32>,
+    /// For each record, its partition; incomplete if `is_final`.
+    records: Vec<RecordPlacement>,
+    record_count: usize,
+    /// The size of the encoded records.
+    encoded_bytes: usize,
+    batches: StoredPart,
+    errors: RecordErrors,
+    /// The first error that concerns more than single records.
+    refusal: Option<ProduceError>,
+    /// Whether the request breaks a rule that has never allowed it. Then it is no retry of a written request.
+    is_final: bool,
+}
+
+/// Stored batches, all for the partition that the request names.
+#[derive(Debug, Default)]
+pub(super) struct StoredPart {
+    batches: Vec<RecordBatch>,
+    /// The producer and the number of records of each batch that names a producer.
+    stamps: BatchStamps,
+    /// The number of batches that have been read.
+    count: usize,
+}
+
+impl Gateway {
+    /// Begins a produce to `topic`, under the topic's current configuration.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], also if another topic has taken the name; [`Error::Invalid`] for internal topics and for a producer's
+    /// epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the cluster starts for the first time.
+    pub fn produce(&self, topic: &Topic, mut options: ProduceOptions) -> Result<Produce<'_>, Error> {
+        let current = Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
+        let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
+        self.check_not_internal(&topic.name)?;
+        options.routing = KeyRouting::of(&topic, &options);
+        let routed_over = options.routing.map(|routing| routing.used);
+        let partition_count = routed_over.unwrap_or(topic.partition_count());
+        let stamp = RequestStamp::new(self, key_scope(&topic, routed_over), &options.identity, options.piece)?;
+        // A retry has to go to the same partition.
+        let keyless = options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(partition_count)));
+        let limits = &self.broker.config().limits;
+        Ok(Produce {
+            gateway: self,
+            rules: TopicRules::new(&topic.config, limits, self.broker.now()),
+            partitioner: Partitioner::new(options.partition, keyless, partition_count),
+            parts: Vec::new(),
+            places: Vec::new(),
+            records: Vec::new(),
+            record_count: 0,
+            encoded_bytes: 0,
+            batches: StoredPart::default(),
+            errors: RecordErrors::default(),
+            refusal: None,
+            is_final: false,
+            topic,
+            options,
+            stamp,
+        })
+    }
+}
+
+impl<'g> Produce<'g> {
+    /// Adds a field of the content that a retry under the same `Idempotency-Key` must repeat.
+    pub fn add_content(&mut self, field: &[u8]) {
+        if let Some(stamp) = &mut self.stamp {
+            stamp.add_content(field);
+        }
+    }
+
+    /// Adds a record. If it breaks a rule, [`Produce::submit`] returns the error, together with those of other records.
+    ///
+    /// # Errors
+    /// [`ProduceError::TooMany`], [`ProduceError::PartitionNotFound`], [`ProduceError::TooLarge`], [`ProduceError::RecordsTooLarge`]. The
+    /// rest of the request need not be read.
+    pub fn push(&mut self, record: &NewRecord<'_>) -> Result<(), ProduceError> {
+        let (index, limit) = (self.record_count, self.divisible_records().unwrap_or(self.rules.limits.records_per_request));
+        if index >= limit {
+            return Err(ProduceError::TooMany { what: "records", limit });
+        }
+        let partition = match self.partitioner.partition_of(self.gateway, &self.topic, record) {
+            Ok(partition) => partition,
+            Err(error) => {
+                self.reject(error);
+                return Ok(());
+            }
+        };
+        let place = self.part_of(partition, record).map_err(|error| ProduceError::PartitionNotFound { index, error })?;
+        if self.divisible_records().is_some() {
+            self.parts[place].make_room(record.encoded_bytes_max(), &self.rules);
+        }
+        let timestamp = self.encode(place, record)?;
+        self.parts[place].records += 1;
+        self.records.push(RecordPlacement { part: place, timestamp });
+        self.record_count += 1;
+        Ok(())
+    }
+
+    /// The number of records that the request can have, if it may be divided. Records that a producer numbers take one batch, because a
+    /// partition knows a producer only by its last batches.
+    fn divisible_records(&self) -> Option<usize> {
+        self.options.divisible_records.filter(|_| !matches!(self.options.identity, RequestIdentity::Sequence { .. }))
+    }
+
+    /// Adds a record that the protocol could not read as one: the request is refused, whatever the topic's rules are.
+    pub fn reject(&mut self, error: RecordError) {
+        self.note(error);
+        self.record_count += 1;
+    }
+
+    /// The number of records so far.
+    pub fn record_count(&self) -> usize {
+        self.record_count
+    }
+
+    /// The error that the request will be refused with, unless it was written before.
+    pub fn refusal(&self) -> Option<ProduceError> {
+        let records = || (self.errors.count > 0).then(|| ProduceError::Records(self.errors.clone()));
+        self.refusal.clone().or_else(records)
+    }
+
+    /// Whether a stored batch has a producer that numbers its records.
+    pub fn is_numbered_batch(&self) -> bool {
+        self.batches.stamps.iter().any(|(stamp, _)| !stamp.is_idempotency_key())
+    }
+
+    /// Queues the records in all partitions, or in none. They are written in the order of these calls.
+    ///
+    /// # Errors
+    /// The broken rules; [`Error::IdempotencyKeyReused`], [`Error::Overloaded`], [`Error::LeaderUnavailable`],
+    /// [`Error::Draining`], or what has stopped a partition's writer. Nothing was written.
+    pub fn submit(mut self) -> Result<PendingProduce, ProduceError> {
+        let broker = &self.gateway.broker;
+        if broker.is_draining() {
+            return Err(Error::Draining.into());
+        }
+        // The body of a request may arrive long after its head.
+        if broker.standing().is_lost() {
+            return Err(Error::Unconfirmed.into());
+        }
+        if self.record_count == 0 && self.batches.count == 0 {
+            return Err(ProduceError::Empty);
+        }
+        if self.batches.batches.first().and_then(RecordBatch::kept_offset).is_none() {
+            check_restored(&self.topic)?;
+        }
+        self.check_batch_producers()?;
+        self.check_batch_sizes();
+        let stamp = self.stamp.as_ref().map(RequestStamp::finish);
+        let stamps = self.parts.iter().map(|part| self.stamps_of(part)).collect::<Result<Vec<_>, _>>()?;
+        if let Some(refusal) = self.refusal() {
+            return self.search(refusal, stamp, stamps);
+        }
+        let (next_sequence, is_keyed, now) = (self.next_sequence(stamp), self.options.identity.is_key(), broker.now());
+        // With `acks=none` the request ends before its records are written, and the client may send the next one.
+        let is_awaited = self.options.acks != Acks::None;
+        let timeout = self.options.timeout.filter(|_| is_awaited);
+        let may_redirect = is_awaited && !self.options.is_pipelined && !broker.leaders().is_alone();
+        let known_partitions = self.options.routing.map(|routing| routing.known);
+        let mut slots = Vec::with_capacity(self.parts.len().max(1));
+        for (partition, payload) in payloads(self.parts, &stamps, self.batches, self.options.partition) {
+            let bytes = payload_bytes(&payload);
+            let forward = || broker.appends().to(PartitionRef::new(&self.topic, partition), timeout, known_partitions);
+            let slot = match self.gateway.led_here(&self.topic, partition)? {
+                Some(open) => {
+                    check_keys(&open, payload.stamps(), now)?;
+                    let mut slot = open.reserve(bytes, broker.in_flight())?;
+                    slot.redirect = may_redirect.then(|| Box::new(forward()) as _);
+                    slot.known_partitions = known_partitions;
+                    Slot::Local(slot)
+                }
+                None => forward().reserve(bytes)?,
+            };
+            slots.push((partition, slot, payload, bytes));
+        }
+        let acks = self.options.acks;
+        let appends = slots.into_iter().map(|(partition, slot, payload, bytes)| (partition, slot.send(payload, bytes, acks)));
+        Ok(PendingProduce { acks, state: State::Writing(appends.collect()), records: self.records, next_sequence, is_keyed })
+    }
+
+    /// The stamps of the batches for one partition; none if a retry cannot be recognised.
+    fn stamps_of(&self, part: &Part<'_>) -> Result<BatchStamps, Error> {
+        let Some(stamp) = &self.stamp else { return Ok(BatchStamps::new()) };
+        let RequestIdentity::Key(key) = &self.options.identity else { return Ok(vec![(stamp.finish(), part.records)]) };
+        if !part.is_divided() {
+            return Ok(vec![(stamp.finish(), part.records)]);
+        }
+        let image = self.gateway.metadata().image;
+        let of_batch = |(piece, records): (u64, u32)| {
+            // If `max.message.bytes` was changed to or from less than 1 MiB, a retry has other batches. It is refused, because some of its
+            // records could be written twice.
+            let content = stamp.content_with(&records.to_be_bytes());
+            Ok((stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, piece, content)?, records))
+        };
+        (self.options.piece..).zip(part.batches()).map(of_batch).collect()
+    }
+
+    pub(super) fn key_scope(&self) -> KeyScope {
+        key_scope(&self.topic, self.options.routing.map(|routing| routing.used))
+    }
+
+    /// Asks the partitions for the records of a request that breaks a rule, if the request can be a retry.
+    fn search(self, refusal: ProduceError, stamp: Option<ProducerStamp>, stamps: Vec<BatchStamps>) -> Result<PendingProduce, ProduceError> {
+        let has_identity = stamp.is_some() || (self.batches.count > 0 && self.batches.stamps.len() == self.batches.count);
+        if self.is_final || !has_identity {
+            return Err(refusal);
+        }
+        let (next_sequence, is_keyed, broker) = (self.next_sequence(stamp), self.options.identity.is_key(), &self.gateway.broker);
+        let records = self.parts.iter().map(|part| part.partition).zip(stamps);
+        let stored = self.options.partition.filter(|_| self.batches.count > 0).map(|partition| (partition, self.batches.stamps));
+        let mut partitions = Vec::with_capacity(self.parts.len().max(1));
+        for (partition, stamps) in records.chain(stored) {
+            if let Some(open) = self.gateway.led_here(&self.topic, partition)? {
+                check_keys(&open, stamps.iter().copied(), broker.now())?;
+            }
+            partitions.push((PartitionRef::new(&self.topic, partition), stamps));
+        }
+        let state = State::Searching { broker: broker.clone(), partitions, refusal: Box::new(refusal) };
+        Ok(PendingProduce { acks: self.options.acks, state, records: self.records, next_sequence, is_keyed })
+    }
+
+    /// Encodes a record into its part and returns its timestamp. The error of a broken rule is kept.
+    fn encode(&mut self, place: usize, record: &NewRecord<'_>) -> Result<i64, ProduceError> {
+        let unchecked = record.timestamp.unwrap_or_default();
+        if let Some(actual) = self.rules.excess_bytes(record) {
+            let error = ProduceError::TooLarge { index: Some(self.record_count), actual, limit: self.rules.batch_bytes_max };
+            if self.stamp.is_none() {
+                return Err(error);
+            }
+            self.refusal.get_or_insert(error);
+            return Ok(unchecked);
+        }
+        let timestamp = match self.rules.check(record.key.is_some(), record.timestamp) {
+            Ok(timestamp) => timestamp,
+            Err(error) => {
+                self.note(error);
+                return Ok(unchecked);
+            }
+        };
+        let (headers, before) = (record.headers.iter().copied(), self.parts[place].set.bytes());
+        if let Err(exceeded) = self.parts[place].set.push(timestamp, record.encoding, record.key, record.value, headers) {
+            self.note(limit_error(&exceeded));
+        }
+        if self.divisible_records().is_some() {
+            self.check_divided(place, before)?;
+        }
+        Ok(timestamp.millis())
+    }
+
+    /// Checks the sizes of a request that may be divided after a record was added to a batch that had `before` bytes.
+    fn check_divided(&mut self, place: usize, before: usize) -> Result<(), ProduceError> {
+        let bytes = self.parts[place].set.bytes();
+        // Small records, and headers that each record repeats, take far more memory than in the request.
+        self.encoded_bytes += bytes.saturating_sub(before);
+        let limit = self.rules.limits.partition_in_flight_bytes;
+        if self.encoded_bytes > limit {
+            return Err(ProduceError::RecordsTooLarge { limit });
+        }
+        let (actual, limit) = (BATCH_HEADER_BYTES + bytes, self.rules.batch_bytes_max);
+        if actual > limit {
+            // The record has a batch of its own.
+            self.refusal.get_or_insert(ProduceError::TooLarge { index: Some(self.record_count), actual, limit });
+        }
+        Ok(())
+    }
+
+    /// Keeps the error of the record that is read now.
+    fn note(&mut self, error: RecordError) {
+        self.is_final |= !error.rule.depends_on_topic();
+        self.errors.push(RecordError { index: self.record_count, ..error });
+    }
+
+    /// Notes if the records for one partition make a larger batch than the topic accepts.
+    fn check_batch_sizes(&mut self) {
+        let limit = self.rules.batch_bytes_max;
+        let sizes = self.parts.iter().map(|part| BATCH_HEADER_BYTES + part.set.bytes());
+        let Some((place, actual)) = sizes.enumerate().find(|(_, actual)| *actual > limit) else { return };
+        if self.refusal().is_none() {
+            // Of several records none is too large by itself, and they may be sent in several requests.
+            let mut of_part = self.records.iter().enumerate().filter(|(_, record)| record.part == place).map(|(index, _)| index);
+            let index = of_part.next().filter(|_| of_part.next().is_none());
+            self.refusal = Some(ProduceError::TooLarge { index, actual, limit });
+        }
+    }
+
+    /// The sequence after this request, if its producer numbers its records.
+    fn next_sequence(&self, stamp: Option<ProducerStamp>) -> Option<i32> {
+        let records = u32::try_from(self.record_count).unwrap_or(u32::MAX);
+        let (stamp, records) = stamp.map(|stamp| (stamp, records)).or_else(|| self.batches.stamps.first().copied())?;
+        (!stamp.is_idempotency_key()).then(|| stamp.advanced_by(records).sequence)
+    }
+
+    fn place_of(&self, partition: PartitionIndex) -> Option<usize> {
+        if self.parts.first()?.partition == partition {
+            return Some(0);
+        }
+        self.places.get(partition.get() as usize).map(|place| *place as usize).filter(|place| *place > 0)
+    }
+
+    /// The place in `parts` of a partition's records. A new part has room for `record`.
+    fn part_of(&mut self, partition: PartitionIndex, record: &NewRecord<'_>) -> Result<usize, Error> {
+        if let Some(place) = self.place_of(partition) {
+            return Ok(place);
+        }
+        let batch_bytes_max = self.divisible_records().map_or(usize::MAX, |_| self.rules.batch_bytes_max);
+        if self.topic.partition(partition).is_none() {
+            return Err(Error::PartitionNotFound { topic: self.topic.name.clone(), partition, partitions: self.topic.partition_count() });
+        }
+        // The records of one request seldom spread over all partitions. A record of a few bytes takes about 100 bytes in a request.
+        let share = if self.options.partition.is_some() { 1 } else { self.topic.partitions.len().clamp(1, 8) };
+        let records = (self.options.request_bytes / 100 + 1).min(self.rules.limits.records_per_request);
+        if self.parts.is_empty() {
+            self.records.reserve(records);
+        } else {
+            self.places.resize(self.topic.partitions.len(), 0);
+            self.places[partition.get() as usize] = u32::try_from(self.parts.len()).unwrap_or(u32::MAX);
+        }
+        let bytes = self.options.request_bytes.min(batch_bytes_max) / share + 64;
+        let bytes = bytes.max(record.encoded_bytes_max().min(self.rules.batch_bytes_max));
+        self.parts.push(Part::new(partition, RecordSetBuilder::with_capacity(self.rules.limits, records / share + 1, bytes)));
+        Ok(self.parts.len() - 1)
+    }
+}
+
+/// Refuses a request whose `Idempotency-Key` the partition knows from another request. So nothing of it is written to other partitions.
+fn check_keys(partition: &Partition, mut stamps: impl Iterator<Item = (ProducerStamp, u32)>, now: Timestamp) -> Result<(), Error> {
+    let is_other = |(stamp, _): (ProducerStamp, u32)| stamp.is_idempotency_key() && partition.keys().is_other(stamp, now.millis());
+    if stamps.any(is_other) { Err(Error::IdempotencyKeyReused) } else { Ok(()) }
+}
+
+/// What each partition has to write.
+fn payloads(
+    parts: Vec<Part<'_>>,
+    stamps: &[BatchStamps],
+    stored: StoredPart,
+    partition: Option<PartitionIndex>,
+) -> impl Iterator<Item = (PartitionIndex, Payload)> {
+    let records = parts.into_iter().zip(stamps).map(|(part, stamps)| (part.partition, part.into_payload(stamps)));
+    let stored = Some(stored.batches).filter(|batches| !batches.is_empty()).map(Payload::Batches);
+    records.chain(partition.zip(stored))
+}
+
+fn payload_bytes(payload: &Payload) -> usize {
+    match payload {
+        Payload::Records { set, .. } => set.bytes() + BATCH_HEADER_BYTES,
+        Payload::Batches(batches) => batches.iter().map(RecordBatch::len).sum(),
+    }
+}

@@ -1,0 +1,152 @@
+//! A produce that has been submitted: its records are queued, or its partitions are asked whether they have them already.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tidegate_types::PartitionIndex;
+use tokio::time::{Instant, timeout_at};
+
+use super::error::{PartialWrite, ProduceError};
+use super::response::{PartitionResult, ProduceResponse, RecordPlacement};
+use crate::append::{Acks, AppendReceipt, BatchStamps, PendingAppend};
+use crate::broker::Broker;
+use crate::error::Error;
+use crate::forward::{PartitionCall, PartitionRef};
+
+/// A produce that has been submitted. Its writes run to their end whether or not the result is awaited.
+#[derive(Debug)]
+#[must_use = "the result of a produce has to be awaited, also with `Acks::None`"]
+pub struct PendingProduce {
+    pub(super) acks: Acks,
+    pub(super) state: State,
+    pub(super) records: Vec<RecordPlacement>,
+    pub(super) next_sequence: Option<i32>,
+    pub(super) is_keyed: bool,
+}
+
+/// What a retry must repeat, besides the records.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum RetryBy {
+    /// The `Idempotency-Key`.
+    Key,
+    /// The producer's epoch and sequence.
+    Sequence,
+}
+
+/// What the partitions do for a produce.
+#[derive(Debug)]
+pub(super) enum State {
+    /// They write the records.
+    Writing(Vec<(PartitionIndex, PendingAppend)>),
+    /// They look for the records, and write nothing: a retry may break a rule that was added after the first try.
+    Searching {
+        broker: Broker,
+        /// The partitions, and what they look for.
+        partitions: Vec<(PartitionRef, BatchStamps)>,
+        /// The result if no partition has the records.
+        refusal: Box<ProduceError>,
+    },
+}
+
+impl PendingProduce {
+    /// How the client can repeat the request without writing its records twice; `None` if it cannot.
+    pub fn retry_by(&self) -> Option<RetryBy> {
+        if self.is_keyed { Some(RetryBy::Key) } else { self.next_sequence.map(|_| RetryBy::Sequence) }
+    }
+
+    /// Waits for the acknowledgement, but no longer than `timeout`.
+    ///
+    /// # Errors
+    /// [`ProduceError::Refused`] if all partitions failed for the same reason, [`ProduceError::Partial`] if not all did, or not for the
+    /// same reason. For a request that breaks a rule and was not written before, the broken rule.
+    pub async fn wait(self, timeout: Duration) -> Result<ProduceResponse, ProduceError> {
+        let deadline = Instant::now() + timeout;
+        let partitions = match self.state {
+            State::Writing(appends) if self.acks == Acks::None => {
+                let unconfirmed = |(partition, append): (PartitionIndex, PendingAppend)| {
+                    append.detach();
+                    PartitionResult { partition, receipt: None, timestamps: BTreeMap::new() }
+                };
+                let partitions = appends.into_iter().map(unconfirmed).collect();
+                return Ok(ProduceResponse { partitions, records: self.records, next_sequence: self.next_sequence });
+            }
+            State::Writing(appends) => {
+                let mut results = Vec::with_capacity(appends.len());
+                for (partition, append) in appends {
+                    let result = append.wait(deadline.saturating_duration_since(Instant::now())).await;
+                    // The leadership has moved while the append was queued. A retry is forwarded.
+                    let is_moved = matches!(result, Err(Error::NotLeader { .. }));
+                    results.push((partition, if is_moved { Err(Error::LeaderUnavailable) } else { result }));
+                }
+                results
+            }
+            State::Searching { broker, partitions, refusal } => {
+                let results = Box::pin(search(&broker, partitions, deadline)).await;
+                if results.iter().all(|(_, result)| matches!(result, Err(Error::NotWritten))) {
+                    return Err(*refusal);
+                }
+                results
+            }
+        };
+        let receipts = all_receipts(partitions, &self.records)?;
+        let result = |(partition, receipt)| PartitionResult { partition, receipt: Some(receipt), timestamps: BTreeMap::new() };
+        let partitions = receipts.into_iter().map(result).collect();
+        Ok(ProduceResponse { partitions, records: self.records, next_sequence: self.next_sequence })
+    }
+}
+
+type PartitionResults = Vec<(PartitionIndex, Result<AppendReceipt, Error>)>;
+
+/// Asks each partition for its copy of the records. A partition without one gives [`Error::NotWritten`].
+async fn search(broker: &Broker, partitions: Vec<(PartitionRef, BatchStamps)>, deadline: Instant) -> PartitionResults {
+    let searches = partitions.into_iter().map(|(partition, stamps)| async move {
+        let found =
+            broker.leaders().call::<Option<AppendReceipt>>(&partition, PartitionCall::Lookup { of: partition.clone(), stamps }, false);
+        let found = timeout_at(deadline, found).await.unwrap_or(Err(Error::WriteTimeout));
+        (partition.partition, found.and_then(|receipt| receipt.ok_or(Error::NotWritten)))
+    });
+    join_all(searches).await
+}
+
+/// The receipts, if all partitions gave one.
+fn all_receipts(results: PartitionResults, records: &[RecordPlacement]) -> Result<Vec<(PartitionIndex, AppendReceipt)>, ProduceError> {
+    let mut errors = results.iter().filter_map(|(_, result)| result.as_ref().err());
+    let Some(first) = errors.next() else {
+        return Ok(results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect());
+    };
+    if results.iter().all(|(_, result)| result.as_ref().is_err_and(|error| error.code() == first.code())) {
+        return Err(ProduceError::Refused(first.clone()));
+    }
+    Err(ProduceError::Partial(PartialWrite { records: records.to_vec(), partitions: results }))
+}
+
+#[cfg(test)]
+mod tests {
+    use tidegate_types::topic_config::Durability;
+    use tidegate_types::{ErrorCode, Offset};
+
+    use super::*;
+    use crate::append::DuplicateStatus;
+
+    /// A failure that all partitions share is returned as itself. Otherwise the result of each partition is returned.
+    #[test]
+    fn shared_failures_are_returned_as_themselves() {
+        let written = AppendReceipt {
+            base_offset: Offset::ZERO,
+            last_offset: Offset::ZERO,
+            append_time: None,
+            durability: Durability::Fsync,
+            origin: DuplicateStatus::Written,
+            key_window_ms: None,
+        };
+        let code = |results: &[Result<AppendReceipt, Error>]| {
+            let results = (0..).map(PartitionIndex::new).zip(results.iter().cloned()).collect();
+            all_receipts(results, &[]).map(|receipts| receipts.len()).map_err(|error| error.code())
+        };
+        assert_eq!(code(&[Ok(written), Ok(written)]), Ok(2));
+        assert_eq!(code(&[Err(Error::WriteTimeout), Err(Error::WriteOutcomeUnknown)]), Err(ErrorCode::WriteTimeout));
+        assert_eq!(code(&[Ok(written), Err(Error::WriteTimeout)]), Err(ErrorCode::PartialWrite));
+        assert_eq!(code(&[Err(Error::Draining), Err(Error::WriteTimeout)]), Err(ErrorCode::PartialWrite));
+    }
+}

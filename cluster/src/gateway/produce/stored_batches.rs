@@ -1,0 +1,207 @@
+//! Producing stored batches: a producer's own, and copies that keep their offsets, as for a restore.
+
+use bytes::Bytes;
+use tidegate_types::batch::chain_copies;
+use tidegate_types::record::Record;
+use tidegate_types::{BatchError, Limits, Offset, ProducerStamp, RecordBatch, StoredBatch};
+
+use super::Produce;
+use super::error::ProduceError;
+use super::request_identity::RequestIdentity;
+use super::topic_rules::{RecordError, RecordErrors, RecordField, RecordRule, check_limits};
+use crate::error::Error;
+use crate::idempotence::{check_assigned, stamp_of_key};
+
+impl Produce<'_> {
+    /// Adds stored batches, back to back, for the partition that the options name. They get new offsets and are written as they are, except
+    /// that they lose their producer ids without `keeps_producers`. `check_value` says what is wrong with a value that is marked as JSON.
+    ///
+    /// # Errors
+    /// [`ProduceError::TooMany`], [`ProduceError::Batch`], [`ProduceError::StoredRecords`], [`ProduceError::UnpackedTooLarge`] or
+    /// [`ProduceError::TwoIdentities`]. If a batch only breaks rules of the topic, [`Produce::submit`] returns the error.
+    pub fn push_batches(
+        &mut self,
+        batches: &Bytes,
+        keeps_producers: bool,
+        check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
+    ) -> Result<(), ProduceError> {
+        self.add_content(batches);
+        self.add_content(&self.options.partition.map_or(0, |partition| partition.get()).to_be_bytes());
+        // The first error counts.
+        self.read_batches(batches, keeps_producers, check_value).map_err(|error| self.refusal.take().unwrap_or(error))
+    }
+
+    fn read_batches(
+        &mut self,
+        batches: &Bytes,
+        keeps_producers: bool,
+        check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
+    ) -> Result<(), ProduceError> {
+        let mut reader = BatchReader::new(batches, self.rules.limits);
+        while let Some(stored) = reader.next()? {
+            let validated = match self.validate(&mut reader, &stored, keeps_producers, &check_value) {
+                Err(error) if !depends_on_topic(&error) => return Err(error),
+                validated => validated,
+            };
+            let own = stored.header.producer().filter(|_| keeps_producers);
+            let given = self.stamp_of_key(self.batches.count, own)?;
+            self.batches.count += 1;
+            self.batches.stamps.extend(own.or(given).map(|stamp| (stamp, stored.header.record_count.unsigned_abs())));
+            match validated {
+                Ok(batch) => self.batches.batches.push(match given {
+                    Some(stamp) => batch.with_producer(stamp),
+                    None => batch,
+                }),
+                Err(error) => self.refusal = self.refusal.take().or(Some(error)),
+            }
+            if reader.unpacked > reader.limits.body_bytes {
+                return Err(ProduceError::UnpackedTooLarge { limit: reader.limits.body_bytes });
+            }
+        }
+        Ok(())
+    }
+
+    fn validate(
+        &self,
+        reader: &mut BatchReader<'_>,
+        stored: &StoredBatch,
+        keeps_producer: bool,
+        check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
+    ) -> Result<RecordBatch, ProduceError> {
+        let (batch, actual, limit) = (reader.count - 1, stored.bytes().len(), self.rules.batch_bytes_max);
+        if actual > limit {
+            let error = stored.verify().err().unwrap_or(BatchError::TooLarge { actual, limit });
+            return Err(ProduceError::Batch { batch, error });
+        }
+        let mut errors = RecordErrors::default();
+        let validated = RecordBatch::validate(stored, keeps_producer, |record| {
+            reader.unpacked += record_bytes(record);
+            let checked = self.rules.check_stored(record).and_then(|()| check_value(record).map_err(not_json));
+            checked.map_err(|error| errors.keep(stored, record, error))
+        });
+        validated.map_err(|error| refused(batch, error, errors))
+    }
+
+    /// The stamp of the batch at `index` in a request with an `Idempotency-Key`. It depends on the content of all batches.
+    fn stamp_of_key(&self, index: usize, own: Option<ProducerStamp>) -> Result<Option<ProducerStamp>, ProduceError> {
+        match (&self.options.identity, &self.stamp) {
+            (RequestIdentity::Key(_), _) if own.is_some() => Err(ProduceError::TwoIdentities),
+            (RequestIdentity::Key(key), Some(stamp)) => {
+                let (image, content) = (self.gateway.metadata().image, stamp.finish().sequence);
+                Ok(Some(stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, index as u64, content)?))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    /// Refuses batches with a producer id that was not assigned by `POST /v1/producers`, and several batches with a producer id: if the
+    /// second one were refused, the first one would be written.
+    pub(super) fn check_batch_producers(&self) -> Result<(), Error> {
+        match self.batches.stamps.iter().find(|(stamp, _)| !stamp.is_idempotency_key()) {
+            None => Ok(()),
+            Some(_) if self.batches.count > 1 => Err(BatchError::Rule("a request with a producer id has one batch").into()),
+            Some((stamp, _)) => check_assigned(&self.gateway.metadata().image, *stamp),
+        }
+    }
+
+    /// Adds copies of batches that another log has accepted. They are written only if the partition's log ends at `expected`, and keep
+    /// their offsets, timestamps and compression, but not their producer ids. The rules of the topic do not apply to them.
+    ///
+    /// # Errors
+    /// As [`Produce::push_batches`], and [`ProduceError::CopiesOutOfPlace`].
+    pub fn push_copies(
+        &mut self,
+        batches: &Bytes,
+        expected: Offset,
+        check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
+    ) -> Result<(), ProduceError> {
+        let limits = self.rules.limits;
+        let mut reader = BatchReader::new(batches, limits);
+        let mut copies = Vec::new();
+        while let Some(stored) = reader.next()? {
+            let mut errors = RecordErrors::default();
+            let copy = RecordBatch::validate_copy(&stored, |record| {
+                reader.unpacked += record_bytes(record);
+                let checked = check_limits(record, limits).and_then(|()| check_value(record).map_err(not_json));
+                checked.map_err(|error| errors.keep(&stored, record, error))
+            });
+            copies.push(copy.map_err(|error| refused(copies.len(), error, errors))?);
+            // One batch may unpack to more, because the log that it comes from accepted it.
+            if reader.unpacked > limits.body_bytes && copies.len() > 1 {
+                return Err(ProduceError::UnpackedTooLarge { limit: limits.body_bytes });
+            }
+        }
+        self.batches.count = copies.len();
+        self.batches.batches = chain_copies(expected, copies).map_err(ProduceError::CopiesOutOfPlace)?;
+        Ok(())
+    }
+}
+
+/// Reads the batches of a request one after the other.
+struct BatchReader<'l> {
+    rest: Bytes,
+    limits: &'l Limits,
+    /// The number of batches so far.
+    count: usize,
+    /// Bytes of keys, values and headers so far.
+    unpacked: usize,
+}
+
+impl<'l> BatchReader<'l> {
+    fn new(batches: &Bytes, limits: &'l Limits) -> Self {
+        Self { rest: batches.clone(), limits, count: 0, unpacked: 0 }
+    }
+
+    fn next(&mut self) -> Result<Option<StoredBatch>, ProduceError> {
+        if self.rest.is_empty() {
+            return Ok(None);
+        }
+        let (batch, limit) = (self.count, self.limits.records_per_request);
+        if batch >= limit {
+            return Err(ProduceError::TooMany { what: "batches", limit });
+        }
+        let stored = StoredBatch::parse_sent(&self.rest).map_err(|error| ProduceError::Batch { batch, error })?;
+        self.rest = self.rest.slice(stored.bytes().len()..);
+        self.count += 1;
+        Ok(Some(stored))
+    }
+}
+
+impl RecordErrors {
+    /// Keeps the error of a stored record, and returns its rule.
+    fn keep(&mut self, stored: &StoredBatch, record: &Record<'_>, error: RecordError) -> &'static str {
+        let rule = error.rule.name();
+        let index = usize::try_from(record.offset.since(stored.header.first_offset())).unwrap_or(usize::MAX);
+        self.push(RecordError { index, ..error });
+        rule
+    }
+}
+
+fn record_bytes(record: &Record<'_>) -> usize {
+    record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + record.headers.encoded_len()
+}
+
+fn not_json(reason: &'static str) -> RecordError {
+    RecordError::new(RecordField::Record, RecordRule::NotJson, reason)
+}
+
+/// The error of a batch. `errors` are those of its records that break rules; others are refused for their format.
+fn refused(batch: usize, error: BatchError, errors: RecordErrors) -> ProduceError {
+    let BatchError::Refused(refused) = error else { return ProduceError::Batch { batch, error } };
+    let mut known = errors.listed.into_iter().peekable();
+    let mut errors = RecordErrors::default();
+    for (index, reason) in refused {
+        let invalid = || RecordError { index, ..RecordError::new(RecordField::Record, RecordRule::InvalidRecord, reason) };
+        errors.push(known.next_if(|error| error.index == index).unwrap_or_else(invalid));
+    }
+    ProduceError::StoredRecords { batch, errors }
+}
+
+/// Whether the batch may have been valid under an earlier configuration of the topic.
+fn depends_on_topic(error: &ProduceError) -> bool {
+    match error {
+        ProduceError::Batch { error: BatchError::TooLarge { .. }, .. } => true,
+        ProduceError::StoredRecords { errors, .. } => errors.listed.iter().all(|error| error.rule.depends_on_topic()),
+        _ => false,
+    }
+}

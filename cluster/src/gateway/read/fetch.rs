@@ -1,0 +1,182 @@
+//! Reading records and offsets.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::{PartitionIndex, TopicPartition};
+use tokio::time::timeout;
+
+use crate::error::Error;
+use crate::forward::Log;
+use crate::gateway::Gateway;
+use crate::gateway::topics::restore::check_restored;
+use crate::metadata::command::Command;
+use crate::metadata::image::Topic;
+use crate::security::{Operation, Resource};
+use crate::subscription::{
+    FetchError, FetchLimits, Fetched, FileRanges, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription, answer,
+};
+
+/// How long a read waits for the controller to confirm a leader.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// One read of a partition.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FetchRequest {
+    /// Where to begin.
+    pub position: StartPosition,
+    /// Where to begin if the log does not hold that position.
+    pub reset: OffsetReset,
+    /// How much to read, and how long to wait for it.
+    pub limits: FetchLimits,
+}
+
+impl FetchRequest {
+    /// A single batch can be read during a restore, which compares it with that of its backup.
+    fn check_restored(self, topic: &Topic) -> Result<(), Error> {
+        let is_single = matches!(self.position, StartPosition::Offset(_)) && self.limits.max_bytes == 1 && self.reset == OffsetReset::Error;
+        if is_single { Ok(()) } else { check_restored(topic) }
+    }
+}
+
+impl Gateway {
+    /// Reads on from a position in each of the partitions. If a log does not hold the next offset, now or later, `reset` applies.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::OffsetOutOfRange`],
+    /// [`Error::LeaderUnavailable`], or the disk's.
+    pub async fn subscribe(
+        &self,
+        from: Vec<(TopicPartition, StartPosition)>,
+        reset: OffsetReset,
+        bound: ReadBound,
+    ) -> Result<Subscription, Error> {
+        let from = self.open_all(from).await?;
+        Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, bound).await?)
+    }
+
+    async fn open_all(&self, from: Vec<(TopicPartition, StartPosition)>) -> Result<Vec<(Log, StartPosition)>, FetchError> {
+        self.authorize_reading(from.iter().map(|(id, _)| id.topic.as_str())).map_err(|error| FetchError { partition: None, error })?;
+        let logs = self.broker.logs().open(&Vec::from_iter(from.iter().map(|(id, _)| id.clone()))).await;
+        let mut opened = Vec::with_capacity(from.len());
+        for ((id, position), log) in from.into_iter().zip(logs) {
+            let log = async {
+                check_restored(&*self.broker.topic(id.topic.as_str())?)?;
+                self.confirmed(log?, position).await
+            };
+            let log = log.await;
+            opened.push((log.map_err(|error| FetchError { partition: Some(id), error })?, position));
+        }
+        Ok(opened)
+    }
+
+    /// The log in which `position` is looked for. An offset after its end may come from a later leader that this node does not know. So the
+    /// node first makes sure that its metadata is current, and opens the log again if the leader has changed.
+    async fn confirmed(&self, log: Log, position: StartPosition) -> Result<Log, Error> {
+        if !matches!(position, StartPosition::Offset(offset) if offset > log.marks().log_end.get()) || self.broker.leaders().is_alone() {
+            return Ok(log);
+        }
+        let quorum = self.broker.quorum();
+        let barrier = async {
+            if self.metadata().image.has_evidence() {
+                return quorum.barrier().await.is_ok();
+            }
+            // An older controller knows only commands. This one changes nothing.
+            quorum.propose(Command::AlterInSync { changes: Vec::new() }).await.is_ok()
+        };
+        if timeout(CONFIRM_TIMEOUT, barrier).await != Ok(true) {
+            return Err(Error::LeaderUnavailable);
+        }
+        Box::pin(self.broker.logs().open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+    }
+
+    async fn open(&self, topic: &Topic, partition: PartitionIndex) -> Result<Log, Error> {
+        match self.broker.partition(topic, partition) {
+            Err(Error::NotLeader { .. } | Error::LeaderUnavailable) if !self.broker.leaders().is_alone() => {
+                let wanted = [TopicPartition { topic: topic.name.clone(), partition }];
+                Box::pin(self.broker.logs().open(&wanted)).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+            }
+            local => local.map(Log::Local),
+        }
+    }
+
+    /// Whether the caller may read a partition, and it has no leader.
+    pub fn is_offline(&self, at: &TopicPartition) -> bool {
+        let has_no_leader = |topic: Arc<Topic>| topic.partition(at.partition).is_some_and(|state| state.leader.is_none());
+        self.broker.topic(at.topic.as_str()).is_ok_and(has_no_leader) && self.authorize_reading([at.topic.as_str()]).is_ok()
+    }
+
+    /// Whether [`Gateway::fetch_files`] can read a partition now: this node leads it, or no other node can.
+    pub fn has_files(&self, topic: &Topic, partition: PartitionIndex) -> bool {
+        self.broker.leaders().is_alone() || self.broker.partition(topic, partition).is_ok()
+    }
+
+    /// Reads on in one partition, up to the high watermark. It does not check the caller's rights.
+    pub(crate) async fn subscribe_to(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        position: StartPosition,
+        reset: OffsetReset,
+    ) -> Result<Subscription, Error> {
+        let from = vec![(self.confirmed(self.open(topic, partition).await?, position).await?, position)];
+        Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, ReadBound::HighWatermark).await?)
+    }
+
+    /// Reads stored batches below the high watermark into memory. The result has none if there are none in time, or the node is stopping.
+    ///
+    /// # Errors
+    /// As [`Gateway::subscribe`], and [`Error::Overloaded`].
+    pub async fn fetch(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched, Error> {
+        let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
+        self.authorize_reading(name)?;
+        request.check_restored(topic)?;
+        let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
+        // The node may have lost its standing during the wait, and the caller its right.
+        self.confirm().await?;
+        self.authorize_reading(name).and(fetched)
+    }
+
+    /// Reads stored batches of several partitions, up to the high watermark, with one wait for all of them. Returns one entry for each
+    /// partition: first those that were read, then the others without batches. No partition may be given twice.
+    ///
+    /// # Errors
+    /// As [`Gateway::subscribe`], with the partition, and [`Error::Overloaded`].
+    pub async fn fetch_partitions(
+        &self,
+        from: Vec<(TopicPartition, StartPosition)>,
+        reset: OffsetReset,
+        limits: FetchLimits,
+    ) -> Result<Vec<Fetched>, FetchError> {
+        let (from, context) = (self.open_all(from).await?, Arc::clone(self.broker.fetch_context()));
+        let fetched =
+            Subscription::new(context, from, reset, ReadBound::HighWatermark).await?.begin_by_offsets().fetch_each(limits).await?;
+        let allowed = self.confirm().await.and_then(|()| self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str())));
+        allowed.map_err(|error| FetchError { partition: None, error })?;
+        Ok(fetched)
+    }
+
+    /// Finds stored batches in their files, without reading them. Otherwise as [`Gateway::fetch`].
+    ///
+    /// # Errors
+    /// As [`Gateway::subscribe`].
+    pub async fn fetch_files(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched<FileRanges>, Error> {
+        let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
+        self.authorize_reading(name)?;
+        request.check_restored(topic)?;
+        let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
+        // The node may have lost its standing during the wait, and the caller its right.
+        self.confirm().await?;
+        self.authorize_reading(name).and(fetched)
+    }
+
+    /// The offsets of a partition, with the answer to `query`.
+    ///
+    /// # Errors
+    /// As [`Gateway::subscribe`], without [`Error::OffsetOutOfRange`].
+    pub async fn offsets(&self, topic: &Topic, partition: PartitionIndex, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
+        self.authorize(Operation::Describe, Resource::topic(topic.name.as_str()))?;
+        let partition = self.open(topic, partition).await?;
+        answer(&partition, query).await.map_err(|error| self.broker.fetch_context().explain(&partition, error))
+    }
+}

@@ -1,0 +1,112 @@
+//! What readers need that follow a topic for a long time.
+
+use std::sync::Arc;
+
+use tidegate_types::{Offset, PartitionIndex, TopicPartition};
+
+use crate::cursor::{ResumedCursor, TopicCursor};
+use crate::error::Error;
+use crate::forward::is_closed_log;
+use crate::gateway::topics::restore::check_restored;
+use crate::gateway::{Gateway, Work};
+use crate::metadata::image::Topic;
+use crate::pools::Pool;
+use crate::subscription::{LatestOffsets, LogHandle};
+
+/// Bytes of a log that are added to an index at a time.
+const INDEX_STEP_BYTES: usize = 1 << 20;
+
+impl Gateway {
+    /// Reads the cursor of a topic's reader.
+    ///
+    /// # Errors
+    /// [`Error::Cursor`]; [`Error::TopicRestoring`], because the cursor may be valid after the restore.
+    pub fn read_cursor(&self, bytes: &[u8], topic: &Topic) -> Result<ResumedCursor, Error> {
+        check_restored(topic)?;
+        Ok(TopicCursor::resume(bytes, topic)?)
+    }
+
+    /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created. The handle checks no rights:
+    /// a reader that keeps it for long uses [`Gateway::until_rights_change`].
+    ///
+    /// # Errors
+    /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], or why the partition is closed.
+    pub async fn open_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
+        self.authorize_reading([topic.name.as_str()])?;
+        check_restored(topic)?;
+        if let Err(Error::LeaderUnavailable) = self.broker.partition(topic, partition) {
+            self.broker.partitions().wait_for_version(self.metadata().version).await;
+        }
+        let log = Box::pin(self.broker.logs().follow(&TopicPartition { topic: topic.name.clone(), partition })).await?;
+        Ok(LogHandle::new(topic, log, None, Arc::clone(self.broker.fetch_context())))
+    }
+
+    /// As [`Gateway::open_log`], but a partition without a leader, or whose log is closed, is opened at once.
+    /// See [`LogHandle::is_known`].
+    ///
+    /// # Errors
+    /// As [`Gateway::open_log`].
+    pub async fn open_or_await_log(&self, topic: &Topic, partition: PartitionIndex) -> Result<LogHandle, Error> {
+        self.authorize_reading([topic.name.as_str()])?;
+        check_restored(topic)?;
+        let name = TopicPartition { topic: topic.name.clone(), partition };
+        let mut metadata = self.broker.fetch_context().metadata.clone();
+        let offline = async {
+            loop {
+                if let Some((log, epoch)) = self.broker.logs().await_leader(&name) {
+                    return Ok(LogHandle::new(topic, log, Some(epoch), Arc::clone(self.broker.fetch_context())));
+                }
+                metadata.changed().await.map_err(|_| Error::LeaderUnavailable)?;
+            }
+        };
+        tokio::select! {
+            biased;
+            opened = offline => opened,
+            opened = self.open_log(topic, partition) => match opened {
+                Err(error) if is_closed_log(&error) => {
+                    let (log, epoch) = self.broker.logs().await_opening(&name)?;
+                    Ok(LogHandle::new(topic, log, Some(epoch), Arc::clone(self.broker.fetch_context())))
+                }
+                opened => opened,
+            },
+        }
+    }
+
+    /// Waits until a topic has more partitions, and returns it.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`] when it is deleted.
+    pub async fn until_grown(&self, topic: &Topic) -> Result<Arc<Topic>, Error> {
+        let mut changes = self.broker.changes().topics.subscribe();
+        loop {
+            let now = self.broker.topic(topic.name.as_str()).ok().filter(|now| now.id == topic.id);
+            let now = now.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
+            if now.partition_count() > topic.partition_count() {
+                return Ok(now);
+            }
+            // An error is impossible: the sender belongs to the broker.
+            let _ = changes.changed().await;
+        }
+    }
+
+    /// The latest record of each key from `from` on: up to the high watermark, or as far as the index has room. Records without a key are
+    /// left out. `None` if records were deleted meanwhile; the caller checks its position and calls again.
+    ///
+    /// # Errors
+    /// As [`LogHandle::read`]; [`Error::Batch`] for a damaged batch.
+    pub async fn latest_offsets(&self, log: &LogHandle, from: Offset, with_tombstones: bool) -> Result<Option<LatestOffsets>, Error> {
+        let readable = log.readable()?;
+        let mut index =
+            self.broker.key_indexes().get(log.version(), readable.start, from, self.pool(Pool::KeyIndexes)).await?.lock_owned().await;
+        let mut has_room = true;
+        while has_room && index.end < readable.end {
+            let Some((batches, next)) = log.read(index.end, INDEX_STEP_BYTES).await? else { return Ok(None) };
+            (has_room, index) = self.compute(Work::Unpacking, move || index.extend(batches, next).map(|room| (room, index))).await??;
+        }
+        if !has_room && index.end <= from {
+            return Err(Error::Overloaded { what: "indexes of the latest records of keys" });
+        }
+        let lists = self.pool(Pool::KeyLists).clone();
+        self.compute(Work::Bytes(index.len() * 64), move || index.offsets(from, with_tombstones, &lists).map(Some)).await?
+    }
+}

@@ -1,0 +1,313 @@
+//! The caller's credential, rights and quota.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use regex_syntax::hir::literal::Extractor;
+use tidegate_types::GroupId;
+use tokio::time::{sleep, timeout};
+
+use crate::caller::{Context, Standing};
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::gateway::cpu::Work;
+use crate::gateway::topics::violation;
+use crate::groups::compile;
+use crate::metadata::command::{Command, CommandRejection};
+use crate::security::logins::{Attempt, FailedLogins, Login};
+use crate::security::password::Password;
+use crate::security::principal::Principal;
+use crate::security::{
+    AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation, QuotaKind, Resource,
+    ResourceType, Revision, Token, TokenKind, TokenSecret,
+};
+
+/// A token that is younger than this may come from metadata that this node does not have yet. The time includes the skew of clocks.
+const NEW_TOKEN_SECONDS: u64 = 10;
+/// How long a request waits for such a token.
+const NEW_TOKEN_WAIT: Duration = Duration::from_secs(1);
+/// The wall clock can jump, so a wait for the end of a credential looks at it again after this time.
+const EXPIRY_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+
+impl Gateway {
+    /// The gateway of a caller whose credential was verified. `host` is its address.
+    pub fn on_behalf_of(&self, identity: Identity, host: IpAddr) -> Self {
+        Self { broker: self.broker.clone(), caller: self.broker.caller(identity, Some(host)), request: None }
+    }
+
+    /// The caller's identity.
+    pub fn identity(&self) -> Arc<Identity> {
+        self.caller.identity()
+    }
+
+    /// The caller's address, unless it is trusted.
+    pub fn host(&self) -> Option<IpAddr> {
+        self.caller.host
+    }
+
+    /// Whether the caller needs no credential, and may do everything.
+    pub fn is_trusted(&self) -> bool {
+        self.caller.is_trusted
+    }
+
+    /// Gives this gateway and its clones the credential of `other`.
+    ///
+    /// # Errors
+    /// [`AccessError`] if that credential is not valid or belongs to another principal. Nothing was changed.
+    pub fn renew(&self, other: &Self) -> Result<(), Error> {
+        other.check_credential()?;
+        if other.caller() != self.caller() {
+            return Err(AccessError::forbidden(format!("the new credential must belong to {} too", self.caller())).into());
+        }
+        self.caller.renew(other.identity());
+        Ok(())
+    }
+
+    /// Finds the identity of an API key or a token.
+    ///
+    /// # Errors
+    /// [`CredentialFault::Invalid`], also for a ticket.
+    pub async fn verify_token(&self, secret: &TokenSecret) -> Result<Identity, Error> {
+        let token = self.find_token(secret).await.filter(|token| token.kind.path().is_none());
+        Ok(Identity::of_token(&token.ok_or(CredentialFault::Invalid)?))
+    }
+
+    /// Returns the identity that has made a ticket for `path`. Unless the ticket is reusable, only one use on any node succeeds.
+    ///
+    /// # Errors
+    /// [`CredentialFault`], or the error of the quorum.
+    pub async fn redeem_ticket(&self, secret: &TokenSecret, path: &str) -> Result<Identity, Error> {
+        let ticket = self.find_token(secret).await.ok_or(CredentialFault::Invalid)?;
+        match &ticket.kind {
+            TokenKind::ReusableTicket { path: own } if own == path => return Ok(Identity::of_token(&ticket)),
+            TokenKind::Ticket { redeem_by, .. } if *redeem_by <= self.now() => return Err(CredentialFault::Expired.into()),
+            TokenKind::Ticket { path: own, .. } if own == path => {}
+            _ => return Err(CredentialFault::Invalid.into()),
+        }
+        match self.broker.propose(Command::Accounts(Box::new(AccountChange::RevokeToken(ticket.id())))).await? {
+            Ok(_) => Ok(Identity::of_token(&ticket)),
+            Err(CommandRejection::Accounts(AccountRejection::TokenNotFound)) => Err(CredentialFault::Invalid.into()),
+            Err(rejection) => Err(Error::Internal(format!("the ticket was not used: {rejection}"))),
+        }
+    }
+
+    async fn find_token(&self, secret: &TokenSecret) -> Option<Token> {
+        let hash = secret.hash();
+        let find = || self.accounts().token_with(&hash).cloned();
+        if let found @ Some(_) = find() {
+            return found;
+        }
+        if self.broker.leaders().is_alone() || secret.age_seconds(self.now()) > NEW_TOKEN_SECONDS {
+            return None;
+        }
+        let mut metadata = self.broker.fetch_context().metadata.clone();
+        let _ = timeout(NEW_TOKEN_WAIT, metadata.wait_for(|now| now.image.accounts.token_with(&hash).is_some())).await;
+        find()
+    }
+
+    /// Checks a password. An unknown user gets the same answer as a wrong password, after the same time.
+    ///
+    /// # Errors
+    /// [`CredentialFault::Invalid`]; [`AccessError::QuotaExceeded`] after too many failures from `host`; [`Error::Overloaded`].
+    pub async fn verify_password(&self, name: &str, text: &str, host: IpAddr) -> Result<Identity, Error> {
+        let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
+        let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::UNKNOWN);
+        let login = Login::new(host, Principal::local_user(name));
+        let guess = password.fingerprint(name, text);
+        let checks = self.broker.password_checks();
+        let now = self.broker.fetch_context().clock.monotonic();
+
+        let attempt = checks.logins().attempt(&login, &guess, now);
+        let is_correct = match attempt {
+            Attempt::Throttled(retry_after) => {
+                return Err(AccessError::QuotaExceeded { quota: QuotaKind::FailedLogins, retry_after }.into());
+            }
+            Attempt::Correct => true,
+            Attempt::Unknown => {
+                let broker = self.broker.clone();
+                let text = text.to_owned();
+                let checked = checks.check(login.clone(), move || {
+                    let matches = password.matches(&text);
+                    if matches {
+                        broker.password_checks().logins().remember(&login, guess, now);
+                    }
+                    matches
+                });
+                checked.await.ok_or(Error::Overloaded { what: "checks of passwords" })?
+            }
+        };
+        Ok(Identity::of_user(&user.filter(|_| is_correct).ok_or(CredentialFault::Invalid)?))
+    }
+
+    /// The wrong passwords that this node still counts, the most failures first.
+    ///
+    /// # Errors
+    /// [`AccessError`] without `describe` on the cluster.
+    pub fn failed_logins(&self) -> Result<Vec<FailedLogins>, Error> {
+        let accounts = self.describe_accounts()?;
+        let mut failed = self.broker.password_checks().logins().failed(self.broker.fetch_context().clock.monotonic());
+        for entry in &mut failed {
+            // An unknown name may be a password that was typed into the wrong field.
+            entry.users.retain(|user| accounts.user(user).is_some());
+        }
+        failed.sort_by_key(|entry| std::cmp::Reverse(entry.failures));
+        Ok(failed)
+    }
+
+    pub(crate) fn accounts(&self) -> Arc<Accounts> {
+        self.broker.accounts()
+    }
+
+    /// `trusted` is the result for a trusted caller.
+    fn standing_of<T>(&self, trusted: T, then: impl FnOnce(&mut Standing, Context<'_>) -> T) -> Result<T, CredentialFault> {
+        if self.is_trusted() {
+            return Ok(trusted);
+        }
+        let context = self.broker.caller_context();
+        self.caller.with_standing(context, |standing| then(standing, context))
+    }
+
+    /// # Errors
+    /// [`AccessError::Unauthenticated`] if the caller's credential has expired or was revoked.
+    pub fn check_credential(&self) -> Result<(), Error> {
+        Ok(self.standing_of((), |_, _| ())?)
+    }
+
+    /// Whether no ACL applies to the caller. A scope still does.
+    pub fn is_super_user(&self) -> bool {
+        self.standing_of(true, |standing, _| standing.is_super()).unwrap_or(false)
+    }
+
+    /// Whether the caller may do an operation now.
+    pub fn may(&self, operation: Operation, resource: Resource<'_>) -> bool {
+        self.standing_of(true, |standing, _| standing.may(operation, resource)).unwrap_or(false)
+    }
+
+    /// Whether the caller may know the figures of the whole cluster, which include those of all topics, groups and users.
+    pub(crate) fn sees_cluster(&self) -> bool {
+        self.may(Operation::Describe, Resource::CLUSTER)
+    }
+
+    pub(crate) fn sees_group(&self, group: &GroupId) -> bool {
+        self.may(Operation::Describe, Resource::group(group.as_str()))
+    }
+
+    /// Whether the caller may know of a topic with this name.
+    pub fn sees_topic(&self, name: &str) -> bool {
+        self.may(Operation::Describe, Resource::topic(name))
+    }
+
+    /// # Errors
+    /// [`AccessError`] unless the caller may do the operation now.
+    pub fn authorize(&self, operation: Operation, resource: Resource<'_>) -> Result<(), Error> {
+        if self.standing_of(true, |standing, _| standing.may(operation, resource))? {
+            return Ok(());
+        }
+        // A name that is too long for any resource is not repeated in full.
+        let name: String = resource.name.chars().take(255).collect();
+        let what = Resource { name: &name, ..resource }.to_string();
+        Err(self.lacks(operation, resource.resource_type, &what, (resource.resource_type != ResourceType::Cluster).then_some(name)))
+    }
+
+    fn lacks(&self, operation: Operation, resource_type: ResourceType, what: &str, name: Option<String>) -> Error {
+        let who = if self.identity().scope.is_some() { "this token of " } else { "" };
+        let detail = format!("{who}{} lacks the right '{}' on {what}", self.caller(), operation.as_str());
+        AccessError::Forbidden { detail, right: Some((operation, resource_type)), name }.into()
+    }
+
+    /// Checks the right to read topics.
+    ///
+    /// # Errors
+    /// As [`Gateway::authorize`].
+    pub fn authorize_reading<'t>(&self, topics: impl IntoIterator<Item = &'t str>) -> Result<(), Error> {
+        topics.into_iter().try_for_each(|topic| self.authorize(Operation::Read, Resource::topic(topic)))
+    }
+
+    /// Checks the right to read a group and the topics of a member. The caller has not given their names, so the error has none.
+    ///
+    /// # Errors
+    /// As [`Gateway::authorize`].
+    pub fn authorize_member<'t>(&self, group: &GroupId, topics: impl IntoIterator<Item = &'t str>) -> Result<(), Error> {
+        self.authorize(Operation::Read, Resource::group(group.as_str()))?;
+        if topics.into_iter().all(|topic| self.may(Operation::Read, Resource::topic(topic))) {
+            return Ok(());
+        }
+        self.check_credential()?;
+        Err(self.lacks(Operation::Read, ResourceType::Topic, "a topic of the member", None))
+    }
+
+    /// Checks a pattern, and the right to read every topic that it can match, now or later. The coordinator matches patterns without a
+    /// caller.
+    pub(crate) async fn authorize_pattern(&self, pattern: String) -> Result<(), Error> {
+        // Compiling a pattern can take long.
+        let read =
+            move || compile(&pattern).map(|_| regex_syntax::parse(&pattern).ok().map(|it| Extractor::new().limit_total(32).extract(&it)));
+        let prefixes = self.compute(Work::Unpacking, read).await?;
+        let prefixes = prefixes.map_err(|error| violation("/topic_regex", "invalid-pattern", error.to_string()))?;
+        let covers = |standing: &mut Standing, _: Context<'_>| {
+            let Some(literals) = prefixes.as_ref().and_then(|prefixes| prefixes.literals()) else {
+                return standing.reads_all("");
+            };
+            literals.iter().all(|literal| match String::from_utf8_lossy(literal.as_bytes()) {
+                name if literal.is_exact() => standing.may(Operation::Read, Resource::topic(&name)),
+                prefix => standing.reads_all(&prefix),
+            })
+        };
+        match self.standing_of(true, covers)? {
+            true => Ok(()),
+            false => Err(self.lacks(Operation::Read, ResourceType::Topic, "all names that topic_regex can match", None)),
+        }
+    }
+
+    /// Checks that the caller may write to some topic, as Kafka does before it assigns a producer id.
+    pub(crate) fn authorize_producer(&self) -> Result<(), Error> {
+        match self.standing_of(true, |standing, _| standing.writes_any())? {
+            true => Ok(()),
+            false => Err(self.lacks(Operation::Write, ResourceType::Topic, "any topic", None)),
+        }
+    }
+
+    /// Counts a request in the caller's quotas. With `holds`, it is in flight until the result is dropped.
+    ///
+    /// # Errors
+    /// [`AccessError::QuotaExceeded`], [`AccessError::Unauthenticated`].
+    pub fn admit(&self, holds: bool) -> Result<InFlight, Error> {
+        Ok(self.standing_of(Ok(InFlight::default()), |standing, context| standing.admit(context.clock, holds))??)
+    }
+
+    /// Counts something that was admitted before as in flight again, until the result is dropped.
+    pub fn hold(&self) -> InFlight {
+        self.standing_of(InFlight::default(), |standing, _| standing.hold()).unwrap_or_default()
+    }
+
+    /// Counts bytes in the caller's quotas. Returns how long a stream has to pause.
+    pub fn charge(&self, direction: Direction, bytes: u64) -> Duration {
+        self.standing_of(Duration::ZERO, |standing, context| standing.charge(context.clock, direction, bytes)).unwrap_or_default()
+    }
+
+    /// The time until the caller's credential expires; `None` if it does not.
+    pub fn time_left(&self) -> Option<Duration> {
+        let left = self.identity().expires_at?.millis().saturating_sub(self.now().millis());
+        Some(Duration::from_millis(u64::try_from(left).unwrap_or(0)))
+    }
+
+    /// Whether the accounts still have this revision.
+    pub fn has_revision(&self, revision: &Revision) -> bool {
+        self.broker.fetch_context().metadata.borrow().image.accounts.revision.is(revision)
+    }
+
+    /// The current revision of the accounts, and a future that completes soon after it changes, or when the caller's credential may have
+    /// expired.
+    pub fn until_rights_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
+        let (mut changes, left) = (self.broker.changes().rights.subscribe(), self.time_left());
+        let changed = async move {
+            tokio::select! {
+                Ok(()) = changes.changed() => {}
+                () = sleep(left.unwrap_or_default().min(EXPIRY_CHECK_INTERVAL)), if left.is_some() => {}
+                else => std::future::pending().await,
+            }
+        };
+        (self.accounts().revision.clone(), changed)
+    }
+}

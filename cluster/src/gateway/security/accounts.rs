@@ -1,0 +1,369 @@
+//! Reading and changing users, tokens, ACLs and quotas.
+//!
+//! A change is in the synced Raft log of a majority when its call returns. After an error of the quorum it may still be applied; a token
+//! whose secret nobody has received then stays until it expires or is revoked.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::Timestamp;
+
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::gateway::topics::violation;
+use crate::metadata::command::CommandRejection;
+use crate::security::identity::Subject;
+use crate::security::password::Password;
+use crate::security::principal::Principal;
+use crate::security::{
+    AUDIT_TOPIC, AccessError, AccountChange, AccountRejection, Accounts, Acl, AuditKind, AuditedRequest, CredentialFault, Explanation,
+    Identity, Operation, Rate, Resource, Scope, Token, TokenId, TokenKind, TokenSecret, User,
+};
+
+/// The time for using a ticket.
+const TICKET_LIFETIME: Duration = Duration::from_secs(30);
+/// A JWT or a certificate cannot be revoked, so its reusable ticket lasts no longer than a token that it mints.
+const UNREVOKED_TICKET_LIFETIME: Duration = Duration::from_secs(30 * 86_400);
+
+/// What a new key or token may do.
+#[derive(Debug, Clone, Default)]
+pub struct NewToken {
+    /// A label for people.
+    pub name: Option<String>,
+    /// How long it is valid; `None` for as long as possible.
+    pub lifetime: Option<Duration>,
+    /// What it is limited to; `None` for all that is possible.
+    pub scope: Option<Scope>,
+    /// Its limits.
+    pub rate: Rate,
+    /// Whether it may mint tokens. By default it may unless it has a scope.
+    pub can_mint: Option<bool>,
+}
+
+/// A ticket for any number of requests to one path.
+#[derive(Debug, Clone)]
+pub struct ReusableTicket {
+    /// What the URL carries.
+    pub secret: TokenSecret,
+    /// The end of the credential that has made it.
+    pub expires_at: Timestamp,
+    /// Whether this call has made it.
+    pub is_new: bool,
+}
+
+fn random<const N: usize>() -> Result<[u8; N], Error> {
+    let mut bytes = [0; N];
+    getrandom::fill(&mut bytes).map_err(|error| Error::Internal(format!("no random bytes: {error}")))?;
+    Ok(bytes)
+}
+
+fn later(now: Timestamp, by: Duration) -> Timestamp {
+    Timestamp::from_millis(now.millis().saturating_add(i64::try_from(by.as_millis()).unwrap_or(i64::MAX)))
+}
+
+impl NewToken {
+    fn key(self, principal: Principal, secret: &TokenSecret, now: Timestamp) -> Token {
+        Token {
+            hash: secret.hash(),
+            kind: TokenKind::Key,
+            principal,
+            groups: Vec::new(),
+            name: self.name,
+            parent: None,
+            password: None,
+            created_at: now,
+            expires_at: self.lifetime.map(|lifetime| later(now, lifetime)),
+            can_mint: self.can_mint.unwrap_or(self.scope.is_none()),
+            scope: self.scope,
+            rate: self.rate,
+        }
+    }
+
+    /// A token that can do no more than `origin`, and ends no later. The caller has checked the scope.
+    fn minted_by(self, origin: &Identity, secret: &TokenSecret, now: Timestamp) -> Token {
+        let own = Self { scope: self.scope.or_else(|| origin.scope.clone()), ..self }.key(origin.principal.clone(), secret, now);
+        let expires_at = own.expires_at.into_iter().chain(origin.expires_at).min();
+        Token { kind: TokenKind::Token, groups: origin.groups.clone(), parent: origin.token, password: origin.password, expires_at, ..own }
+    }
+}
+
+impl Gateway {
+    /// All accounts. They contain hashes of secrets, which are not public.
+    ///
+    /// # Errors
+    /// [`AccessError`] without `describe` on the cluster.
+    pub fn describe_accounts(&self) -> Result<Arc<Accounts>, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
+        Ok(self.accounts())
+    }
+
+    /// All groups of the caller.
+    pub fn groups_of_caller(&self) -> Vec<Principal> {
+        self.identity().all_groups(&self.accounts()).cloned().collect()
+    }
+
+    /// Checks the right to change accounts. A token with a scope could otherwise make a key without one.
+    ///
+    /// # Errors
+    /// [`AccessError`].
+    pub fn authorize_administrator(&self) -> Result<(), Error> {
+        self.authorize(Operation::Alter, Resource::CLUSTER)?;
+        match self.identity().scope {
+            Some(_) => Err(AccessError::forbidden("a token with a scope cannot change users, keys, ACLs or quotas").into()),
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) async fn change_accounts(&self, change: AccountChange) -> Result<(), Error> {
+        let rejection = match self.propose_audited(change).await? {
+            Ok(_) => return Ok(()),
+            Err(CommandRejection::Accounts(rejection)) => rejection,
+            Err(other) => return Err(Error::ClusterChangeRefused(other.to_string())),
+        };
+        Err(match rejection {
+            AccountRejection::UserNotFound => AccessError::UserNotFound.into(),
+            AccountRejection::TokenNotFound => AccessError::TokenNotFound.into(),
+            AccountRejection::OriginRevoked => CredentialFault::Revoked.into(),
+            AccountRejection::UserExists | AccountRejection::TokenExists => Error::ClusterChangeRefused(rejection.to_string()),
+            AccountRejection::ImportedBefore => violation("/export_id", "imported-before", rejection.to_string()),
+            AccountRejection::ImportHasGap => violation("/first", "out-of-range", rejection.to_string()),
+            AccountRejection::TooManyGenerations | AccountRejection::TooManyTokens | AccountRejection::TooMany => {
+                violation("", "too-many", rejection.to_string())
+            }
+        })
+    }
+
+    /// Creates or changes a user; `None` keeps a field. Returns the user, and whether it is new.
+    ///
+    /// # Errors
+    /// [`AccessError`], [`Error::Invalid`] for too many users, [`Error::Overloaded`], or the error of the quorum.
+    pub async fn put_user(
+        &self,
+        principal: Principal,
+        groups: Option<Vec<Principal>>,
+        password: Option<String>,
+    ) -> Result<(User, bool), Error> {
+        self.authorize_administrator()?;
+        let (salt, is_new) = (random()?, self.accounts().user(&principal).is_none());
+        let password = match password {
+            Some(text) => {
+                let hashed = self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, salt));
+                Some(hashed.await.ok_or(Error::Overloaded { what: "checks of passwords" })?)
+            }
+            None => None,
+        };
+        self.change_accounts(AccountChange::PutUser { principal: principal.clone(), groups, password, now: self.now() }).await?;
+        Ok((self.accounts().user(&principal).cloned().ok_or(AccessError::UserNotFound)?, is_new))
+    }
+
+    /// Deletes a user with its tokens, ACLs and quota.
+    ///
+    /// # Errors
+    /// [`AccessError`], or the error of the quorum.
+    pub async fn delete_user(&self, principal: Principal) -> Result<(), Error> {
+        self.authorize_administrator()?;
+        self.change_accounts(AccountChange::DeleteUser(principal)).await
+    }
+
+    /// Makes a new secret.
+    ///
+    /// # Errors
+    /// [`Error::Internal`] if the system has no random bytes.
+    pub fn new_secret(&self) -> Result<TokenSecret, Error> {
+        Ok(TokenSecret::new(self.now(), random()?))
+    }
+
+    /// Makes `secret` a key of [`Principal::ADMIN`], and creates that user if it is missing. With `is_first`, nothing is changed if the
+    /// user exists. Returns whether `secret` is a key now.
+    ///
+    /// # Errors
+    /// [`AccessError`], [`Error::ClusterChangeRefused`] if the cluster version is too low, or the error of the quorum.
+    pub async fn create_admin(&self, secret: &TokenSecret, is_first: bool) -> Result<bool, Error> {
+        self.authorize_administrator()?;
+        let key = NewToken { name: Some("admin.token".to_owned()), ..NewToken::default() }.key(Principal::ADMIN, secret, self.now());
+
+        // The first key of a cluster has no event. That would create the audit topic while the cluster is being founded.
+        let is_founding = is_first && self.broker.topic(AUDIT_TOPIC).is_err();
+        let id = key.id().to_string();
+        let fields = serde_json::json!({"operation": "createAdmin", "outcome": "ok", "principal": self.caller(), "created_token_id": id});
+        let request = Arc::new(AuditedRequest::new(AuditKind::Change, move |_| fields.clone()));
+        let gateway = if is_founding { self.clone() } else { self.for_request(request) };
+
+        match gateway.propose_audited(AccountChange::CreateAdmin { key, is_first }).await? {
+            Ok(_) | Err(CommandRejection::Accounts(_)) => Ok(self.accounts().token_with(&secret.hash()).is_some()),
+            Err(other) => Err(Error::ClusterChangeRefused(other.to_string())),
+        }
+    }
+
+    /// Makes an API key for a user.
+    ///
+    /// # Errors
+    /// [`AccessError`], or the error of the quorum.
+    pub async fn create_key(&self, user: Principal, new: NewToken) -> Result<(Token, TokenSecret), Error> {
+        self.authorize_administrator()?;
+        let secret = self.new_secret()?;
+        self.store_token(new.key(user, &secret, self.now()), secret).await
+    }
+
+    /// Mints a token with some or all of the caller's rights. It ends no later than the caller's credential.
+    ///
+    /// # Errors
+    /// [`AccessError`], also for a wider scope than the caller's; [`Error::Invalid`] for too many tokens; the error of the quorum.
+    pub async fn create_token(&self, new: NewToken) -> Result<(Token, TokenSecret), Error> {
+        self.check_credential()?;
+        let (origin, secret) = (self.identity(), self.new_secret()?);
+        if !origin.can_mint {
+            return Err(AccessError::forbidden("this token cannot mint tokens: it was made without can_mint").into());
+        }
+        if let Some(field) = origin.scope.as_ref().zip(new.scope.as_ref()).and_then(|(own, wanted)| own.exceeded_by(wanted)) {
+            return Err(AccessError::forbidden(format!("a token mints only a subset of itself, and scope.{field} allows more")).into());
+        }
+        self.store_token(new.minted_by(&origin, &secret, self.now()), secret).await
+    }
+
+    /// Makes a ticket that stands for the caller in one request to `path`. Returns the latest time for that request.
+    ///
+    /// # Errors
+    /// [`AccessError`], [`Error::Invalid`] for too many tickets, or the error of the quorum.
+    pub async fn create_ticket(&self, path: String) -> Result<(Timestamp, TokenSecret), Error> {
+        self.check_credential()?;
+        let (secret, now) = (self.new_secret()?, self.now());
+        let token = NewToken { can_mint: Some(false), ..NewToken::default() }.minted_by(&self.identity(), &secret, now);
+        let redeem_by = token.expires_at.into_iter().fold(later(now, TICKET_LIFETIME), Timestamp::min);
+
+        // Such a ticket is one request, and has no audit event.
+        let unaudited = Self { request: None, ..self.clone() };
+        Ok((redeem_by, unaudited.store_token(Token { kind: TokenKind::Ticket { path, redeem_by }, ..token }, secret).await?.1))
+    }
+
+    /// Makes a ticket that stands for the caller in all requests to `path`, until the caller's credential ends.
+    ///
+    /// A token that may not mint has few tickets, and its page may be loaded often. So if `presented` is its secret, it gets its earlier
+    /// ticket for the path again.
+    ///
+    /// # Errors
+    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential without an end; [`Error::ClusterChangeRefused`] before cluster
+    /// version 6.
+    pub async fn create_reusable_ticket(&self, path: String, presented: Option<TokenSecret>) -> Result<ReusableTicket, Error> {
+        self.check_credential()?;
+        let origin = self.identity();
+        let Some(expires_at) = origin.expires_at else {
+            return Err(violation(
+                "/reusable",
+                "endless",
+                "this credential never ends; mint a token, and ask for the ticket with that".to_owned(),
+            ));
+        };
+
+        let parent = presented.filter(|secret| !origin.can_mint && origin.token == Some(secret.id()));
+        if let Some(secret) = parent.as_ref().and_then(|parent| self.earlier_ticket(parent, &path)) {
+            return Ok(ReusableTicket { secret, expires_at, is_new: false });
+        }
+
+        let now = self.now();
+        let secret = parent.as_ref().map_or_else(|| self.new_secret(), |parent| Ok(parent.ticket_for(&path, now)))?;
+        let lifetime = origin.token.is_none().then_some(UNREVOKED_TICKET_LIFETIME);
+        let new = NewToken { name: Some(path.clone()), can_mint: Some(false), lifetime, ..NewToken::default() };
+        let token = new.minted_by(&origin, &secret, now);
+        let expires_at = token.expires_at.unwrap_or(expires_at);
+        match self.store_token(Token { kind: TokenKind::ReusableTicket { path: path.clone() }, ..token }, secret).await {
+            Ok((_, secret)) => Ok(ReusableTicket { secret, expires_at, is_new: true }),
+            Err(error) => {
+                // Concurrent requests of the same token may have made the ticket.
+                let secret = parent.and_then(|parent| self.earlier_ticket(&parent, &path)).ok_or(error)?;
+                Ok(ReusableTicket { secret, expires_at, is_new: false })
+            }
+        }
+    }
+
+    fn earlier_ticket(&self, parent: &TokenSecret, path: &str) -> Option<TokenSecret> {
+        let accounts = self.accounts();
+        let mut tickets = accounts.children(parent.id()).filter_map(|id| accounts.token(id));
+        tickets.find_map(|ticket| Some(parent.ticket_for(path, ticket.created_at)).filter(|secret| secret.hash() == ticket.hash))
+    }
+
+    async fn store_token(&self, token: Token, secret: TokenSecret) -> Result<(Token, TokenSecret), Error> {
+        self.change_accounts(AccountChange::CreateToken(token.clone())).await?;
+        Ok((token, secret))
+    }
+
+    /// Whether a token is the caller's: any of its principal, or with a scope its own token and those that this has minted.
+    fn owns(&self, accounts: &Accounts, identity: &Identity, token: &Token) -> bool {
+        let is_descendant = || accounts.lineage(Some(token.id())).any(|it| Some(it.id()) == identity.token);
+        token.principal == *self.caller() && (identity.scope.is_none() || is_descendant())
+    }
+
+    /// At most `limit` keys and tokens after `after` that have not expired, by id: the caller's, or all with `describe` on the cluster.
+    ///
+    /// # Errors
+    /// [`AccessError::Unauthenticated`].
+    pub fn list_tokens(&self, principal: Option<&Principal>, after: Option<TokenId>, limit: usize) -> Result<Vec<Token>, Error> {
+        self.check_credential()?;
+        let (accounts, identity, now) = (self.accounts(), self.identity(), self.now());
+        let sees_all = self.may(Operation::Describe, Resource::CLUSTER);
+        if !sees_all && principal.is_some_and(|principal| principal != self.caller()) {
+            return Ok(Vec::new());
+        }
+        let is_listed = |token: &&Token| {
+            let is_current = !matches!(token.kind, TokenKind::Ticket { .. }) && token.expires_at.is_none_or(|end| end > now);
+            is_current && (sees_all || self.owns(&accounts, &identity, token))
+        };
+        Ok(accounts.tokens(if sees_all { principal } else { Some(self.caller()) }, after).filter(is_listed).take(limit).cloned().collect())
+    }
+
+    /// Revokes a token of the caller, or as an administrator any token, and all that it has minted.
+    ///
+    /// # Errors
+    /// [`AccessError::TokenNotFound`], also for a token of somebody else; the error of the quorum.
+    pub async fn revoke_token(&self, id: TokenId) -> Result<(), Error> {
+        self.check_credential()?;
+        let accounts = self.accounts();
+        let is_own = accounts.token(id).is_some_and(|token| self.owns(&accounts, &self.identity(), token));
+        if !is_own && self.authorize_administrator().is_err() {
+            return Err(AccessError::TokenNotFound.into());
+        }
+        self.change_accounts(AccountChange::RevokeToken(id)).await
+    }
+
+    /// Removes and adds ACLs, all or none. Returns those that were added and those that were removed, as far as this node knew the others.
+    ///
+    /// # Errors
+    /// [`AccessError`], [`Error::Invalid`] for too many ACLs, or the error of the quorum.
+    pub async fn alter_acls(&self, mut add: Vec<Acl>, mut remove: Vec<Acl>) -> Result<(Vec<Acl>, Vec<Acl>), Error> {
+        self.authorize_administrator()?;
+        for acls in [&mut add, &mut remove] {
+            acls.sort_unstable();
+            acls.dedup();
+        }
+        let before = self.accounts();
+        self.change_accounts(AccountChange::AlterAcls { add: add.clone(), remove: remove.clone() }).await?;
+        remove.retain(|acl| before.acls().contains(acl) && add.binary_search(acl).is_err());
+        add.retain(|acl| !before.acls().contains(acl));
+        Ok((add, remove))
+    }
+
+    /// Says whether the ACLs allow an identity an operation, and why. Without a `host`, ACLs for one address do not apply.
+    ///
+    /// # Errors
+    /// [`AccessError`] without `describe` on the cluster.
+    pub fn explain(
+        &self,
+        who: &Identity,
+        host: Option<IpAddr>,
+        operation: Operation,
+        resource: Resource<'_>,
+    ) -> Result<Explanation, Error> {
+        let accounts = self.describe_accounts()?;
+        Ok(Subject::new(who, host, &accounts, &self.broker.config().super_users).explain(&accounts, operation, resource))
+    }
+
+    /// Sets the quota of a user, or the default with [`Principal::ANY_USER`]. An empty rate removes it.
+    ///
+    /// # Errors
+    /// [`AccessError`], [`Error::Invalid`] for too many quotas, or the error of the quorum.
+    pub async fn set_quota(&self, principal: Principal, rate: Rate) -> Result<(), Error> {
+        self.authorize_administrator()?;
+        self.change_accounts(AccountChange::SetQuota(principal, rate)).await
+    }
+}

@@ -1,0 +1,135 @@
+//! Writes the audit topic.
+//!
+//! An event is queued when its request has its response. A crash, or a topic that cannot be written for long, loses queued events.
+//! Changes of the accounts therefore take the way through the [outbox](super::audit_outbox).
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, join_all};
+use serde::Serialize;
+use tidegate_types::{Encoding, NodeId, PartitionIndex};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use crate::error::Error;
+use crate::gateway::produce::options::ProduceOptions;
+use crate::gateway::produce::request_identity::RequestIdentity;
+use crate::gateway::produce::topic_rules::NewRecord;
+use crate::gateway::{Gateway, PendingProduce, ProduceError};
+use crate::metadata::image::Topic;
+use crate::security::audit::count_dropped;
+use crate::security::{AUDIT_TOPIC, AuditKind};
+
+pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
+/// After so many attempts, events are dropped.
+const ATTEMPTS_MAX: usize = 60;
+/// How long queued events can delay the node's stop.
+const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+/// Each partition keeps 90 days, and at most 1 GiB.
+const CONFIG: [(&str, &str); 6] = [
+    ("durability", "fsync"),
+    ("cleanup.policy", "delete"),
+    ("retention.ms", "7776000000"),
+    ("retention.bytes", "1073741824"),
+    ("segment.bytes", "104857600"),
+    ("max.message.bytes", "8388608"),
+];
+
+#[derive(Serialize)]
+struct Event<E> {
+    event: &'static str,
+    event_id: Uuid,
+    time: i64,
+    node_id: NodeId,
+    #[serde(flatten)]
+    fields: E,
+}
+
+impl Gateway {
+    /// Queues an event for the audit topic. `fields` returns a struct; it is not called if the event is dropped.
+    /// `source` names the user, or the address of a caller without one.
+    pub fn audit<E: Serialize>(&self, kind: AuditKind, source: &str, fields: impl FnOnce() -> E) {
+        let encode = || self.encode_event(kind, Uuid::new_v4(), fields()).into_bytes();
+        self.broker.audit_queue().push(kind, source, self.broker.fetch_context().clock.monotonic(), encode);
+    }
+
+    /// Writes events until `stop` completes, and then those that are left in the queue. The caller must be the node.
+    pub fn write_audit(self, stop: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            tokio::select! {
+                () = self.write_audit_until(stop) => {}
+                _ = join_all(AuditKind::ALL.map(|kind| self.empty_outbox(kind))) => {}
+            }
+        })
+    }
+
+    async fn write_audit_until(&self, mut stop: BoxFuture<'static, ()>) {
+        let queue = self.broker.audit_queue();
+        let write_all = async || {
+            while let Some((kind, events)) = queue.take() {
+                self.write_patiently(kind, &events).await;
+            }
+        };
+        loop {
+            let mut writing = pin!(write_all());
+            tokio::select! {
+                () = &mut writing => {}
+                () = &mut stop => return drop(timeout(STOP_TIMEOUT, writing).await),
+            }
+            tokio::select! {
+                () = queue.added.notified() => {}
+                () = &mut stop => return drop(timeout(STOP_TIMEOUT, write_all()).await),
+            }
+        }
+    }
+
+    async fn write_patiently(&self, kind: AuditKind, events: &[Vec<u8>]) {
+        let key = Uuid::new_v4().to_string();
+        let write = async |topic: &Arc<Topic>| self.submit_events(topic, kind, events, &key)?.wait(WRITE_TIMEOUT).await.map(drop);
+        for attempt in 1..=ATTEMPTS_MAX {
+            let written = match self.audit_topic().await {
+                Ok(topic) => write(&topic).await.map_err(|error| error.to_string()),
+                Err(error) => Err(error.to_string()),
+            };
+            match written {
+                Ok(()) => return,
+                Err(error) if attempt == ATTEMPTS_MAX => tracing::warn!(%error, events = events.len(), "audit events are dropped"),
+                Err(_) => sleep(RETRY_PAUSE).await,
+            }
+        }
+        count_dropped(kind, events.len());
+    }
+
+    pub(super) fn encode_event(&self, kind: AuditKind, event_id: Uuid, fields: impl Serialize) -> String {
+        let event = Event { event: kind.as_str(), event_id, time: self.now().millis(), node_id: self.broker.config().node_id, fields };
+        serde_json::to_string(&event).unwrap_or_else(|_| "{}".to_owned())
+    }
+
+    /// Finds or creates the topic.
+    pub(super) async fn audit_topic(&self) -> Result<Arc<Topic>, Error> {
+        self.internal_topic(AUDIT_TOPIC, 3, &CONFIG).await
+    }
+
+    /// Begins a write with the idempotency key `key`.
+    pub(super) fn submit_events(
+        &self,
+        topic: &Arc<Topic>,
+        kind: AuditKind,
+        events: &[impl AsRef<[u8]>],
+        key: &str,
+    ) -> Result<PendingProduce, ProduceError> {
+        let (identity, partition) = (RequestIdentity::Key(key.to_owned()), Some(PartitionIndex::new(kind as u32)));
+        let request_bytes = events.iter().map(|event| event.as_ref().len()).sum();
+        let divisible_records = Some(events.len());
+        let mut produce =
+            self.produce(topic, ProduceOptions { identity, partition, request_bytes, divisible_records, ..Default::default() })?;
+        for event in events {
+            let value = Some(event.as_ref());
+            produce.push(&NewRecord { partition: None, key: None, encoding: Encoding::Json, value, headers: &[], timestamp: None })?;
+        }
+        produce.submit()
+    }
+}

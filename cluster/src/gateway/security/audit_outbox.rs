@@ -1,0 +1,105 @@
+//! Puts the events of changes of the accounts into the outbox, and moves them from there to the audit topic.
+//!
+//! ```text
+//!   AuditedAccounts ─ response ─ the leader of the event's partition appends it ─ acknowledged ─ AuditWritten
+//! ```
+//!
+//! After a crash before the last step, the next leader appends the event again. The partition recognises it by its idempotency key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::PartitionIndex;
+use tokio::time::sleep;
+use uuid::Uuid;
+
+use super::audit::{RETRY_PAUSE, WRITE_TIMEOUT};
+use crate::error::Error;
+use crate::gateway::Gateway;
+use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::image::MetadataImage;
+use crate::security::{AUDIT_TOPIC, AccountChange, AuditEvent, AuditKind, AuditedRequest};
+
+/// A round ends after so many events or bytes. Both are below the limits of a partition's queue.
+const ROUND_EVENTS: usize = 500;
+const ROUND_BYTES: usize = 4 << 20;
+/// The pause after a round. The events that arrive meanwhile share one command for their removal.
+const ROUND_PAUSE: Duration = Duration::from_millis(20);
+
+impl Gateway {
+    /// The caller's gateway for one request. Each change of the accounts that it makes is stored together with an audit event.
+    #[must_use]
+    pub fn for_request(&self, request: Arc<AuditedRequest>) -> Self {
+        Self { request: Some(request), ..self.clone() }
+    }
+
+    /// Proposes a change with the event of the request. If the outbox is full, the change is made without it, because it may be the one
+    /// that repairs the audit topic.
+    pub(super) async fn propose_audited(&self, change: AccountChange) -> Result<Result<u64, CommandRejection>, Error> {
+        let change = Box::new(change);
+        if let Some(request) = self.request.as_ref().filter(|_| self.metadata().image.has_owners()) {
+            let id = Uuid::new_v4();
+            let created = if let AccountChange::CreateToken(token) = &*change { Some(token.id()) } else { None };
+            let json = self.encode_event(request.kind, id, (request.describe)(created));
+            let event = AuditEvent { id, kind: request.kind, owner: self.caller().clone(), json };
+
+            let decided = self.broker.propose(Command::AuditedAccounts { change: change.clone(), event }).await?;
+            if decided != Err(CommandRejection::AuditOutboxFull) {
+                return Ok(decided.inspect(|_| request.set_recorded()));
+            }
+        }
+        self.broker.propose(Command::Accounts(change)).await
+    }
+
+    pub(crate) fn show_audit_outbox(&self) {
+        let image = self.metadata().image;
+        let events: usize = AuditKind::ALL.into_iter().map(|kind| image.audit_outbox.count(kind)).sum();
+        metrics::gauge!("tidegate_audit_outbox_events").set(u32::try_from(events).unwrap_or(u32::MAX));
+    }
+
+    /// Writes the events of one kind whenever this node leads their partition, until the metadata ends.
+    pub(super) async fn empty_outbox(&self, kind: AuditKind) {
+        let mut metadata = self.broker.fetch_context().metadata.clone();
+        let mut has_failed = false;
+
+        while metadata.wait_for(|now| self.has_outbox_work(&now.image, kind)).await.is_ok() {
+            let failure = self.write_round(kind).await.err();
+            if let Some(error) = failure.as_ref().filter(|_| !has_failed) {
+                tracing::warn!(%error, "the audit topic cannot be written; changes of the accounts wait in the metadata");
+            }
+            has_failed = failure.is_some();
+            sleep(if has_failed { RETRY_PAUSE } else { ROUND_PAUSE }).await;
+        }
+    }
+
+    /// Any node creates the topic. Only the leader of a partition writes to it.
+    fn has_outbox_work(&self, image: &MetadataImage, kind: AuditKind) -> bool {
+        let partition = || image.topic(AUDIT_TOPIC)?.partition(PartitionIndex::new(kind as u32));
+        image.audit_outbox.count(kind) > 0 && partition().is_none_or(|state| state.leader == Some(self.broker.config().node_id))
+    }
+
+    /// Creates the topic if it is missing. Otherwise writes the oldest events, and removes them from the outbox.
+    async fn write_round(&self, kind: AuditKind) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
+        let image = self.metadata().image;
+        let Some(topic) = image.topic(AUDIT_TOPIC) else { return Ok(self.audit_topic().await.map(drop)?) };
+
+        // Each event is an append with its own key, because the next leader may divide the events into other rounds.
+        let mut appends = Vec::new();
+        let mut bytes = 0;
+        let mut through = 0;
+        for waiting in image.audit_outbox.waiting(kind).take(ROUND_EVENTS) {
+            appends.push(self.submit_events(topic, kind, &[&waiting.event.json], &waiting.event.id.to_string())?);
+            through = waiting.version;
+            bytes += waiting.event.json.len();
+            if bytes >= ROUND_BYTES {
+                break;
+            }
+        }
+
+        for append in appends {
+            append.wait(WRITE_TIMEOUT).await?;
+        }
+        self.broker.propose(Command::AuditWritten { kind, through }).await??;
+        Ok(())
+    }
+}

@@ -1,0 +1,7 @@
+//! Callers: their credentials, rights, accounts and shares, and the audit topic.
+
+mod access;
+pub(super) mod accounts;
+mod audit;
+mod audit_outbox;
+pub(super) mod usage;

@@ -1,0 +1,82 @@
+//! The numbers of each topic for the metrics. They are read when `/metrics` is requested, so that a deleted topic disappears at once.
+
+pub(super) mod overview;
+mod sampling;
+
+use std::sync::atomic::Ordering;
+
+use tidegate_types::{Offset, PartitionIndex, TopicId, TopicName};
+
+use super::Gateway;
+use crate::metadata::image::Topic;
+
+/// A topic's traffic and size on this node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct TopicStats {
+    /// Its id.
+    pub id: TopicId,
+    /// Its name.
+    pub topic: TopicName,
+    /// Records written since the node started.
+    pub records_in: u64,
+    /// Bytes written since then, as they are stored.
+    pub bytes_in: u64,
+    /// Records sent to readers since then.
+    pub records_out: u64,
+    /// Bytes sent to readers since then, as they are stored.
+    pub bytes_out: u64,
+    /// Bytes of its segments.
+    pub size_bytes: u64,
+    /// Its open partitions, by index.
+    pub partitions: Vec<PartitionStats>,
+}
+
+/// The ends of a partition's log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct PartitionStats {
+    /// The partition's index.
+    pub partition: PartitionIndex,
+    /// The earliest offset.
+    pub log_start: Offset,
+    /// The offset that the next record gets.
+    pub log_end: Offset,
+}
+
+impl Gateway {
+    /// Every topic with an open partition on this node, the oldest first: new topics do not change the order of the others.
+    pub fn topic_stats(&self) -> Vec<TopicStats> {
+        let mut open = self.broker.partitions().all_open();
+        let age = |topic: &Topic| (topic.created_at, topic.id.get());
+        open.sort_unstable_by_key(|(topic, partition)| (age(topic), partition.id().partition));
+        open.chunk_by(|(a, _), (b, _)| a.id == b.id)
+            .map(|partitions| {
+                let (topic, first) = &partitions[0];
+                // All partitions of a topic count in the same place.
+                let traffic = first.counts().traffic();
+                let stats = partitions.iter().map(|(_, partition)| PartitionStats {
+                    partition: partition.id().partition,
+                    log_start: partition.reader().log_start(),
+                    log_end: partition.marks().log_end,
+                });
+                TopicStats {
+                    id: topic.id,
+                    topic: topic.name.clone(),
+                    records_in: traffic.records_in.load(Ordering::Relaxed),
+                    bytes_in: traffic.bytes_in.load(Ordering::Relaxed),
+                    records_out: traffic.records_out.load(Ordering::Relaxed),
+                    bytes_out: traffic.bytes_out.load(Ordering::Relaxed),
+                    size_bytes: partitions.iter().map(|(_, partition)| partition.reader().size_bytes()).sum(),
+                    partitions: stats.collect(),
+                }
+            })
+            .collect()
+    }
+
+    /// Counts what was sent to a reader of a partition: records, and bytes as they are stored.
+    pub fn count_read(&self, topic: &Topic, partition: PartitionIndex, records: u64, bytes: u64) {
+        // A node without a replica counts nothing.
+        if let Some(partition) = self.broker.partitions().replica(topic.id, partition) {
+            partition.counts().read(records, bytes);
+        }
+    }
+}

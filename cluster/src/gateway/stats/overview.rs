@@ -1,0 +1,199 @@
+//! Sizes, rates and lag of all topics, groups and nodes, for people who look at the cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use tidegate_storage::io::DiskSpace;
+use tidegate_types::{GroupId, NodeId, PartitionIndex, Timestamp, TopicId, TopicName};
+use tokio::time::{Instant, timeout_at};
+
+use crate::error::Error;
+use crate::faults::Availability;
+use crate::forward::{LogStates, Patience};
+use crate::gateway::Gateway;
+use crate::gateway::groups::lag::{GroupPositions, Positions, STATS_TIMEOUT};
+use crate::groups::{GroupDescription, GroupSummary};
+use crate::metadata::image::Topic;
+use crate::rates::{GroupPace, GroupReading, GroupView, Rates, Readers, TopicReaders};
+
+/// The numbers of a topic. Partitions that are not open count as empty.
+#[derive(Debug, Clone)]
+pub struct TopicOverview {
+    /// The topic.
+    pub topic: Arc<Topic>,
+    /// The offsets from the log start to the high watermark, in all partitions.
+    pub offsets: u64,
+    /// Bytes of its segments.
+    pub size_bytes: u64,
+    /// The partitions that take no writes.
+    pub unwritable_partitions: u32,
+    /// The mean of the last 30 s.
+    pub rates: Rates,
+    /// Its groups at the last sample, as far as the caller may describe them.
+    pub readers: TopicReaders,
+}
+
+/// The numbers of a group.
+#[derive(Debug, Clone)]
+pub struct GroupOverview {
+    /// Its name, state and members.
+    pub summary: GroupSummary,
+    /// Its lag, and its mean rates of the last 30 s.
+    pub pace: GroupPace,
+    /// For how long it has had a lag without a commit.
+    pub stalled: Duration,
+    /// The partitions that the lag lacks, because they are not available.
+    pub unavailable_partitions: usize,
+    /// For each topic, the positions that have a lag.
+    positions: BTreeMap<TopicName, Positions>,
+}
+
+impl GroupOverview {
+    /// The topics in which the group has offsets, by name.
+    pub fn topics(&self) -> impl ExactSizeIterator<Item = &TopicName> {
+        self.positions.keys()
+    }
+}
+
+/// The numbers of a node.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct NodeOverview {
+    /// The partitions that it leads.
+    pub leaders: usize,
+    /// The partitions of which it has a replica.
+    pub replicas: usize,
+    /// Bytes of its segments. Known only for this node.
+    pub size_bytes: Option<u64>,
+    /// The disk of its data directory; `None` if the node has not reported it.
+    pub disk: Option<DiskSpace>,
+}
+
+impl Gateway {
+    async fn all_positions(&self) -> GroupPositions {
+        self.group_positions(self.coordinators(), Instant::now() + STATS_TIMEOUT).await
+    }
+
+    /// The numbers of the topics whose names `is_wanted` accepts, by name.
+    pub async fn topic_overviews(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<TopicOverview> {
+        let (image, readers) = (self.metadata().image, self.broker.rates().readers());
+        let topics: Vec<_> = image.topics.values().filter(|topic| is_wanted(&topic.name) && self.sees_topic(topic.name.as_str())).collect();
+        let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
+        let overview = |topic: &Arc<Topic>| {
+            let rates = self.broker.rates().current_rates(Some(topic.id));
+            let readers = self.visible_readers(&readers, topic.id);
+            let mut sums = TopicOverview { topic: Arc::clone(topic), offsets: 0, size_bytes: 0, unwritable_partitions: 0, rates, readers };
+            for index in (0..topic.partition_count()).map(PartitionIndex::new) {
+                let partition = self.describe_partition(topic, index, &logs);
+                let offsets = partition.latest.zip(partition.earliest).map_or(0, |(latest, earliest)| latest.since(earliest));
+                sums.offsets = sums.offsets.saturating_add(offsets);
+                sums.size_bytes += partition.size_bytes.unwrap_or(0);
+                sums.unwritable_partitions += u32::from(partition.availability != Availability::Online);
+            }
+            sums
+        };
+        topics.into_iter().map(overview).collect()
+    }
+
+    fn visible_readers(&self, all: &Readers, topic: TopicId) -> TopicReaders {
+        let visible = all.get(&topic).into_iter().flatten().filter(|(group, _)| self.sees_group(group));
+        visible
+            .fold(TopicReaders::default(), |readers, (_, sums)| TopicReaders { groups: readers.groups + 1, lag: readers.lag.max(sums.lag) })
+    }
+
+    /// What the caller may know of the history of a group that has offsets in these topics.
+    fn view_of(&self, group: &GroupId, topics: BTreeSet<&TopicName>) -> GroupView {
+        let visible = topics.into_iter().filter_map(|name| Some(self.topic(name.as_str()).ok()?.id));
+        GroupView { group: group.clone(), topics: (!self.sees_cluster()).then(|| visible.collect()) }
+    }
+
+    /// The numbers of all groups, by name.
+    ///
+    /// # Errors
+    /// As [`Gateway::list_groups`].
+    pub async fn group_overviews(&self) -> Result<Vec<GroupOverview>, Error> {
+        let summaries = self.list_groups().await?;
+        let GroupPositions { positions: all, logs, is_complete: true } = self.all_positions().await else {
+            return Err(Error::LeaderUnavailable);
+        };
+        let mut by_group = BTreeMap::<_, BTreeMap<_, _>>::new();
+        for ((group, topic), positions) in all.into_iter().filter(|((_, topic), _)| self.sees_topic(topic.as_str())) {
+            by_group.entry(group).or_default().insert(topic, positions);
+        }
+        let overview = |summary: GroupSummary| {
+            let (mut positions, mut sums, mut partitions) =
+                (by_group.remove(&summary.group).unwrap_or_default(), GroupReading::default(), 0);
+            for (topic, positions) in positions.iter_mut().filter(|(name, _)| self.topic(name.as_str()).is_ok()) {
+                add_positions(&mut sums, topic, positions, &logs);
+                partitions += positions.len();
+                positions.retain(|(partition, next)| logs.of(topic, *partition).is_ok_and(|log| log.unread(*next) > 0));
+            }
+            let view = self.view_of(&summary.group, positions.keys().collect());
+            let pace = self.broker.rates().current_pace(&view, sums.lag);
+            let stalled = self.broker.rates().stalled(&view);
+            GroupOverview { summary, pace, stalled, unavailable_partitions: partitions - sums.partitions, positions }
+        };
+        Ok(summaries.into_iter().map(overview).collect())
+    }
+
+    /// For each group, the age of the oldest record that it has not read, by its timestamp. `None` if that cannot be read within a second.
+    pub async fn lag_ages(&self, groups: &[GroupOverview]) -> Vec<Option<Duration>> {
+        let deadline = Instant::now() + STATS_TIMEOUT;
+        let age = async |group: &GroupOverview| {
+            let mut oldest = Duration::ZERO;
+            for (name, positions) in &group.positions {
+                let topic = self.topic(name.as_str()).ok()?;
+                for &(partition, next) in positions {
+                    oldest = oldest.max(self.unread_age(&topic, partition, next).await?);
+                }
+            }
+            (group.unavailable_partitions == 0).then_some(oldest)
+        };
+        join_all(groups.iter().map(|group| timeout_at(deadline, age(group)))).await.into_iter().map(|age| age.ok().flatten()).collect()
+    }
+
+    /// The numbers of all nodes.
+    pub async fn node_overviews(&self) -> BTreeMap<NodeId, NodeOverview> {
+        let image = self.metadata().image;
+        let mut nodes: BTreeMap<_, _> = image.nodes.keys().map(|id| (*id, NodeOverview::default())).collect();
+        for partition in image.topics.values().flat_map(|topic| &topic.partitions) {
+            for replica in &partition.replicas {
+                let node = nodes.entry(*replica).or_default();
+                node.replicas += 1;
+                node.leaders += usize::from(partition.leader == Some(*replica));
+            }
+        }
+        for (id, report) in self.broker.reports() {
+            let disk = report.free_bytes.zip(report.total_bytes).map(|(free, total)| DiskSpace { free, total });
+            nodes.entry(id).and_modify(|node| node.disk = disk);
+        }
+
+        let own = nodes.entry(self.broker.config().node_id).or_default();
+        own.size_bytes = Some(self.broker.partitions().all_open().iter().map(|(_, partition)| partition.reader().size_bytes()).sum());
+        own.disk = self.broker.partitions().check_disk().await;
+        nodes
+    }
+
+    /// The rates of a topic or, with `None`, of this node: their mean of the last 30 s, and the samples of the last hour.
+    pub fn rate_history(&self, topic: Option<TopicId>) -> (Rates, Vec<(Timestamp, Rates)>) {
+        let history = self.broker.rates();
+        (history.current_rates(topic), history.rates(topic))
+    }
+
+    /// The pace of a group: its mean rates of the last 30 s, the time of [`GroupOverview::stalled`], and the samples of the last hour.
+    /// Topics that the caller may not know of do not count.
+    pub fn pace_history(&self, group: &GroupDescription) -> (GroupPace, Duration, Vec<(Timestamp, GroupPace)>) {
+        let group = &self.view_of(&group.summary.group, group.offsets.iter().map(|(at, _)| &at.topic).collect());
+        let history = self.broker.rates();
+        (history.current_pace(group, 0), history.stalled(group), history.paces(group))
+    }
+}
+
+/// Adds the available partitions to `sums`.
+fn add_positions(sums: &mut GroupReading, topic: &TopicName, positions: &Positions, logs: &LogStates) {
+    for &(partition, next) in positions {
+        let Ok(log) = logs.of(topic, partition) else { continue };
+        sums.add(next, log.high_watermark, log.unread(next));
+    }
+}

@@ -1,0 +1,335 @@
+//! Creating, changing, deleting and describing topics. Requests are validated before a command is proposed to the metadata quorum.
+
+pub(super) mod restore;
+mod trim;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+use tidegate_types::{NodeId, PartitionIndex, TopicId, TopicName, limits, topic_config};
+use uuid::Uuid;
+
+use super::Gateway;
+use super::description::{EnsureOutcome, NewTopic, PartitionDescription, TopicChange, TopicDescription};
+use crate::error::{Difference, Error, Violation};
+use crate::faults::Availability;
+use crate::forward::{LogState, LogStates, Patience};
+use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::placement::Placement;
+use crate::replica_manager::PlannedPartitions;
+use crate::security::principal::Principal;
+use crate::security::{Operation, Resource};
+
+impl Gateway {
+    /// Creates a topic. When this returns, the topic accepts records.
+    ///
+    /// # Errors
+    /// [`Error::TopicExists`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], why a partition could not be
+    /// opened, or the error of the quorum. No topic is left behind.
+    pub async fn create_topic(&self, new: NewTopic) -> Result<Arc<Topic>, Error> {
+        self.create(new, None).await
+    }
+
+    /// As [`Gateway::create_topic`]. With the id that the topic has in a backup, its restore begins.
+    pub(super) async fn create(&self, new: NewTopic, saved_id: Option<TopicId>) -> Result<Arc<Topic>, Error> {
+        self.authorize(Operation::Create, Resource::topic(new.name.as_str()))?;
+        if self.is_draining() {
+            return Err(Error::Draining);
+        }
+        self.check_not_internal(&new.name)?;
+        let image = self.metadata().image;
+        let partitions = new.partitions.unwrap_or_else(|| image.default_partitions());
+        let replication_factor = new.replication_factor.unwrap_or_else(|| image.default_replication_factor());
+        check_new(&new, partitions, replication_factor, &image)?;
+        if image.topic(new.name.as_str()).is_some() {
+            return Err(Error::TopicExists(new.name));
+        }
+        let assignments = Placement::new(&image, None).within(self.partition_limits()).partitions(partitions as usize, replication_factor);
+        let owner = self.owner();
+        let _planned = self.plan_replicas(&assignments, owner.as_ref())?;
+        let command = Command::CreateTopic {
+            id: TopicId::new(Uuid::new_v4()),
+            name: new.name.clone(),
+            created_at: self.broker.now(),
+            assignments,
+            replication_factor,
+            overrides: new.config,
+            saved_id,
+            owner,
+        };
+        match self.broker.propose(command).await? {
+            Ok(version) => {
+                self.broker.spread(version).await;
+                let topic = self.topic(new.name.as_str())?;
+                match self.broker.partitions().first_failure(&topic) {
+                    None => Ok(topic),
+                    // A partition that cannot be opened, for want of disk space or file handles, makes the topic useless.
+                    Some(error) => {
+                        let _ = self.delete(&topic).await?;
+                        Err(error)
+                    }
+                }
+            }
+            Err(CommandRejection::TopicExists) => Err(Error::TopicExists(new.name)),
+            Err(rejection) => Err(Error::Internal(format!("the topic was not made: {rejection}"))),
+        }
+    }
+
+    /// Creates a topic unless it exists as requested. Only the given fields are compared.
+    ///
+    /// # Errors
+    /// [`Error::TopicDiffers`], else as [`Gateway::create_topic`].
+    pub async fn ensure_topic(&self, new: NewTopic) -> Result<EnsureOutcome, Error> {
+        // An existing topic is only described; a missing one needs `create` as well.
+        self.authorize(Operation::Describe, Resource::topic(new.name.as_str()))?;
+        let name = new.name.clone();
+        let existing = match self.topic(name.as_str()) {
+            Ok(topic) => topic,
+            Err(_) => match self.create_topic(new.clone()).await {
+                Ok(topic) => return Ok(EnsureOutcome::Created(topic)),
+                // Another request has created it meanwhile.
+                Err(Error::TopicExists(_)) => self.topic(name.as_str())?,
+                Err(error) => return Err(error),
+            },
+        };
+        for (config, value) in &new.config {
+            check_config(config, value)?;
+        }
+        let differences = differences(&new, &existing, &self.metadata().image.topic_defaults);
+        if differences.is_empty() { Ok(EnsureOutcome::Unchanged(existing)) } else { Err(Error::TopicDiffers { topic: name, differences }) }
+    }
+
+    /// Changes a topic.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], or the error of the quorum.
+    pub async fn alter_topic(&self, name: &str, change: TopicChange) -> Result<Arc<Topic>, Error> {
+        self.authorize_change(name, &change)?;
+        let topic = self.topic(name)?;
+        self.check_not_internal(&topic.name)?;
+        let partition_count = topic.partition_count();
+        let added = added_partitions(partition_count, change.partitions)?;
+        let (set, unset) = split_configs(change.config)?;
+        let added = self.assign(&topic, added);
+        let _planned = self.plan_replicas(&added, topic.owner.as_ref())?;
+        let added_at = (!added.is_empty() && self.metadata().image.has_evidence()).then(|| self.broker.now());
+        match self.broker.propose(Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }).await? {
+            Ok(version) => {
+                self.broker.spread(version).await;
+                self.topic(name)
+            }
+            Err(CommandRejection::TopicNotFound) => Err(Error::TopicNotFound(name.to_owned())),
+            Err(CommandRejection::PartitionsChanged { actual }) => {
+                let detail = format!("somebody else has changed the number of partitions to {actual}");
+                Err(violation("/partitions", "partitions-changed", detail))
+            }
+            Err(rejection) => Err(Error::Internal(format!("the topic was not changed: {rejection}"))),
+        }
+    }
+
+    /// Checks a change, and describes the topic with the configs that it would have. Changes nothing.
+    ///
+    /// # Errors
+    /// As [`Gateway::alter_topic`].
+    pub async fn plan_topic_change(&self, name: &str, change: TopicChange) -> Result<TopicDescription, Error> {
+        self.authorize_change(name, &change)?;
+        let mut description = self.describe_topic(name).await?;
+        let topic = Arc::make_mut(&mut description.topic);
+        self.check_not_internal(&topic.name)?;
+        let added = added_partitions(topic.partition_count(), change.partitions)?;
+        let (set, unset) = split_configs(change.config)?;
+        let _planned = self.plan_replicas(&self.assign(topic, added), topic.owner.as_ref())?;
+        topic.overrides.retain(|name, _| !unset.contains(name));
+        topic.overrides.extend(set);
+        Ok(description)
+    }
+
+    /// The replicas of the partitions that are added to a topic.
+    fn assign(&self, topic: &Topic, added: Range<u32>) -> Vec<Vec<NodeId>> {
+        if added.is_empty() {
+            return Vec::new();
+        }
+        let image = self.metadata().image;
+        Placement::new(&image, Some(topic.id)).within(self.partition_limits()).partitions(added.len(), topic.replication_factor)
+    }
+
+    /// The most partitions that each node can open, as far as the nodes have reported it.
+    pub(super) fn partition_limits(&self) -> BTreeMap<NodeId, usize> {
+        let config = self.broker.config();
+        let reported = self.broker.reports().into_iter().filter_map(|(node, report)| Some((node, report.partitions_max?)));
+        reported.chain([(config.node_id, config.limits.partitions)]).collect()
+    }
+
+    /// Checks that all nodes can open new replicas of a topic of `owner`. Keep the result until the metadata lists them.
+    pub(super) fn plan_replicas(&self, assignments: &[Vec<NodeId>], owner: Option<&Principal>) -> Result<PlannedPartitions<'_>, Error> {
+        // An operator may fill the nodes, as a restore has to.
+        let is_limited = self.owner().is_some() && !self.may(Operation::Alter, Resource::CLUSTER);
+        let owner = is_limited.then(|| owner.cloned().unwrap_or(Principal::ANONYMOUS));
+        self.broker.partitions().plan_partitions(assignments, &self.partition_limits(), owner.as_ref())
+    }
+
+    /// Adding partitions needs `alter`. Every other change, also an empty one, needs `alter_configs`.
+    fn authorize_change(&self, name: &str, change: &TopicChange) -> Result<(), Error> {
+        let adds = change.partitions.is_some();
+        let needed = [adds.then_some(Operation::Alter), (!adds || !change.config.is_empty()).then_some(Operation::AlterConfigs)];
+        needed.into_iter().flatten().try_for_each(|operation| self.authorize(operation, Resource::topic(name)))
+    }
+
+    /// An internal topic, which is created if it is missing.
+    pub(super) async fn internal_topic(&self, name: &str, partitions: u32, config: &[(&str, &str)]) -> Result<Arc<Topic>, Error> {
+        if let Ok(topic) = self.broker.topic(name) {
+            return Ok(topic);
+        }
+        let config = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let own = TopicName::new(name).map_err(|error| Error::Internal(error.to_string()))?;
+        let new = NewTopic { name: own, partitions: Some(partitions), replication_factor: None, config };
+        match Box::pin(Self::new(&self.broker, Principal::NODE).create_topic(new)).await {
+            // Another request was faster.
+            Err(Error::TopicExists(_)) => self.broker.topic(name),
+            created => created,
+        }
+    }
+
+    /// Deletes a topic and its records.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], [`Error::Invalid`] for internal topics, or the error of the quorum.
+    pub async fn delete_topic(&self, name: &str) -> Result<(), Error> {
+        let topic = self.topic_for(Operation::Delete, name)?;
+        self.check_not_internal(&topic.name)?;
+        match self.delete(&topic).await? {
+            Ok(()) => Ok(()),
+            Err(CommandRejection::TopicNotFound) => Err(Error::TopicNotFound(name.to_owned())),
+            Err(rejection) => Err(Error::Internal(format!("the topic was not deleted: {rejection}"))),
+        }
+    }
+
+    async fn delete(&self, topic: &Topic) -> Result<Result<(), CommandRejection>, Error> {
+        match self.broker.propose(Command::DeleteTopic { id: topic.id }).await? {
+            Ok(version) => {
+                self.broker.spread(version).await;
+                Ok(Ok(()))
+            }
+            Err(rejection) => Ok(Err(rejection)),
+        }
+    }
+
+    /// Describes a topic and its partitions.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`].
+    pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
+        let topic = self.topic(name)?;
+        let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::None).await;
+        let partitions = (0..topic.partition_count()).map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
+        let (partitions, health) = (partitions.collect(), self.broker.topic_health(&topic));
+        let owner = topic.owner.clone().filter(|_| self.sees_cluster());
+        Ok(TopicDescription { topic, owner, defaults: self.metadata().image.topic_defaults.clone(), partitions, health })
+    }
+
+    pub(super) fn describe_partition(&self, topic: &Topic, index: PartitionIndex, logs: &LogStates) -> PartitionDescription {
+        let log = logs.of(&topic.name, index);
+        let availability = match (topic.partition(index).and_then(|state| state.leader), &log) {
+            (None, _) | (_, Err(Error::OnLeader { .. })) => Availability::Offline,
+            (Some(leader), _) if self.broker.leaders().is_me(leader) => self.broker.partitions().faults().availability(topic.id, index),
+            _ => Availability::Online,
+        };
+        let log = log.ok();
+        PartitionDescription {
+            earliest: log.map(|log| log.log_start),
+            latest: log.and_then(LogState::known_end),
+            size_bytes: log.map(|log| log.size_bytes),
+            availability,
+        }
+    }
+}
+
+pub(super) fn violation(pointer: &str, code: &'static str, detail: impl Into<String>) -> Error {
+    Error::Invalid(vec![Violation { pointer: pointer.to_owned(), code, detail: detail.into() }])
+}
+
+/// A violation by the config `name` of the request.
+pub(super) fn config_violation(name: &str, detail: String) -> Error {
+    // RFC 6901.
+    let name = name.replace('~', "~0").replace('/', "~1");
+    violation(&format!("/config/{name}"), "invalid-config-value", detail)
+}
+
+fn check_partitions(partitions: u32) -> Result<(), Error> {
+    if (1..=limits::PARTITIONS_PER_TOPIC_MAX).contains(&partitions) {
+        return Ok(());
+    }
+    let detail = format!("a topic has 1 to {} partitions, not {partitions}", limits::PARTITIONS_PER_TOPIC_MAX);
+    Err(violation("/partitions", "out-of-range", detail))
+}
+
+/// The partitions that a topic gets when their number changes from `current` to `wanted`.
+fn added_partitions(current: u32, wanted: Option<u32>) -> Result<Range<u32>, Error> {
+    match wanted {
+        None => Ok(0..0),
+        Some(wanted) if wanted < current => {
+            let detail = format!("the topic has {current} partitions; their number can only grow");
+            Err(violation("/partitions", "partitions-decreased", detail))
+        }
+        Some(wanted) => check_partitions(wanted).map(|()| current..wanted),
+    }
+}
+
+/// The configs to set, and those to reset.
+fn split_configs(change: BTreeMap<String, Option<String>>) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
+    let (mut set, mut unset) = (BTreeMap::new(), BTreeSet::new());
+    for (config, value) in change {
+        match value {
+            Some(value) => {
+                check_config(&config, &value)?;
+                set.insert(config, value);
+            }
+            None if topic_config::definition(&config).is_none() => return Err(Error::UnknownConfig(config)),
+            None => {
+                unset.insert(config);
+            }
+        }
+    }
+    Ok((set, unset))
+}
+
+fn check_config(name: &str, value: &str) -> Result<(), Error> {
+    topic_config::check(name, value).map_err(|error| match error {
+        topic_config::ConfigError::Unknown(name) => Error::UnknownConfig(name),
+        invalid @ topic_config::ConfigError::Value { .. } => config_violation(name, invalid.to_string()),
+    })
+}
+
+fn check_new(new: &NewTopic, partitions: u32, replication_factor: u16, image: &MetadataImage) -> Result<(), Error> {
+    check_partitions(partitions)?;
+    let brokers = image.brokers().count();
+    if replication_factor == 0 || usize::from(replication_factor) > brokers {
+        let detail = format!("the replication factor is 1 to {brokers} (the registered nodes), not {replication_factor}");
+        return Err(violation("/replication_factor", "out-of-range", detail));
+    }
+    new.config.iter().try_for_each(|(name, value)| check_config(name, value))
+}
+
+fn differences(wanted: &NewTopic, topic: &Topic, defaults: &BTreeMap<String, String>) -> Vec<Difference> {
+    let mut differences = Vec::new();
+    let mut compare = |pointer: String, wanted: String, actual: String| {
+        if wanted != actual {
+            differences.push(Difference { pointer, wanted, actual });
+        }
+    };
+    if let Some(partitions) = wanted.partitions {
+        compare("/partitions".to_owned(), partitions.to_string(), topic.partition_count().to_string());
+    }
+    if let Some(replication_factor) = wanted.replication_factor {
+        compare("/replication_factor".to_owned(), replication_factor.to_string(), topic.replication_factor.to_string());
+    }
+    for (name, value) in &wanted.config {
+        let default = topic_config::definition(name).map(|definition| definition.default_with(topic.replication_factor));
+        let actual = topic.overrides.get(name).or_else(|| defaults.get(name)).cloned().or(default);
+        // Known names have no character that a pointer escapes.
+        compare(format!("/config/{name}"), value.clone(), actual.unwrap_or_default());
+    }
+    differences
+}

@@ -1,0 +1,202 @@
+//! Backups and restores: the history of a topic, the two ends of its restore, and the accounts.
+//!
+//! Between the two ends, the topic takes only copies of batches and has no readers. A crash there leaves it so, with the copies that were
+//! acknowledged. The restore then continues at the ends of its logs.
+
+use std::sync::Arc;
+
+use tidegate_types::limits::PARTITIONS_PER_TOPIC_MAX;
+use tidegate_types::{Offset, TopicId};
+
+use super::violation;
+use crate::error::Error;
+use crate::forward::{LogState, Patience};
+use crate::gateway::Gateway;
+use crate::gateway::description::NewTopic;
+use crate::metadata::command::{Command, CommandRejection};
+use crate::metadata::history::{HistoryChange, SavedHistory, SourceLog, SourcePartition};
+use crate::metadata::image::Topic;
+use crate::metadata::version;
+use crate::security::{AccountChange, AccountEntry, Accounts, ImportPart, Operation, Resource};
+
+/// Cursors outlast so many restores in a row. A topic with thousands of partitions keeps fewer logs, and fewer epochs.
+const LOGS_MAX: usize = 4;
+const EPOCHS_MAX: usize = 64;
+/// The holes of a topic.
+const HOLES_MAX: usize = 40_000;
+
+/// The entries that each partition may have in a list, so that the history of a topic stays small.
+fn share(topic: &Topic, most: usize) -> usize {
+    (PARTITIONS_PER_TOPIC_MAX as usize / topic.partitions.len().max(1)).clamp(1, most)
+}
+
+/// # Errors
+/// [`Error::TopicRestoring`].
+pub(crate) fn check_restored(topic: &Topic) -> Result<(), Error> {
+    if topic.history.is_restoring { Err(Error::TopicRestoring(topic.name.clone())) } else { Ok(()) }
+}
+
+impl Gateway {
+    /// What a restore needs so that the cursors of a topic go on.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], [`Error::TopicRestoring`], or why the end of a partition is not known.
+    pub async fn topic_history(&self, name: &str) -> Result<SavedHistory, Error> {
+        let topic = self.topic(name)?;
+        check_restored(&topic)?;
+        let states = self.whole_logs(&topic).await?;
+
+        let epochs_max = share(&topic, EPOCHS_MAX);
+        let own = states.iter().map(|log| SourcePartition::new(&log.epochs, log.high_watermark, epochs_max));
+        let mut logs = vec![SourceLog { id: topic.id, partitions: own.collect() }];
+        for mut source in topic.history.sources.iter().take(share(&topic, LOGS_MAX) - 1).cloned() {
+            // The topic may have lost restored records since.
+            for ((saved, log), epoch) in source.partitions.iter_mut().zip(&states).zip(&topic.history.restored_in) {
+                saved.end = log.resume_at(saved.end, Some(*epoch));
+            }
+            logs.push(source);
+        }
+
+        let mut removed = topic.history.removed.clone();
+        for (partition, removed) in &mut removed {
+            let start = states.get(partition.get() as usize).map_or(Offset::ZERO, |log| log.log_start);
+            removed.holes.retain(|hole| hole.end > start);
+        }
+        Ok(SavedHistory { logs, removed })
+    }
+
+    /// Closes a topic for clients until [`Gateway::finish_restore`], and creates it if it is missing. The topic gets `saved_id` unless
+    /// another topic has that id. The call can be repeated.
+    ///
+    /// # Errors
+    /// As [`Gateway::create_topic`]; [`Error::ClusterChangeRefused`] before cluster version 6.
+    pub async fn begin_restore(&self, new: NewTopic, saved_id: TopicId) -> Result<(), Error> {
+        let name = new.name.clone();
+        self.authorize(Operation::Create, Resource::topic(name.as_str()))?;
+        self.check_not_internal(&name)?;
+        self.check_version()?;
+
+        match self.create(new, Some(saved_id)).await {
+            Err(Error::TopicExists(_)) => {}
+            created => return created.map(drop),
+        }
+        if self.topic(name.as_str())?.history.is_restoring {
+            return Ok(());
+        }
+        // Closing a topic that is in use harms its clients as much as a deletion.
+        let topic = self.topic_for(Operation::Delete, name.as_str())?;
+        self.alter_history(&topic, HistoryChange::BeginRestore { saved_id }).await
+    }
+
+    /// Opens a restored topic for clients. Cursors of the logs in `saved` are valid from now on, up to the present ends of its partitions.
+    /// Changes nothing if no restore is in progress. The topic of another user needs `delete`.
+    ///
+    /// # Errors
+    /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or the error of the quorum.
+    pub async fn finish_restore(&self, name: &str, mut saved: SavedHistory) -> Result<(), Error> {
+        let topic = self.topic_for(Operation::Create, name)?;
+        if !topic.history.is_restoring {
+            return Ok(());
+        }
+        if topic.owner != self.owner() {
+            self.authorize(Operation::Delete, Resource::topic(name))?;
+        }
+        check_history(&saved, &topic)?;
+
+        let states = self.whole_logs(&topic).await?;
+        for (partition, log) in saved.logs.iter_mut().flat_map(|source| source.partitions.iter_mut().zip(&states)) {
+            partition.end = partition.end.min(log.high_watermark);
+        }
+        for (partition, removed) in &mut saved.removed {
+            let end = states[partition.get() as usize].high_watermark;
+            removed.tombstone_floor = removed.tombstone_floor.min(end);
+            removed.holes.retain(|hole| hole.end <= end);
+        }
+        self.alter_history(&topic, HistoryChange::FinishRestore(saved)).await
+    }
+
+    /// The accounts for a backup, with all changes that were answered before.
+    ///
+    /// # Errors
+    /// [`Error::Access`] unless the caller is an administrator, or the error of the quorum.
+    pub async fn export_accounts(&self) -> Result<Arc<Accounts>, Error> {
+        self.authorize_administrator()?;
+        if self.metadata().image.has_evidence() {
+            self.broker.quorum().barrier().await?;
+        }
+        Ok(self.accounts())
+    }
+
+    /// Adds entries of a backup to the accounts. The call can be repeated.
+    ///
+    /// # Errors
+    /// [`Error::Access`], [`Error::Invalid`], [`Error::ClusterChangeRefused`] if another user has the name of one in the backup, or the
+    /// error of the quorum.
+    pub async fn import_accounts(&self, part: ImportPart) -> Result<(), Error> {
+        self.authorize_administrator()?;
+        self.check_version()?;
+        if let Some(index) = part.entries.iter().position(|entry| !entry.is_valid()) {
+            return Err(violation(&format!("/entries/{index}"), "invalid-entry", "no cluster has exported this entry"));
+        }
+
+        let accounts = self.accounts();
+        let namesakes = part.entries.iter().filter_map(|entry| match entry {
+            AccountEntry::User(user) if accounts.has_namesake(user) => Some(user.principal.short_name()),
+            _ => None,
+        });
+        let namesakes = Vec::from_iter(namesakes).join(", ");
+
+        match self.change_accounts(AccountChange::Import(part)).await {
+            Err(Error::ClusterChangeRefused(_)) if !namesakes.is_empty() => {
+                Err(Error::ClusterChangeRefused(format!("other users have names that are in the backup; delete them first: {namesakes}")))
+            }
+            Err(error) => Err(error),
+            Ok(()) => {
+                self.broker.spread(self.metadata().version).await;
+                Ok(())
+            }
+        }
+    }
+
+    /// An older controller cannot read the commands of a restore, so it could not say why it refuses them.
+    fn check_version(&self) -> Result<(), Error> {
+        if self.metadata().image.cluster_version < version::OWNERS {
+            return Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string()));
+        }
+        Ok(())
+    }
+
+    /// The logs of all partitions, each with all acknowledged records below its high watermark.
+    async fn whole_logs(&self, topic: &Topic) -> Result<Vec<LogState>, Error> {
+        let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::Wait).await;
+        let whole = |at| Some(logs.get(&at)?).filter(|log| log.known_end().is_some()).cloned().ok_or(Error::LeaderUnavailable);
+        topic.partition_names().map(whole).collect()
+    }
+
+    async fn alter_history(&self, topic: &Topic, change: HistoryChange) -> Result<(), Error> {
+        let outcome = self.broker.propose(Command::AlterHistory { id: topic.id, change }).await?;
+        let version = outcome.map_err(|_| Error::TopicNotFound(topic.name.to_string()))?;
+        self.broker.spread(version).await;
+        Ok(())
+    }
+}
+
+fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
+    let count = topic.partitions.len();
+    let fits = |log: &SourceLog| log.partitions.len() <= count && log.partitions.iter().all(|saved| saved.epochs.len() <= EPOCHS_MAX);
+    if saved.logs.len() > LOGS_MAX || !saved.logs.iter().all(fits) {
+        let detail = format!("a history has at most {LOGS_MAX} logs of {count} partitions with {EPOCHS_MAX} epochs");
+        return Err(violation("/logs", "out-of-range", detail));
+    }
+
+    let mut holes = 0;
+    for (partition, removed) in &saved.removed {
+        holes += removed.holes.len();
+        let is_ascending = removed.holes.iter().flat_map(|hole| [hole.start, hole.end]).is_sorted_by(|one, next| one < next);
+        if topic.partition(*partition).is_none() || !is_ascending || holes > HOLES_MAX {
+            let detail = format!("the topic has {count} partitions, and at most {HOLES_MAX} holes that ascend and do not touch");
+            return Err(violation("/removed", "out-of-range", detail));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,54 @@
+//! Trimming: deleting the oldest records of a partition.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tidegate_types::{Offset, PartitionIndex};
+use tokio::time::timeout;
+
+use super::violation;
+use crate::error::Error;
+use crate::forward::{PartitionCall, PartitionRef};
+use crate::gateway::Gateway;
+use crate::metadata::image::Topic;
+use crate::security::Operation;
+
+/// How long a trim waits for other trims, and then for the disk.
+const TIMEOUT: Duration = Duration::from_secs(30);
+
+impl Gateway {
+    /// Deletes every record before the offset `before`, which is at most the high watermark. Returns the earliest offset, which is later
+    /// than `before` if it was so already. The change is durable on all in-sync replicas when this returns.
+    ///
+    /// # Errors
+    /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::Invalid`] for an internal topic and for one that is only compacted;
+    /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], [`Error::Draining`]; [`Error::Overloaded`] if
+    /// other trims take too long. Nothing was deleted then. After [`Error::WriteTimeout`], or an error of the disk, the records may have
+    /// been deleted.
+    pub async fn trim(&self, topic: &Topic, partition: PartitionIndex, before: u64) -> Result<Offset, Error> {
+        if self.is_draining() {
+            return Err(Error::Draining);
+        }
+        // The request may have taken long to arrive: the topic's current configuration applies.
+        let topic = &self.topic_for(Operation::Delete, topic.name.as_str())?;
+        self.check_not_internal(&topic.name)?;
+        let (of, partition) = (PartitionRef::new(topic, partition), self.led_here(topic, partition)?);
+        // A compacted topic in a backup may have had another policy before.
+        if !topic.config.cleanup_policy.delete && !topic.history.is_restoring {
+            let detail = "the topic is compacted: its records are deleted by their keys, unless cleanup.policy has 'delete' as well";
+            return Err(violation("/before_offset", "compacted-topic", detail));
+        }
+        // A trim can be repeated, so it outlasts a change of the leader.
+        let Some(partition) = partition.filter(|_| self.broker.leaders().is_alone()) else {
+            return self.broker.leaders().call(&of, PartitionCall::Trim { of: of.clone(), before }, true).await;
+        };
+        let permit = tokio::select! {
+            permit = timeout(TIMEOUT, Arc::clone(self.broker.partitions().trims()).acquire_owned()) => permit,
+            () = self.until_draining() => return Err(Error::Draining),
+        };
+        let Ok(Ok(permit)) = permit else {
+            return Err(Error::Overloaded { what: "trims of the node" });
+        };
+        timeout(TIMEOUT, partition.trim_replicas(before, permit)).await.unwrap_or(Err(Error::WriteTimeout))
+    }
+}

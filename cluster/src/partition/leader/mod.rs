@@ -1,0 +1,316 @@
+//! The decisions of a partition's leader: what is written next, and when appends are answered. It does no I/O and has no clock. While
+//! another node leads the partition, all appends are refused.
+//!
+//! ```text
+//!   append ──> queue ──> decide ──> WriteBatch ──> disk thread ──> high watermark ──> reply
+//!                ^         │
+//!                └─ held <─┘ if earlier records of the producer are missing
+//! ```
+
+use std::collections::VecDeque;
+
+use tidegate_storage::PartitionLog;
+use tidegate_storage::producer_state::{PlannedState, SharedIdempotencyKeys};
+use tidegate_types::topic_config::Durability;
+use tidegate_types::{LeaderEpoch, NodeId, Offset, Timestamp, TopicConfig};
+use tokio::time::Instant;
+
+use super::high_watermark::{HighWatermark, PartitionOffsets};
+use super::pending_acks::PendingAcks;
+use super::replication::in_sync::{Proposal, Review};
+use super::role::{Assignment, ReplicaProgress, RoleChange};
+use super::write_batch::WriteBatch;
+use crate::append::{Acks, Append, AppendReceipt, AppendReply, DuplicateStatus, Payload};
+use crate::error::Error;
+use crate::idempotence::{Decision, ReorderBuffer, decide};
+use crate::metadata::image::BoundEpochs;
+
+/// What the decisions depend on besides the log.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct LeaderContext<'a> {
+    pub(super) config: &'a TopicConfig,
+    pub(super) bound_epochs: &'a BoundEpochs,
+    /// The number of the topic's partitions.
+    pub(super) partition_count: u32,
+    /// Whether the log takes writes.
+    pub(super) is_writable: bool,
+    /// The time for records of `LogAppendTime` topics.
+    pub(super) now: Timestamp,
+    /// The same time, for deadlines.
+    pub(super) instant: Instant,
+}
+
+/// The state of a partition's leader.
+#[derive(Debug)]
+pub(super) struct Leader {
+    queue: VecDeque<Append>,
+    held: ReorderBuffer,
+    pending: PendingAcks,
+    high_watermark: HighWatermark,
+    keys: SharedIdempotencyKeys,
+}
+
+impl Leader {
+    /// Begins with a log that is synced up to its end.
+    pub(super) fn new(assignment: &Assignment, durability: Durability, log: &PartitionLog) -> Self {
+        Self {
+            queue: VecDeque::new(),
+            held: ReorderBuffer::default(),
+            pending: PendingAcks::default(),
+            high_watermark: HighWatermark::synced(durability, assignment, log.log_start(), log.log_end()),
+            keys: log.producers().keys().clone(),
+        }
+    }
+
+    pub(super) fn push(&mut self, append: Append) {
+        self.queue.push_back(append);
+    }
+
+    /// Whether appends wait for a decision, or records for a sync.
+    pub(super) fn has_work(&self) -> bool {
+        !self.queue.is_empty() || self.high_watermark.needs_sync()
+    }
+
+    /// When the next held append has to be decided.
+    pub(super) fn next_due(&self) -> Option<Instant> {
+        self.held.next_due()
+    }
+
+    pub(super) fn offsets(&self) -> PartitionOffsets {
+        self.high_watermark.offsets()
+    }
+
+    /// The followers that an acknowledgement waits for.
+    pub(super) fn awaited(&self) -> impl Iterator<Item = NodeId> {
+        self.high_watermark.awaited()
+    }
+
+    /// Whether no append can be acknowledged until the metadata changes.
+    pub(super) fn is_blocked(&self) -> bool {
+        self.high_watermark.is_blocked()
+    }
+
+    /// Takes the high watermark that the replica had before its start.
+    pub(super) fn restore(&mut self, high_watermark: Offset) {
+        self.high_watermark.restore(high_watermark);
+    }
+
+    pub(super) fn set_durability(&mut self, durability: Durability) {
+        self.high_watermark.set_durability(durability);
+    }
+
+    /// Whether written records wait for a sync.
+    pub(super) fn needs_sync(&self) -> bool {
+        self.high_watermark.needs_sync()
+    }
+
+    /// Begins another role, or takes other in-sync replicas. An assignment of an older epoch changes nothing.
+    ///
+    /// A partition that loses its leadership refuses the appends that are not written. The written ones may still be replicated: their
+    /// outcome is unknown.
+    pub(super) fn assign(&mut self, assignment: &Assignment) {
+        let PartitionOffsets { role: before, log_end, .. } = self.offsets();
+        if assignment.role == before {
+            return self.high_watermark.set_replicas(assignment);
+        }
+        if !assignment.role.is_later_than(before) {
+            return;
+        }
+        if let Some(error) = assignment.role.refusal() {
+            self.refuse_queue(&error);
+            self.pending.fail(Offset::ZERO, log_end, &error);
+        }
+        self.high_watermark.begin(assignment);
+    }
+
+    /// Takes the progress of another replica, unless it comes from another epoch.
+    pub(super) fn note_progress(&mut self, progress: ReplicaProgress) {
+        match (self.offsets().role, progress) {
+            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, report }) if of == epoch => {
+                self.high_watermark.set_replica(follower, report);
+            }
+            (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, log_start, high_watermark }) if of == epoch => {
+                self.high_watermark.set_leaders(log_start, high_watermark);
+            }
+            _ => {}
+        }
+    }
+
+    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.
+    pub(super) fn review_in_sync(&mut self, review: Review<'_>) -> (Option<Proposal>, Option<Instant>) {
+        self.high_watermark.review(review, !self.queue.is_empty())
+    }
+
+    /// Decides the appends of the queue until one write is full. Appends that need no write are answered. The rest of the queue, if any,
+    /// needs another write.
+    pub(super) fn next_write(&mut self, log: &PartitionLog, context: LeaderContext<'_>) -> WriteBatch {
+        self.queue.extend(self.held.take_due(context.instant));
+        let role = self.offsets().role;
+        if let Some(error) = role.refusal() {
+            self.refuse_queue(&error);
+        }
+        let epoch = role.epoch().unwrap_or(LeaderEpoch::ZERO);
+        let mut write = WriteBatch::new(log.log_end(), epoch, context.config, context.now);
+        let mut state = log.producers().plan();
+        // Records could not be acknowledged yet. In the queue they can still go to the next leader.
+        let is_waiting = self.high_watermark.awaits_confirmation();
+        while let Some(append) = self.queue.pop_front_if(|next| !is_waiting && write.has_room(next)) {
+            self.decide(append, &mut write, &mut state, context);
+        }
+        if write.is_empty() && !log.is_writable() {
+            // Duplicates of records that no sync will reach.
+            self.sync_failed(log);
+        }
+        write
+    }
+
+    fn decide(&mut self, append: Append, write: &mut WriteBatch, state: &mut PlannedState<'_>, context: LeaderContext<'_>) {
+        let required_offset = append.payload.as_ref().and_then(Payload::required_offset);
+        if let Some(expected) = required_offset.filter(|expected| *expected != write.end()) {
+            return append.reply.send(Err(Error::OffsetMismatch { expected, end: write.end() }));
+        }
+        let decision = decide(&append, state, context.bound_epochs);
+        let shortage = self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
+        if let (Decision::Write, Some((in_sync, needed))) = (&decision, shortage) {
+            return append.reply.send(Err(Error::NotEnoughReplicas { in_sync, needed }));
+        }
+        let (first, last, origin) = match decision {
+            Decision::Write if append.known_partitions.is_some_and(|known| known < context.partition_count) => {
+                return append.reply.send(Err(Error::PartitionsAdded));
+            }
+            Decision::Write => return self.write(append, None, write, state, context),
+            Decision::Resume { first, written } => return self.write(append, Some((first, written)), write, state, context),
+            Decision::Hold(gap) => return self.held.hold(append, gap, context.instant),
+            Decision::Refuse(error) => return append.reply.send(Err(error)),
+            Decision::Duplicate(first, last) => (first, last, DuplicateStatus::Replayed),
+            Decision::Forgotten { below } => (below.saturating_sub(1), below.saturating_sub(1), DuplicateStatus::Forgotten),
+        };
+        metrics::counter!("tidegate_produce_replays_total").increment(1);
+        let receipt = AppendReceipt {
+            base_offset: first,
+            last_offset: last.min(write.end().saturating_sub(1)),
+            append_time: None,
+            durability: context.config.durability,
+            origin,
+            key_window_ms: self.key_window_ms(&append),
+        };
+        let is_unsafe = receipt.last_offset >= self.high_watermark.get() && receipt.last_offset < write.start();
+        if !context.is_writable && is_unsafe {
+            // No sync reaches these records, whatever `acks` the retry asks for.
+            return append.reply.send(Err(Error::WriteOutcomeUnknown));
+        }
+        self.acknowledge(append.reply, receipt, write);
+    }
+
+    /// Adds an append to the write. Of a request that a crash has cut short, `resumed` has the first offset and the number of batches that
+    /// are in the log.
+    fn write(
+        &mut self,
+        append: Append,
+        resumed: Option<(Offset, usize)>,
+        write: &mut WriteBatch,
+        state: &mut PlannedState<'_>,
+        context: LeaderContext<'_>,
+    ) {
+        let key_window_ms = self.key_window_ms(&append);
+        let Append { stamps, payload: Some(mut payload), bytes, reply, .. } = append else { return append.reply.send_not_found() };
+        let (first, written) = resumed.unwrap_or((write.end(), 0));
+        if let Payload::Batches(batches) = &mut payload {
+            batches.drain(..written);
+        }
+        let mut offset = write.end();
+        // If other records follow the written batches, the offsets of the request are not consecutive.
+        let before: u64 = stamps[..written].iter().map(|(_, records)| u64::from(*records)).sum();
+        let origin = if first.checked_add(before) == Some(offset) { DuplicateStatus::Written } else { DuplicateStatus::Forgotten };
+        if let Err(error) = write.push(payload, bytes, &self.queue) {
+            return reply.send(Err(error));
+        }
+        for (stamp, records) in &stamps[written..] {
+            state.write(*stamp, *records, offset);
+            offset = offset.checked_add(u64::from(*records)).unwrap_or(Offset::MAX);
+        }
+        let receipt = AppendReceipt {
+            base_offset: first,
+            last_offset: write.end().saturating_sub(1),
+            append_time: write.append_time(),
+            durability: context.config.durability,
+            origin,
+            key_window_ms,
+        };
+        self.acknowledge(reply, receipt, write);
+        if let Some((stamp, records)) = stamps.last() {
+            // An append that was held for this one follows at once.
+            let next = self.held.take_next(stamp.advanced_by(*records));
+            next.into_iter().rev().for_each(|append| self.queue.push_front(append));
+        }
+    }
+
+    fn key_window_ms(&self, append: &Append) -> Option<i64> {
+        append.stamps.last().filter(|(stamp, _)| stamp.is_idempotency_key()).map(|_| self.keys.held_ms())
+    }
+
+    /// Answers an append as soon as its records are as safe as its `acks` ask for: now, after the write, or below the high watermark.
+    fn acknowledge(&mut self, reply: AppendReply, receipt: AppendReceipt, write: &mut WriteBatch) {
+        let safe_end = if reply.acks == Acks::All { self.high_watermark.get() } else { write.start() };
+        match reply.acks {
+            _ if receipt.last_offset < safe_end => reply.send(Ok(receipt)),
+            Acks::All => self.pending.push(reply, receipt),
+            Acks::None | Acks::Leader => write.reply_unsynced(reply, receipt),
+        }
+    }
+
+    /// Raises the high watermark after a change of the log. The appends below it are acknowledged by [`Leader::release`], when readers can
+    /// see the new high watermark.
+    pub(super) fn advance(&mut self, log: &PartitionLog) {
+        self.high_watermark.set_log_start(log.log_start());
+        self.high_watermark.advance(log.log_end(), log.synced_end());
+    }
+
+    /// Acknowledges the appends below the high watermark.
+    pub(super) fn release(&mut self) {
+        self.pending.release(self.high_watermark.get(), || self.keys.held_ms());
+    }
+
+    /// Answers the appends that a failed write concerns.
+    pub(super) fn write_failed(&mut self, mut write: WriteBatch, error: &Error, log: &PartitionLog) {
+        write.take_unanswered().into_iter().for_each(|(reply, receipt)| self.pending.push(reply, receipt));
+        // If the log takes no more writes, it is not synced either.
+        let lost_from = if log.is_writable() { log.log_end() } else { log.synced_end() };
+        self.pending.fail(lost_from, log.log_end(), error);
+    }
+
+    /// Answers the appends that wait for a sync that has failed.
+    pub(super) fn sync_failed(&mut self, log: &PartitionLog) {
+        self.pending.fail(log.synced_end(), log.log_end(), &Error::WriteOutcomeUnknown);
+    }
+
+    /// Continues after the log was repaired: it is synced up to its end, which may be earlier than before. Returns how many records could
+    /// be read before and are lost; with `durability=fsync` there are none.
+    pub(super) fn log_repaired(&mut self, log: &PartitionLog) -> u64 {
+        let before = self.high_watermark.get();
+        self.high_watermark.reset(log.log_end());
+        let from = if self.offsets().role.refusal().is_some() { Offset::ZERO } else { log.log_end() };
+        self.pending.fail(from, log.log_end(), &Error::WriteOutcomeUnknown);
+        before.since(self.high_watermark.get())
+    }
+
+    /// Refuses the appends that wait for earlier ones: the partition is being closed.
+    pub(super) fn refuse_held(&mut self) {
+        self.held.refuse_all();
+    }
+
+    /// Turns away the appends that are not written.
+    pub(super) fn refuse_queue(&mut self, error: &Error) {
+        self.queue.drain(..).for_each(|append| append.turn_away(error));
+        self.refuse_held();
+    }
+
+    /// Answers all appends: the log is gone, or is being closed.
+    pub(super) fn refuse_all(&mut self) {
+        self.refuse_queue(&Error::LeaderUnavailable);
+        self.pending.fail(Offset::ZERO, Offset::ZERO, &Error::WriteTimeout);
+    }
+}
+
+#[cfg(test)]
+mod tests;

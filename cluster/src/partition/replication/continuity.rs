@@ -1,0 +1,108 @@
+//! Decides whether a follower may go on copying a compacted log, or has to begin again. It has no clock and does no I/O.
+//!
+//! The leader removes a tombstone after `delete.retention.ms`. A follower that was away for longer may have the value and never get the
+//! tombstone. It cannot tell which records it has missed, so it copies the whole log again. No replica removes tombstones while
+//! another one is online and out of sync, so a slow copy misses none.
+//!
+//! A follower that returns with such a tombstone begins again too, unless it has compacted it: it would serve the deleted value.
+
+use std::time::Duration;
+
+use tidegate_types::{BatchHeader, LeaderEpoch, Offset};
+use tokio::time::Instant;
+
+/// How long a replica can be sure that it gets the tombstones of all its values. After a start it cannot.
+#[derive(Debug, Default)]
+pub(crate) struct Continuity {
+    sure_until: Option<Instant>,
+    /// It is also sure while its node stays online under this metadata entry.
+    sure_while: Option<u64>,
+    /// The epoch in which a first copy has begun, until the replica has all records. Another leader may have compacted further.
+    copying_in: Option<LeaderEpoch>,
+}
+
+/// A replica when its leader has answered a fetch.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Fetch {
+    pub(super) at: Instant,
+    pub(super) epoch: LeaderEpoch,
+    pub(super) online_since: Option<u64>,
+    pub(super) is_empty: bool,
+    /// Whether it has reached the leader's high watermark.
+    pub(super) has_all: bool,
+}
+
+impl Continuity {
+    /// Notes a fetch. Returns whether the leader still has each tombstone that the replica lacks.
+    pub(super) fn note(&mut self, fetch: Fetch, delete_retention: Duration) -> bool {
+        if fetch.is_empty || fetch.has_all {
+            self.sure_until = fetch.at.checked_add(delete_retention);
+            self.copying_in = (!fetch.has_all).then_some(fetch.epoch);
+        } else if !self.holds_for(fetch) {
+            return false;
+        }
+
+        self.sure_while = fetch.online_since;
+        true
+    }
+
+    fn holds_for(&self, fetch: Fetch) -> bool {
+        let is_recent = self.sure_until.is_some_and(|until| fetch.at <= until);
+        let has_stayed_online = fetch.online_since.is_some() && fetch.online_since == self.sure_while;
+        (is_recent || has_stayed_online) && self.copying_in.is_none_or(|epoch| epoch == fetch.epoch)
+    }
+}
+
+/// Whether compaction has removed records from the batches that follow `log_end`. Only those below the leader's high watermark count,
+/// so a replica that is in sync never finds any.
+pub(super) fn lacks_records<'b>(headers: impl IntoIterator<Item = &'b BatchHeader>, log_end: Offset, high_watermark: Offset) -> bool {
+    let mut next = log_end;
+    for header in headers {
+        if next >= high_watermark {
+            return false;
+        }
+
+        let offsets = header.last_offset().since(header.first_offset()) + 1;
+        if header.first_offset() > next || u64::try_from(header.record_count) != Ok(offsets) {
+            return true;
+        }
+        next = header.last_offset().checked_add(1).unwrap_or(Offset::MAX);
+    }
+    false
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const RETENTION: Duration = Duration::from_secs(10);
+
+    fn behind() -> Fetch {
+        Fetch { at: Instant::now(), epoch: LeaderEpoch::ZERO, online_since: Some(7), is_empty: false, has_all: false }
+    }
+
+    /// The replica has all records at the start, and is behind from then on. Its node is fenced at some time, and goes online again.
+    #[test]
+    fn fetches_of_a_replica_that_is_behind_gain_no_time() {
+        let first = behind();
+        let after = |seconds| Fetch { at: first.at + Duration::from_secs(seconds), ..first };
+        for (online_since, seconds, is_sure) in [(7, 1_000, true), (8, 10, true), (8, 11, false)] {
+            let mut continuity = Continuity::default();
+            assert!(!continuity.note(first, RETENTION));
+            assert!(continuity.note(Fetch { has_all: true, ..first }, RETENTION));
+            assert!(continuity.note(after(9), RETENTION));
+            assert_eq!(continuity.note(Fetch { online_since: Some(online_since), ..after(seconds) }, RETENTION), is_sure);
+        }
+    }
+
+    /// The first leader still has a value, and the second one has removed it with its tombstone.
+    #[test]
+    fn a_first_copy_needs_one_leader() {
+        for has_ended in [false, true] {
+            let mut continuity = Continuity::default();
+            assert!(continuity.note(Fetch { is_empty: true, ..behind() }, RETENTION));
+            assert!(continuity.note(Fetch { has_all: has_ended, ..behind() }, RETENTION));
+            assert_eq!(continuity.note(Fetch { epoch: LeaderEpoch::new(1), ..behind() }, RETENTION), has_ended);
+        }
+    }
+}

@@ -1,0 +1,381 @@
+//! Copies the log of a partition's leader for as long as the leader's epoch lasts.
+//!
+//! ```text
+//!   last epoch ──> leader: where does it end? ──> truncate ──> fetch ──> append, sync ─┐
+//!                                                               ^────── log ends ──────┘
+//! ```
+//!
+//! The truncation removes records that an earlier leader wrote and did not replicate. Each fetch reports the ends of this log, so the
+//! leader can move its high watermark. Small appends of all partitions share a sync of the journal.
+//!
+//! Records below the high watermark were acknowledged. A follower keeps them, whatever its leader says, unless an unclean election has
+//! given them up.
+
+use std::collections::BTreeMap;
+use std::convert::Infallible;
+use std::sync::{Arc, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidegate_storage::PartitionLog;
+use tidegate_types::batch::StoredBatches;
+use tidegate_types::topic_config::Durability;
+use tidegate_types::{BatchError, LeaderEpoch, NodeId, Offset, SequencedBatch, TopicId};
+use tokio_util::task::AbortOnDropHandle;
+
+use super::continuity::lacks_records;
+use super::kept_records::{LastEpochs, count_truncation};
+use super::link::{Interrupted, Link, Received};
+use crate::error::Error;
+use crate::faults::FaultKind;
+use crate::metadata::evidence::LogTip;
+use crate::partition::mailbox::{Message, SyncedAppend};
+use crate::partition::role::{Assignment, ReplicaProgress, RoleChange};
+use crate::partition::{Partition, PartitionOffsets};
+use crate::peer::replication::{KnownOffsets, LogEnds, ReplicaCall, ReplicaRequest, ReplicaResponse, Trouble};
+
+/// The first pause after a failed call.
+const BACKOFF_MIN: Duration = Duration::from_millis(20);
+
+/// The longest pause after a failed call, and the pause after an error of this node's log.
+const BACKOFF_MAX: Duration = Duration::from_secs(1);
+
+/// Why copying has stopped. It begins again after a pause.
+#[derive(Debug, thiserror::Error)]
+enum FollowError {
+    #[error(transparent)]
+    Call(#[from] Interrupted),
+    #[error("the node does not lead the partition in this epoch")]
+    NotLeading,
+    #[error("a batch from the leader is damaged: {0}")]
+    Batch(#[from] BatchError),
+    #[error("a batch from the leader has the epoch {0}, which had not begun at its offset")]
+    Epoch(i32),
+    #[error("the leader lacks the acknowledged records from offset {from} up to {high_watermark}, which this replica keeps")]
+    Diverged { from: Offset, high_watermark: Offset },
+    #[error(transparent)]
+    Log(#[from] Error),
+    #[error("the partition is closed")]
+    Closed,
+}
+
+impl Partition {
+    /// Gives the partition another role, or its leader other in-sync replicas. An assignment of an older epoch changes nothing.
+    pub(crate) async fn set_role(self: &Arc<Self>, assignment: Assignment) {
+        // A partition that was closed needs no role.
+        let _ = self.mailbox.send(Message::Assign(assignment.clone())).await;
+        self.follow(&assignment);
+    }
+
+    /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes on until then.
+    pub(crate) fn follow(self: &Arc<Self>, assignment: &Assignment) {
+        let mut current = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
+        if !current.as_ref().is_none_or(|(role, _)| assignment.role.is_later_than(*role)) {
+            return;
+        }
+        let follower = match assignment.role {
+            RoleChange::Following { leader: Some(leader), epoch } => {
+                let (partition, link) = (Arc::downgrade(self), self.context.links.to(leader));
+                Some(Follower { partition, topic: assignment.topic, leader, epoch, link })
+            }
+            _ => None,
+        };
+        let (earlier, role, mut offsets) = (current.take().and_then(|(_, task)| task), assignment.role, self.watch());
+        let task = (earlier.is_some() || follower.is_some()).then(|| {
+            AbortOnDropHandle::new(tokio::spawn(async move {
+                // An error means that the partition is closed.
+                let _ = offsets.wait_for(|now| !role.is_later_than(now.role)).await;
+                drop(earlier);
+                if let Some(follower) = follower {
+                    follower.run().await;
+                }
+            }))
+        });
+        *current = Some((assignment.role, task));
+        self.reporter.clear(FaultKind::ReplicaDiverged);
+    }
+}
+
+/// The follower of one leader in one epoch.
+#[derive(Debug)]
+struct Follower {
+    /// Weak, because a partition is closed when its last handle is dropped.
+    partition: Weak<Partition>,
+    topic: TopicId,
+    leader: NodeId,
+    epoch: LeaderEpoch,
+    link: Link,
+}
+
+impl Follower {
+    /// Copies the leader's log until the partition is closed. The caller aborts the task when the role changes.
+    async fn run(self) {
+        let mut backoff = BACKOFF_MIN;
+        let mut trouble = None;
+        loop {
+            let Err(error) = self.copy(&mut backoff, trouble).await;
+            tracing::debug!(leader = %self.leader, %error, "copying the leader's log was interrupted");
+            trouble = self.report(&error);
+
+            // After one lost message the leader can still hand over.
+            if backoff > BACKOFF_MIN || !matches!(error, FollowError::Call(_)) {
+                // The next attempt finds out whether the partition is closed.
+                let _ = self.tell(Message::Interrupted(Some(self.epoch))).await;
+            }
+            tokio::time::sleep(match error {
+                FollowError::Closed => return,
+                FollowError::Log(_) | FollowError::Diverged { .. } => BACKOFF_MAX,
+                _ => backoff,
+            })
+            .await;
+            backoff = BACKOFF_MAX.min(2 * backoff);
+        }
+    }
+
+    /// Raises the fault that an error shows. Returns what the leader has to be told.
+    fn report(&self, error: &FollowError) -> Option<Trouble> {
+        let partition = self.partition().ok()?;
+        match error {
+            FollowError::Batch(_) | FollowError::Epoch(_) => return Some(Trouble::BadBatch),
+            FollowError::Log(Error::Storage(error)) if matches!(**error, tidegate_storage::Error::OutOfSequence { .. }) => {
+                return Some(Trouble::BadBatch);
+            }
+            FollowError::Log(error) => partition.note_damage(error),
+            FollowError::Diverged { .. } if partition.reporter.raise(FaultKind::ReplicaDiverged, error.to_string()) => {
+                tracing::error!(partition = %partition.id(), leader = %self.leader, "{error}");
+            }
+            FollowError::Diverged { .. } | FollowError::Call(_) | FollowError::NotLeading | FollowError::Closed => {}
+        }
+        None
+    }
+
+    /// Returns when an error occurs.
+    async fn copy(&self, backoff: &mut Duration, mut trouble: Option<Trouble>) -> Result<Infallible, FollowError> {
+        self.truncate().await?;
+        self.partition()?.reporter.clear(FaultKind::ReplicaDiverged);
+        self.tell(Message::Interrupted(None)).await?;
+
+        let mut known = KnownOffsets::default();
+        let mut lacks_producers = self.partition()?.is_out_of_sync();
+        loop {
+            // The next report may make this replica join the in-sync replicas.
+            if lacks_producers && self.partition()?.marks().log_end.get() >= known.high_watermark {
+                self.copy_producers().await?;
+                lacks_producers = false;
+            }
+
+            let is_full = self.partition()?.reporter.is_disk_full();
+            let has_skipped = self.fetch(&mut known, if is_full { Some(Trouble::DiskFull) } else { trouble.take() }).await?;
+            lacks_producers |= has_skipped;
+            *backoff = BACKOFF_MIN;
+            if is_full {
+                tokio::time::sleep(BACKOFF_MAX).await;
+            }
+        }
+    }
+
+    /// Removes the records that the leader does not have.
+    async fn truncate(&self) -> Result<(), FollowError> {
+        let current = self.epoch;
+        let verified_epochs = move |log: &mut PartitionLog| {
+            log.verify_epochs_at(log.log_end())?;
+            Ok(LastEpochs::of(&log.reader().epochs(), log.log_end(), current))
+        };
+        let last = self.with_log(None, verified_epochs).await?;
+        let kept_below = self.partition()?.kept_below(last.begun);
+
+        let mut epoch = last.written.or(last.begun).unwrap_or(current);
+        loop {
+            let (found, end) = self.epoch_end(epoch).await?;
+            let id = self.partition()?.id().clone();
+            let truncate = move |log: &mut PartitionLog| {
+                let from = log.truncation_point((found, end));
+                if from < log.log_end() {
+                    log.verify_epochs_at(from)?;
+                }
+                if from < kept_below {
+                    return Ok(Err(FollowError::Diverged { from, high_watermark: kept_below }));
+                }
+
+                let before = log.log_end();
+                let earlier = log.truncate_to_epoch_end((found, end))?;
+                count_truncation(&id, before, log.log_end());
+                Ok(Ok(earlier))
+            };
+            match self.with_log(None, truncate).await?? {
+                Some(earlier) => epoch = earlier,
+                None => return Ok(()),
+            }
+        }
+    }
+
+    /// Takes the idempotency keys and producers of the batches that the leader has deleted or compacted.
+    async fn copy_producers(&self) -> Result<(), FollowError> {
+        if !self.partition()?.context.metadata.borrow().image.has_evidence() {
+            return Ok(());
+        }
+
+        let Received { response, batches: state, memory: _memory } = self.call(ReplicaCall::Producers).await?;
+        let is_taken = match response {
+            ReplicaResponse::Producers => state.is_empty() || self.with_log(None, move |log| log.import_producers(&state)).await?,
+            _ => false,
+        };
+        if is_taken { Ok(()) } else { Err(FollowError::NotLeading) }
+    }
+
+    /// Copies the next batches. Returns whether the log has skipped offsets.
+    async fn fetch(&self, known: &mut KnownOffsets, trouble: Option<Trouble>) -> Result<bool, FollowError> {
+        let PartitionOffsets { log_end, synced_end, role, .. } = self.partition()?.marks();
+        // The log may have the records of a later epoch, which this leader must not count.
+        if role.epoch() != Some(self.epoch) {
+            return Err(FollowError::NotLeading);
+        }
+
+        let received = self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known, trouble }).await?;
+        let (log_start, high_watermark, age_ms) = match received.response {
+            ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),
+            ReplicaResponse::Trimmed { log_start } => return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await,
+            ReplicaResponse::EpochEnd { .. } | ReplicaResponse::Producers | ReplicaResponse::NotLeading | ReplicaResponse::Failed => {
+                return Err(FollowError::NotLeading);
+            }
+        };
+        let bytes = received.batches.len();
+        let batches = self.parse(received.batches)?;
+        let has_gaps = lacks_records(batches.iter().map(|batch| &batch.header), log_end, high_watermark);
+        if self.partition()?.may_have_deleted_values(self.epoch, high_watermark, has_gaps) {
+            tracing::warn!(partition = %self.partition()?.id(), "the replica may have missed tombstones, and is copied anew");
+            metrics::counter!("tidegate_replicas_discarded_total").increment(1);
+            return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;
+        }
+
+        if bytes > 0 {
+            self.check_last_epoch(&batches, high_watermark).await?;
+            let batches = if has_gaps { self.with_epoch_ends(batches, log_end).await? } else { batches };
+            self.append(batches, age_ms).await?;
+            metrics::counter!("tidegate_replication_bytes_total").increment(bytes as u64);
+        }
+        drop(received.memory);
+        *known = KnownOffsets { log_start: log_start.get(), high_watermark: high_watermark.get() };
+        self.follow_offsets(log_start, high_watermark).await?;
+
+        let pause = self.partition().map(|partition| partition.context.links.throttle(partition.id(), bytes))?;
+        pause.await;
+        Ok(has_gaps)
+    }
+
+    /// Asks the leader about an old batch that is the last one and begins an epoch. No CRC covers the epoch. If another batch has one that
+    /// is too high, the next batch shows that.
+    async fn check_last_epoch(&self, batches: &[SequencedBatch], high_watermark: Offset) -> Result<(), FollowError> {
+        let mut headers = batches.iter().rev().map(|batch| &batch.header);
+        let Some(last) = headers.next().filter(|last| last.last_offset() < high_watermark) else { return Ok(()) };
+        let own = LogTip::below(last.first_offset(), &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
+        if last.leader_epoch <= headers.next().map_or(own, |before| before.leader_epoch).max(0) {
+            return Ok(());
+        }
+
+        let (_, begins_at) = self.epoch_end(LeaderEpoch::new(last.leader_epoch - 1)).await?;
+        if begins_at > last.last_offset() { Err(FollowError::Epoch(last.leader_epoch)) } else { Ok(()) }
+    }
+
+    /// Adds an empty batch at each end of an epoch that compaction has removed. Otherwise the gap would count for the next epoch, and this
+    /// replica would later tell a follower that its epoch has ended earlier.
+    async fn with_epoch_ends(&self, batches: Vec<SequencedBatch>, mut end: Offset) -> Result<Vec<SequencedBatch>, FollowError> {
+        let mut last_epoch = LogTip::below(end, &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
+        let mut all = Vec::with_capacity(batches.len());
+        for batch in batches {
+            // The last epoch to end at an offset is asked for first. The earliest one has the records before that offset.
+            let mut ends = BTreeMap::new();
+            let mut later = batch.header.leader_epoch;
+            while batch.header.first_offset() > end && later > last_epoch {
+                let (epoch, epoch_end) = self.epoch_end(LeaderEpoch::new(later - 1)).await?;
+                if epoch_end <= end || epoch_end > batch.header.first_offset() || epoch.get() >= later {
+                    break;
+                }
+                ends.insert(epoch_end.saturating_sub(1), epoch);
+                later = epoch.get();
+            }
+
+            all.extend(ends.into_iter().filter_map(|(last, epoch)| SequencedBatch::without_records(last, last, epoch, None)));
+            end = batch.header.last_offset().checked_add(1).unwrap_or(Offset::MAX);
+            last_epoch = batch.header.leader_epoch;
+            all.push(batch);
+        }
+        Ok(all)
+    }
+
+    async fn epoch_end(&self, epoch: LeaderEpoch) -> Result<(LeaderEpoch, Offset), FollowError> {
+        match self.call(ReplicaCall::EpochEnd { epoch }).await?.response {
+            ReplicaResponse::EpochEnd { epoch, end } => Ok((epoch, end)),
+            _ => Err(FollowError::NotLeading),
+        }
+    }
+
+    fn parse(&self, stored: Bytes) -> Result<Vec<SequencedBatch>, FollowError> {
+        let batches = StoredBatches::new(stored).map(|batch| batch.and_then(|batch| SequencedBatch::from_stored(&batch)));
+        let batches = batches.collect::<Result<Vec<_>, BatchError>>()?;
+        // No CRC covers the epoch.
+        match batches.iter().map(|batch| batch.header.leader_epoch).find(|epoch| *epoch > self.epoch.get()) {
+            Some(epoch) => Err(FollowError::Epoch(epoch)),
+            None => Ok(batches),
+        }
+    }
+
+    async fn append(&self, batches: Vec<SequencedBatch>, age_ms: u64) -> Result<(), FollowError> {
+        let syncs = self.partition()?.config.borrow().durability == Durability::Fsync;
+        let synced = batches.first().zip(batches.last()).filter(|_| syncs).map(|(first, last)| SyncedAppend {
+            first: first.header.first_offset(),
+            end: last.header.last_offset().checked_add(1).unwrap_or(Offset::MAX),
+            bytes: batches.iter().map(|batch| batch.len() as u64).sum(),
+            epoch: LeaderEpoch::new(last.header.leader_epoch),
+        });
+        self.with_log(synced, move |log| log.append_aged(&batches, age_ms)).await
+    }
+
+    /// Takes the leader's high watermark, and removes the records that the leader has removed.
+    async fn follow_offsets(&self, log_start: Offset, high_watermark: Offset) -> Result<(), FollowError> {
+        let partition = self.partition()?;
+        let progress = ReplicaProgress::Leader { epoch: self.epoch, log_start, high_watermark };
+        self.tell(Message::Replica(progress)).await?;
+        if log_start > partition.reader.log_start() {
+            let turn = Arc::clone(&partition.context.trims).acquire_owned().await.map_err(|_| FollowError::Closed)?;
+            partition.trim(log_start.get(), turn).await?;
+            self.tell(Message::Replica(progress)).await?;
+        }
+        Ok(())
+    }
+
+    async fn tell(&self, message: Message) -> Result<(), FollowError> {
+        self.partition()?.mailbox.send(message).await.map_err(|_| FollowError::Closed)
+    }
+
+    fn partition(&self) -> Result<Arc<Partition>, FollowError> {
+        self.partition.upgrade().ok_or(FollowError::Closed)
+    }
+
+    /// Runs `job` on the log, unless the partition has got another role.
+    async fn with_log<T: Send + 'static>(
+        &self,
+        synced: Option<SyncedAppend>,
+        job: impl FnOnce(&mut PartitionLog) -> Result<T, tidegate_storage::Error> + Send + 'static,
+    ) -> Result<T, FollowError> {
+        let partition = self.partition()?;
+        let (offsets, epoch) = (partition.watch(), self.epoch);
+        let guarded = move |log: &mut PartitionLog| {
+            // The role does not change while a job uses the log.
+            let is_current = offsets.borrow().role.epoch() == Some(epoch);
+            if is_current { job(log).map_err(FollowError::from_storage) } else { Err(FollowError::NotLeading) }
+        };
+        partition.with_log_synced(synced, guarded).await?
+    }
+
+    async fn call(&self, call: ReplicaCall) -> Result<Received, FollowError> {
+        let partition = self.partition()?.id().partition;
+        Ok(self.link.call(ReplicaRequest { topic: self.topic, partition, leader_epoch: self.epoch, call }).await?)
+    }
+}
+
+impl FollowError {
+    fn from_storage(error: tidegate_storage::Error) -> Self {
+        Self::Log(error.into())
+    }
+}

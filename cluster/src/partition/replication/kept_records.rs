@@ -1,0 +1,89 @@
+//! Which of its records a follower keeps: those that were acknowledged, unless it may have missed their tombstones.
+
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
+use tokio::time::Instant;
+
+use super::continuity::Fetch;
+use crate::metadata::evidence::LogTip;
+use crate::partition::Partition;
+
+/// The last epochs in a follower's list. No batch can confirm an epoch without records, so such an entry may be wrong.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct LastEpochs {
+    /// The epoch of the last record.
+    pub(super) written: Option<LeaderEpoch>,
+    /// The last epoch that is not later than the current one.
+    pub(super) begun: Option<LeaderEpoch>,
+}
+
+impl LastEpochs {
+    pub(super) fn of(listed: &[(LeaderEpoch, Offset)], log_end: Offset, current: LeaderEpoch) -> Self {
+        let begun = listed.iter().map(|(epoch, _)| *epoch).rfind(|epoch| *epoch <= current);
+        Self { written: LogTip::below(log_end, listed).epoch, begun }
+    }
+}
+
+impl Partition {
+    /// The offset below which no leader can take records from this replica, whose last epoch is `last_epoch`.
+    pub(super) fn kept_below(&self, last_epoch: Option<LeaderEpoch>) -> Offset {
+        let image = Arc::clone(&self.context.metadata.borrow().image);
+        let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
+        let is_given_up = state.is_some_and(|state| state.evidence.unclean_epoch > last_epoch);
+        if image.has_evidence() && !is_given_up { self.marks().high_watermark } else { Offset::ZERO }
+    }
+
+    pub(super) fn is_out_of_sync(&self) -> bool {
+        let image = &self.context.metadata.borrow().image;
+        let state = image.topic(self.id.topic.as_str()).and_then(|topic| topic.partition(self.id.partition));
+        state.is_some_and(|state| !state.in_sync.contains(&self.context.links.node().node_id))
+    }
+
+    /// Whether this replica may have values whose tombstones the leader of `epoch` has removed. `has_gaps` says that compaction has
+    /// removed records from the fetched batches.
+    pub(super) fn may_have_deleted_values(&self, epoch: LeaderEpoch, leaders_high_watermark: Offset, has_gaps: bool) -> bool {
+        let log_end = self.marks().log_end;
+        let fetch = Fetch {
+            at: Instant::now(),
+            epoch,
+            online_since: self.context.metadata.borrow().image.online_since(self.context.links.node().node_id),
+            is_empty: log_end <= self.reader.log_start(),
+            has_all: log_end >= leaders_high_watermark,
+        };
+        let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
+        let is_sure = self.continuity.lock().unwrap_or_else(PoisonError::into_inner).note(fetch, retention);
+        !is_sure && (has_gaps || self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()))
+    }
+
+    /// The offset of the last tombstone that any replica has removed, if the topic is still compacted.
+    fn last_removed_tombstone(&self) -> Option<Offset> {
+        let image = &self.context.metadata.borrow().image;
+        let topic = image.topic(self.id().topic.as_str()).filter(|topic| topic.config.cleanup_policy.compact)?;
+        let removed = topic.history.removed.get(&self.id().partition)?;
+        Some(removed.last_tombstone?.offset)
+    }
+}
+
+pub(super) fn count_truncation(partition: &TopicPartition, before: Offset, after: Offset) {
+    if after < before {
+        tracing::info!(%partition, from = %after, to = %before, "removed records that the leader does not have");
+        metrics::counter!("tidegate_log_truncations_total").increment(1);
+        metrics::counter!("tidegate_log_truncated_records_total").increment(before.since(after));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An epoch from the future would hide each unclean election from the follower.
+    #[test]
+    fn an_epoch_that_has_not_begun_does_not_count() {
+        let end = Offset::new(5).unwrap();
+        let listed = [(LeaderEpoch::new(2), Offset::ZERO), (LeaderEpoch::new(3), end), (LeaderEpoch::new(99), end)];
+        let expected = LastEpochs { written: Some(LeaderEpoch::new(2)), begun: Some(LeaderEpoch::new(3)) };
+        assert_eq!(LastEpochs::of(&listed, end, LeaderEpoch::new(6)), expected);
+    }
+}

@@ -1,0 +1,200 @@
+//! The follower's side of replication: one session with each node that leads partitions which this node follows.
+//!
+//! A session has one exchange waiting at the leader. New calls go out in a second one, and the leader then answers the first. If an
+//! exchange fails, results may be lost, so all calls fail and a new session begins.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use tidegate_types::{NodeId, TopicPartition};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
+use tokio::time::{Instant, sleep, sleep_until};
+use tokio_util::task::AbortOnDropHandle;
+
+use crate::metadata::image::VersionedImage;
+use crate::peer::Transport;
+use crate::peer::client::{CallError, PeerClient};
+use crate::peer::message::{self, Kind, NodeIdentity, json};
+use crate::peer::replication::{CallResult, EXCHANGE_CALLS_MAX, EXCHANGE_WAIT_MAX, Exchange, ReplicaRequest, ReplicaResponse, SessionId};
+
+/// The timeout of an exchange.
+const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHANGE_WAIT_MAX);
+/// The pause before a new session.
+const SESSION_PAUSE: Duration = Duration::from_millis(50);
+/// The most bytes of a node that are received and not yet written. It is more than the largest batch.
+const RECEIVED_BYTES_MAX: u32 = 64 << 20;
+
+/// The session of a call has ended without its result.
+#[derive(Debug, thiserror::Error)]
+#[error("the session with the leader has ended")]
+pub(crate) struct Interrupted;
+
+/// The result of a call.
+#[derive(Debug)]
+pub(crate) struct Received {
+    pub(crate) response: ReplicaResponse,
+    /// Stored batches.
+    pub(crate) batches: Bytes,
+    /// Counts the batches towards the node's limit. Drop it when they are written.
+    pub(crate) memory: OwnedSemaphorePermit,
+}
+
+type Call = (ReplicaRequest, oneshot::Sender<Received>);
+
+/// The way to one leader.
+#[derive(Debug, Clone)]
+pub(crate) struct Link(mpsc::Sender<Call>);
+
+impl Link {
+    /// Makes a call. A fetch returns only when the leader has something to tell.
+    pub(crate) async fn call(&self, request: ReplicaRequest) -> Result<Received, Interrupted> {
+        let (reply, result) = oneshot::channel();
+        self.0.send((request, reply)).await.map_err(|_| Interrupted)?;
+        result.await.map_err(|_| Interrupted)
+    }
+}
+
+/// What the sessions of a node share.
+#[derive(Debug, Clone)]
+struct Shared {
+    transport: Arc<dyn Transport>,
+    /// This node, with the id of its data directory.
+    node: NodeIdentity,
+    metadata: watch::Receiver<VersionedImage>,
+    memory: Arc<Semaphore>,
+}
+
+/// The links of a node.
+#[derive(Debug)]
+pub(crate) struct Links {
+    shared: Shared,
+    links: Mutex<BTreeMap<NodeId, (Link, AbortOnDropHandle<()>)>>,
+    /// When each throttled reassignment may copy again, by its id.
+    throttled_until: Mutex<BTreeMap<u64, Instant>>,
+}
+
+impl Links {
+    /// The client for single calls to a node.
+    pub(crate) fn client(&self, node: NodeId) -> Result<PeerClient, CallError> {
+        self.shared.client(node)
+    }
+
+    /// `node` is this node, with the id of its data directory.
+    pub(crate) fn new(transport: Arc<dyn Transport>, node: NodeIdentity, metadata: watch::Receiver<VersionedImage>) -> Arc<Self> {
+        let shared = Shared { transport, node, metadata, memory: Arc::new(Semaphore::new(RECEIVED_BYTES_MAX as usize)) };
+        Arc::new(Self { shared, links: Mutex::default(), throttled_until: Mutex::default() })
+    }
+
+    /// This node, with the id of its data directory.
+    pub(crate) fn node(&self) -> NodeIdentity {
+        self.shared.node
+    }
+
+    /// The link to a leader.
+    pub(crate) fn to(&self, leader: NodeId) -> Link {
+        let start = || {
+            let (sender, calls) = mpsc::channel(EXCHANGE_CALLS_MAX);
+            (Link(sender), AbortOnDropHandle::new(tokio::spawn(self.shared.clone().run(leader, calls))))
+        };
+        self.links.lock().unwrap_or_else(PoisonError::into_inner).entry(leader).or_insert_with(start).0.clone()
+    }
+
+    /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new replica.
+    pub(crate) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
+        let (image, me) = (&self.shared.metadata.borrow().image, self.shared.node.node_id);
+        let state = image.topic(id.topic.as_str()).and_then(|topic| topic.partition(id.partition));
+        let moving = state.filter(|state| !state.in_sync.contains(&me)).and_then(|state| state.moving.as_ref());
+        let until = moving.filter(|moving| bytes > 0 && !moving.origin.contains(&me)).and_then(|moving| {
+            let rate = image.reassignments.get(&moving.reassignment)?.throttle?.max(1);
+            let (mut throttled, now) = (self.throttled_until.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+            throttled.retain(|_, until| *until > now);
+            let until = throttled.entry(moving.reassignment).or_insert(now);
+            *until += Duration::from_secs_f64(bytes as f64 / rate as f64);
+            Some(*until)
+        });
+        async move {
+            if let Some(until) = until {
+                sleep_until(until).await;
+            }
+        }
+    }
+}
+
+impl Shared {
+    /// Runs one session after the other. A node that is not online has none.
+    async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
+        let me = self.node.node_id;
+        for number in 0.. {
+            let online = self.metadata.wait_for(|now| now.image.online_since(me).is_some()).await.map(|now| now.image.online_since(me));
+            let Ok(Some(online_since)) = online else { return };
+            match self.session(leader, SessionId { online_since, number }, &mut calls).await {
+                Ok(()) => return,
+                Err(error) => tracing::debug!(%leader, %error, "the replication session has ended"),
+            }
+            sleep(SESSION_PAUSE).await;
+        }
+    }
+
+    /// Returns `Ok` if there will be no more calls.
+    async fn session(&self, leader: NodeId, session: SessionId, inbox: &mut mpsc::Receiver<Call>) -> Result<(), CallError> {
+        let (mut waiting, mut exchanges, mut numbers) = (HashMap::<u64, oneshot::Sender<Received>>::new(), FuturesUnordered::new(), 0..);
+        loop {
+            let mut new = Vec::new();
+            tokio::select! {
+                count = inbox.recv_many(&mut new, EXCHANGE_CALLS_MAX), if exchanges.len() < 2 => if count == 0 {
+                    return Ok(());
+                },
+                Some(response) = exchanges.next() => self.deliver(&response?, &mut waiting).await?,
+            }
+            let number = |((request, reply), number): (Call, u64)| {
+                waiting.insert(number, reply);
+                (number, request)
+            };
+            let calls: Vec<_> = new.into_iter().filter(|(_, reply)| !reply.is_closed()).zip(&mut numbers).map(number).collect();
+            if !calls.is_empty() || (exchanges.is_empty() && !waiting.is_empty()) {
+                let (client, body) = (self.client(leader)?, json(&Exchange { session, calls }));
+                exchanges.push(async move { client.call(Kind::Replicate, body, EXCHANGE_TIMEOUT).await });
+            }
+        }
+    }
+
+    /// Gives the results of a response to their callers.
+    async fn deliver(&self, response: &Bytes, waiting: &mut HashMap<u64, oneshot::Sender<Received>>) -> Result<(), CallError> {
+        let (results, mut rest): (Vec<CallResult>, _) = message::unframe(response)?;
+        if results.is_empty() {
+            // The callers of these have got another role.
+            waiting.retain(|_, reply| !reply.is_closed());
+        }
+        for CallResult { call, response, bytes } in results {
+            let size = u32::try_from(bytes).ok().filter(|size| *size <= RECEIVED_BYTES_MAX && bytes <= rest.len());
+            let size = size.ok_or_else(|| CallError::Body("a result is longer than the response".to_owned()))?;
+            let batches = rest.split_to(bytes);
+            if let (Some(reply), Ok(memory)) = (waiting.remove(&call), Arc::clone(&self.memory).acquire_many_owned(size).await) {
+                // The caller may have got another role.
+                let _ = reply.send(Received { response, batches, memory });
+            }
+        }
+        Ok(())
+    }
+
+    /// The client for the current address of a node.
+    fn client(&self, node: NodeId) -> Result<PeerClient, CallError> {
+        let published = self.metadata.borrow();
+        let node = published.image.nodes.get(&node).ok_or(CallError::NoAddress)?;
+        let to = NodeIdentity { node_id: node.node_id, store_id: node.directory_id };
+        Ok(PeerClient { transport: Arc::clone(&self.transport), from: self.node, to, address: node.peer_address.clone() })
+    }
+}
+
+#[cfg(test)]
+impl Links {
+    /// A cluster without other nodes.
+    pub(crate) fn none() -> Arc<Self> {
+        let node = NodeIdentity { node_id: NodeId::new(1), store_id: uuid::Uuid::nil() };
+        Self::new(Arc::new(crate::peer::NoPeers), node, watch::channel(VersionedImage::default()).1)
+    }
+}

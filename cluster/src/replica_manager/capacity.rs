@@ -1,0 +1,113 @@
+//! The limit on the number of partitions. Each partition keeps a file open, and connections need open files too.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, MutexGuard, PoisonError};
+
+use tidegate_types::NodeId;
+
+use super::registry::PartitionRegistry;
+use crate::error::{Error, Violation};
+use crate::metadata::image::MetadataImage;
+use crate::security::principal::Principal;
+use crate::share::share;
+
+/// The replicas on one node.
+#[derive(Debug, Default)]
+pub(crate) struct ReplicaCounts {
+    total: usize,
+    /// Without those of internal topics. Topics without an owner count for [`Principal::ANONYMOUS`].
+    pub(crate) by_owner: BTreeMap<Principal, usize>,
+}
+
+impl ReplicaCounts {
+    pub(crate) fn on(node: NodeId, image: &MetadataImage) -> Self {
+        let mut counts = Self::default();
+        for topic in image.topics.values() {
+            let count = topic.partitions.iter().filter(|state| state.replicas.contains(&node)).count();
+            counts.total += count;
+            if count > 0 && !topic.name.is_internal() {
+                *counts.by_owner.entry(topic.owner.clone().unwrap_or(Principal::ANONYMOUS)).or_default() += count;
+            }
+        }
+        counts
+    }
+
+    /// The replicas that an owner may have, if the node takes `most`.
+    pub(crate) fn limit(&self, owner: &Principal, most: usize) -> usize {
+        share(self.of(owner), most.saturating_sub(self.total))
+    }
+
+    fn of(&self, owner: &Principal) -> usize {
+        self.by_owner.get(owner).copied().unwrap_or(0)
+    }
+}
+
+/// Replicas that count towards the limits although the metadata may not list them yet. Dropping the value ends that.
+#[derive(Debug)]
+#[must_use = "the partitions count only as long as this value lives"]
+pub(crate) struct PlannedPartitions<'r> {
+    registry: &'r PartitionRegistry,
+    counts: BTreeMap<NodeId, usize>,
+    owner: Option<Principal>,
+}
+
+impl Drop for PlannedPartitions<'_> {
+    fn drop(&mut self) {
+        let mut planned = self.registry.planned();
+        for (node, count) in &self.counts {
+            planned.entry((*node, self.owner.clone())).and_modify(|planned| *planned -= count);
+        }
+        planned.retain(|_, count| *count > 0);
+    }
+}
+
+impl PartitionRegistry {
+    /// Reserves capacity for new partitions with these replicas. `limits` has the most partitions of each node. Keep the result until the
+    /// metadata lists them.
+    ///
+    /// # Errors
+    /// [`Error::TooManyPartitions`]; [`Error::Invalid`] if `owner` would have more than its share of a node.
+    pub(crate) fn plan_partitions(
+        &self,
+        assignments: &[Vec<NodeId>],
+        limits: &BTreeMap<NodeId, usize>,
+        owner: Option<&Principal>,
+    ) -> Result<PlannedPartitions<'_>, Error> {
+        let counts = count_replicas(assignments);
+        // The metadata is read under the lock: a partition that it lists meanwhile is counted twice, never missed.
+        let mut planned = self.planned();
+        let image = Arc::clone(&self.metadata.borrow().image);
+
+        for (node, count) in &counts {
+            let Some(&most) = limits.get(node) else { continue };
+            let listed = ReplicaCounts::on(*node, &image);
+            let under_way: usize = planned.iter().filter(|((on, _), _)| on == node).map(|(_, count)| count).sum();
+            let own_under_way = planned.get(&(*node, owner.cloned())).unwrap_or(&0);
+
+            let have = listed.total + under_way;
+            if have + count > most {
+                return Err(Error::TooManyPartitions { node: *node, have, most });
+            }
+            if let Some(owner) = owner.filter(|owner| listed.of(owner) + own_under_way + count > listed.limit(owner, most)) {
+                let detail = format!("the topics of one user may have {} partitions on node {node}", listed.limit(owner, most));
+                return Err(Error::Invalid(vec![Violation { pointer: "/partitions".to_owned(), code: "too-many", detail }]));
+            }
+        }
+        for (node, count) in &counts {
+            *planned.entry((*node, owner.cloned())).or_default() += count;
+        }
+        Ok(PlannedPartitions { registry: self, counts, owner: owner.cloned() })
+    }
+
+    fn planned(&self) -> MutexGuard<'_, BTreeMap<(NodeId, Option<Principal>), usize>> {
+        self.planned.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn count_replicas(partitions: &[Vec<NodeId>]) -> BTreeMap<NodeId, usize> {
+    let mut counts = BTreeMap::new();
+    for node in partitions.iter().flatten() {
+        *counts.entry(*node).or_default() += 1;
+    }
+    counts
+}

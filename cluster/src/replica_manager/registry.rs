@@ -1,0 +1,241 @@
+//! The open partitions of this node.
+//!
+//! Readers look partitions up in a map that is replaced as a whole. Only one task at a time changes the map.
+
+use std::collections::{BTreeMap, HashMap};
+use std::num::NonZeroU32;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU32, AtomicUsize, Ordering};
+use std::time::Duration;
+
+use arc_swap::ArcSwap;
+use tidegate_storage::io::DiskSpace;
+use tidegate_storage::{DiskPool, Store};
+use tidegate_types::{Clock, LeaderEpoch, NodeId, PartitionIndex, TopicId};
+use tokio::sync::{Mutex, Semaphore, watch};
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+use super::session::Sessions;
+use crate::admission::Admission;
+use crate::config::BrokerConfig;
+use crate::error::Error;
+use crate::faults::Faults;
+use crate::idempotence::MemoryBudget;
+use crate::metadata::command::PartitionId;
+use crate::metadata::image::{Topic, VersionedImage};
+use crate::partition::replication::link::Links;
+use crate::partition::{Counts, Partition, PartitionContext, Proposals, SyncPacing};
+use crate::peer::Transport;
+use crate::peer::message::NodeIdentity;
+
+/// A partition that the metadata assigns to this node.
+#[derive(Debug, Clone)]
+pub(super) enum Slot {
+    Open(Arc<Partition>),
+    /// The log could not be opened. Every call gets the error until another attempt succeeds.
+    Failed(Error),
+}
+
+impl Slot {
+    pub(super) fn partition(&self) -> Option<&Arc<Partition>> {
+        match self {
+            Self::Open(partition) => Some(partition),
+            Self::Failed(_) => None,
+        }
+    }
+
+    pub(super) fn error(&self) -> Option<&Error> {
+        match self {
+            Self::Open(_) => None,
+            Self::Failed(error) => Some(error),
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct OpenTopic {
+    pub(super) topic: Arc<Topic>,
+    pub(super) slots: HashMap<PartitionIndex, Slot>,
+    /// Records without a key, counted to spread them over the partitions.
+    pub(super) keyless_records: AtomicU32,
+}
+
+pub(super) type OpenTopics = HashMap<TopicId, Arc<OpenTopic>>;
+
+/// Records without a key that go to one partition before the next partition is chosen: enough to fill a batch, few enough to spread the
+/// load.
+const STICKY_RECORDS: u32 = 256;
+
+/// Idle partitions drop expired producer state at this interval.
+const IDLE_PRODUCER_CHECK: Duration = Duration::from_secs(60);
+
+/// The open partitions and everything that their maintenance needs.
+#[derive(Debug)]
+pub(crate) struct PartitionRegistry {
+    pub(super) config: BrokerConfig,
+    pub(super) store: Arc<Store>,
+    pub(super) metadata: watch::Receiver<VersionedImage>,
+    pub(super) context: PartitionContext,
+    pub(super) faults: Arc<Faults>,
+    pub(super) topics: ArcSwap<OpenTopics>,
+    /// Held by the task that changes `topics`.
+    pub(super) changing: Mutex<()>,
+    /// The metadata version that `topics` corresponds to.
+    pub(super) version: watch::Sender<u64>,
+    /// Partitions that the node's start has still to open.
+    pub(super) unopened: AtomicUsize,
+    /// The replicas of each node that this node is creating, and that the metadata may not list yet.
+    pub(super) planned: std::sync::Mutex<BTreeMap<(NodeId, Option<crate::security::principal::Principal>), usize>>,
+    /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing files loads the
+    /// disk.
+    pub(super) trims: Arc<Semaphore>,
+    /// The sessions of the nodes that follow partitions of this node.
+    pub(super) sessions: Sessions,
+    /// The leader epoch in which each damaged replica was closed, until it is set aside.
+    pub(super) closed_in: std::sync::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
+    /// The partitions whose logs have lost records before the start. `None` once the controller knows of them.
+    lost: std::sync::Mutex<Option<Vec<PartitionId>>>,
+    /// Whether the files of damaged replicas may be on the disk.
+    pub(super) has_damaged_files: AtomicBool,
+    pub(super) disk_space: std::sync::Mutex<Option<DiskSpace>>,
+    /// Ends the background tasks.
+    pub(super) stopped: CancellationToken,
+    pub(super) background: TaskTracker,
+}
+
+impl PartitionRegistry {
+    /// Creates the registry without partitions. [`PartitionRegistry::start`] opens them.
+    ///
+    /// # Errors
+    /// The operating system's, if the disk threads cannot be started.
+    pub(crate) fn new(
+        config: BrokerConfig,
+        store: Arc<Store>,
+        clock: Arc<dyn Clock>,
+        metadata: watch::Receiver<VersionedImage>,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Arc<Self>, Error> {
+        let (counts, appends) = (Counts::new(), Admission::new("appends", usize::MAX));
+        let cores = std::thread::available_parallelism().ok().and_then(|cores| cores.try_into().ok()).unwrap_or(NonZeroU32::MIN);
+        let pacing = SyncPacing { counts: counts.clone(), appends: appends.clone(), cores };
+        let disk = DiskPool::new(config.disk_threads, pacing).map_err(|source| tidegate_storage::Error::Io {
+            action: "start disk threads for",
+            path: store.root().to_owned(),
+            source,
+        })?;
+        let trims = Arc::new(Semaphore::new(1));
+        let node = NodeIdentity { node_id: config.node_id, store_id: store.identity().directory_id };
+        let context = PartitionContext {
+            disk: Arc::new(disk),
+            clock: Arc::clone(&clock),
+            producer_expiration: config.producer_expiration,
+            mending_backoff: config.mending_backoff,
+            memory: MemoryBudget::new(config.idempotency_memory, IDLE_PRODUCER_CHECK),
+            metadata: metadata.clone(),
+            counts,
+            appends,
+            links: Links::new(transport, node, metadata.clone()),
+            proposals: Arc::default(),
+            trims: Arc::clone(&trims),
+            role_changes: watch::Sender::new(0),
+        };
+        Ok(Arc::new(Self {
+            config,
+            store,
+            metadata,
+            context,
+            faults: Faults::new(clock),
+            topics: ArcSwap::default(),
+            changing: Mutex::new(()),
+            version: watch::channel(0).0,
+            unopened: AtomicUsize::new(0),
+            planned: std::sync::Mutex::default(),
+            trims,
+            sessions: Sessions::default(),
+            closed_in: std::sync::Mutex::default(),
+            lost: std::sync::Mutex::new(Some(Vec::new())),
+            has_damaged_files: AtomicBool::new(true),
+            disk_space: std::sync::Mutex::default(),
+            stopped: CancellationToken::new(),
+            background: TaskTracker::new(),
+        }))
+    }
+
+    /// The faults of this node's partitions and of its disk.
+    pub(crate) fn faults(&self) -> &Arc<Faults> {
+        &self.faults
+    }
+
+    /// The permit that a trim needs: only one runs at a time.
+    pub(crate) fn trims(&self) -> &Arc<Semaphore> {
+        &self.trims
+    }
+
+    /// Finds an open partition that this node leads.
+    ///
+    /// # Errors
+    /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does not lead yet.
+    pub(crate) fn get(&self, topic: TopicId, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
+        match self.topics.load().get(&topic).and_then(|open| open.slots.get(&partition)) {
+            Some(Slot::Open(partition)) if partition.marks().is_serving() => Ok(Arc::clone(partition)),
+            Some(Slot::Open(_)) | None => Err(Error::LeaderUnavailable),
+            Some(Slot::Failed(error)) => Err(error.clone()),
+        }
+    }
+
+    /// Finds an open partition, whatever its role is.
+    pub(crate) fn replica(&self, topic: TopicId, partition: PartitionIndex) -> Option<Arc<Partition>> {
+        self.topics.load().get(&topic)?.slots.get(&partition)?.partition().cloned()
+    }
+
+    /// The way to other nodes.
+    pub(crate) fn links(&self) -> &Links {
+        &self.context.links
+    }
+
+    /// The partition for the next record without a key. It has a leader, if any has.
+    pub(crate) fn sticky(&self, topic: &Topic) -> PartitionIndex {
+        let topics = self.topics.load();
+        let count = topics.get(&topic.id).map_or(0, |open| open.keyless_records.fetch_add(1, Ordering::Relaxed));
+        let partition_count = topic.partition_count().max(1);
+        let nth = |n: u32| PartitionIndex::new((count / STICKY_RECORDS + n) % partition_count);
+        let has_leader = |partition: &PartitionIndex| topic.partition(*partition).is_some_and(|state| state.leader.is_some());
+        (0..partition_count).map(nth).find(has_leader).unwrap_or(nth(0))
+    }
+
+    /// Waits until the open partitions are those of metadata `version` or a later one.
+    pub(crate) async fn wait_for_version(&self, version: u64) {
+        // An error is impossible: the sender belongs to `self`.
+        let _ = self.version.subscribe().wait_for(|current| *current >= version).await;
+    }
+
+    /// All open partitions with their topics.
+    pub(crate) fn all_open(&self) -> Vec<(Arc<Topic>, Arc<Partition>)> {
+        let topics = self.topics.load();
+        let slots = topics.values().flat_map(|open| open.slots.values().map(|slot| (&open.topic, slot)));
+        slots.filter_map(|(topic, slot)| Some((Arc::clone(topic), Arc::clone(slot.partition()?)))).collect()
+    }
+
+    /// The error of a partition of `topic` that could not be opened, if there is one.
+    pub(crate) fn first_failure(&self, topic: &Topic) -> Option<Error> {
+        self.topics.load().get(&topic.id)?.slots.values().find_map(|slot| slot.error().cloned())
+    }
+
+    /// The partitions that could not be opened.
+    pub(crate) fn failed(&self) -> Vec<PartitionId> {
+        let topics = self.topics.load();
+        let slots = topics.iter().flat_map(|(id, open)| open.slots.iter().map(|(index, slot)| (*id, *index, slot)));
+        slots.filter(|(.., slot)| slot.error().is_some()).map(|(id, index, _)| (id, index)).collect()
+    }
+
+    /// The partitions whose logs were opened with fewer records than could be read before. `None` after they are reported.
+    pub(crate) fn unreported_losses(&self) -> std::sync::MutexGuard<'_, Option<Vec<PartitionId>>> {
+        self.lost.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    }
+
+    /// The changes of in-sync replicas that wait for the controller.
+    pub(crate) fn proposals(&self) -> &Proposals {
+        &self.context.proposals
+    }
+}

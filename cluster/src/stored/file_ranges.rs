@@ -1,0 +1,68 @@
+//! Stored batches as ranges of open files: they are sent without being read into memory.
+
+use std::sync::Arc;
+
+use tidegate_storage::FileRange;
+
+/// Whole batches, back to back, in one file or in several. The files stay open. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub struct FileRanges {
+    ranges: Arc<[FileRange]>,
+    bytes: u64,
+}
+
+impl FileRanges {
+    pub(crate) fn new(ranges: Vec<FileRange>) -> Self {
+        let bytes = ranges.iter().map(FileRange::bytes).sum();
+        Self { ranges: ranges.into(), bytes }
+    }
+
+    /// The length of all ranges together, in bytes.
+    pub fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Whether `sendfile` can send all ranges: each belongs to a file of the operating system.
+    pub fn can_be_sent(&self) -> bool {
+        self.ranges.iter().all(|range| range.handle().is_some())
+    }
+
+    /// Brings the ranges into the page cache, on a thread that may wait for the disk.
+    pub(crate) async fn load(&self) -> std::io::Result<()> {
+        for range in self.pieces(u64::MAX) {
+            if !range.is_cached()? {
+                tokio::task::spawn_blocking(move || range.load()).await??;
+            }
+        }
+        Ok(())
+    }
+
+    /// The ranges in order, cut into pieces of at most `bytes_max` bytes. No piece is empty.
+    pub fn pieces(&self, bytes_max: u64) -> Pieces {
+        Pieces { ranges: Arc::clone(&self.ranges), next: 0, rest: None, bytes_max }
+    }
+}
+
+/// The iterator of [`FileRanges::pieces`].
+#[derive(Debug)]
+pub struct Pieces {
+    ranges: Arc<[FileRange]>,
+    next: usize,
+    /// What is left of the range before `next`.
+    rest: Option<FileRange>,
+    bytes_max: u64,
+}
+
+impl Iterator for Pieces {
+    type Item = FileRange;
+
+    fn next(&mut self) -> Option<FileRange> {
+        loop {
+            if let Some(rest) = self.rest.as_mut().filter(|rest| rest.bytes() > 0) {
+                return Some(rest.split_front(self.bytes_max));
+            }
+            self.rest = Some(self.ranges.get(self.next)?.clone());
+            self.next += 1;
+        }
+    }
+}

@@ -1,0 +1,103 @@
+//! `doctor`: checks a node, its disk and its configuration, and says how to fix what it finds.
+
+mod check;
+mod disk;
+mod node;
+
+use std::path::PathBuf;
+
+use tidegate_cli::terminal::output::{CellColor, Field, Look, Output, styled_table};
+use tidegate_cli::{Failure, Session};
+
+use super::config::load_file;
+use check::{Check, Verdict};
+
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Examples:\n  tidegate doctor\n  tidegate doctor --data-dir /var/lib/tidegate --config /etc/tidegate.toml")]
+pub(crate) struct DoctorArguments {
+    /// Also check the disk of this directory: free space and sync time (writes and removes a small file)
+    #[arg(long, value_name = "DIR")]
+    data_dir: Option<PathBuf>,
+    /// Also check this configuration file, together with the environment
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+}
+
+pub(super) fn run(arguments: &DoctorArguments, session: &Session) -> Result<(), Failure> {
+    let server = session.server()?;
+    let client = session.read_client()?;
+    let mut checks = session.block_on(session.watched(async { Ok(node::checks(&client, &server).await) }))?;
+    if let Some(dir) = &arguments.data_dir {
+        checks.extend(disk::checks(dir));
+    }
+    checks.push(file_handles());
+    if let Some(file) = &arguments.config {
+        checks.push(configuration(file));
+    }
+    show(&checks, &session.output)
+}
+
+fn show(checks: &[Check], output: &Output) -> Result<(), Failure> {
+    let failed = checks.iter().filter(|check| check.verdict == Verdict::Fail).count();
+    output.list(checks, |check| check.check.to_owned(), |look| text(look, checks))?;
+    if failed == 0 {
+        output.note(&summary(checks));
+        return Ok(());
+    }
+    output.note(&format!("{failed} of {} checks failed", checks.len()));
+    Err(Failure::CheckFailed)
+}
+
+/// The summary if no check has failed.
+fn summary(checks: &[Check]) -> String {
+    let with = |verdict| checks.iter().filter(|check| check.verdict == verdict).count();
+    let some = |count: usize, word: &str| if count == 0 { String::new() } else { format!(", {count} {word}") };
+    let (warnings, skipped) = (with(Verdict::Warning), with(Verdict::Skipped));
+    let head = if warnings + skipped == 0 { "no problems" } else { "no check failed" };
+    format!(
+        "{head}: {} ok{}{}",
+        with(Verdict::Ok),
+        some(warnings, if warnings == 1 { "warning" } else { "warnings" }),
+        some(skipped, "skipped")
+    )
+}
+
+fn text(look: Look, checks: &[Check]) -> String {
+    let row = |check: &Check| {
+        let verdict = match check.verdict {
+            Verdict::Ok => Field::new(CellColor::Good, "ok"),
+            Verdict::Warning => Field::new(CellColor::Doubtful, "warning"),
+            Verdict::Fail => Field::new(CellColor::Bad, "FAIL"),
+            Verdict::Skipped => Field::from("skipped"),
+        };
+        let fix = if check.fix.is_empty() { String::new() } else { format!("; {}", check.fix) };
+        vec![check.check.into(), verdict, format!("{}{fix}", check.detail).into()]
+    };
+    styled_table(look, &["CHECK", "RESULT", "DETAILS"], checks.iter().map(row))
+}
+
+/// Checks the hard limit of open files. A node raises its soft limit to it, and needs a file for each partition and each connection.
+fn file_handles() -> Check {
+    const WANTED: u64 = 10_000;
+    const CHECK: &str = "file handles";
+    let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
+    match limit.maximum {
+        Some(maximum) if maximum < WANTED => Check::not_ok(
+            Verdict::Warning,
+            CHECK,
+            format!("a node started from this shell can have {maximum} open files"),
+            "raise the hard limit first: ulimit -Hn 65536 as root, or LimitNOFILE=65536 in its unit",
+        ),
+        Some(maximum) => Check::ok(CHECK, format!("a node started from this shell can have {maximum} open files")),
+        None => Check::ok(CHECK, "no limit"),
+    }
+}
+
+fn configuration(file: &std::path::Path) -> Check {
+    const CHECK: &str = "configuration";
+    match load_file(file) {
+        Ok(loaded) if loaded.warnings.is_empty() => Check::ok(CHECK, format!("{} is valid", file.display())),
+        Ok(loaded) => Check::not_ok(Verdict::Warning, CHECK, loaded.warnings.join("; "), "remove those lines"),
+        Err(error) => Check::not_ok(Verdict::Fail, CHECK, error.problems.join("; "), "a node would not start with this configuration"),
+    }
+}

@@ -1,0 +1,144 @@
+//! Whether a node may use a directory as its data directory. This is checked before anything in the directory is changed.
+//!
+//! A node refuses a directory with foreign files (`--data-dir ~`), and one whose `metadata/` is lost. There it would create a new, empty
+//! cluster, to which the partitions would not belong.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use super::partition_metadata::partition_of;
+use super::segment_files::parse_file_name;
+use crate::Error;
+use crate::io::Io;
+
+/// A file of the metadata's RocksDB. Without it, RocksDB creates a new database.
+const CURRENT: &str = "metadata/CURRENT";
+/// Names that the message lists.
+const NAMED: usize = 3;
+
+/// Refuses a directory with foreign files, and one that has partitions but no metadata. An empty or missing directory is accepted.
+/// `lost+found`, which file systems create, and empty folders do not count.
+///
+/// # Errors
+/// [`Error::Directory`].
+pub fn check_place(io: &dyn Io, root: &Path) -> Result<(), Error> {
+    check_metadata(io, root)?;
+    // If the directory cannot be listed, opening it fails too, with the reason.
+    let Ok(entries) = io.list(root) else { return Ok(()) };
+    if has_metadata(io, root) || entries.iter().any(|entry| entry.name == "meta.properties") {
+        return Ok(());
+    }
+    let is_empty = |name: &str| io.list(&root.join(name)).is_ok_and(|entries| entries.is_empty());
+    let is_nothing = |name: &str, is_dir: bool| match (name, is_dir) {
+        ("lost+found", true) => true,
+        // These files are left by an interrupted first start.
+        (".lock" | "meta.properties.tmp", false) => true,
+        _ => is_dir && is_empty(name),
+    };
+    let mut foreign: Vec<_> =
+        entries.iter().filter(|entry| !is_nothing(&entry.name, entry.is_dir)).map(|entry| entry.name.as_str()).collect();
+    foreign.sort_unstable();
+    if foreign.is_empty() {
+        return Ok(());
+    }
+    let reason = format!(
+        "it is not empty, and no node's: it holds {}.\n  Give the node a directory of its own, such as {}",
+        listed(&foreign),
+        root.join("tidegate-data").display()
+    );
+    Err(Error::Directory { path: root.to_owned(), reason })
+}
+
+/// Refuses a directory that has partitions but no metadata.
+///
+/// # Errors
+/// [`Error::Directory`].
+pub fn check_metadata(io: &dyn Io, root: &Path) -> Result<(), Error> {
+    let Ok(entries) = io.list(root) else { return Ok(()) };
+    if has_metadata(io, root) {
+        return Ok(());
+    }
+    let mut partitions: Vec<_> = entries.iter().filter(|entry| entry.is_dir && is_partition(io, &root.join(&entry.name))).collect();
+    partitions.sort_by(|a, b| a.name.cmp(&b.name));
+    if !partitions.is_empty() {
+        let names = listed(&partitions.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>());
+        let reason = format!(
+            "its metadata/ is lost, which says what topics there are; it holds {names}. A node would begin an empty cluster beside them.\n  \
+             Restore metadata/ from a backup, or make it again from the partitions: tidegate log repair --metadata {}",
+            root.display()
+        );
+        return Err(Error::Directory { path: root.to_owned(), reason });
+    }
+    Ok(())
+}
+
+/// Whether there is metadata that a node would find.
+pub(crate) fn has_metadata(io: &dyn Io, root: &Path) -> bool {
+    io.length(&root.join(CURRENT)).is_ok()
+}
+
+/// Whether a directory is a partition's: by its name, and by what is in it.
+pub(crate) fn is_partition(io: &dyn Io, directory: &Path) -> bool {
+    let is_ours = |name: &str| name == "partition.metadata" || parse_file_name(name).is_some();
+    partition_of(directory).is_some()
+        && io.list(directory).is_ok_and(|entries| entries.iter().any(|entry| !entry.is_dir && is_ours(&entry.name)))
+}
+
+fn listed(names: &[&str]) -> String {
+    let named = names[..names.len().min(NAMED)].join(", ");
+    if names.len() > NAMED { format!("{named} and {} more", names.len() - NAMED) } else { named }
+}
+
+/// Whether other users of the machine can read the data directory and the metadata, which has the cluster's secret. A node creates both for
+/// its own user only, but does not change the mode of existing ones.
+pub fn is_open_to_others(io: &dyn Io, root: &Path) -> bool {
+    let can_enter = |path: &Path| io.mode(path).is_ok_and(|mode| mode & 0o001 != 0);
+    can_enter(root) && can_enter(&root.join("metadata"))
+}
+
+/// Creates the metadata's directory for the node's own user only: RocksDB sets no modes.
+///
+/// # Errors
+/// [`Error::Io`].
+pub fn make_metadata_directory(io: &dyn Io, path: &Path) -> Result<(), Error> {
+    match io.list(path) {
+        Err(error) if error.kind() == ErrorKind::NotFound => io.create_dir_all(path).map_err(Error::io("create", path)),
+        _ => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::io::Faulty;
+
+    /// A node accepts an empty directory and its own, and no other one. The check writes nothing.
+    #[test]
+    fn foreign_directories_are_refused() {
+        let root = Path::new("/data");
+        for (files, folders, says) in [
+            (&[][..], &[][..], None),
+            (&[], &["lost+found", "empty"], None),
+            (&[".lock", "meta.properties.tmp"], &["lost+found"], None),
+            (&[".lock", "meta.properties", "notes.txt"], &[], None),
+            (&["metadata/CURRENT", "orders-0/partition.metadata"], &["metadata", "orders-0"], None),
+            (&["notes.txt"], &["lost+found"], Some("it holds notes.txt.\n")),
+            (&["a/1", "b", "c", "d/2", "e"], &["a", "d"], Some("it holds a, b, c and 2 more.\n")),
+            // A folder that only looks like a partition.
+            (&["photos-2013/x.jpg"], &["photos-2013"], Some("it holds photos-2013.\n")),
+            (&["meta.properties", "orders-0/partition.metadata"], &["metadata", "orders-0"], Some("log repair --metadata /data")),
+            (&["orders-0/00000000000000000000.log"], &["orders-0"], Some("its metadata/ is lost")),
+        ] {
+            let disk = Faulty::new();
+            disk.create_dir_all(root).unwrap();
+            folders.iter().for_each(|folder| disk.create_dir_all(&root.join(folder)).unwrap());
+            files.iter().for_each(|file| drop(disk.create(&root.join(file)).unwrap()));
+            let steps = disk.steps();
+            let refused = check_place(&disk, root).err().map(|error| error.to_string());
+            assert_eq!(refused.is_some(), says.is_some(), "{files:?}: {refused:?}");
+            assert!(says.is_none_or(|says| refused.as_ref().is_some_and(|refused| refused.contains(says))), "{files:?}: {refused:?}");
+            assert_eq!(disk.steps(), steps);
+        }
+        assert!(check_place(&Faulty::new(), root).is_ok(), "there is none yet");
+    }
+}

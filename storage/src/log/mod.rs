@@ -1,0 +1,386 @@
+//! One partition's log on one disk. `&mut self` makes sure that it has one writer; any number of threads read it through [`LogReader`].
+//!
+//! When an append returns, its batches are written: they survive the end of the process, but perhaps not of the machine. When
+//! [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] are on the disk, and so are the directory entries of
+//! their files. After [`PartitionLog::sync_in_journal`] the last of these records may be only in the journal.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use tidegate_types::{LeaderEpoch, Moment, Offset, SequencedBatch};
+
+use self::ends::LogEnds;
+use self::truncation::Truncation;
+use crate::Error;
+use crate::error::is_full;
+use crate::files::checkpoint::LogCheckpoints;
+use crate::files::leader_epochs::LeaderEpochs;
+use crate::producer_state::ProducerState;
+use crate::reader::LogReader;
+use crate::segment::arrivals::LogClock;
+use crate::segment::disk::Disk;
+use crate::segment::list::SegmentList;
+use crate::segment::manifest::ManifestEntry;
+use crate::segment::{ActiveSegment, Segment};
+
+mod clock;
+mod config;
+mod detached_sync;
+pub(crate) mod ends;
+mod first_records;
+mod journal_use;
+mod journaled;
+mod producer_files;
+mod producer_state;
+pub mod recovery;
+mod replace_segments;
+mod replicate;
+mod retention;
+mod rewrite_segment;
+mod roll;
+mod trim;
+mod truncate;
+pub(crate) mod truncation;
+
+pub use config::LogConfig;
+#[cfg(test)]
+pub(crate) use detached_sync::DetachedSync;
+use journal_use::JournalUse;
+pub(crate) use producer_files::ProducerFiles;
+pub use replace_segments::ReplacedSegments;
+pub use retention::{ExpiredSegments, RetentionPolicy};
+pub use trim::RemovedSegments;
+pub(crate) use trim::{remove_leftovers, without_trimmed};
+
+/// What recovery has found. All of it is synced.
+pub(crate) struct Recovered {
+    pub(crate) sealed: Vec<Arc<Segment>>,
+    pub(crate) active: ActiveSegment,
+    /// The manifest's entries for the sealed segments.
+    pub(crate) manifest: Vec<ManifestEntry>,
+    /// The manifest's entry for the active segment.
+    pub(crate) active_entry: Option<ManifestEntry>,
+    pub(crate) epochs: LeaderEpochs,
+    pub(crate) log_start: Offset,
+    pub(crate) log_end: Offset,
+}
+
+/// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is written.
+#[derive(Debug)]
+struct Saved {
+    /// That the log exists.
+    existence: bool,
+    /// That the log has had records.
+    records: bool,
+}
+
+/// The log of one partition. [`crate::Store::open_log`] opens it.
+#[derive(Debug)]
+pub struct PartitionLog {
+    disk: Disk,
+    directory: PathBuf,
+    config: LogConfig,
+    /// `None` only if [`PartitionLog::begin_at`] has failed half way.
+    active: Option<ActiveSegment>,
+    shared: Arc<SegmentList>,
+    /// The time that was set last: the arrival of the next appends.
+    now: Moment,
+    log_end: Offset,
+    synced_end: Offset,
+    /// The active segment's length at the synced end, while that lies before the log's end.
+    synced_bytes: u64,
+    /// The end that detached syncs will reach, as long as it lies after the synced end.
+    detached_end: Option<Offset>,
+    /// Both ends, for the node's checkpoints.
+    ends: Arc<LogEnds>,
+    checkpoints: LogCheckpoints,
+    /// The manifest's entries for the sealed segments.
+    manifest: Vec<ManifestEntry>,
+    /// The manifest's entry for the active segment.
+    active_entry: Option<ManifestEntry>,
+    /// The active segment's length when its entry was written, or when this was last tried.
+    recorded_bytes: u64,
+    saved: Saved,
+    journal: JournalUse,
+    epochs: LeaderEpochs,
+    producers: ProducerState,
+    producer_files: ProducerFiles,
+    /// The state of the producers includes records that are no longer in the log.
+    must_reload_producers: bool,
+    /// A compacted segment may be on the disk that the log does not use, because [`PartitionLog::install`] has failed.
+    has_abandoned_swap: bool,
+    /// A truncation that has failed half way.
+    truncation: Option<Truncation>,
+    /// Why the log takes no writes.
+    poisoned: Option<String>,
+}
+
+/// When this many bytes were synced since the last manifest entry of the active segment, it gets a new one. A start after a kill reads
+/// little more than this of a log.
+const MANIFEST_INTERVAL_BYTES: u64 = 64 << 20;
+
+impl PartitionLog {
+    pub(crate) fn new(
+        disk: Disk,
+        directory: PathBuf,
+        config: LogConfig,
+        recovered: Recovered,
+        checkpoints: LogCheckpoints,
+        now: Moment,
+    ) -> Self {
+        let Recovered { sealed: mut segments, active, manifest, active_entry, epochs, log_start, log_end } = recovered;
+        segments.push(Arc::clone(active.shared()));
+        let ends = Arc::new(LogEnds::default());
+        ends.set(log_end, log_end);
+        let shared = Arc::new(SegmentList::new(segments, log_start, LogClock::new(now)));
+        shared.epochs.store(Arc::new(epochs.clone()));
+        Self {
+            disk,
+            directory,
+            config,
+            synced_bytes: active.bytes(),
+            detached_end: None,
+            active: Some(active),
+            shared,
+            now,
+            log_end,
+            synced_end: log_end,
+            ends,
+            saved: Saved { existence: checkpoints.high_watermark.find().is_some(), records: false },
+            checkpoints,
+            manifest,
+            recorded_bytes: active_entry.map_or(0, |entry| entry.bytes),
+            active_entry,
+            journal: JournalUse::default(),
+            epochs,
+            producers: ProducerState::new(config.keys, now),
+            producer_files: ProducerFiles::default(),
+            must_reload_producers: false,
+            has_abandoned_swap: false,
+            truncation: None,
+            poisoned: None,
+        }
+    }
+
+    /// The directory of the log's files.
+    pub fn directory(&self) -> &Path {
+        &self.directory
+    }
+
+    /// The first offset that can be read.
+    pub fn log_start(&self) -> Offset {
+        self.shared.log_start()
+    }
+
+    /// The next offset to be assigned.
+    pub fn log_end(&self) -> Offset {
+        self.log_end
+    }
+
+    /// All records below this offset are on the disk, in their segment or in the journal.
+    pub fn synced_end(&self) -> Offset {
+        self.synced_end
+    }
+
+    /// The high watermark that the node has saved last, within the log.
+    pub fn saved_high_watermark(&self) -> Offset {
+        self.checkpoints.high_watermark.get().min(self.log_end).max(self.log_start())
+    }
+
+    fn set_ends(&mut self, log_end: Offset, synced_end: Offset) {
+        (self.log_end, self.synced_end) = (log_end, synced_end);
+        self.ends.set(log_end, synced_end);
+        self.detached_end.take_if(|end| *end <= synced_end || synced_end == log_end);
+        if synced_end == log_end {
+            self.journal.clear_staged();
+        }
+    }
+
+    pub(crate) fn ends(&self) -> &Arc<LogEnds> {
+        &self.ends
+    }
+
+    /// Whether offsets may be missing in the sealed segments, because the log was compacted.
+    pub fn has_gaps(&self) -> bool {
+        self.checkpoints.first_dirty.find().is_some()
+    }
+
+    /// A reader that any number of threads can use.
+    pub fn reader(&self) -> LogReader {
+        LogReader::new(Arc::clone(&self.shared))
+    }
+
+    /// Changes the configs, beginning with the next append.
+    pub fn set_config(&mut self, config: LogConfig) {
+        if std::mem::replace(&mut self.config, config) == config {
+            return;
+        }
+        self.producers.set_rules(config.keys);
+        if let Some(active) = &mut self.active {
+            active.set_index_interval(config.index_interval_bytes);
+        }
+    }
+
+    /// Saves durably that leader epoch `epoch` begins at the log's end, unless it has begun already. A leader calls this before it writes.
+    ///
+    /// # Errors
+    /// [`Error::Io`]; the epoch has not begun then.
+    pub fn begin_epoch(&mut self, epoch: LeaderEpoch) -> Result<(), Error> {
+        if self.epochs.latest() != Some(epoch) {
+            let mut epochs = self.epochs.clone();
+            epochs.begin(epoch, self.log_end);
+            epochs.write(self.disk.io.as_ref(), &self.directory)?;
+            self.epochs = epochs;
+            self.publish_epochs();
+        }
+        Ok(())
+    }
+
+    fn publish_epochs(&self) {
+        self.shared.epochs.store(Arc::new(self.epochs.clone()));
+    }
+
+    /// Appends all batches or none. Their offsets begin at [`PartitionLog::log_end`] and have no gaps.
+    ///
+    /// # Errors
+    /// [`Error::Io`] if the disk is full, or the process has no file handle left: nothing was written, and the log goes on.
+    /// [`Error::Poisoned`] after any other error, and from then on.
+    pub fn append(&mut self, batches: &[SequencedBatch]) -> Result<(), Error> {
+        self.check_poison()?;
+        let end = end_of(batches, self.log_end);
+        let bytes: u64 = batches.iter().map(|batch| batch.len() as u64).sum();
+        self.disk.free_space.take(bytes)?;
+        self.save_existence()?;
+        self.roll_if_needed(bytes, end)?;
+        self.bound_unsynced(bytes)?;
+        let is_journaled = self.fits_journal(bytes);
+        let active = self.active.as_mut().ok_or_else(no_active_segment)?;
+        if self.synced_end == self.log_end {
+            self.synced_bytes = active.bytes();
+        }
+        let segment_bytes = Some(self.config.segment_bytes).filter(|_| self.config.syncs_each_append && !is_journaled);
+        // If only the prepared zeros do not fit the disk, the batches are written without them.
+        let prepares = segment_bytes.is_some_and(|most| self.disk.free_space.has(active.prepared_by(bytes, most)).unwrap_or(false));
+        if let Err(source) = active.write(batches, segment_bytes.filter(|_| prepares)) {
+            let is_full = is_full(&source);
+            if is_full {
+                self.disk.free_space.was_full();
+            } else {
+                // After a power cut a part of the batches may be in the file.
+                active.shared().arrivals.note(self.now.wall.millis());
+            }
+            let path = active.shared().path.clone();
+            // A refused append must not be in the log after a power cut.
+            let undone = active.cut_to_end().and_then(|()| if is_full { active.sync() } else { Ok(()) });
+            let error = Error::Io { action: "append to", path: path.clone(), source };
+            return Err(match undone {
+                Ok(()) if is_full => error,
+                Err(source) if is_full => self.poison(&Error::Io { action: "undo an append to", path, source }),
+                _ => self.poison(&error),
+            });
+        }
+        active.shared().arrivals.note(self.now.wall.millis());
+        self.disk.free_space.was_written();
+        if is_journaled {
+            self.journal.stage(batches, bytes)
+        } else {
+            self.journal.clear_staged()
+        }
+        self.set_ends(end, self.synced_end);
+        self.note_producers(batches);
+        Ok(())
+    }
+
+    /// Makes all appended records durable in their segment, also those that are in the journal.
+    ///
+    /// # Errors
+    /// A failed sync poisons the log. The system may have dropped the data that it could not write, so a later sync that succeeds proves
+    /// nothing.
+    pub fn sync(&mut self) -> Result<(), Error> {
+        self.check_poison()?;
+        if self.synced_end == self.log_end && !self.journal.is_unsettled {
+            return Ok(());
+        }
+        self.sync_active()?;
+        if self.active.as_ref().is_some_and(|active| active.bytes() >= self.recorded_bytes + MANIFEST_INTERVAL_BYTES) {
+            self.record_active();
+        }
+        Ok(())
+    }
+
+    fn sync_active(&mut self) -> Result<(), Error> {
+        let active = self.active.as_mut().ok_or_else(no_active_segment)?;
+        if let Err(source) = active.sync() {
+            let path = active.shared().path.clone();
+            return Err(self.poison(&Error::Io { action: "sync", path, source }));
+        }
+        self.set_ends(self.log_end, self.log_end);
+        self.save_first_records();
+        self.settled();
+        Ok(())
+    }
+
+    /// Syncs the log and saves all that the next start would otherwise read from it. Returns the log's end.
+    ///
+    /// # Errors
+    /// As [`PartitionLog::sync`].
+    pub fn close(mut self) -> Result<Offset, Error> {
+        self.finish_active()?;
+        self.save_arrivals();
+        self.save_producers();
+        self.write_snapshot();
+        let is_recorded = self.active.as_ref().is_some_and(|active| active.bytes() == self.recorded_bytes);
+        if let Some(active) = self.active.as_ref().filter(|_| !is_recorded) {
+            let entry = active.write_indexes(self.disk.io.as_ref(), self.log_end)?;
+            self.write_manifest(Some(entry))?;
+        }
+        Ok(self.synced_end)
+    }
+
+    /// Whether the log takes writes. After a failed write or sync it does not, until [`PartitionLog::mend`] succeeds.
+    pub fn is_writable(&self) -> bool {
+        self.poisoned.is_none()
+    }
+
+    /// Why the log takes no writes, if it does not.
+    pub fn failure(&self) -> Option<&str> {
+        self.poisoned.as_deref()
+    }
+
+    fn check_poison(&self) -> Result<(), Error> {
+        match &self.poisoned {
+            None => Ok(()),
+            Some(reason) => Err(Error::Poisoned { reason: reason.clone() }),
+        }
+    }
+
+    /// Closes the log to writes. The returned error never says that nothing was written, also if the cause is a full disk, which the system
+    /// may report as late as at a sync.
+    fn poison(&mut self, error: &Error) -> Error {
+        self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
+        self.close_to_writes(error)
+    }
+
+    /// As [`PartitionLog::poison`], without the marker on the disk.
+    fn close_to_writes(&mut self, error: &Error) -> Error {
+        tracing::error!(directory = %self.directory.display(), %error, "the log takes no writes until its last segment has been rewritten");
+        let reason = error.to_string();
+        self.poisoned = Some(reason.clone());
+        Error::Poisoned { reason }
+    }
+}
+
+/// The offset after the last batch. The caller assigns the offsets, so a gap is a bug.
+fn end_of(batches: &[SequencedBatch], log_end: Offset) -> Offset {
+    batches.iter().fold(log_end, |expected, batch| {
+        assert!(batch.header.first_offset() == expected, "batches begin at the log's end and have no gaps");
+        batch.header.last_offset().next()
+    })
+}
+
+fn no_active_segment() -> Error {
+    Error::Poisoned { reason: "the log has no active segment".to_owned() }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,241 @@
+//! Recovering the segments of a log, in order.
+
+use std::collections::HashSet;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use tidegate_types::{BatchHeader, Offset, limits};
+
+use crate::Error;
+use crate::files::leader_epochs::LeaderEpochs;
+use crate::files::segment_files::file_name;
+use crate::io::File;
+use crate::log::LogConfig;
+use crate::segment::arrivals::Traces;
+use crate::segment::batch_scan::{Damage, check_next, scan, written_behind};
+use crate::segment::disk::Disk;
+use crate::segment::manifest::ManifestEntry;
+use crate::segment::order::{check_segment_start, check_synced_bytes, check_synced_records};
+use crate::segment::torn_tail::{RecoveryBounds, why_refused};
+use crate::segment::{ActiveSegment, Segment, read_indexes};
+
+/// The result of opening a log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct RecoveryReport {
+    /// The number of segments.
+    pub segments: usize,
+    /// Bytes that were read and checked.
+    pub scanned_bytes: u64,
+    /// Bytes of an incomplete write that were cut. They were never acknowledged.
+    pub cut_bytes: u64,
+    /// The error in the first of these bytes.
+    pub cut_reason: Option<String>,
+    /// The number of offsets after the log's end that were readable before. Only a topic that does not sync each write can lose them, when
+    /// its machine goes down.
+    pub lost_records: u64,
+    /// Whether the leader epochs were lost, and were read from a compacted log. They may then begin too late, or be missing.
+    pub has_unsure_epochs: bool,
+    /// The first offset that is kept.
+    pub log_start: Offset,
+    /// The next offset to be assigned.
+    pub log_end: Offset,
+}
+
+/// What the recovery of a log needs to know.
+pub(super) struct RecoveryScope<'a> {
+    pub(super) disk: &'a Disk,
+    pub(super) directory: &'a Path,
+    pub(super) config: LogConfig,
+    pub(super) bounds: RecoveryBounds,
+    /// Segments that need not be read.
+    pub(super) manifest: &'a [ManifestEntry],
+    /// Segments that have both index files.
+    pub(super) indexed: HashSet<Offset>,
+    /// Whether offsets may be missing in sealed segments. Compaction never changes the last segment.
+    pub(super) was_compacted: bool,
+    /// In ms of the wall clock.
+    pub(super) now: i64,
+}
+
+/// The recovery of a log, segment by segment.
+pub(super) struct SegmentRecovery<'a> {
+    scope: RecoveryScope<'a>,
+    /// The last arrival in the segments so far.
+    last_arrival: i64,
+    /// The offset after the segments so far.
+    pub(super) log_end: Offset,
+    /// Leader epochs of the batches that were read.
+    pub(super) epochs: LeaderEpochs,
+    scanned_bytes: u64,
+    /// The incomplete write that was cut.
+    cut: Option<Damage>,
+}
+
+impl<'a> SegmentRecovery<'a> {
+    /// Begins with the segment at `first`.
+    pub(super) fn new(scope: RecoveryScope<'a>, first: Offset) -> Self {
+        Self { scope, last_arrival: i64::MIN, log_end: first, epochs: LeaderEpochs::default(), scanned_bytes: 0, cut: None }
+    }
+
+    pub(super) fn into_report(self, segments: usize, log_start: Offset) -> RecoveryReport {
+        let (cut_bytes, cut_reason) = self.cut.map_or((0, None), |cut| (cut.bytes, Some(cut.reason)));
+        RecoveryReport {
+            segments,
+            scanned_bytes: self.scanned_bytes,
+            cut_bytes,
+            cut_reason,
+            lost_records: 0,
+            has_unsure_epochs: false,
+            log_start,
+            log_end: self.log_end,
+        }
+    }
+
+    /// Recovers a segment that another one follows, which begins at `next`. Returns its manifest entry, unless its indexes cannot be
+    /// written.
+    pub(super) fn sealed(&mut self, base: Offset, next: Offset) -> Result<(Arc<Segment>, Option<ManifestEntry>), Error> {
+        let path = self.scope.directory.join(file_name(base, "log"));
+        self.check_start(&path, base)?;
+        let known = self.known(base);
+        if let Some(known) = known.filter(|known| known.end == next) {
+            let length = self.scope.disk.io.length(&path).map_err(Error::io("read the length of", &path))?;
+            if length == known.bytes && self.scope.indexed.contains(&base) {
+                self.log_end = known.end;
+                let known = self.with_arrivals(known, &path);
+                let segment = Segment::sealed(self.scope.disk.clone(), path, &known, Some(known.sums), self.scope.was_compacted);
+                return Ok((Arc::new(segment), Some(known)));
+            }
+        }
+        let (segment, _) = self.read(base, &path, known, false)?;
+        let written = segment.write_indexes(self.scope.disk.io.as_ref(), self.log_end);
+        if let Err(error) = &written {
+            tracing::warn!(%error, "the indexes of a segment were not written");
+        }
+        let entry = written.ok();
+        Ok((segment.seal(self.scope.disk, self.log_end, entry.as_ref(), self.scope.was_compacted), entry))
+    }
+
+    /// Recovers the last segment. Returns its manifest entry if that is still right.
+    pub(super) fn active(&mut self, base: Offset) -> Result<(ActiveSegment, Option<ManifestEntry>), Error> {
+        let path = self.scope.directory.join(file_name(base, "log"));
+        self.check_start(&path, base)?;
+        let known = self.known(base);
+        let (segment, is_resumed) = self.read(base, &path, known, true)?;
+        Ok((segment, known.filter(|_| is_resumed)))
+    }
+
+    fn known(&self, base: Offset) -> Option<ManifestEntry> {
+        self.scope.manifest.iter().find(|known| known.base == base).copied()
+    }
+
+    fn check_start(&self, path: &Path, base: Offset) -> Result<(), Error> {
+        check_segment_start(base, self.log_end).map_err(|reason| Error::Corrupt { path: path.to_owned(), position: 0, reason })
+    }
+
+    /// The manifest entry with arrivals. Version 0 of the manifest has none; they are estimated.
+    fn with_arrivals(&mut self, known: ManifestEntry, path: &Path) -> ManifestEntry {
+        let mut arrivals = known.arrivals;
+        if !arrivals.is_known() && known.bytes > 0 {
+            let (modified, max_timestamp) = (self.scope.disk.io.modified(path).ok(), known.max_timestamp);
+            let traces = Traces { known: arrivals, modified, first_timestamp: None, max_timestamp, before: self.last_arrival };
+            arrivals = traces.arrivals(self.scope.now);
+        }
+        self.last_arrival = self.last_arrival.max(arrivals.last);
+        ManifestEntry { arrivals, ..known }
+    }
+
+    /// Sets the arrivals of a segment that was read. They are estimated for the bytes that the manifest does not cover.
+    fn set_arrivals(&mut self, segment: &ActiveSegment, known: Option<ManifestEntry>, modified: Option<i64>) {
+        let arrivals = &segment.shared().arrivals;
+        if let Some(known) = known {
+            arrivals.set(known.arrivals);
+        }
+        if !known.is_some_and(|known| known.arrivals.is_known() && known.bytes == segment.bytes()) {
+            segment.estimate_arrivals(modified, self.last_arrival, self.scope.now);
+        }
+        self.last_arrival = self.last_arrival.max(arrivals.get().last);
+    }
+
+    /// Reads the part of a segment that the manifest does not cover. Returns whether there is a part that it covers.
+    fn read(&mut self, base: Offset, path: &Path, known: Option<ManifestEntry>, is_last: bool) -> Result<(ActiveSegment, bool), Error> {
+        // Cutting the file would change this time.
+        let modified = self.scope.disk.io.modified(path).ok();
+        let file = self.scope.disk.io.open(path).map_err(Error::io("open", path))?;
+        let resumed = self.resume(path, &file, known)?;
+        let is_resumed = resumed.is_some();
+        let new = || ActiveSegment::over(base, path.to_owned(), Arc::clone(&file), self.scope.config.index_interval_bytes);
+        let mut segment = resumed.unwrap_or_else(new);
+        self.log_end = known.filter(|_| is_resumed).map_or(base, |known| known.end);
+        let damage = self.scan(&mut segment, file.as_ref(), self.scope.was_compacted && !is_last)?;
+        self.set_arrivals(&segment, known, modified);
+        if let Some(damage) = damage {
+            self.cut_or_refuse(&mut segment, damage, is_last, known)?;
+        }
+        if let Some(known) = known {
+            check_synced_records(self.log_end, &known).map_err(|reason| {
+                let position = segment.bytes();
+                Error::Corrupt { path: path.to_owned(), position, reason }
+            })?;
+        }
+        Ok((segment, is_resumed))
+    }
+
+    /// Reads the batches after those that `segment` has. Returns the damage after the last good one.
+    fn scan(&mut self, segment: &mut ActiveSegment, file: &dyn File, may_have_gaps: bool) -> Result<Option<Damage>, Error> {
+        let (path, begin) = (segment.shared().path.clone(), segment.bytes());
+        let reason = scan(file, begin, &mut |_, batch| {
+            check_next(&batch.header, self.log_end, may_have_gaps)?;
+            self.log_end = batch.header.last_offset().next();
+            segment.note(&batch.header);
+            self.scope.disk.recovered.fetch_add(batch.bytes().len() as u64, Ordering::Relaxed);
+            self.epochs.note(&batch.header);
+            Ok(())
+        })
+        .map_err(Error::io("read", &path))?;
+        self.scanned_bytes += segment.bytes() - begin;
+        let Some(reason) = reason else { return Ok(None) };
+        let bytes = written_behind(file, segment.bytes()).map_err(Error::io("read", &path))?;
+        Ok(Some(Damage { bytes, reason }))
+    }
+
+    /// The segment as far as the manifest covers it; `None` if it covers nothing or an index is lost.
+    fn resume(&self, path: &Path, file: &Arc<dyn File>, known: Option<ManifestEntry>) -> Result<Option<ActiveSegment>, Error> {
+        let Some(known) = known.filter(|known| known.bytes > 0) else { return Ok(None) };
+        let corrupt = |position, reason| Error::Corrupt { path: path.to_owned(), position, reason };
+        let length = file.len().map_err(Error::io("read the length of", path))?;
+        check_synced_bytes(length, &known).map_err(|reason| corrupt(length, reason))?;
+        if !known.has_indexes() {
+            return Ok(None);
+        }
+
+        let Some(indexes) = read_indexes(self.scope.disk.io.as_ref(), path, known.sums)? else { return Ok(None) };
+        let mut head = [0; limits::BATCH_HEADER_BYTES];
+        crate::io::read_exact_at(file.as_ref(), &mut head, 0).map_err(Error::io("read", path))?;
+        let first = BatchHeader::parse(&head).map_err(|error| corrupt(0, error.to_string()))?;
+        let interval = self.scope.config.index_interval_bytes;
+        Ok(Some(ActiveSegment::resumed(&known, path.to_owned(), Arc::clone(file), indexes, Some(&first), interval)))
+    }
+
+    /// Cuts the end of a segment if it is an incomplete write.
+    fn cut_or_refuse(
+        &mut self,
+        segment: &mut ActiveSegment,
+        damage: Damage,
+        is_last: bool,
+        known: Option<ManifestEntry>,
+    ) -> Result<(), Error> {
+        // Bytes that the manifest covers were synced, whatever the recovery point is.
+        let recovery_point = known.map_or(Offset::ZERO, |known| known.end).max(self.scope.bounds.recovery_point);
+        let bounds = RecoveryBounds { recovery_point, ..self.scope.bounds };
+        let (path, position) = (segment.shared().path.clone(), segment.bytes());
+        let why = why_refused(segment.file(), position, &damage, is_last, self.log_end, bounds).map_err(Error::io("read", &path))?;
+        if let Some(why) = why {
+            return Err(Error::Corrupt { path, position, reason: format!("{}; {why}", damage.reason) });
+        }
+        segment.cut_to_end().map_err(Error::io("truncate", &path))?;
+        tracing::warn!(path = %path.display(), position, cut_bytes = damage.bytes, reason = %damage.reason, "cut a torn tail");
+        self.cut = Some(damage);
+        Ok(())
+    }
+}

@@ -1,0 +1,48 @@
+//! Bytes that are in the page cache but perhaps not on the disk: recovery makes them durable before it uses them.
+
+use std::path::Path;
+
+use tidegate_types::Offset;
+
+use crate::Error;
+use crate::files::segment_files::file_name;
+use crate::files::suspect_segments::RewrittenSegment;
+use crate::segment::ActiveSegment;
+use crate::segment::disk::Disk;
+
+/// Copies the last segment if a sync of it has failed. The page cache may have bytes that are not on the disk and that no sync would write.
+pub(crate) fn rewrite_suspect(disk: &Disk, directory: &Path, bases: &[Offset]) -> Result<(), Error> {
+    let io = disk.io.as_ref();
+    let Some(last) = bases.last() else { return Ok(()) };
+    if !disk.suspects.contains(io, directory)? {
+        return Ok(());
+    }
+    let path = directory.join(file_name(*last, "log"));
+    tracing::warn!(path = %path.display(), "a sync has failed; the segment is written anew");
+    let file = io.open(&path).map_err(Error::io("open", &path))?;
+    let bytes = file.len().map_err(Error::io("read the length of", &path))?;
+    let copy = RewrittenSegment::copy(io, directory, *last, file.as_ref(), bytes)?;
+    // Retention uses the file's time if the manifest has no arrivals.
+    if let Ok(modified) = io.modified(&path)
+        && let Err(error) = copy.file.set_modified(modified)
+    {
+        tracing::warn!(path = %path.display(), %error, "the file's time was not kept; its records stay longer");
+    }
+    copy.install(io, directory, *last)
+}
+
+/// Syncs the active segment. After a kill, the page cache may have bytes that are not on the disk, and from now on they count as synced.
+pub(crate) fn make_durable(disk: &Disk, directory: &Path, active: &mut ActiveSegment) -> Result<(), Error> {
+    let (io, path) = (disk.io.as_ref(), active.shared().path.clone());
+    // Zeros after the batches.
+    if io.length(&path).map_err(Error::io("read the length of", &path))? > active.bytes() {
+        active.cut_to_end().map_err(Error::io("truncate", &path))?;
+    }
+    if let Err(source) = active.sync() {
+        // A second sync could succeed without writing anything, so the next start must copy the segment.
+        disk.suspects.add(io, directory);
+        return Err(Error::Io { action: "sync", path, source });
+    }
+    io.sync_dir(directory).map_err(Error::io("sync directory", directory))?;
+    disk.suspects.remove(io, directory)
+}

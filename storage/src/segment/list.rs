@@ -1,0 +1,79 @@
+//! The segments of a log as its readers see them. The log's writer replaces the list; readers take a snapshot of it without a lock.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use arc_swap::ArcSwap;
+use tidegate_types::Offset;
+
+use super::arrivals::LogClock;
+use crate::Error;
+use crate::files::leader_epochs::LeaderEpochs;
+use crate::segment::Segment;
+
+/// The segments of one log, and the log start.
+#[derive(Debug)]
+pub(crate) struct SegmentList {
+    pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
+    /// May be within the first segment. The writer raises it before it removes segments from the list. So a reader that sees the shorter
+    /// list also sees the new log start.
+    log_start: AtomicU64,
+    /// The writer adds an epoch before its first record. Epochs of trimmed records may still be listed.
+    pub(crate) epochs: ArcSwap<LeaderEpochs>,
+    pub(crate) clock: LogClock,
+    /// How often the log was truncated.
+    truncations: AtomicU64,
+    /// Held while files are removed or renamed, so that a truncation and the cleanup after a trim or a compaction do not meet.
+    files: Mutex<()>,
+}
+
+impl SegmentList {
+    pub(crate) fn new(segments: Vec<Arc<Segment>>, log_start: Offset, clock: LogClock) -> Self {
+        Self {
+            segments: ArcSwap::from_pointee(segments),
+            log_start: AtomicU64::new(log_start.get()),
+            epochs: ArcSwap::default(),
+            clock,
+            truncations: AtomicU64::new(0),
+            files: Mutex::new(()),
+        }
+    }
+
+    pub(crate) fn lock_files(&self) -> MutexGuard<'_, ()> {
+        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn truncations(&self) -> u64 {
+        self.truncations.load(Ordering::Acquire)
+    }
+
+    /// Replaces the list before a truncation changes the files.
+    pub(crate) fn replace_truncated(&self, segments: Vec<Arc<Segment>>) {
+        self.segments.store(Arc::new(segments));
+        self.truncations.fetch_add(1, Ordering::AcqRel);
+    }
+
+    /// Repeats a read that has failed because the log was truncated meanwhile: the files of its segments have changed.
+    pub(crate) fn read<T>(&self, read: impl Fn() -> Result<T, Error>) -> Result<T, Error> {
+        loop {
+            let truncations = self.truncations();
+            match read() {
+                Err(_) if self.truncations() != truncations => {}
+                result => return result,
+            }
+        }
+    }
+
+    pub(crate) fn set_log_start(&self, start: Offset) {
+        self.log_start.store(start.get(), Ordering::Release);
+    }
+
+    pub(crate) fn log_start(&self) -> Offset {
+        Offset::new(self.log_start.load(Ordering::Acquire)).unwrap_or(Offset::MAX)
+    }
+}
+
+/// The index of the segment that holds `start`; 0 if `start` lies before all segments.
+pub(crate) fn holding(segments: &[Arc<Segment>], start: Offset) -> usize {
+    segments.partition_point(|segment| segment.base <= start).saturating_sub(1)
+}

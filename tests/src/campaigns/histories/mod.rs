@@ -1,0 +1,242 @@
+//! Writers and readers on all nodes of a cluster that suffers one fault after the other, and the check of what they were told.
+//!
+//! | module | subject |
+//! |---|---|
+//! | `events` | the faults |
+//! | `clients` | plain writers and readers |
+//! | `producer` | the client's producer behind bad networks |
+//! | `witness` | the age of answers |
+//! | `check` | the anomalies |
+//! | `account` | the tables |
+
+mod account;
+mod check;
+mod clients;
+mod events;
+mod producer;
+mod witness;
+
+use std::fs;
+use std::io::{BufWriter, Write as _};
+use std::path::PathBuf;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use anyhow::{anyhow, ensure};
+use serde_json::json;
+
+pub use self::account::Account;
+use self::clients::{Clients, PARTITIONS, PRODUCER, READERS, TOPIC};
+pub use self::events::Event;
+use self::events::Scene;
+use self::producer::Proxied;
+use self::witness::{TABLE, USER, Witness};
+use super::failover::load;
+use crate::disk::Disk;
+use crate::nodes::Nodes;
+use crate::proxy::Random;
+
+/// What a run does. Each round has each event once. The seed chooses their order and their nodes.
+#[derive(Debug, Clone)]
+pub struct Plan {
+    pub events: Vec<Event>,
+    pub rounds: usize,
+    /// No event begins after this time.
+    pub duration: Duration,
+    /// The usual duration of the faults that the cluster need not overcome. A follower may lag for two thirds of it.
+    pub hold: Duration,
+    pub seed: u64,
+    /// The number of nodes. All are voters.
+    pub nodes: u8,
+    /// Whether the cluster needs credentials.
+    pub has_accounts: bool,
+    /// Whether the history and the logs are also kept after a success.
+    pub keeps_files: bool,
+}
+
+impl Plan {
+    /// One round. Its `hold` leaves the nodes their default settings.
+    pub fn once(events: &[Event]) -> Self {
+        Self {
+            events: events.to_vec(),
+            rounds: 1,
+            duration: Duration::MAX,
+            hold: Duration::from_secs(15),
+            seed: 1,
+            nodes: 3,
+            has_accounts: false,
+            keeps_files: false,
+        }
+    }
+}
+
+/// # Errors
+/// The cluster or a client does not recover, or the history has anomalies. The error has the tables and the folder with the history.
+pub fn run(plan: &Plan) -> anyhow::Result<Account> {
+    let mut nodes = Nodes::new(plan.nodes)?;
+    if plan.events.iter().any(|event| event.needs_links()) {
+        nodes = nodes.with_links()?;
+    }
+    nodes.set_all("replica.lag.time.max.ms", &(plan.hold * 2 / 3).as_millis().to_string());
+    nodes.set_all("log.cleaner.backoff.ms", "500").set_all("log.scan.backoff.ms", "1000");
+    let wants_images = plan.events.iter().any(|event| event.needs_images() || *event == Event::Combined);
+    let disks = wants_images.then(|| Disk::for_nodes(&mut nodes, plan.nodes)).flatten().unwrap_or_default();
+    let (events, skipped) = plan.events.iter().partition(|event| !event.needs_images() || !disks.is_empty());
+    let mut proxied = Proxied::new(&mut nodes, plan.seed)?;
+    if plan.has_accounts { nodes.start_with_accounts() } else { nodes.start_all() }?;
+
+    let clients = Clients::new(nodes.at, plan.nodes);
+    let witness = Witness::start(&clients, plan.seed);
+    let mut scene = Scene {
+        stall: None,
+        nodes,
+        disks,
+        clients,
+        witness,
+        random: Random::new(plan.seed),
+        hold: plan.hold,
+        journal: Vec::new(),
+        events_done: 0,
+        moving: String::new(),
+    };
+    create_topics(&mut scene)?;
+
+    let writers = scene.clients.start(plan.seed);
+    let mut account = Account { skipped, ..Account::default() };
+    proxied.start(&scene.clients)?;
+    let suffered = suffer(&mut scene, plan, events, &mut account);
+    scene.stall = None;
+    scene.clients.is_writing.store(false, Ordering::Relaxed);
+    writers.into_iter().for_each(|writer| _ = writer.join());
+    let finished = finish(&scene, &proxied, &mut account);
+    scene.clients.is_reading.store(false, Ordering::Relaxed);
+    match suffered.and(finished) {
+        Ok(()) if plan.keeps_files => eprintln!("The history and the logs are in {}", keep(&scene, &account)?.display()),
+        Ok(()) => {}
+        Err(error) => {
+            let folder = keep(&scene, &account)?;
+            return Err(anyhow!("{error:#}\n{account}\nSEED={}. The history and the logs are in {}", plan.seed, folder.display()));
+        }
+    }
+    Ok(account)
+}
+
+fn create_topics(scene: &mut Scene) -> anyhow::Result<()> {
+    let compacted =
+        json!({"cleanup.policy": "compact", "delete.retention.ms": "3000", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0"});
+    let table = json!({"partitions": 1, "replication_factor": scene.clients.node_count, "config": compacted});
+    scene.must(1, "PUT", &format!("/v1/topics/{TABLE}"), &table)?;
+    scene.must(1, "PUT", &format!("/v1/topics/{TOPIC}"), &json!({"partitions": PARTITIONS}))?;
+    scene.must(1, "PUT", USER, &json!({}))?;
+
+    for node in scene.nodes.ids() {
+        scene.nodes.shows(node, &format!("/v1/topics/{TOPIC}"), |_| true)?;
+    }
+    scene.same_tables()
+}
+
+fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut Account) -> anyhow::Result<()> {
+    let begun = Instant::now();
+    for step in (0..events.len().saturating_mul(plan.rounds)).take_while(|_| begun.elapsed() < plan.duration) {
+        let index = step % events.len();
+        let chosen = scene.random.within(index..events.len());
+        events.swap(index, chosen);
+        let event = events[index];
+        let victim = scene.clients.any_node(&mut scene.random);
+        scene.clients.avoided.store(victim, Ordering::Relaxed);
+        let controller = scene.nodes.healthy()?;
+        scene.must(controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
+        scene.progress()?;
+        let leaders = [0, 1, 2].map(|partition| load::leader(scene.nodes.at, controller, TOPIC, partition).unwrap_or(0));
+        scene.clients.acknowledged().iter_mut().for_each(|times| _ = times.drain(..times.len() - 1));
+        scene.note(&format!("the controller is {controller}, and the leaders are {leaders:?}"));
+        scene.happen(event, victim)?;
+        let longest = |times: &Vec<Instant>| times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
+        let pauses = scene.clients.acknowledged().each_ref().map(longest);
+        for (pause, leader) in pauses.into_iter().zip(leaders) {
+            account.pauses.entry((event, leader == victim, controller == victim)).or_default().push(pause);
+        }
+        let healed = Instant::now();
+        catch_up(scene)?;
+        scene.note(&format!("{event:?} has paused the partitions for {pauses:.2?}; all clients were level {:.2?} later", healed.elapsed()));
+    }
+    Ok(())
+}
+
+/// Waits until a new record of the producer in each partition has reached each reader. A later fault could hide a client that hangs.
+fn catch_up(scene: &Scene) -> anyhow::Result<()> {
+    let known = scene.clients.history().writes.len() as u64;
+    for partition in 0..PARTITIONS {
+        let written = || {
+            let history = scene.clients.history();
+            let mut new = history.acknowledged().rev().take_while(|(.., value)| *value >= known);
+            new.find_map(|(writer, to, offset, _)| (writer == PRODUCER && to == partition).then_some(offset))
+        };
+        has_read(scene, partition, scene.nodes.until(&format!("the producer writes to partition {partition}"), written)? + 1)?;
+    }
+    Ok(())
+}
+
+fn has_read(scene: &Scene, partition: usize, end: u64) -> anyhow::Result<()> {
+    READERS.into_iter().try_for_each(|reader| {
+        let is_there = || (scene.clients.history().reads.entry((reader, partition)).or_default().next() >= end).then_some(());
+        scene.nodes.until(&format!("the reader '{reader}' is at {partition}/{end}"), is_there)
+    })
+}
+
+/// Reads the logs when all readers have reached their ends, and checks the history.
+fn finish(scene: &Scene, proxied: &Proxied, account: &mut Account) -> anyhow::Result<()> {
+    let read = || -> anyhow::Result<Vec<Vec<u64>>> {
+        let records = |partition| load::read(&scene.nodes, 1, TOPIC, partition);
+        (0..PARTITIONS as u64).map(|it| Ok(records(it)?.iter().map(|(_, value)| value.as_u64().unwrap_or(u64::MAX)).collect())).collect()
+    };
+    let delivered = scene.nodes.until("each record of the producer has a result", || proxied.has_ended().then_some(()));
+    let mut logs = read();
+    let ended = loop {
+        let ended = logs.iter().flatten().enumerate().try_for_each(|(partition, log)| has_read(scene, partition, log.len() as u64));
+        (account.history, account.starts) = (scene.clients.history().clone(), scene.clients.starts().clone());
+        // A request with an unknown outcome can be written late.
+        let (before, now) = (logs?, read()?);
+        let is_final = before == now || ended.is_err() || delivered.is_err();
+        logs = Ok(now);
+        if is_final {
+            break ended;
+        }
+    };
+    let logs = logs?;
+    check_replicas(scene, &logs)?;
+    for node in scene.nodes.ids() {
+        ensure!(!scene.nodes.log(node).contains("panicked"), "node {node} has had a panic");
+    }
+    account.checked_answers = scene.witness.checked.load(Ordering::Relaxed);
+    let count = account.anomalies.insert(account.history.anomalies(&logs)).len();
+    account.network = proxied.counts()?;
+    ensure!(count == 0, "the history has {count} anomalies");
+    delivered.and(ended)
+}
+
+/// Checks that all replicas have the same records. A node reads from its own replica.
+fn check_replicas(scene: &Scene, logs: &[Vec<u64>]) -> anyhow::Result<()> {
+    for (node, (partition, log)) in scene.nodes.ids().into_iter().flat_map(|node| logs.iter().enumerate().map(move |log| (node, log))) {
+        let mut values = Vec::new();
+        while values.len() < log.len() {
+            let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records?offset={}", values.len());
+            let page = scene.nodes.shows(node, &target, |page| page["records"][0].is_object())?;
+            values.extend(page["records"].as_array().into_iter().flatten().map(|record| record["value"].as_u64().unwrap_or(u64::MAX)));
+        }
+        ensure!(values.starts_with(log), "node {node} has other records in partition {partition}");
+    }
+    Ok(())
+}
+
+/// Writes the history, the steps and the nodes' logs to a new folder.
+fn keep(scene: &Scene, account: &Account) -> anyhow::Result<PathBuf> {
+    let folder = tempfile::Builder::new().prefix("tidegate-history-").tempdir()?.keep();
+    let mut file = BufWriter::new(fs::File::create(folder.join("history.jsonl"))?);
+    account.history.operations().try_for_each(|operation| writeln!(file, "{operation}")).and_then(|()| file.flush())?;
+    let anomalies = account.anomalies.iter().flatten().map(|(kind, details)| format!("{kind}: {details}\n"));
+    fs::write(folder.join("anomalies.txt"), anomalies.collect::<String>())?;
+    fs::write(folder.join("events.log"), scene.journal.join("\n") + "\n")?;
+    scene.nodes.ids().into_iter().try_for_each(|node| fs::write(folder.join(format!("node-{node}.log")), scene.nodes.log(node)))?;
+    Ok(folder)
+}

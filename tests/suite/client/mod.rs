@@ -1,0 +1,9 @@
+//! The Rust client against real nodes.
+
+mod faults;
+mod groups;
+mod guide;
+mod https;
+mod reads;
+pub(crate) mod tokens;
+mod writes;

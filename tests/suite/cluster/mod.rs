@@ -1,0 +1,161 @@
+//! Clusters of real processes: failovers, and what the tests of their other subjects share.
+
+mod any_node;
+mod damage;
+mod dev;
+mod gaps;
+mod groups;
+mod health;
+mod histories;
+mod joins;
+mod lost_files;
+mod members;
+mod partitions;
+mod power_cuts;
+mod replicas;
+mod restores;
+mod standing;
+mod unknown_end;
+mod upgrades;
+
+use serde_json::{Value, json};
+use tidegate_tests::campaigns::failover::load::{self, Load};
+use tidegate_tests::campaigns::failover::{self, Fault};
+use tidegate_tests::http::Answer;
+use tidegate_tests::nodes::Nodes;
+use tidegate_tests::process;
+
+/// Sends a request, and again while the cluster has no controller: a busy machine can cause an election at any time.
+#[track_caller]
+fn call(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Answer {
+    let is_decided =
+        |answer: &Answer| !["leader-unavailable", "metadata-unavailable", "node-unconfirmed", "starting"].contains(&answer.code().as_str());
+    nodes.until(target, || nodes.at.call(node, method, target, body).ok().filter(is_decided)).unwrap()
+}
+
+/// As [`call`], for a request that must succeed.
+#[track_caller]
+fn must(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Value {
+    let answer = call(nodes, node, method, target, body);
+    assert!(answer.status < 300, "{method} {target}: {}", answer.text());
+    answer.json()
+}
+
+/// Runs a command against a node, and again while the cluster has no controller. Returns the exit code and all output.
+fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
+    let server = format!("http://{}", nodes.at.client(node));
+    let arguments: Vec<_> = words.split(' ').chain(["--server", &server]).collect();
+    // A command prints this line if an election delays the answer.
+    let waiting = format!("still waiting for {server}");
+    let run = || process::run(&arguments).ok().map(|(code, out, err)| (code.unwrap_or(-1), out + err.replace(&waiting, "").trim_start()));
+    nodes
+        .until(words, || {
+            run().filter(|(_, said)| {
+                !["no controller that", "did not answer", "(node-unconfirmed)"].iter().any(|words| said.contains(words))
+            })
+        })
+        .unwrap()
+}
+
+/// Writes a record to the leader of partition 0, until it is acknowledged.
+#[track_caller]
+fn write(nodes: &Nodes, node: u8, topic: &str, value: &Value) {
+    let (target, body) = (format!("/v1/topics/{topic}/partitions/0/records"), json!({"records": [{"value": value}]}));
+    let write = || nodes.at.call(load::leader(nodes.at, node, topic, 0)?, "POST", &target, &body).ok();
+    nodes.until(&target, || write().filter(|answer| answer.status == 200)).unwrap();
+}
+
+/// The values of partition 0. A write that was repeated counts once.
+fn values(nodes: &Nodes, node: u8, topic: &str) -> Vec<Value> {
+    let mut values: Vec<_> = load::read(nodes, node, topic, 0).unwrap().into_iter().map(|(_, value)| value).collect();
+    values.dedup();
+    values
+}
+
+/// Creates a topic whose partitions have these replicas, and waits until the first of each leads.
+#[track_caller]
+fn place(nodes: &Nodes, topic: &str, partitions: &[&[u8]], config: &Value) {
+    let node = partitions[0][0];
+    let new = json!({"partitions": partitions.len(), "replication_factor": partitions[0].len(), "config": config});
+    must(nodes, node, "PUT", &format!("/v1/topics/{topic}"), &new);
+    shift(nodes, topic, partitions);
+}
+
+/// Gives the partitions of a topic these replicas, and waits until the first of each leads.
+#[track_caller]
+fn shift(nodes: &Nodes, topic: &str, partitions: &[&[u8]]) {
+    let node = partitions[0][0];
+    let moves: Vec<_> = partitions.iter().enumerate().map(|(n, to)| json!({"topic": topic, "partition": n, "replicas": to})).collect();
+    must(nodes, node, "POST", "/v1/reassignments", &json!({"partitions": moves}));
+
+    let is_placed = |(state, replicas): (&Value, &&[u8])| {
+        let is_whole = state["in_sync_replicas"].as_array().is_some_and(|in_sync| in_sync.len() == replicas.len());
+        is_whole && state["replicas"] == json!(replicas) && state["leader"] == replicas[0]
+    };
+    let look = || {
+        must(nodes, node, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
+        nodes.at.look(node, &format!("/v1/topics/{topic}"))?["partitions"].as_array()?.iter().zip(partitions).all(is_placed).then_some(())
+    };
+    nodes.until("the replicas are in their places", look).unwrap();
+}
+
+/// Waits until a node shows a fault with this code, and returns it.
+#[track_caller]
+fn fault(nodes: &Nodes, node: u8, code: &str) -> Value {
+    let look = || nodes.at.look(node, "/v1/cluster")?["health"]["faults"].as_array()?.iter().find(|fault| fault["code"] == code).cloned();
+    nodes.until(&format!("node {node} shows the fault {code}"), look).unwrap()
+}
+
+/// The other two of three nodes.
+fn others(node: u8) -> [u8; 2] {
+    [node % 3 + 1, (node + 1) % 3 + 1]
+}
+
+/// `make faults` does each of these 100 times, and measures them.
+#[test]
+fn a_killed_node_is_survived() {
+    failover::run(Fault::Kill, 3).unwrap();
+}
+
+#[test]
+fn a_paused_node_is_survived() {
+    failover::run(Fault::Pause, 1).unwrap();
+}
+
+#[test]
+fn a_node_that_is_cut_off_is_survived() {
+    failover::run(Fault::Partition, 1).unwrap();
+}
+
+/// A controller that can call the other nodes, but gets no calls, does not fence them. They elect another one.
+#[test]
+fn a_controller_that_gets_no_calls_steps_aside() {
+    let mut nodes = Nodes::new(3).unwrap().with_links().unwrap();
+    let controller = nodes.start_all().unwrap();
+    let others = [controller % 3 + 1, (controller + 1) % 3 + 1];
+    must(&nodes, controller, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
+    nodes.network(|network| network.blocked.extend(others.map(|other| [other, controller]))).unwrap();
+    nodes.shows(others[0], "/v1/cluster", |cluster| others.iter().any(|other| cluster["controller"] == *other)).unwrap();
+    write(&nodes, others[0], "t", &json!(1));
+}
+
+/// After all nodes were killed and started in any order, they have the same metadata, and every partition has a leader and all replicas.
+#[test]
+fn all_nodes_are_killed_and_started_in_every_order() {
+    let mut nodes = Nodes::running(3).unwrap();
+    let load = Load::start(&nodes, &[1, 2, 3]).unwrap();
+    let orders = [[1, 2, 3], [1, 3, 2], [2, 1, 3], [2, 3, 1], [3, 1, 2], [3, 2, 1]];
+    for (killed, [first, second, third]) in orders.into_iter().rev().cycle().skip(1).zip(orders) {
+        load.progresses(&nodes).unwrap();
+        killed.into_iter().try_for_each(|node| nodes.kill(node)).unwrap();
+        nodes.start(first).unwrap();
+        let is_waiting = |answer: &Answer| answer.code() == "starting" && answer.text().contains("without a majority");
+        nodes.until("one node alone waits", || nodes.at.call(first, "GET", "/readyz", &Value::Null).ok().filter(is_waiting)).unwrap();
+        nodes.start(second).unwrap();
+        nodes.shows(second, "/readyz", |_| true).unwrap();
+        nodes.start(third).unwrap();
+        nodes.healthy().unwrap();
+    }
+    load.check(&nodes, 1).unwrap();
+    nodes.same_metadata().unwrap();
+}

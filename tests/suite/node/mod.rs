@@ -1,0 +1,10 @@
+//! One node as its operator sees it: start, stop, configs, limits and figures.
+
+mod config;
+mod console;
+mod graceful;
+mod metrics;
+mod open_files;
+mod serve;
+mod slow_clients;
+mod stats;
