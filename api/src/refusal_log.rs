@@ -1,8 +1,9 @@
 //! Warnings about refused certificates, origins and host names. Browsers and TLS libraries hide the reason from their users, so the log has
 //! it. Anybody can cause these refusals, so their lines are limited.
 
-use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
 
 /// A line is not repeated within this time.
 const PERIOD: Duration = Duration::from_mins(10);
@@ -32,7 +33,7 @@ impl RefusalLog {
     /// Returns the text to write, if any.
     fn admit(&self, line: &str, now: Instant) -> Option<String> {
         let line: String = line.chars().take(LINE_CHARS_MAX).collect();
-        let mut recent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut recent = self.0.lock();
         recent.retain(|written| now.saturating_duration_since(written.at) < PERIOD);
         if recent.len() == LINES_MAX || recent.iter().any(|written| written.line == line) {
             return None;

@@ -3,11 +3,12 @@
 use std::convert::Infallible;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use parking_lot::Mutex;
 use tidegate_cluster::security::CredentialFault;
 use tidegate_cluster::{Gateway, GroupStats};
 use tidegate_types::time::SystemClock;
@@ -198,7 +199,7 @@ impl ApiState {
     /// As [`ApiState::node`], also during a shutdown.
     pub(crate) fn node_of_admitted(&self) -> Result<&Gateway, ApiError> {
         self.inner.gateway.get().ok_or_else(|| {
-            let reason = self.inner.waits_for.lock().unwrap_or_else(PoisonError::into_inner);
+            let reason = self.inner.waits_for.lock();
             let reason = reason.as_ref().map(|reason| format!(": {reason}")).unwrap_or_default();
             ApiError::new(ErrorCode::Starting, format!("the node has not finished starting{reason}"))
         })
@@ -211,7 +212,7 @@ impl ApiState {
 
     /// Sets the reason that 503 `starting` gives.
     pub fn set_waiting(&self, reason: Option<String>) {
-        *self.inner.waits_for.lock().unwrap_or_else(PoisonError::into_inner) = reason;
+        *self.inner.waits_for.lock() = reason;
     }
 
     /// The text of `GET /metrics`, also while the node starts or stops.

@@ -4,10 +4,11 @@
 mod node;
 
 use std::io::Read as _;
-use std::sync::{Arc, Mutex, mpsc};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use node::{Answer, Node};
+use parking_lot::Mutex;
 use serde_json::Value;
 use tidegate_api::{ApiConfig, openapi};
 use tidegate_types::Limits;
@@ -343,7 +344,7 @@ async fn a_shutdown_completes_requests() {
     let leaving = Mutex::new(leaving);
     let metrics = move |_: Option<&tidegate_cluster::Gateway>, _: &tidegate_cluster::GroupStats| {
         entered.send(()).unwrap();
-        leaving.lock().unwrap().recv().unwrap();
+        leaving.lock().recv().unwrap();
         "tidegate_test 1\n".to_owned()
     };
     let mut node = Node::start(ApiConfig { metrics: Some(Arc::new(metrics)), ..ApiConfig::default() }).await;

@@ -4,11 +4,12 @@
 
 mod fake;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fake::{Fake, Says, batch, cluster, offsets, problem, topic_of};
+use parking_lot::Mutex;
 use serde_json::json;
 use tidegate_client::{Client, Error, Fetch, ProduceOptions, StartPosition, Until};
 
@@ -76,7 +77,7 @@ async fn damaged_responses() {
         let seen = Arc::clone(&fetches);
         let fake = Fake::start(move |line: &str, _: &[u8]| match line {
             line if line.contains("/batches?") => {
-                *seen.lock().unwrap() += 1;
+                *seen.lock() += 1;
                 Says::Batches(bytes.clone(), next)
             }
             line if line.contains("/offsets") => offsets(5),
@@ -89,7 +90,7 @@ async fn damaged_responses() {
         let mut consumer = fake.client().consumer().topic("t").until(Until::Latest).build().await.unwrap();
         let told = tokio::time::timeout(Duration::from_secs(10), consumer.next()).await.expect("it does not ask for ever");
         assert!(matches!(told.unwrap_err().error, Error::Answer { .. }), "{number}");
-        assert_eq!((consumer.position("t", 0), *fetches.lock().unwrap()), (Some(0), 2), "{number}");
+        assert_eq!((consumer.position("t", 0), *fetches.lock()), (Some(0), 2), "{number}");
         assert!(consumer.next().await.unwrap().is_none(), "{number}: told once");
     }
 }
@@ -127,7 +128,7 @@ async fn errors_come_last() {
     let failed = Arc::new(Mutex::new(false));
     let seen = Arc::clone(&failed);
     let script = move |line: &str, _: &[u8]| {
-        let mut failed = seen.lock().unwrap();
+        let mut failed = seen.lock();
         match line {
             line if line.contains("/partitions/0/batches?") && line.contains("offset=0") => {
                 Says::Batches([batch(0, 3), batch(3, 1)].concat(), 4)
@@ -146,7 +147,7 @@ async fn errors_come_last() {
     let fake = Fake::start(script).await;
     let client = Client::builder(&fake.url()).build().unwrap();
     for is_paused in [false, true] {
-        *failed.lock().unwrap() = false;
+        *failed.lock() = false;
         let mut consumer = client.consumer().topic("t").retry_backoff(Duration::from_millis(20)).build().await.unwrap();
         if is_paused {
             consumer.pause("t", 0).unwrap();
@@ -172,7 +173,7 @@ async fn shares_of_the_prefetch() {
     let fake = Fake::start(move |line: &str, _: &[u8]| match line {
         line if line.contains("/batches?") => {
             let bytes = line.split("max_bytes=").nth(1).unwrap().split(['&', ' ']).next().unwrap();
-            seen.lock().unwrap().push(bytes.parse::<usize>().unwrap());
+            seen.lock().push(bytes.parse::<usize>().unwrap());
             Says::Silence
         }
         line if line.contains("/offsets") => offsets(5),
@@ -181,10 +182,10 @@ async fn shares_of_the_prefetch() {
     })
     .await;
     let consumer = fake.client().consumer().topic("t").topic("u").topic("v").prefetch_bytes(1_200_000).build().await.unwrap();
-    while asked.lock().unwrap().len() < 6 {
+    while asked.lock().len() < 6 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(*asked.lock().unwrap(), [100_000; 6]);
+    assert_eq!(*asked.lock(), [100_000; 6]);
     drop(consumer);
 }
 

@@ -4,10 +4,11 @@
 
 mod fake;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fake::{Fake, Says, problem};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tidegate_client::{Error, GroupConsumer, GroupOffset};
 
@@ -25,8 +26,8 @@ impl Group {
         let (requests, error) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(None)));
         let (seen, next) = (Arc::clone(&requests), Arc::clone(&error));
         let script = move |line: &str, body: &[u8]| {
-            seen.lock().unwrap().push((line.to_owned(), serde_json::from_slice(body).unwrap_or_default()));
-            let error = if line.contains("/poll ") { next.lock().unwrap().take() } else { None };
+            seen.lock().push((line.to_owned(), serde_json::from_slice(body).unwrap_or_default()));
+            let error = if line.contains("/poll ") { next.lock().take() } else { None };
             let assignment = json!([{"topic": "t", "partition": 0, "next_offset": 7}]);
             error.unwrap_or_else(|| Says::Json(200, json!({"records": [], "cursor": "c", "assignment": assignment, "skipped": []})))
         };
@@ -42,14 +43,14 @@ impl Group {
 
     /// Polls once with this error as the first response. Returns all requests.
     async fn poll(&self, member: &mut GroupConsumer, error: Says) -> Vec<(String, Value)> {
-        self.requests.lock().unwrap().clear();
-        *self.error.lock().unwrap() = Some(error);
+        self.requests.lock().clear();
+        *self.error.lock() = Some(error);
         member.poll(Duration::ZERO).await.unwrap();
-        std::mem::take(&mut self.requests.lock().unwrap())
+        std::mem::take(&mut self.requests.lock())
     }
 
     fn last_line(&self) -> String {
-        self.requests.lock().unwrap().last().unwrap().0.clone()
+        self.requests.lock().last().unwrap().0.clone()
     }
 }
 
@@ -58,7 +59,7 @@ impl Group {
 async fn removed_members_begin_anew() {
     let group = Group::start().await;
     let mut member = group.member().await;
-    assert_eq!(group.requests.lock().unwrap()[0].1["takeover"], true);
+    assert_eq!(group.requests.lock()[0].1["takeover"], true);
     member.seek("t", 0, 3).unwrap();
     member.pause("t", 0).unwrap();
     let requests = group.poll(&mut member, problem(404, "unknown-member", false, "none")).await;
@@ -76,7 +77,7 @@ async fn seeks_in_deleted_topics() {
     let deleted = json!({"code": "topic-not-found", "status": 404, "topic": "t"});
     let requests = group.poll(&mut member, Says::Json(404, deleted.clone())).await;
     assert_eq!(requests.last().unwrap().1["seek"], json!([]));
-    *group.error.lock().unwrap() = Some(Says::Json(404, deleted));
+    *group.error.lock() = Some(Says::Json(404, deleted));
     assert!(matches!(member.poll(Duration::ZERO).await, Err(Error::Problem(_))), "without a seek it is an error");
 }
 
@@ -98,7 +99,7 @@ async fn commits_need_a_membership() {
     assert!(matches!(member.commit_offsets(&[offset]).await, Err(Error::Input(_))));
     member.commit_offsets(&[]).await.unwrap();
     member.leave().await.unwrap();
-    assert!(group.requests.lock().unwrap().is_empty());
+    assert!(group.requests.lock().is_empty());
 }
 
 /// A member leaves with its cursor, which commits the last records, or without.

@@ -4,12 +4,13 @@
 
 mod fake;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use fake::partitions::Partitions;
 use fake::{Fake, Says, asks_for_identity, problem};
+use parking_lot::Mutex;
 use serde_json::json;
 use tidegate_client::{Acks, Error, NewRecord, Producer, ProducerError, ProducerIdentity, RecordPosition};
 use tidegate_types::SideEffects;
@@ -21,7 +22,7 @@ async fn node(partitions: usize, meddle: impl Fn(&mut Partitions, &str, &[u8]) -
     let world = Arc::new(Mutex::new(Partitions::new(partitions)));
     let shared = Arc::clone(&world);
     let fake = Fake::start(move |line: &str, body: &[u8]| {
-        let mut world = shared.lock().unwrap();
+        let mut world = shared.lock();
         meddle(&mut world, line, body).unwrap_or_else(|| world.answer(line, body))
     })
     .await;
@@ -61,7 +62,7 @@ async fn exactly_once() {
         let position = delivery.await.unwrap();
         assert_eq!(position.offset, (n / PARTITIONS) as u64);
     }
-    let world = world.lock().unwrap();
+    let world = world.lock();
     for (place, part) in world.parts.iter().enumerate() {
         let wanted: Vec<String> = (0..COUNT).filter(|n| n % PARTITIONS == place).map(|n| n.to_string()).collect();
         assert_eq!(part.log, wanted);
@@ -91,7 +92,7 @@ async fn servers_without_producer_ids() {
         }
         let error = fake.client().init_producer().await.unwrap_err();
         assert!(error.to_string().contains("older"), "{error}");
-        assert_eq!(world.lock().unwrap().parts[0].requests, 0);
+        assert_eq!(world.lock().parts[0].requests, 0);
     }
     let plain = |_: &mut Partitions, line: &str, body: &[u8]| {
         assert!(!asks_for_identity(line));
@@ -111,7 +112,7 @@ async fn servers_without_producer_ids() {
 async fn waiting_for_an_id() {
     let asked = Mutex::new(0);
     let says = move |_: &mut Partitions, line: &str, _: &[u8]| {
-        let mut asked = asked.lock().unwrap();
+        let mut asked = asked.lock();
         *asked += u32::from(asks_for_identity(line));
         match *asked {
             1 if asks_for_identity(line) => Some(Says::End),
@@ -128,7 +129,7 @@ async fn waiting_for_an_id() {
     for delivery in deliveries {
         assert_eq!(delivery.await.unwrap().offset, 0);
     }
-    assert_eq!(world.lock().unwrap().ids, 1);
+    assert_eq!(world.lock().ids, 1);
 
     let never =
         |_: &mut Partitions, line: &str, _: &[u8]| asks_for_identity(line).then(|| problem(503, "leader-unavailable", true, "none"));
@@ -137,14 +138,14 @@ async fn waiting_for_an_id() {
     let error = send(&builder.build().unwrap(), "x").await.unwrap_err();
     assert!(matches!(&error, ProducerError::Expired { side_effects: SideEffects::None, last: Some(_), .. }), "{error:?}");
     assert!(error.to_string().contains("leader-unavailable"), "{error}");
-    assert_eq!(world.lock().unwrap().parts[0].requests, 0);
+    assert_eq!(world.lock().parts[0].requests, 0);
 }
 
 /// The batches behind a refused record continue in a new epoch, in order.
 #[tokio::test]
 async fn new_epoch_behind_a_refused_record() {
     let (fake, world) = node(1, |_: &mut Partitions, _: &str, _: &[u8]| None).await;
-    world.lock().unwrap().refused.insert("3".to_owned());
+    world.lock().refused.insert("3".to_owned());
     let producer = fake.client().producer().linger(Duration::from_secs(60)).build().unwrap();
     let mut deliveries = Vec::new();
     for n in 0..6 {
@@ -159,7 +160,7 @@ async fn new_epoch_behind_a_refused_record() {
         }
     }
     assert_eq!(failed, [(3, SideEffects::None)]);
-    let world = world.lock().unwrap();
+    let world = world.lock();
     assert_eq!(world.parts[0].log, ["0", "1", "2", "4", "5"]);
     let numbers: Vec<_> = world.parts[0].stamps.iter().map(|stamp| (stamp.id, stamp.epoch, stamp.sequence)).collect();
     assert_eq!(numbers, [(1, 0, 0), (1, 1, 0)]);
@@ -174,7 +175,7 @@ async fn refused_records_fail_alone() {
     };
     let (fake, world) = node(1, lose_the_first).await;
     let is_good = |n: usize| n.is_multiple_of(7);
-    world.lock().unwrap().refused = (0..100).filter(|n| !is_good(*n)).map(|n| n.to_string()).collect();
+    world.lock().refused = (0..100).filter(|n| !is_good(*n)).map(|n| n.to_string()).collect();
     let producer = fake.client().producer().linger(Duration::from_secs(60)).retry_backoff(Duration::from_millis(1)).build().unwrap();
     let mut deliveries = Vec::new();
     for n in 0..100 {
@@ -185,7 +186,7 @@ async fn refused_records_fail_alone() {
     for (n, delivery) in deliveries.into_iter().enumerate() {
         assert_eq!(delivery.await.is_ok(), is_good(n), "{n}");
     }
-    assert_eq!(world.lock().unwrap().parts[0].log.len(), 15);
+    assert_eq!(world.lock().parts[0].log.len(), 15);
 }
 
 /// Thousands of refused records need few requests.
@@ -194,7 +195,7 @@ async fn many_refused_records() {
     const COUNT: usize = 7_700;
     let (fake, world) = node(1, |_: &mut Partitions, _: &str, _: &[u8]| None).await;
     let is_good = |n: usize| n.is_multiple_of(2_000);
-    world.lock().unwrap().refused = (0..COUNT).filter(|n| !is_good(*n)).map(|n| n.to_string()).collect();
+    world.lock().refused = (0..COUNT).filter(|n| !is_good(*n)).map(|n| n.to_string()).collect();
     let producer = fake.client().producer().batch_bytes(1 << 20).linger(Duration::from_secs(60)).build().unwrap();
     let mut deliveries = Vec::new();
     for n in 0..COUNT {
@@ -204,7 +205,7 @@ async fn many_refused_records() {
     for (n, delivery) in deliveries.into_iter().enumerate() {
         assert_eq!(delivery.await.is_ok(), is_good(n), "{n}");
     }
-    let part = &world.lock().unwrap().parts[0];
+    let part = &world.lock().parts[0];
     assert_eq!(part.log, ["0", "2000", "4000", "6000"]);
     assert!(part.requests < 20, "{} requests", part.requests);
 }
@@ -219,7 +220,7 @@ async fn fenced_producer() {
     };
     let (fake, world) = node(1, meddle).await;
     let producer = fake.client().producer().retry_backoff(Duration::from_millis(1)).build().unwrap();
-    let usurp = |id| world.lock().unwrap().parts[0].producers.get_mut(&id).unwrap().epoch = 5;
+    let usurp = |id| world.lock().parts[0].producers.get_mut(&id).unwrap().epoch = 5;
     send(&producer, "a").await.unwrap();
     usurp(1);
     assert_eq!(send(&producer, "b").await.unwrap().offset, 1);
@@ -229,7 +230,7 @@ async fn fenced_producer() {
     assert_eq!(error.cause().unwrap().problem().unwrap().code, "producer-fenced");
     assert_eq!(error.side_effects(), SideEffects::Possible);
     assert_eq!(send(&producer, "d").await.unwrap().offset, 2);
-    let world = world.lock().unwrap();
+    let world = world.lock();
     assert_eq!((world.ids, &world.parts[0].log.join(" ")[..]), (3, "a b d"));
 }
 
@@ -250,12 +251,12 @@ async fn unknown_producer_id() {
     let (fake, world) = node(1, meddle).await;
     let producer = fake.client().producer().retry_backoff(Duration::from_millis(1)).build().unwrap();
     send(&producer, "a").await.unwrap();
-    world.lock().unwrap().parts[0] = Default::default();
+    world.lock().parts[0] = Default::default();
     replaced.store(true, Ordering::SeqCst);
     for (offset, value) in [(0, "b"), (1, "c")] {
         assert_eq!(send(&producer, value).await.unwrap().offset, offset);
     }
-    assert_eq!(world.lock().unwrap().ids, 2);
+    assert_eq!(world.lock().ids, 2);
 }
 
 /// If a partition has lost the producer's last batches in a power failure, a new epoch starts.
@@ -266,11 +267,11 @@ async fn partition_without_its_end() {
     for value in ["a", "b"] {
         send(&producer, value).await.unwrap();
     }
-    world.lock().unwrap().parts[0].producers.get_mut(&1).unwrap().next = 1;
+    world.lock().parts[0].producers.get_mut(&1).unwrap().next = 1;
     for value in ["c", "d"] {
         send(&producer, value).await.unwrap();
     }
-    let numbers: Vec<_> = world.lock().unwrap().parts[0].stamps.iter().map(|stamp| (stamp.id, stamp.epoch, stamp.sequence)).collect();
+    let numbers: Vec<_> = world.lock().parts[0].stamps.iter().map(|stamp| (stamp.id, stamp.epoch, stamp.sequence)).collect();
     assert_eq!(numbers, [(1, 0, 0), (1, 0, 1), (1, 1, 0), (1, 1, 1)]);
 }
 
@@ -282,7 +283,7 @@ async fn early_batches_keep_their_sequences() {
     let spoil = move |world: &mut Partitions, line: &str, body: &[u8]| {
         Partitions::place(line)?;
         let is_second = body.windows(5).any(|bytes| bytes == b"rec-1");
-        (is_second && !world.parts[0].log.is_empty() && !std::mem::replace(&mut *lost.lock().unwrap(), true)).then_some(Says::Silence)
+        (is_second && !world.parts[0].log.is_empty() && !std::mem::replace(&mut *lost.lock(), true)).then_some(Says::Silence)
     };
     let (fake, world) = node(1, spoil).await;
     let builder = fake.client().producer().batch_bytes(1).linger(Duration::ZERO).request_timeout(Duration::from_millis(300));
@@ -294,7 +295,7 @@ async fn early_batches_keep_their_sequences() {
     for (n, delivery) in deliveries.into_iter().enumerate() {
         assert_eq!(delivery.await.unwrap().offset, n as u64);
     }
-    let world = world.lock().unwrap();
+    let world = world.lock();
     let numbers: Vec<_> = world.parts[0].stamps.iter().map(|stamp| (stamp.epoch, stamp.sequence)).collect();
     assert_eq!(numbers, [(0, 0), (0, 1), (0, 2), (0, 3), (0, 4)]);
     assert!(producer.metrics().retries > 1, "others came too early");
@@ -316,7 +317,7 @@ async fn old_duplicates() {
     let producer = fake.client().producer().retry_backoff(Duration::from_millis(1)).build().unwrap();
     assert_eq!(send(&producer, "a").await.unwrap().offset, RecordPosition::NO_OFFSET);
     assert_eq!(send(&producer, "b").await.unwrap().offset, 1);
-    assert_eq!(world.lock().unwrap().parts[0].log, ["a", "b"]);
+    assert_eq!(world.lock().parts[0].log, ["a", "b"]);
 
     let nowhere = |_: &mut Partitions, line: &str, _: &[u8]| {
         Partitions::place(line).map(|_| Says::With(("producer-duplicate", "perhaps".to_owned()), 200, json!({"durability": "fsync"})))

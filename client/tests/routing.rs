@@ -4,10 +4,11 @@
 
 mod fake;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
 use fake::{Fake, Says, asks_for_identity, cluster, identity, is_write, problem, read_request, topic_of, written};
+use parking_lot::Mutex;
 use serde_json::json;
 use tidegate_client::{Client, Error, NewRecord, ProducerError};
 use tidegate_types::SideEffects;
@@ -30,7 +31,7 @@ struct World {
 async fn node(id: u64, world: &Arc<Mutex<World>>) -> Fake {
     let shared = Arc::clone(world);
     let fake = Fake::start(move |line: &str, body: &[u8]| {
-        let mut world = shared.lock().unwrap();
+        let mut world = shared.lock();
         if world.frozen == Some(id) {
             return Says::Silence;
         }
@@ -52,12 +53,12 @@ async fn node(id: u64, world: &Arc<Mutex<World>>) -> Fake {
         problem(421, "not-leader", true, "none")
     })
     .await;
-    world.lock().unwrap().nodes.push((id, fake.address.to_string()));
+    world.lock().nodes.push((id, fake.address.to_string()));
     fake
 }
 
 fn writers(world: &Mutex<World>) -> Vec<u64> {
-    world.lock().unwrap().writes.drain(..).map(|(id, _)| id).collect()
+    world.lock().writes.drain(..).map(|(id, _)| id).collect()
 }
 
 /// Records go to the leader, to the new one after a change, and to any configured server if the leader is not known. The route is not
@@ -73,18 +74,18 @@ async fn leaders() {
     for _ in 0..3 {
         assert_eq!(send().await, 7);
     }
-    assert_eq!((writers(&world), world.lock().unwrap().descriptions), (vec![2, 2, 2], 1));
+    assert_eq!((writers(&world), world.lock().descriptions), (vec![2, 2, 2], 1));
 
-    world.lock().unwrap().leader = 1;
+    world.lock().leader = 1;
     send().await;
     send().await;
     // The route may be refreshed once, but not for every request.
     let after = writers(&world);
     assert!(after.ends_with(&[1]) && after.iter().filter(|id| **id == 2).count() <= 20, "{after:?}");
 
-    world.lock().unwrap().leader = 2;
+    world.lock().leader = 2;
     send().await;
-    world.lock().unwrap().leader = 1;
+    world.lock().leader = 1;
     drop(two);
     writers(&world);
     send().await;
@@ -96,7 +97,7 @@ async fn leaders() {
 async fn configured_address() {
     let world = Arc::new(Mutex::new(World { leader: 1, ..World::default() }));
     let one = node(1, &world).await;
-    world.lock().unwrap().nodes[0].1 = "127.0.0.1:1".to_owned();
+    world.lock().nodes[0].1 = "127.0.0.1:1".to_owned();
     let producer = one.client().producer().build().unwrap();
     assert_eq!(producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset, 7);
 }
@@ -127,7 +128,7 @@ async fn retries_repeat_the_same_bytes() {
         if !is_write(line) {
             return Says::Json(200, if line.contains("nodes") { cluster(&[]) } else { topic_of(1, 1) });
         }
-        let mut seen = seen.lock().unwrap();
+        let mut seen = seen.lock();
         seen.push(body.to_vec());
         match seen.len() {
             1 => Says::End,
@@ -142,7 +143,7 @@ async fn retries_repeat_the_same_bytes() {
     let first = first.await.unwrap();
     let second = producer.send("t", NewRecord::text("second")).await.unwrap().await.unwrap();
     assert_eq!((first.offset, second.offset, producer.metrics().retries), (7, 7, 3));
-    let bodies = bodies.lock().unwrap();
+    let bodies = bodies.lock();
     assert!(bodies.len() == 5 && bodies[..4].iter().all(|body| *body == bodies[0]) && bodies[4] != bodies[0]);
 }
 
@@ -198,7 +199,7 @@ async fn writer(answer: impl Fn(usize) -> Says + Send + Sync + 'static) -> (Fake
         if !is_write(line) {
             return Says::Json(200, if line.contains("nodes") { cluster(&[]) } else { topic_of(1, 1) });
         }
-        let mut count = count.lock().unwrap();
+        let mut count = count.lock();
         *count += 1;
         answer(*count)
     })
@@ -230,11 +231,11 @@ async fn no_repetition_of_uncertain_batches() {
         .unwrap();
     let send = async || producer.send("t", NewRecord::text("x")).await.unwrap().await;
     assert_eq!(send().await.unwrap().offset, 7);
-    assert_eq!(*writes.lock().unwrap(), 4);
+    assert_eq!(*writes.lock(), 4);
     for write in 5..8 {
         let error = send().await.unwrap_err();
         assert_eq!(error.side_effects(), SideEffects::Possible, "{error}");
-        assert_eq!(*writes.lock().unwrap(), write, "sent once");
+        assert_eq!(*writes.lock(), write, "sent once");
         let refused = producer.send("t", NewRecord::text("x")).await.unwrap_err();
         assert!(matches!(refused, ProducerError::Stopped { side_effects: SideEffects::None, .. }), "{refused}");
         producer.resume("t", 0);
@@ -315,7 +316,7 @@ async fn frozen_leader() {
         }
         assert_eq!(writers(&world), [2, 2]);
         {
-            let mut world = world.lock().unwrap();
+            let mut world = world.lock();
             (world.leader, world.frozen) = (1, Some(2));
         }
         let error = careful.send("t", NewRecord::text("x")).await.unwrap().await.unwrap_err();
@@ -353,7 +354,7 @@ async fn deleted_topic_blocks_no_other() {
     let gate = Arc::new(Mutex::new(0));
     let seen = Arc::clone(&gate);
     let fake = Fake::start(move |line: &str, _: &[u8]| {
-        let mut looks = seen.lock().unwrap();
+        let mut looks = seen.lock();
         match line {
             line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
             line if asks_for_identity(line) => identity(1),
@@ -382,6 +383,6 @@ async fn deleted_topic_blocks_no_other() {
     let third = producer.send("t", NewRecord::text("3"));
     let third = tokio::time::timeout(Duration::from_secs(10), third).await.expect("it need not wait for the second").unwrap();
     third.await.unwrap();
-    assert!(first.await.is_err() && *gate.lock().unwrap() == 2 && !second.is_finished());
+    assert!(first.await.is_err() && *gate.lock() == 2 && !second.is_finished());
     second.abort();
 }

@@ -3,9 +3,10 @@
 //! Each check uses the current accounts and the current time. What was derived from the accounts is kept until their revision changes.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tidegate_types::Clock;
 use tokio::sync::watch;
 
@@ -72,17 +73,13 @@ impl Caller {
         Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     pub(crate) fn identity(&self) -> Arc<Identity> {
-        Arc::clone(&self.state().identity)
+        Arc::clone(&self.state.lock().identity)
     }
 
     /// Replaces the identity by one of the same principal.
     pub(crate) fn renew(&self, identity: Arc<Identity>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.identity = identity;
         state.revision = Revision::default();
         state.metadata.mark_changed();
@@ -93,7 +90,7 @@ impl Caller {
     /// # Errors
     /// The credential has expired or was revoked.
     pub(crate) fn with_standing<T>(&self, context: Context<'_>, then: impl FnOnce(&mut Standing) -> T) -> Result<T, CredentialFault> {
-        let state = &mut *self.state();
+        let state = &mut *self.state.lock();
         if state.identity.expires_at.is_some_and(|end| end <= context.clock.wall()) {
             return Err(CredentialFault::Expired);
         }

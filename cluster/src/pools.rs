@@ -1,9 +1,10 @@
 //! What the callers of one node share, and each principal's part of it. A trusted caller uses the whole pools.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::admission::Admission;
@@ -83,10 +84,6 @@ pub(crate) struct Shares {
     producer_ids_until: Mutex<Duration>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Shares {
     fn new(memory: impl Fn(Pool) -> Admission) -> Arc<Self> {
         Arc::new(Self { memory: Pool::ALL.map(memory), place: Semaphore::new(1), producer_ids_until: Mutex::default() })
@@ -101,7 +98,7 @@ impl Shares {
     /// # Errors
     /// The time until the owner gets another one.
     pub(crate) fn count_producer_id(&self, now: Duration) -> Result<(), Duration> {
-        let mut until = lock(&self.producer_ids_until);
+        let mut until = self.producer_ids_until.lock();
         let next = now.max(*until) + PRODUCER_ID_INTERVAL;
         let wait = next.saturating_sub(now + PRODUCER_ID_BURST);
         if !wait.is_zero() {
@@ -113,7 +110,7 @@ impl Shares {
 
     /// Whether new shares would be the same.
     fn is_unused(self: &Arc<Self>, now: Duration) -> bool {
-        Arc::strong_count(self) == 1 && self.memory.iter().all(Admission::is_unused) && *lock(&self.producer_ids_until) <= now
+        Arc::strong_count(self) == 1 && self.memory.iter().all(Admission::is_unused) && *self.producer_ids_until.lock() <= now
     }
 }
 
@@ -142,7 +139,7 @@ impl Pools {
     /// The shares of an owner at the monotonic time `now`; without an owner, the whole pools.
     pub(crate) fn shares(&self, owner: Option<&Principal>, now: Duration) -> Arc<Shares> {
         let Some(owner) = owner else { return Arc::clone(&self.whole) };
-        let mut owners = lock(&self.owners);
+        let mut owners = self.owners.lock();
         if let Some(known) = owners.shares.get(owner) {
             return Arc::clone(known);
         }
@@ -158,7 +155,7 @@ impl Pools {
 
     /// All owners that hold something, and some that do not.
     pub(crate) fn owners(&self) -> HashMap<Principal, Arc<Shares>> {
-        lock(&self.owners).shares.clone()
+        self.owners.lock().shares.clone()
     }
 
     /// Waits for a core. Only one job of each owner is in the queue, so the owners take turns.
@@ -224,10 +221,10 @@ mod tests {
         let order = Mutex::new(Vec::new());
         let job = async |user| {
             let _core = pools.core(&shares(&pools, user)).await;
-            lock(&order).push(user);
+            order.lock().push(user);
             tokio::task::yield_now().await;
         };
         join_all([1, 1, 1, 1, 1, 2].map(&job)).await;
-        assert_eq!(*lock(&order), [1, 1, 2, 1, 1, 1]);
+        assert_eq!(*order.lock(), [1, 1, 2, 1, 1, 1]);
     }
 }

@@ -2,12 +2,13 @@
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 pub use jsonwebtoken::Algorithm;
 use jsonwebtoken::{EncodingKey, Header};
+use parking_lot::Mutex;
 use rcgen::KeyPair;
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -93,7 +94,7 @@ impl Issuer {
         let state = Arc::new(Mutex::new(State { keys, ..State::default() }));
         let issuer = Self { address, url: url.clone(), state: Arc::clone(&state) };
         std::thread::spawn(move || {
-            for stream in listener.incoming().flatten().take_while(|_| !lock(&state).is_dropped) {
+            for stream in listener.incoming().flatten().take_while(|_| !state.lock().is_dropped) {
                 // A node may end the connection at any time.
                 let _ = match tls.clone().map(ServerConnection::new) {
                     Some(Ok(connection)) => answer(StreamOwned::new(connection, stream), &url, &state),
@@ -129,7 +130,7 @@ impl Issuer {
     /// # Panics
     /// If the algorithm is neither [`ALLOWED`] nor [`NOT_ALLOWED`].
     pub fn sign(&self, claims: &Value, algorithm: Algorithm) -> String {
-        let state = lock(&self.state);
+        let state = self.state.lock();
         let key = state.keys.iter().rfind(|key| key.algorithm == algorithm).unwrap_or_else(|| panic!("no key for {algorithm:?}"));
         let mut header = Header::new(algorithm);
         header.kid = key.jwk["kid"].as_str().map(str::to_owned);
@@ -144,46 +145,46 @@ impl Issuer {
     /// Publishes a new key for [`ALLOWED`], which signs from now on.
     pub fn rotate(&self) -> anyhow::Result<()> {
         let key = Key::generate(ALLOWED)?;
-        lock(&self.state).keys.push(key);
+        self.state.lock().keys.push(key);
         Ok(())
     }
 
     /// Stops publishing all keys but the newest one.
     pub fn remove_old_keys(&self) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let old = state.keys.len() - 1;
         state.keys.drain(..old);
     }
 
     /// A provider that is down closes each connection without an answer.
     pub fn set_down(&self, is_down: bool) {
-        lock(&self.state).is_down = is_down;
+        self.state.lock().is_down = is_down;
     }
 
     /// Answers 403 to requests without this bearer token, as Kubernetes does.
     pub fn require_token(&self, token: &str) {
-        lock(&self.state).token = Some(token.to_owned());
+        self.state.lock().token = Some(token.to_owned());
     }
 
     /// Names the keys of another provider in the discovery document.
     pub fn refer_to(&self, other: &Self) {
-        lock(&self.state).keys_at = Some(other.url.clone());
+        self.state.lock().keys_at = Some(other.url.clone());
     }
 
     /// The published keys as a JWKS.
     pub fn jwks(&self) -> String {
-        lock(&self.state).jwks()
+        self.state.lock().jwks()
     }
 
     /// How often the keys were fetched.
     pub fn fetches(&self) -> usize {
-        lock(&self.state).fetches
+        self.state.lock().fetches
     }
 }
 
 impl Drop for Issuer {
     fn drop(&mut self) {
-        lock(&self.state).is_dropped = true;
+        self.state.lock().is_dropped = true;
         // The connection wakes the thread.
         let _ = TcpStream::connect(self.address);
     }
@@ -194,14 +195,10 @@ pub fn seconds_from_now(seconds: i64) -> i64 {
     SystemClock::new().wall().millis() / 1000 + seconds
 }
 
-fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    state.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Answers one request: for `/keys` with the JWKS, otherwise with the discovery document.
 fn answer(mut stream: impl Read + Write, url: &str, state: &Mutex<State>) -> std::io::Result<()> {
     let head: Vec<String> = BufReader::new(&mut stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
-    let mut state = lock(state);
+    let mut state = state.lock();
     let body = match head.first() {
         Some(_) if state.is_down => return Ok(()),
         Some(_) if state.token.as_ref().is_some_and(|token| !head.contains(&format!("authorization: Bearer {token}"))) => {

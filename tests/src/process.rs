@@ -4,11 +4,12 @@ use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::sync::{Arc, Mutex, PoisonError, mpsc};
+use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::ports::ReservedPort;
@@ -48,7 +49,7 @@ struct Output(Arc<Mutex<Vec<String>>>);
 
 impl Output {
     fn text(&self) -> String {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).join("\n")
+        self.0.lock().join("\n")
     }
 
     /// Reads `from` to its end on a new thread, so that the child never blocks on its output.
@@ -56,7 +57,7 @@ impl Output {
         let all = Arc::clone(&self.0);
         std::thread::spawn(move || {
             for line in BufReader::new(from).lines().map_while(Result::ok) {
-                all.lock().unwrap_or_else(PoisonError::into_inner).push(line.clone());
+                all.lock().push(line.clone());
                 // The receiver is dropped when the address is known.
                 let _ = lines.send(line);
             }

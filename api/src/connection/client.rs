@@ -1,9 +1,10 @@
 //! The other end of a connection.
 
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tidegate_cluster::Gateway;
 use tidegate_types::Timestamp;
 
@@ -48,14 +49,10 @@ impl Client {
         Self { address, ..self.clone() }
     }
 
-    fn known(&self) -> MutexGuard<'_, Option<Known>> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// The gateway for this credential, if it was the last one and came from the same address. A proxy sends the credentials of many
     /// clients on one connection, so the comparison reads all bytes.
     pub(crate) fn recall(&self, (kind, credential): (u8, &[u8]), now: Instant) -> Option<Gateway> {
-        let known = self.known();
+        let known = self.known.lock();
         let known = known.as_ref().filter(|known| known.gateway.host() == Some(self.address));
         let known = known.filter(|known| known.kind == kind && known.credential.len() == credential.len() && now < known.until)?;
         let difference = known.credential.iter().zip(credential).fold(0, |all, (a, b)| all | (a ^ b));
@@ -63,6 +60,6 @@ impl Client {
     }
 
     pub(crate) fn remember(&self, (kind, credential): (u8, &[u8]), gateway: Gateway, now: Instant) {
-        *self.known() = Some(Known { kind, credential: credential.to_vec(), gateway, until: now + KNOWN_TIME });
+        *self.known.lock() = Some(Known { kind, credential: credential.to_vec(), gateway, until: now + KNOWN_TIME });
     }
 }

@@ -5,7 +5,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, LazyLock, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::{Duration, Instant};
 
 use cel::common::ast::{CallExpr, EntryExpr, Expr, LiteralValue, operators};
@@ -14,6 +14,7 @@ use cel::common::value::{CowVal, Val};
 use cel::context::VariableResolver;
 use cel::parser::PrattParser;
 use cel::{Context, Env, IdedExpr, Value};
+use parking_lot::Mutex;
 use regex_automata::Input;
 use regex_automata::hybrid::dfa::DFA;
 use regex_automata::nfa::thompson;
@@ -153,7 +154,7 @@ impl Expression {
         self.pattern_bytes += automaton.get_nfa().memory_usage() + PATTERN_BYTES;
         let (states, is_exhausted) = (Mutex::new(automaton.create_cache()), Arc::clone(&self.is_exhausted));
         let matches = move |text: Arc<String>| {
-            let (mut states, input) = (states.lock().unwrap_or_else(PoisonError::into_inner), Input::new(text.as_str()).earliest(true));
+            let (mut states, input) = (states.lock(), Input::new(text.as_str()).earliest(true));
             let found = automaton.try_search_fwd(&mut states, &input).or_else(|_| {
                 // Earlier records may have filled the memory.
                 states.reset(&automaton);

@@ -2,10 +2,11 @@
 //! the others wait for that one.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use axum::http::Version;
+use parking_lot::Mutex;
 use tidegate_cluster::{Gateway, LogHandle, LogVersion, Permit, Pool, Work};
 use tidegate_types::Offset;
 use tokio::sync::OnceCell;
@@ -49,10 +50,6 @@ pub(super) struct Source {
     slots: Mutex<BTreeMap<Offset, Slot>>,
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 /// Counts what a connection is sending. The limit on connections bounds small amounts, so stalled clients cannot take the memory that
 /// others need for messages of the default size. That does not hold for HTTP/2, where one connection has many streams.
 pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) -> Result<Permit, ApiError> {
@@ -67,7 +64,7 @@ impl LiveCache {
         if !is_shared {
             return new;
         }
-        let mut shared = lock(&self.shared);
+        let mut shared = self.shared.lock();
         if shared.len() == shared.capacity() {
             shared.retain(|_, source| source.strong_count() > 0);
         }
@@ -79,7 +76,7 @@ impl LiveCache {
     }
 
     fn charge(&self, source: &Arc<Source>, start: Offset, bytes: usize) {
-        let mut charges = lock(&self.charges);
+        let mut charges = self.charges.lock();
         charges.queue.push_back((Arc::downgrade(source), start, bytes));
         charges.bytes += bytes;
         while charges.bytes > CHUNKS_BYTES
@@ -87,7 +84,7 @@ impl LiveCache {
         {
             charges.bytes -= bytes;
             if let Some(source) = source.upgrade() {
-                lock(&source.slots).remove(&start);
+                source.slots.lock().remove(&start);
             }
         }
     }
@@ -96,7 +93,7 @@ impl LiveCache {
 impl Source {
     /// A chunk whose range has `offset`, if there is one.
     pub(super) fn cached(&self, offset: Offset) -> Option<Arc<Chunk>> {
-        let chunk = lock(&self.slots).range(..=offset).next_back()?.1.get()?.clone()?;
+        let chunk = self.slots.lock().range(..=offset).next_back()?.1.get()?.clone()?;
         (offset < chunk.next && chunk.made.elapsed() < AGE_MAX).then_some(chunk)
     }
 
@@ -104,7 +101,8 @@ impl Source {
     pub(super) async fn load(self: &Arc<Self>, gateway: &Gateway, start: Offset) -> Result<Option<Arc<Chunk>>, ApiError> {
         let is_old = |slot: &Slot| slot.get().and_then(Option::as_ref).is_some_and(|chunk| chunk.made.elapsed() >= AGE_MAX);
         let slot = Arc::clone(
-            lock(&self.slots)
+            self.slots
+                .lock()
                 .entry(start)
                 .and_modify(|slot| {
                     if is_old(slot) {

@@ -1,7 +1,7 @@
 //! The peer listener: checks who connects, and passes the messages of nodes to the [`PeerService`].
 
 use std::convert::Infallible;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::header::{CONNECTION, CONTENT_TYPE, HOST};
@@ -13,6 +13,7 @@ use hyper::body::Incoming;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use hyper_util::server::conn::auto;
+use parking_lot::Mutex;
 use tidegate_cluster::broker::peer_service::PeerService;
 use tidegate_cluster::peer::body::BodyPart;
 use tokio::net::{TcpListener, TcpStream};
@@ -117,7 +118,7 @@ impl Connection {
         let served = builder.serve_connection(socket, service);
         let is_late = async {
             tokio::time::sleep(HANDSHAKE_TIMEOUT).await;
-            *this.stage() != Stage::Proved
+            *this.stage.lock() != Stage::Proved
         };
         tokio::select! {
             _ = served => {}
@@ -128,7 +129,7 @@ impl Connection {
 
     async fn answer(&self, request: Request<Incoming>) -> Answer {
         let is_of_node = request.method() == Method::POST && request.headers().get(HOST).is_some_and(|host| host == handshake::HOST);
-        let stage = *self.stage();
+        let stage = *self.stage.lock();
         match (is_of_node, request.uri().path(), stage) {
             (true, handshake::CALL, Stage::Proved) => Box::pin(self.call(request)).await,
             (true, handshake::HELLO, Stage::New) => self.hello(request.headers()),
@@ -146,16 +147,16 @@ impl Connection {
             return refuse(StatusCode::CONFLICT, &detail);
         }
         let (nonce, headers) = handshake::hello();
-        *self.stage() = Stage::Greeted([callers_nonce, nonce]);
+        *self.stage.lock() = Stage::Greeted([callers_nonce, nonce]);
         accept(headers)
     }
 
     fn proof(&self, nonces: &Nonces, headers: &HeaderMap) -> Answer {
         if !self.secret.is_proved(Side::Caller, nonces, headers) {
-            *self.stage() = Stage::Refused;
+            *self.stage.lock() = Stage::Refused;
             return refuse(StatusCode::FORBIDDEN, "the nodes have different values of cluster.secret");
         }
-        *self.stage() = Stage::Proved;
+        *self.stage.lock() = Stage::Proved;
         accept(HeaderMap::from_iter([(PROOF_HEADER, self.secret.prove(Side::Listener, nonces))]))
     }
 
@@ -178,10 +179,6 @@ impl Connection {
             Ok(body) => Response::new(body),
             Err(error) => refuse(StatusCode::INTERNAL_SERVER_ERROR, &format!("stored batches cannot be read: {error}")),
         }
-    }
-
-    fn stage(&self) -> MutexGuard<'_, Stage> {
-        self.stage.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
 use std::io;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::header::HOST;
@@ -17,6 +17,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
+use parking_lot::Mutex;
 use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
 use tidegate_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -168,12 +169,12 @@ impl HttpTransport {
     }
 
     fn pool(&self, address: &str) -> Arc<Pool> {
-        let mut pools = lock(&self.pools);
+        let mut pools = self.pools.lock();
         if let Some(pool) = pools.get(address) {
             return Arc::clone(pool);
         }
         // Addresses come from operators and from nodes that want to join, so pools that are not in use must not gather.
-        pools.retain(|_, pool| Arc::strong_count(pool) > 1 || lock(&pool.idle).iter().any(|(_, since)| since.elapsed() < IDLE_MAX));
+        pools.retain(|_, pool| Arc::strong_count(pool) > 1 || pool.idle.lock().iter().any(|(_, since)| since.elapsed() < IDLE_MAX));
         let pool = Arc::new(Pool {
             idle: Mutex::default(),
             shared: tokio::sync::Mutex::default(),
@@ -194,19 +195,19 @@ impl Transport for HttpTransport {
     }
 
     fn disconnect(&self, from: &PeerAddress) {
-        lock(&self.pools).remove(self.routes.get(&from.node_id).unwrap_or(&from.address));
+        self.pools.lock().remove(self.routes.get(&from.node_id).unwrap_or(&from.address));
     }
 }
 
 impl Pool {
     fn take(&self) -> Option<Connection> {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         idle.retain(|(connection, since)| !connection.is_closed() && since.elapsed() < IDLE_MAX);
         idle.pop().map(|(connection, _)| connection)
     }
 
     fn put(&self, connection: Connection) {
-        let mut idle = lock(&self.idle);
+        let mut idle = self.idle.lock();
         if idle.len() < IDLE_CONNECTIONS_MAX && matches!(connection, Connection::Own(_)) {
             idle.push((connection, Instant::now()));
         }
@@ -311,8 +312,4 @@ fn late() -> Failed {
 
 fn broken(error: impl std::fmt::Display) -> Failed {
     (CallFailure::Broken, error.to_string())
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

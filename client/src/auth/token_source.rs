@@ -8,11 +8,12 @@
 //!
 //! At most one refresh runs at a time. All calls that wait for it get its result.
 
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::HeaderValue;
 use tidegate_types::SideEffects;
 use tokio::sync::watch;
@@ -141,7 +142,7 @@ impl TokenSource {
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.state.lock()
     }
 }
 

@@ -1,9 +1,9 @@
 //! State that all fetchers of a consumer share: the client, the configuration, the limits and the counters.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use super::config::ConsumerConfig;
@@ -69,7 +69,7 @@ impl FetcherContext {
 
     /// Counts a retry after `error`.
     pub(super) fn record_retry(&self, error: &Error) {
-        *self.last_retry.lock().unwrap_or_else(PoisonError::into_inner) = Some(error.to_string());
+        *self.last_retry.lock() = Some(error.to_string());
         self.counts.retries.fetch_add(1, Ordering::Relaxed);
     }
 }

@@ -1,9 +1,10 @@
 //! Polls whole topics: for new partitions, and for the ends of partitions if there are more partitions than requests.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
@@ -49,19 +50,19 @@ impl EndOffsets {
     /// Adds a partition to the polls.
     pub(super) fn watch(&self, topic: &Arc<str>, partition: u32) -> watch::Receiver<EndOffset> {
         let (sender, receiver) = watch::channel(EndOffset::NotPolled);
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).entry(Arc::clone(topic)).or_default().insert(partition, sender);
+        self.0.lock().entry(Arc::clone(topic)).or_default().insert(partition, sender);
         receiver
     }
 
     fn topics(&self) -> Vec<Arc<str>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).keys().cloned().collect()
+        self.0.lock().keys().cloned().collect()
     }
 
     /// Wakes the fetchers of partitions whose end has changed, or all of the topic's without a description.
     fn set(&self, topic: &Arc<str>, described: Option<&TopicDescription>) {
         let ends: HashMap<u32, Option<u64>> =
             described.iter().flat_map(|topic| &topic.partitions).map(|partition| (partition.partition, partition.latest_offset)).collect();
-        let senders = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let senders = self.0.lock();
         for (partition, sender) in senders.get(topic).into_iter().flatten() {
             let end = ends.get(partition).copied().flatten().map_or(EndOffset::Unknown, EndOffset::End);
             sender.send_if_modified(|old| std::mem::replace(old, end) != end);

@@ -44,8 +44,8 @@ mod fetcher;
 mod reader;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, PoisonError};
 
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -326,7 +326,7 @@ impl Consumer {
 
     /// The last error after which a request was repeated. [`ConsumerMetrics::retries`] shows whether there was a new one.
     pub fn last_retry(&self) -> Option<String> {
-        self.context.last_retry.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.context.last_retry.lock().clone()
     }
 
     /// Returns counters and current values.

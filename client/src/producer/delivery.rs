@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::SideEffects;
 
 use super::error::ProducerError;
@@ -94,8 +95,7 @@ impl State {
 
 impl Completion {
     fn lock(&self) -> MutexGuard<'_, State> {
-        // No code panics while the state is changed.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Waits for the results of all records. Returns the first failure by index.

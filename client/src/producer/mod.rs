@@ -63,8 +63,9 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tidegate_types::time::SystemClock;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;

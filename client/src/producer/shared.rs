@@ -1,8 +1,8 @@
 //! What the clones of a producer and its task have in common.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::time::SystemClock;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
@@ -30,8 +30,7 @@ pub(super) struct Shared {
 
 impl Shared {
     pub(super) fn lock(&self) -> MutexGuard<'_, State> {
-        // A partitioner may panic while the lock is held, but before the state changes.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// The time since a fixed moment. It includes the time while the machine sleeps, because partitions forget producers meanwhile.

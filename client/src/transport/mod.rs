@@ -13,11 +13,12 @@ pub(crate) mod routing;
 pub(crate) mod socket;
 pub mod tls;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use parking_lot::{Mutex, MutexGuard};
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, LOCATION, RETRY_AFTER};
 use reqwest::{Response, Url};
 
@@ -299,7 +300,7 @@ impl Transport {
     }
 
     fn metadata_version(&self) -> MutexGuard<'_, Option<(u64, Instant)>> {
-        let mut known = self.metadata_version.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.metadata_version.lock();
         known.take_if(|(_, since)| since.elapsed() > VERSION_AGE_MAX);
         known
     }

@@ -10,10 +10,11 @@
 //! holds if there can be a proxy in between: [`is_direct`].
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
+use parking_lot::{Mutex, RwLock};
 use reqwest::{Method, Url};
 use tidegate_types::ErrorCode;
 use tidegate_types::limits::BATCH_BYTES_DEFAULT;
@@ -103,11 +104,11 @@ impl Router {
     }
 
     pub(crate) fn known(&self, topic: &str) -> Option<Arc<TopicRoute>> {
-        self.topics.read().unwrap_or_else(PoisonError::into_inner).get(topic).cloned()
+        self.topics.read().get(topic).cloned()
     }
 
     pub(crate) fn forget(&self, topic: &str) {
-        self.topics.write().unwrap_or_else(PoisonError::into_inner).remove(topic);
+        self.topics.write().remove(topic);
     }
 
     /// Returns the topic's route. The servers are asked only if it is not known.
@@ -152,7 +153,7 @@ impl Router {
         }
         let name: Arc<str> = old.map_or_else(|| topic.into(), |old| Arc::clone(&old.name));
         let route = Arc::new(TopicRoute::new(&name, &described, &cluster, self.transport.servers(), self.rack.as_deref()));
-        self.topics.write().unwrap_or_else(PoisonError::into_inner).insert(Arc::clone(&route.name), Arc::clone(&route));
+        self.topics.write().insert(Arc::clone(&route.name), Arc::clone(&route));
         Ok(route)
     }
 
@@ -213,7 +214,7 @@ impl Router {
 
     /// Sends a read to the follower in the client's rack, or else to the leader.
     pub(crate) async fn send_to_replica(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
-        let avoided = || self.avoided.lock().unwrap_or_else(PoisonError::into_inner);
+        let avoided = || self.avoided.lock();
         let follower = self.known(topic).and_then(|route| route.followers.get(&partition).cloned());
         if let Some(follower) = follower.filter(|follower| avoided().get(follower).is_none_or(|since| since.elapsed() > AVOID_TIME)) {
             match self.transport.send_to_follower(&follower, call).await {

@@ -9,11 +9,12 @@ mod registration;
 
 use std::net::IpAddr;
 use std::num::NonZeroUsize;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
 use futures_util::future::BoxFuture;
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_storage::{PreviousShutdown, Store};
 use tidegate_types::{Clock, PartitionIndex, Timestamp, TopicName};
 use tokio::sync::watch;
@@ -323,7 +324,7 @@ impl Broker {
 
     /// The last hour of rates.
     pub(crate) fn rates(&self) -> MutexGuard<'_, RateHistory> {
-        self.inner.rates.lock().unwrap_or_else(PoisonError::into_inner)
+        self.inner.rates.lock()
     }
 
     pub(crate) fn accounts(&self) -> Arc<Accounts> {

@@ -1,7 +1,7 @@
 //! Asks the other members for the versions of their metadata, and keeps the standing of this node. Members answer from memory.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -122,7 +122,7 @@ impl Controller {
             self.quorum.stamps().note(member.store_id, stamp);
         }
 
-        let own = self.hash.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let own = self.hash.lock().clone();
         let hashes_differ =
             |reply: &ConfirmReply| Some(reply.hash.as_ref().filter(|_| reply.version == own.version)? != own.hash.as_ref()?);
         let differs = if self.has_same_program(member.node_id) { reply.as_ref().and_then(hashes_differ) } else { Some(false) };
@@ -143,7 +143,7 @@ impl Controller {
         }
 
         let version = self.metadata().version;
-        let hashed = self.hash.lock().unwrap_or_else(PoisonError::into_inner);
+        let hashed = self.hash.lock();
         ConfirmReply { version, hash: hashed.hash.clone().filter(|_| hashed.version == version), stamp: self.quorum.stamps().own() }
     }
 
@@ -158,7 +158,7 @@ impl Controller {
                 let VersionedImage { version, image } = published;
                 let hash = move || image.secret.map(|secret| secret.hash_of_snapshot(&MetadataState::snapshot_of(&image)));
                 let hash = tokio::task::spawn_blocking(hash).await.ok().flatten();
-                *self.hash.lock().unwrap_or_else(PoisonError::into_inner) = Hashed { version, hash };
+                *self.hash.lock() = Hashed { version, hash };
             }
             if metadata.changed().await.is_err() {
                 return;
@@ -212,8 +212,8 @@ impl Controller {
         (!nodes.is_empty()).then(|| format!("{} had other metadata at the same version", crate::faults::name_nodes(&nodes)))
     }
 
-    pub(super) fn confirmations(&self) -> std::sync::MutexGuard<'_, Confirmations> {
-        self.confirmations.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn confirmations(&self) -> parking_lot::MutexGuard<'_, Confirmations> {
+        self.confirmations.lock()
     }
 }
 

@@ -4,7 +4,7 @@
 //! that have lost their stores never found a second cluster beside a node that still has the first one.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -44,7 +44,7 @@ impl Controller {
             let heartbeat = Heartbeat { applied: published.version, suspects: suspects.into_iter().collect(), report };
             tokio::select! {
                 answered = timeout(config.session_timeout / 2, self.heartbeat(leader, &heartbeat)) => if answered == Ok(true) {
-                    *self.answered_at.lock().unwrap_or_else(PoisonError::into_inner) = Some(Instant::now());
+                    *self.answered_at.lock() = Some(Instant::now());
                     self.set_status(MemberStatus::Member);
                 },
                 _ = leaders.changed() => continue,
@@ -69,7 +69,7 @@ impl Controller {
             Some(leader) => {
                 let Ok(reports) = self.quorum.pass_on::<Option<Reports>>(leader, Kind::Heartbeat, heartbeat).await else { return false };
                 let reports = reports.into_iter().flatten().map(|(node, report)| (node, (report, Instant::now())));
-                *self.reports.lock().unwrap_or_else(PoisonError::into_inner) = reports.collect();
+                *self.reports.lock() = reports.collect();
                 true
             }
         }
@@ -93,7 +93,7 @@ impl Controller {
     /// Whether the controller has answered a heartbeat within the session timeout.
     pub(crate) fn is_answered(&self) -> bool {
         let session_timeout = self.metadata().image.controller_config.session_timeout;
-        self.answered_at.lock().unwrap_or_else(PoisonError::into_inner).is_some_and(|at| at.elapsed() < session_timeout)
+        self.answered_at.lock().is_some_and(|at| at.elapsed() < session_timeout)
     }
 
     /// Asks all known addresses. Returns the node's status, unless it is accepted: then its next heartbeat will be answered.

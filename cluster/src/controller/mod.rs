@@ -22,10 +22,11 @@ mod suspects;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::{ClusterId, NodeId};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -201,7 +202,7 @@ impl Controller {
     /// The reports of the last session timeout.
     pub(crate) fn reports(&self) -> Reports {
         let session_timeout = self.metadata().image.controller_config.session_timeout;
-        let mut reports = self.reports.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut reports = self.reports.lock();
         reports.retain(|_, (_, arrived_at)| arrived_at.elapsed() < session_timeout);
         reports.iter().map(|(node, (report, _))| (*node, report.clone())).collect()
     }
@@ -214,7 +215,7 @@ impl Controller {
         heartbeat.suspects.iter().for_each(|suspect| self.reported.add(*suspect));
 
         let Some(report) = heartbeat.report.clone() else { return Ok(None) };
-        self.reports.lock().unwrap_or_else(PoisonError::into_inner).insert(node, (report, now));
+        self.reports.lock().insert(node, (report, now));
         Ok(Some(self.reports()))
     }
 
@@ -244,7 +245,7 @@ impl Controller {
     }
 
     fn sessions(&self) -> MutexGuard<'_, Sessions> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+        self.sessions.lock()
     }
 
     /// Runs a task until it ends or the node stops. It does not end with its caller.

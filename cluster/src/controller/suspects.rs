@@ -1,10 +1,11 @@
 //! Notices nodes whose connections are refused or reset, so that the controller need not wait for the end of their sessions.
 
 use std::collections::BTreeSet;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tidegate_types::NodeId;
 use tokio::sync::Notify;
 
@@ -22,14 +23,14 @@ pub(super) struct Suspects {
 
 impl Suspects {
     pub(super) fn add(&self, node: NodeId) {
-        let mut nodes = self.nodes.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut nodes = self.nodes.lock();
         if nodes.len() < SUSPECTS_MAX && nodes.insert(node) {
             self.added.notify_one();
         }
     }
 
     pub(super) fn take(&self) -> BTreeSet<NodeId> {
-        std::mem::take(&mut self.nodes.lock().unwrap_or_else(PoisonError::into_inner))
+        std::mem::take(&mut self.nodes.lock())
     }
 
     /// Waits until a node is added. It may have been taken since.

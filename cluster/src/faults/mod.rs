@@ -10,8 +10,9 @@
 //! A fault is reported before the failed call is answered, so that a client that gets an error can read its cause here.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use tidegate_types::{Clock, NodeId, PartitionIndex, Timestamp, TopicId, TopicPartition};
 
@@ -204,8 +205,7 @@ impl Faults {
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
-        // Code that holds this lock never panics half-way through a change.
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+        self.state.lock()
     }
 
     /// Creates the reporter of one partition.

@@ -6,10 +6,11 @@
 //! An append whose producer has a later sequence in the queue gets a queue of its own, because the leader holds the later one until then.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tidegate_types::producer_id::sequences_behind;
 use tidegate_types::{Limits, NodeId, ProducerStamp, RecordBatch};
 use tokio::time::{Instant, timeout_at};
@@ -160,7 +161,7 @@ impl Forward {
         let attempts = Attempts { is_repeatable: batches.iter().all(|batch| batch.producer().is_some()), may_be_written: false };
         let head = AppendHead { acks: reply.acks, batches: batches.len(), are_copies, known_partitions: self.known_partitions };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
-        let (mut queues, mut id) = (self.queues.queues(), (self.of, None));
+        let (mut queues, mut id) = (self.queues.queues.lock(), (self.of, None));
         id.1 =
             numbered.filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp))).map(|stamp| (stamp.id, stamp.sequence));
         let start = |id: &QueueId| {
@@ -204,12 +205,12 @@ impl AppendQueues {
             appends: Admission::new("requests waiting for the partition's leader", WAITING_MAX / parts),
             bytes: Admission::new("bytes waiting for the partition's leader", self.append_bytes_max.max(self.bytes_max / parts)),
         };
-        self.shares.lock().unwrap_or_else(PoisonError::into_inner).entry(leader).or_insert_with(new).admit(bytes)
+        self.shares.lock().entry(leader).or_insert_with(new).admit(bytes)
     }
 
     /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the leader.
     pub(crate) fn has(&self, of: PartitionRef) -> bool {
-        self.queues().contains_key(&(of, None))
+        self.queues.lock().contains_key(&(of, None))
     }
 
     /// The way for an append whose request ends after `timeout`.
@@ -248,7 +249,7 @@ impl AppendQueues {
 
     /// Adds appends of the queue to the next call. Returns false, and removes the queue, if there is nothing to send.
     fn fill(&self, id: &QueueId, sending: &mut Vec<Queued>, answered: &mut Vec<ProducerStamp>) -> bool {
-        let mut queues = self.queues();
+        let mut queues = self.queues.lock();
         let Some(queue) = queues.get_mut(id) else { return false };
         for stamp in answered.drain(..) {
             if queue.latest.get(&stamp.id) == Some(&stamp) {
@@ -278,10 +279,6 @@ impl AppendQueues {
             Ok((results, _)) if results.len() == sending.len() => results.into_iter().map(|result| result.map_err(Error::from)).collect(),
             other => vec![Err(other.err().unwrap_or(Error::WriteTimeout)); sending.len()],
         }
-    }
-
-    fn queues(&self) -> MutexGuard<'_, HashMap<QueueId, Queue>> {
-        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -3,10 +3,11 @@
 //! It outlasts its leaders. It is closed if records that could be read are lost.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tidegate_types::{NodeId, Offset, Timestamp, TopicPartition};
 use tokio::sync::watch;
 
@@ -45,7 +46,7 @@ pub(crate) struct RoutedLog {
 impl RoutedLogs {
     /// The log of a partition whose leader has just described it.
     pub(super) fn open(self: &Arc<Self>, leaders: &Arc<Leaders>, of: PartitionRef, state: &LogState) -> Arc<RoutedLog> {
-        let mut logs = lock(&self.0);
+        let mut logs = self.0.lock();
         if let Some(log) = logs.get(&of).and_then(Weak::upgrade).filter(|log| log.update(state)) {
             return log;
         }
@@ -83,9 +84,9 @@ impl RoutedLogs {
                 Err(_) => false,
             };
             // Under this lock no reader is added.
-            let mut logs = lock(&self.0);
+            let mut logs = self.0.lock();
             if !is_open || Arc::strong_count(&log) == 1 {
-                lock(&log.state).1 = None;
+                log.state.lock().1 = None;
                 if logs.get(&log.of).is_some_and(|listed| listed.as_ptr() == Arc::as_ptr(&log)) {
                     logs.remove(&log.of);
                 }
@@ -97,12 +98,12 @@ impl RoutedLogs {
 
 impl RoutedLog {
     pub(super) fn state(&self) -> Arc<LogState> {
-        Arc::clone(&lock(&self.state).0)
+        Arc::clone(&self.state.lock().0)
     }
 
     /// Takes a description. Returns whether the log is still open.
     fn update(&self, described: &LogState) -> bool {
-        let (state, sender) = &mut *lock(&self.state);
+        let (state, sender) = &mut *self.state.lock();
         match state.merge(described).zip(sender.as_ref()) {
             Some((merged, _)) if merged == **state => {}
             Some((merged, sender)) => {
@@ -200,8 +201,4 @@ fn offsets_of(state: &LogState) -> PartitionOffsets {
         is_short: false,
         followers: None,
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

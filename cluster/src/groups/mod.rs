@@ -34,9 +34,10 @@ mod state;
 mod task;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tidegate_types::{Limits, PartitionIndex, TopicName};
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
@@ -86,14 +87,14 @@ impl Groups {
         let follow = async move {
             loop {
                 let (index, role) = roles.next().await;
-                if let Some((_, task)) = lock(&own).remove(&index) {
+                if let Some((_, task)) = own.lock().remove(&index) {
                     task.abort();
                 }
                 let topic = context.metadata.borrow().image.topic(topic.as_str()).cloned();
                 let is_leading = matches!(role, RoleChange::Leading { .. });
                 let partition = topic.filter(|_| is_leading).and_then(|topic| registry.get(topic.id, index).ok());
                 if let Some(partition) = partition {
-                    lock(&own).insert(index, CoordinatorHandle::start(partition, Arc::clone(&context), limits.clone()));
+                    own.lock().insert(index, CoordinatorHandle::start(partition, Arc::clone(&context), limits.clone()));
                     changed.send_modify(|count| *count += 1);
                 }
             }
@@ -110,7 +111,7 @@ impl Groups {
         let found = async {
             loop {
                 changes.mark_unchanged();
-                if let Some((handle, _)) = lock(&self.coordinators).get(&index) {
+                if let Some((handle, _)) = self.coordinators.lock().get(&index) {
                     return Ok(handle.clone());
                 }
                 changes.changed().await.map_err(|_| Error::LeaderUnavailable)?;
@@ -122,12 +123,12 @@ impl Groups {
     /// Ends all coordinators. Their members go on after the next start.
     pub(crate) fn stop(&self) {
         self.follower.abort();
-        lock(&self.coordinators).values().for_each(|(_, task)| task.abort());
+        self.coordinators.lock().values().for_each(|(_, task)| task.abort());
     }
 
     /// Queues a call without an answer for the coordinator of a partition, if this node has it.
     pub(crate) fn notify(&self, index: PartitionIndex, call: GroupCall) {
-        if let Some((coordinator, _)) = lock(&self.coordinators).get(&index) {
+        if let Some((coordinator, _)) = self.coordinators.lock().get(&index) {
             coordinator.notify(call);
         }
     }
@@ -137,10 +138,6 @@ impl Drop for Groups {
     fn drop(&mut self) {
         self.stop();
     }
-}
-
-fn lock(coordinators: &Mutex<Coordinators>) -> std::sync::MutexGuard<'_, Coordinators> {
-    coordinators.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 #[cfg(test)]

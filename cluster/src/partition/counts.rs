@@ -4,11 +4,12 @@
 //! the traffic of topics is counted here.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use metrics::Histogram;
+use parking_lot::Mutex;
 use tidegate_types::{SequencedBatch, TopicName};
 
 /// Records and bytes of one topic since the node started or the topic was created.
@@ -50,14 +51,14 @@ impl Counts {
     /// The counters for a partition of `topic`. All partitions of a topic share its traffic, which continues if a partition is closed and
     /// opened again.
     pub(crate) fn of_topic(&self, topic: &TopicName) -> Self {
-        let mut topics = self.node.topics.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut topics = self.node.topics.lock();
         let traffic = topics.entry(topic.clone()).or_default();
         Self { node: Arc::clone(&self.node), topic: Arc::clone(traffic) }
     }
 
     /// Removes the traffic of a deleted topic. A new topic of the same name begins at 0.
     pub(crate) fn forget(&self, topic: &TopicName) {
-        self.node.topics.lock().unwrap_or_else(PoisonError::into_inner).remove(topic);
+        self.node.topics.lock().remove(topic);
     }
 
     /// The traffic of the topic.

@@ -38,9 +38,10 @@ mod sync_pacing;
 mod trim;
 mod write_batch;
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tidegate_storage::producer_state::SharedIdempotencyKeys;
 use tidegate_storage::{Compactor, LogReader, PartitionLog};
 use tidegate_types::{LeaderEpoch, Limits, Offset, TopicConfig, TopicPartition};
@@ -264,7 +265,7 @@ impl Partition {
 
     /// Closes the log after all admitted appends are written. Returns its synced end. New appends are refused.
     pub(crate) async fn close(&self) -> Result<Offset, Error> {
-        *self.follower.lock().unwrap_or_else(PoisonError::into_inner) = None;
+        *self.follower.lock() = None;
         let (reply, closed) = oneshot::channel();
         self.mailbox.send(Message::Close(reply)).await.map_err(|_| Error::LeaderUnavailable)?;
         closed.await.map_err(|_| Error::LeaderUnavailable)?

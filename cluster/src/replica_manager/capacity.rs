@@ -1,7 +1,7 @@
 //! The limit on the number of partitions. Each partition keeps a file open, and connections need open files too.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, MutexGuard, PoisonError};
+use std::sync::Arc;
 
 use tidegate_types::NodeId;
 
@@ -53,7 +53,7 @@ pub(crate) struct PlannedPartitions<'r> {
 
 impl Drop for PlannedPartitions<'_> {
     fn drop(&mut self) {
-        let mut planned = self.registry.planned();
+        let mut planned = self.registry.planned.lock();
         for (node, count) in &self.counts {
             planned.entry((*node, self.owner.clone())).and_modify(|planned| *planned -= count);
         }
@@ -75,7 +75,7 @@ impl PartitionRegistry {
     ) -> Result<PlannedPartitions<'_>, Error> {
         let counts = count_replicas(assignments);
         // The metadata is read under the lock: a partition that it lists meanwhile is counted twice, never missed.
-        let mut planned = self.planned();
+        let mut planned = self.planned.lock();
         let image = Arc::clone(&self.metadata.borrow().image);
 
         for (node, count) in &counts {
@@ -97,10 +97,6 @@ impl PartitionRegistry {
             *planned.entry((*node, owner.cloned())).or_default() += count;
         }
         Ok(PlannedPartitions { registry: self, counts, owner: owner.cloned() })
-    }
-
-    fn planned(&self) -> MutexGuard<'_, BTreeMap<(NodeId, Option<Principal>), usize>> {
-        self.planned.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

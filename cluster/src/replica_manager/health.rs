@@ -1,6 +1,6 @@
 //! The health of this node: the faults of its partitions, and the free space on its disk.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_storage::io::DiskSpace;
@@ -28,7 +28,7 @@ impl PartitionRegistry {
 
     /// The space of the disk at the last measurement.
     pub(crate) fn disk_space(&self) -> Option<DiskSpace> {
-        *self.disk_space.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.disk_space.lock()
     }
 
     /// The partitions that this node should lead and cannot, with the epochs that should end. A partition with a fault keeps its leader
@@ -80,7 +80,7 @@ impl PartitionRegistry {
         let (store, directory) = (Arc::clone(&self.store), self.store.root().display().to_string());
         let measured = tokio::task::spawn_blocking(move || store.check_room()).await;
         if let Ok(Ok(space)) = measured {
-            *self.disk_space.lock().unwrap_or_else(PoisonError::into_inner) = Some(space);
+            *self.disk_space.lock() = Some(space);
             metrics::gauge!("tidegate_disk_free_bytes", "directory" => directory.clone()).set(space.free as f64);
             metrics::gauge!("tidegate_disk_total_bytes", "directory" => directory).set(space.total as f64);
         } else {

@@ -7,9 +7,8 @@
 //!
 //! The old files stay until the copy is complete, because the other replicas may be damaged in other places.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tidegate_types::{LeaderEpoch, NodeId, TopicPartition};
@@ -47,10 +46,10 @@ impl PartitionRegistry {
                 self.replace_slot(id, Slot::Failed(Error::LeaderUnavailable));
                 // A failed last sync does not matter, since the log is given up.
                 let _ = partition.close().await;
-                self.closed_in().remove(&id);
+                self.closed_in.lock().remove(&id);
             }
 
-            let closed_in = *self.closed_in().entry(id).or_insert(state.leader_epoch);
+            let closed_in = *self.closed_in.lock().entry(id).or_insert(state.leader_epoch);
             if !is_given_up(&state, self.config.node_id, closed_in) {
                 closed.push((id, state.leader_epoch));
             }
@@ -60,11 +59,11 @@ impl PartitionRegistry {
 
     /// Begins an empty log in the place of each closed replica that the metadata no longer counts on.
     pub(crate) async fn discard(&self) {
-        let closed = self.closed_in().clone();
+        let closed = self.closed_in.lock().clone();
         for (id, closed_in) in closed {
             let _changing = self.changing.lock().await;
             let Some((name, Slot::Failed(_), state)) = self.slot(id) else {
-                self.closed_in().remove(&id);
+                self.closed_in.lock().remove(&id);
                 continue;
             };
             if !is_given_up(&state, self.config.node_id, closed_in) {
@@ -81,7 +80,7 @@ impl PartitionRegistry {
             metrics::counter!("tidegate_replicas_discarded_total").increment(1);
             self.has_damaged_files.store(true, Ordering::Relaxed);
             self.faults.reporter(id.0, name).clear_all();
-            self.closed_in().remove(&id);
+            self.closed_in.lock().remove(&id);
             self.reopen(id).await;
         }
     }
@@ -100,10 +99,6 @@ impl PartitionRegistry {
         if let Err(error) = blocking(move || store.remove_damaged()).await {
             tracing::warn!(%error, "the files of damaged replicas were not removed; the next start tries again");
         }
-    }
-
-    fn closed_in(&self) -> MutexGuard<'_, BTreeMap<PartitionId, LeaderEpoch>> {
-        self.closed_in.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn slot(&self, (topic, index): PartitionId) -> Option<(TopicPartition, Slot, PartitionState)> {

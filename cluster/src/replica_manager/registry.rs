@@ -86,19 +86,19 @@ pub(crate) struct PartitionRegistry {
     /// Partitions that the node's start has still to open.
     pub(super) unopened: AtomicUsize,
     /// The replicas of each node that this node is creating, and that the metadata may not list yet.
-    pub(super) planned: std::sync::Mutex<BTreeMap<(NodeId, Option<crate::security::principal::Principal>), usize>>,
+    pub(super) planned: parking_lot::Mutex<BTreeMap<(NodeId, Option<crate::security::principal::Principal>), usize>>,
     /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing files loads the
     /// disk.
     pub(super) trims: Arc<Semaphore>,
     /// The sessions of the nodes that follow partitions of this node.
     pub(super) sessions: Sessions,
     /// The leader epoch in which each damaged replica was closed, until it is set aside.
-    pub(super) closed_in: std::sync::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
+    pub(super) closed_in: parking_lot::Mutex<BTreeMap<PartitionId, LeaderEpoch>>,
     /// The partitions whose logs have lost records before the start. `None` once the controller knows of them.
-    lost: std::sync::Mutex<Option<Vec<PartitionId>>>,
+    lost: parking_lot::Mutex<Option<Vec<PartitionId>>>,
     /// Whether the files of damaged replicas may be on the disk.
     pub(super) has_damaged_files: AtomicBool,
-    pub(super) disk_space: std::sync::Mutex<Option<DiskSpace>>,
+    pub(super) disk_space: parking_lot::Mutex<Option<DiskSpace>>,
     /// Ends the background tasks.
     pub(super) stopped: CancellationToken,
     pub(super) background: TaskTracker,
@@ -150,13 +150,13 @@ impl PartitionRegistry {
             changing: Mutex::new(()),
             version: watch::channel(0).0,
             unopened: AtomicUsize::new(0),
-            planned: std::sync::Mutex::default(),
+            planned: parking_lot::Mutex::default(),
             trims,
             sessions: Sessions::default(),
-            closed_in: std::sync::Mutex::default(),
-            lost: std::sync::Mutex::new(Some(Vec::new())),
+            closed_in: parking_lot::Mutex::default(),
+            lost: parking_lot::Mutex::new(Some(Vec::new())),
             has_damaged_files: AtomicBool::new(true),
-            disk_space: std::sync::Mutex::default(),
+            disk_space: parking_lot::Mutex::default(),
             stopped: CancellationToken::new(),
             background: TaskTracker::new(),
         }))
@@ -230,8 +230,8 @@ impl PartitionRegistry {
     }
 
     /// The partitions whose logs were opened with fewer records than could be read before. `None` after they are reported.
-    pub(crate) fn unreported_losses(&self) -> std::sync::MutexGuard<'_, Option<Vec<PartitionId>>> {
-        self.lost.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
+    pub(crate) fn unreported_losses(&self) -> parking_lot::MutexGuard<'_, Option<Vec<PartitionId>>> {
+        self.lost.lock()
     }
 
     /// The changes of in-sync replicas that wait for the controller.

@@ -1,8 +1,9 @@
 //! The leader's side of a replication session: the calls of one other node that wait, and those that are ready.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::Mutex;
 use tidegate_types::NodeId;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -46,7 +47,7 @@ pub(super) struct Sessions(Mutex<BTreeMap<NodeId, (SessionId, Arc<Session>)>>);
 impl Sessions {
     /// Finds or begins a session; `None` if the follower has a later one.
     pub(super) fn get(&self, follower: NodeId, id: SessionId) -> Option<Arc<Session>> {
-        let mut sessions = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut sessions = self.0.lock();
         if sessions.get(&follower).is_none_or(|(known, _)| *known < id) {
             let session = Session { follower: (follower, id.online_since), calls: Mutex::default(), changes: watch::Sender::new(()) };
             sessions.insert(follower, (id, Arc::new(session)));
@@ -56,7 +57,7 @@ impl Sessions {
 
     /// Ends all sessions.
     pub(super) fn clear(&self) {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner).clear();
+        self.0.lock().clear();
     }
 }
 
@@ -64,7 +65,7 @@ impl Session {
     /// Takes a call. `partition` is `None` if it is not open on this node.
     pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Option<Arc<Partition>>) {
         let (session, follower) = (Arc::downgrade(self), self.follower);
-        let mut calls = self.calls();
+        let mut calls = self.calls.lock();
         let open = calls.open.entry((request.topic, request.partition));
         // Exchanges can overtake each other.
         if matches!(&open, std::collections::hash_map::Entry::Occupied(later) if later.get().0 > call) {
@@ -76,7 +77,7 @@ impl Session {
                 None => Some(ReplicaResponse::NotLeading),
             };
             if let Some(session) = session.upgrade() {
-                session.calls().ready.push_back(Ready { call, request, response });
+                session.calls.lock().ready.push_back(Ready { call, request, response });
                 session.changes.send_replace(());
             }
         });
@@ -86,14 +87,14 @@ impl Session {
     /// Waits until a call is ready, until the next exchange arrives, or for [`EXCHANGE_WAIT_MAX`].
     pub(super) async fn wait(&self) {
         let number = {
-            let mut calls = self.calls();
+            let mut calls = self.calls.lock();
             calls.exchanges += 1;
             calls.exchanges
         };
         self.changes.send_replace(());
         let mut changes = self.changes.subscribe();
         let is_over = |(): &()| {
-            let calls = self.calls();
+            let calls = self.calls.lock();
             calls.exchanges != number || !calls.ready.is_empty()
         };
         let _ = timeout(EXCHANGE_WAIT_MAX, changes.wait_for(is_over)).await;
@@ -101,16 +102,12 @@ impl Session {
 
     /// Takes the call that has been ready for the longest time.
     pub(super) fn take(&self) -> Option<Ready> {
-        let mut calls = self.calls();
+        let mut calls = self.calls.lock();
         let ready = calls.ready.pop_front()?;
         let id = (ready.request.topic, ready.request.partition);
         if calls.open.get(&id).is_some_and(|(call, _)| *call == ready.call) {
             calls.open.remove(&id);
         }
         Some(ready)
-    }
-
-    fn calls(&self) -> MutexGuard<'_, Calls> {
-        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

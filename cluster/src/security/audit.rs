@@ -3,9 +3,9 @@
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tokio::sync::Notify;
@@ -115,13 +115,9 @@ impl Refusals {
 }
 
 impl AuditQueue {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Queues the event that `encode` returns, or counts it as dropped.
     pub(crate) fn push(&self, kind: AuditKind, source: &str, now: Duration, encode: impl FnOnce() -> Vec<u8>) {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let is_flood = kind == AuditKind::Refusal && !state.refusals.admit(source, now);
         let (events, bytes) = &mut state.events[kind as usize];
         if is_flood || *bytes >= QUEUED_BYTES_MAX {
@@ -135,7 +131,7 @@ impl AuditQueue {
 
     /// Takes the oldest events for one write; changes come first.
     pub(crate) fn take(&self) -> Option<(AuditKind, Vec<Vec<u8>>)> {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         let kind = AuditKind::ALL.into_iter().find(|kind| !state.events[*kind as usize].0.is_empty())?;
         let ((events, bytes), mut taken, mut size) = (&mut state.events[kind as usize], Vec::new(), 0);
         while let Some(event) = events.pop_front_if(|event| size == 0 || size + event.len() <= WRITE_BYTES_MAX) {

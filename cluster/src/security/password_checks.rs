@@ -10,8 +10,9 @@
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::OwnedMutexGuard;
 
 use super::logins::{Login, Logins, SITE_BITS, network};
@@ -53,7 +54,7 @@ struct Place {
 impl Place {
     /// `None` if the lane has `places_max` places already.
     fn take(lanes: &Lanes, id: LaneId, places_max: usize) -> Option<Self> {
-        Some(locked(lanes).entry(id.clone()).or_default()).filter(|lane| lane.places < places_max)?.places += 1;
+        Some(lanes.lock().entry(id.clone()).or_default()).filter(|lane| lane.places < places_max)?.places += 1;
         Some(Self { lanes: Arc::clone(lanes), id, front: None })
     }
 }
@@ -61,16 +62,12 @@ impl Place {
 impl Drop for Place {
     fn drop(&mut self) {
         self.front = None;
-        let mut lanes = locked(&self.lanes);
+        let mut lanes = self.lanes.lock();
         match lanes.get_mut(&self.id) {
             Some(lane) if lane.places > 1 => lane.places -= 1,
             _ => _ = lanes.remove(&self.id),
         }
     }
-}
-
-fn locked<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Limits the time that a node spends on passwords, and the speed of guessing.
@@ -84,7 +81,7 @@ pub(crate) struct PasswordChecks {
 
 impl PasswordChecks {
     pub(crate) fn logins(&self) -> MutexGuard<'_, Logins> {
-        locked(&self.logins)
+        self.logins.lock()
     }
 
     /// Runs the check of a guess in its turn. `None` if too many wait.
@@ -118,7 +115,7 @@ impl PasswordChecks {
     /// Waits for the front of a lane. `None` if the lane has `places_max` places already.
     async fn reach_front(&self, id: LaneId, places_max: usize) -> Option<Place> {
         let mut place = Place::take(&self.lanes, id, places_max)?;
-        let front = Arc::clone(&locked(&self.lanes).get(&place.id)?.front);
+        let front = Arc::clone(&self.lanes.lock().get(&place.id)?.front);
         place.front = Some(front.lock_owned().await);
         Some(place)
     }
@@ -139,7 +136,7 @@ mod tests {
         let check = |login: Login| {
             let order = Arc::clone(&order);
             let note = checks.check(login.clone(), move || {
-                locked(&order).push(login);
+                order.lock().push(login);
                 true
             });
             Box::pin(tokio::task::unconstrained(note))
@@ -153,8 +150,8 @@ mod tests {
         drop(busy);
         join_all(waiting).await;
 
-        assert!(locked(&checks.lanes).is_empty());
-        (locked(&order).iter().position(|login| *login == other).unwrap(), refused)
+        assert!(checks.lanes.lock().is_empty());
+        (order.lock().iter().position(|login| *login == other).unwrap(), refused)
     }
 
     /// One address with many names gets a limited number of places.
@@ -168,7 +165,7 @@ mod tests {
         waiting.retain_mut(|check| check.now_or_never().is_none());
         assert_eq!(waiting.len(), ADDRESS_CHECKS_MAX);
         drop(waiting);
-        assert!(locked(&checks.admitted).is_empty());
+        assert!(checks.admitted.lock().is_empty());
     }
 
     /// A flood delays another caller by one hash, whether it has one name, many names, or many addresses of a site.

@@ -4,9 +4,10 @@
 
 use std::collections::HashMap;
 use std::num::NonZeroU64;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 /// A monotonic time or a duration, in nanoseconds. Each request computes with several, and a `Duration` takes more instructions.
@@ -111,10 +112,6 @@ fn after(until: Nanos, now: Nanos, amount: u64, rate: Option<NonZeroU64>) -> Nan
 type Refusal = (Duration, QuotaKind);
 
 impl Meter {
-    fn used(&self) -> MutexGuard<'_, Used> {
-        self.used.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     fn bytes_per_second(&self, direction: Direction) -> Option<NonZeroU64> {
         match direction {
             Direction::In => self.rate.bytes_in_per_second,
@@ -139,7 +136,7 @@ pub(crate) fn admit(meters: &Chain, now: Duration, holds: bool) -> Result<InFlig
 /// The recursion keeps each meter locked until the later ones have decided. `refusal` is the longest one of the earlier meters.
 fn count_request(meters: &[Arc<Meter>], now: Nanos, holds: bool, mut refusal: Option<Refusal>) -> Result<(), Refusal> {
     let Some((meter, later)) = meters.split_first() else { return refusal.map_or(Ok(()), Err) };
-    let mut used = meter.used();
+    let mut used = meter.used.lock();
     let requests = after(used.requests, now, 1, meter.rate.requests_per_second);
     let allowed = now.saturating_add(BURST);
 
@@ -165,7 +162,7 @@ fn limiting_in_flight(meters: &[Arc<Meter>]) -> impl Iterator<Item = &Arc<Meter>
 
 /// Counts a request as in flight, whatever the limits are.
 pub(crate) fn hold(meters: &Chain) -> InFlight {
-    limiting_in_flight(meters).for_each(|meter| meter.used().in_flight += 1);
+    limiting_in_flight(meters).for_each(|meter| meter.used.lock().in_flight += 1);
     InFlight(Some(Arc::clone(meters)))
 }
 
@@ -173,7 +170,7 @@ pub(crate) fn hold(meters: &Chain) -> InFlight {
 pub(crate) fn charge(meters: &[Arc<Meter>], now: Duration, direction: Direction, bytes: u64) -> Duration {
     let now = nanos(now);
     let count = |meter: &Arc<Meter>| {
-        let used = &mut *meter.used();
+        let used = &mut *meter.used.lock();
         let until = match direction {
             Direction::In => &mut used.bytes_in,
             Direction::Out => &mut used.bytes_out,
@@ -202,7 +199,7 @@ impl InFlight {
 
 impl Drop for InFlight {
     fn drop(&mut self) {
-        limiting_in_flight(self.meters()).for_each(|meter| meter.used().in_flight -= 1);
+        limiting_in_flight(self.meters()).for_each(|meter| meter.used.lock().in_flight -= 1);
     }
 }
 
@@ -219,10 +216,10 @@ struct MeterTable {
 
 impl Meters {
     pub(crate) fn of(&self, owner: String, rate: Rate, now: Duration) -> Arc<Meter> {
-        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut table = self.0.lock();
         if table.meters.len() >= (2 * table.kept).max(METERS_KEPT_MIN) {
             let is_in_debt = |used: &Used| used.requests.max(used.bytes_in).max(used.bytes_out) > nanos(now);
-            table.meters.retain(|_, meter| Arc::strong_count(meter) > 1 || is_in_debt(&meter.used()));
+            table.meters.retain(|_, meter| Arc::strong_count(meter) > 1 || is_in_debt(&meter.used.lock()));
             table.kept = table.meters.len();
         }
         Arc::clone(table.meters.entry((owner, rate)).or_insert_with(|| Arc::new(Meter { rate, used: Mutex::default() })))

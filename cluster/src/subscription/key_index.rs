@@ -3,9 +3,10 @@
 //! A full index covers only a part of its log. The reader then takes one part after the other, and gets a key once in each part.
 
 use std::collections::HashMap;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
 use tidegate_types::{BatchError, Offset, StoredBatches};
 
 use super::log_handle::LogVersion;
@@ -48,7 +49,7 @@ impl KeyIndexes {
     pub(crate) async fn get(&self, log: LogVersion, log_start: Offset, from: Offset, memory: &Admission) -> Result<SharedIndex, Error> {
         let new = |start| Ok::<_, Error>(Arc::new(tokio::sync::Mutex::new(KeyIndex::new(start, INDEX_BYTES, memory)?)));
         let shared = {
-            let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut kept = self.kept.lock();
             let is_crowded = || memory.whole().used() > memory.whole().limit() / 2;
             if is_crowded() {
                 kept.retain(|version, index| *version == log || Arc::strong_count(index) > 1 || !is_crowded());

@@ -4,10 +4,11 @@ mod page;
 mod process;
 
 use std::io::IsTerminal;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
+use parking_lot::Mutex;
 use tidegate_api::RenderMetrics;
 use tidegate_types::metric::{self, MetricKind};
 use tracing_subscriber::EnvFilter;
@@ -57,7 +58,7 @@ fn wants_colour() -> bool {
 pub fn recorder() -> Result<PrometheusHandle, BuildError> {
     static RECORDER: Mutex<Option<PrometheusHandle>> = Mutex::new(None);
     // Held during the installation, so that a second caller waits for the handle.
-    let mut recorder = RECORDER.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut recorder = RECORDER.lock();
     if let Some(handle) = recorder.as_ref() {
         return Ok(handle.clone());
     }

@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::Mutex;
 use tidegate_types::{Offset, PartitionIndex, TopicName, TopicPartition};
 
 use crate::Error;
@@ -84,7 +85,7 @@ impl OffsetCheckpoint {
 
     /// A partition's entry.
     pub(crate) fn find(&self, tp: &TopicPartition) -> Option<Offset> {
-        self.lock().get(tp).copied()
+        self.offsets.lock().get(tp).copied()
     }
 
     /// Sets the given entries and keeps the others. The iterator runs under the lock, so it sees every change that an earlier call saved.
@@ -92,7 +93,7 @@ impl OffsetCheckpoint {
     /// # Errors
     /// [`Error::Io`]. The file then holds the old or the new entries; in memory the old ones stay.
     pub(crate) fn set(&self, entries: impl IntoIterator<Item = (TopicPartition, Offset)>) -> Result<(), Error> {
-        let mut offsets = self.lock();
+        let mut offsets = self.offsets.lock();
         let mut changed = offsets.clone();
         changed.extend(entries);
         self.replace(&mut offsets, changed)
@@ -103,7 +104,7 @@ impl OffsetCheckpoint {
     /// # Errors
     /// As [`OffsetCheckpoint::set`].
     pub(crate) fn raise(&self, partitions: &[TopicPartition], least: Offset) -> Result<(), Error> {
-        let mut offsets = self.lock();
+        let mut offsets = self.offsets.lock();
         let lower: Vec<_> = partitions.iter().filter(|tp| offsets.get(tp).is_none_or(|offset| *offset < least)).collect();
         if lower.is_empty() {
             return Ok(());
@@ -119,7 +120,7 @@ impl OffsetCheckpoint {
     /// # Errors
     /// As [`OffsetCheckpoint::set`].
     fn lower(&self, tp: &TopicPartition, most: Offset) -> Result<(), Error> {
-        let mut offsets = self.lock();
+        let mut offsets = self.offsets.lock();
         let is_larger = offsets.get(tp).is_some_and(|offset| *offset > most);
         if !is_larger && !self.is_in_doubt.load(Ordering::Relaxed) {
             return Ok(());
@@ -134,7 +135,7 @@ impl OffsetCheckpoint {
     /// # Errors
     /// As [`OffsetCheckpoint::set`].
     pub(crate) fn retain(&self, is_kept: impl Fn(&TopicPartition) -> bool) -> Result<(), Error> {
-        let mut offsets = self.lock();
+        let mut offsets = self.offsets.lock();
         let kept: BTreeMap<_, _> = offsets.iter().filter(|(tp, _)| is_kept(tp)).map(|(tp, offset)| (tp.clone(), *offset)).collect();
         // After a failed write the file may have entries that are not in memory.
         if kept.len() < offsets.len() || self.is_in_doubt.load(Ordering::Relaxed) {
@@ -149,10 +150,6 @@ impl OffsetCheckpoint {
         self.is_in_doubt.store(false, Ordering::Relaxed);
         *offsets = by;
         Ok(())
-    }
-
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Offset>> {
-        self.offsets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

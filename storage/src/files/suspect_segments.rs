@@ -14,8 +14,9 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::Offset;
 
 use super::segment_files::{CLEANED, file_name, remove_if_there};
@@ -31,7 +32,7 @@ pub(crate) struct SuspectSegments(Mutex<BTreeSet<PathBuf>>);
 
 impl SuspectSegments {
     fn lock(&self) -> MutexGuard<'_, BTreeSet<PathBuf>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     /// Notes that a sync of the last segment in `directory` has failed.

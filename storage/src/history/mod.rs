@@ -31,10 +31,10 @@ mod scan;
 mod world;
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tidegate_types::Offset;
 use world::World;
 
@@ -122,7 +122,7 @@ fn shrink(mut failure: Failure, play: Play) -> Failure {
 fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u64, u64) {
     let (next, crashes, failed) = (AtomicU64::new(0), AtomicU64::new(0), Mutex::new(None));
     let work = || {
-        while failed.lock().unwrap().is_none() {
+        while failed.lock().is_none() {
             let n = next.fetch_add(1, Ordering::Relaxed);
             if !goes_on(n) {
                 next.fetch_sub(1, Ordering::Relaxed);
@@ -132,7 +132,7 @@ fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u6
                 Ok(of_history) => {
                     crashes.fetch_add(of_history, Ordering::Relaxed);
                 }
-                Err(failure) => *failed.lock().unwrap() = Some(failure),
+                Err(failure) => *failed.lock() = Some(failure),
             }
         }
     };
@@ -141,7 +141,7 @@ fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u6
             scope.spawn(work);
         }
     });
-    if let Some(failure) = failed.into_inner().unwrap() {
+    if let Some(failure) = failed.into_inner() {
         let Failure { seed, reason, events } = shrink(failure, play);
         panic!("history {seed}: {reason}\n{}\n\nagain: make crash SEED={seed}", events.join("\n"));
     }

@@ -5,12 +5,12 @@ use std::sync::atomic::Ordering;
 
 use uuid::Uuid;
 
+use super::Journal;
 use super::checkpoint::Checkpoint;
 use super::files::{path_of, prepare};
 use super::frame::BLOCK_BYTES;
 use super::ring::{FILES, Ring, file_of};
 use super::state::{OpenJournal, Phase};
-use super::{Journal, lock};
 use crate::Error;
 use crate::files::segment_files::remove_if_there;
 use crate::io::File;
@@ -30,11 +30,11 @@ impl Journal {
     /// # Errors
     /// [`Error::Io`], also once after a frame has failed. A later call tries again.
     pub(crate) fn maintain(&self, bytes: u64, take_space: impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
-        let _alone = lock(&self.maintenance);
+        let _alone = self.maintenance.lock();
         if self.is_stopped.load(Ordering::Relaxed) {
             return Ok(());
         }
-        if let Some(failure) = lock(&self.state).failure.take() {
+        if let Some(failure) = self.state.lock().failure.take() {
             return Err(failure);
         }
         if self.empty_if_settled()? {
@@ -50,7 +50,7 @@ impl Journal {
     /// [`Error::Io`].
     pub(crate) fn stop(&self) -> Result<bool, Error> {
         self.is_stopped.store(true, Ordering::Relaxed);
-        let _alone = lock(&self.maintenance);
+        let _alone = self.maintenance.lock();
         self.change(|state| {
             if state.open().is_some() {
                 state.phase = Phase::Closed;
@@ -61,9 +61,9 @@ impl Journal {
 
     /// Returns whether the journal is empty.
     pub(super) fn empty_if_settled(&self) -> Result<bool, Error> {
-        let mut checkpoint = lock(&self.checkpoint);
+        let mut checkpoint = self.checkpoint.lock();
         {
-            let state = lock(&self.state);
+            let state = self.state.lock();
             if !matches!(state.phase, Phase::Closed) || state.needed_turn().is_some() {
                 return Ok(matches!(state.phase, Phase::Empty));
             }
@@ -85,7 +85,7 @@ impl Journal {
         }
         let (id, files) = (Uuid::new_v4(), vec![self.prepare(0, file_bytes, take_space)?]);
         let first = Checkpoint { id, files: 1, file_bytes, ..Checkpoint::default() };
-        let saved = self.save(&mut lock(&self.checkpoint), |checkpoint| *checkpoint = first);
+        let saved = self.save(&mut self.checkpoint.lock(), |checkpoint| *checkpoint = first);
         // After an error the checkpoint may name the file, so it has to be emptied before the file may go.
         let open = OpenJournal { id, ring: Ring::new(file_bytes), files, is_full: false };
         self.change(|state| state.phase = if saved.is_ok() { Phase::Open(open) } else { Phase::Closed });
@@ -102,7 +102,7 @@ impl Journal {
 
     /// Moves the checkpoint past the files that no log needs.
     fn free_files(&self) -> Result<(), Error> {
-        let mut checkpoint = lock(&self.checkpoint);
+        let mut checkpoint = self.checkpoint.lock();
         let start = self.change(|state| {
             let needed = state.needed_turn();
             state.open()?.ring.later_start(needed)
@@ -118,13 +118,13 @@ impl Journal {
 
     fn add_file(&self, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
         let plan = |open: &mut OpenJournal| Some((open.ring.missing_file(open.is_full)?, open.ring.file_bytes(), open.files.len()));
-        let Some((missing, bytes, prepared)) = lock(&self.state).open().and_then(plan) else { return Ok(()) };
+        let Some((missing, bytes, prepared)) = self.state.lock().open().and_then(plan) else { return Ok(()) };
         // A failed write of the checkpoint may have named the file already, so a second attempt must not remove it.
         if prepared == missing {
             let file = self.prepare(missing, bytes, take_space)?;
-            lock(&self.state).open().into_iter().for_each(|open| open.files.push(Arc::clone(&file)));
+            self.state.lock().open().into_iter().for_each(|open| open.files.push(Arc::clone(&file)));
         }
-        self.save(&mut lock(&self.checkpoint), |checkpoint| checkpoint.files = missing + 1)?;
+        self.save(&mut self.checkpoint.lock(), |checkpoint| checkpoint.files = missing + 1)?;
         self.grow(|open| open.ring.add_file());
         Ok(())
     }

@@ -32,8 +32,9 @@ mod state;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tidegate_types::SequencedBatch;
 
 use self::checkpoint::Checkpoint;
@@ -94,10 +95,6 @@ impl std::fmt::Debug for Journal {
     }
 }
 
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
 impl Journal {
     /// Sets the function that is called, on any thread, when [`Journal::due`] or the maintenance may have work. Only the first one counts.
     pub fn on_work(&self, wake: impl Fn() + Send + Sync + 'static) {
@@ -106,12 +103,12 @@ impl Journal {
 
     /// The logs that have to be settled, by [`PartitionLog::sync`](crate::PartitionLog::sync), so that the journal does not get full.
     pub fn due(&self) -> Vec<LogKey> {
-        lock(&self.state).due()
+        self.state.lock().due()
     }
 
     /// The current state.
     pub fn status(&self) -> JournalStatus {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         JournalStatus { is_accepting: state.is_accepting(), used_bytes: state.open().map_or(0, |open| open.ring.used_bytes()) }
     }
 
@@ -122,7 +119,7 @@ impl Journal {
 
     /// Changes the state, and wakes up the maintenance if the change gives it work.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let summary = |state: &State| (state.is_accepting(), state.needs_maintenance());
         let before = summary(&state);
         let result = change(&mut state);
@@ -146,7 +143,7 @@ impl Journal {
     ///
     /// The logs of all groups that were tried count as not settled, because a failed write may be on the disk.
     pub(crate) fn commit(&self, groups: &[Group<'_>]) -> usize {
-        let mut frame = lock(&self.frame);
+        let mut frame = self.frame.lock();
         let reserved = self.change(|state| {
             let open = state.open()?;
             let (count, bytes) = one_frame(groups, FRAME_BYTES_MAX.min(open.ring.file_bytes()))?;
@@ -174,7 +171,7 @@ impl Journal {
 
     /// Notes that a log's segment is synced.
     pub(crate) fn settled(&self, log: LogKey) {
-        let mut state = lock(&self.state);
+        let mut state = self.state.lock();
         let was_unsettled = state.logs.get_mut(&log).is_some_and(|log| log.unsettled.take().is_some());
         let frees_files = was_unsettled && !state.is_accepting();
         drop(state);
@@ -185,7 +182,7 @@ impl Journal {
 
     /// Whether the journal has groups that the log's segment may lack.
     pub(crate) fn is_unsettled(&self, log: LogKey) -> bool {
-        lock(&self.state).logs.get(&log).is_some_and(|log| log.unsettled.is_some())
+        self.state.lock().logs.get(&log).is_some_and(|log| log.unsettled.is_some())
     }
 
     /// Makes sure that no replay uses the groups that some logs have so far. `is_void` gets each log that has groups, and its directory.
@@ -193,9 +190,9 @@ impl Journal {
     /// # Errors
     /// [`Error::Io`]. The groups may still count.
     pub(crate) fn void(&self, is_void: impl Fn(LogKey, Option<&Path>) -> bool) -> Result<(), Error> {
-        let mut checkpoint = lock(&self.checkpoint);
+        let mut checkpoint = self.checkpoint.lock();
         let (logs, next_frame) = {
-            let state = lock(&self.state);
+            let state = self.state.lock();
             let logs = state.logs.iter().filter(|(key, log)| is_void(**key, log.directory.as_deref()));
             (logs.map(|(key, _)| *key).collect::<Vec<_>>(), state.next_frame())
         };

@@ -3,14 +3,15 @@
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
-use std::sync::{Arc, Mutex, OnceLock};
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use tidegate_types::{Offset, TopicPartition};
 
 use super::checkpoint::{self, Checkpoint};
 use super::replay::{Mode, Target, log_directories, no_directory, replay};
 use super::state::{JournaledLog, Phase, State};
-use super::{DIRECTORY, Journal, LogKey, lock};
+use super::{DIRECTORY, Journal, LogKey};
 use crate::Error;
 use crate::files::partition_metadata::partition_of;
 use crate::files::suspect_segments::SuspectSegments;
@@ -78,7 +79,7 @@ impl Journal {
     /// # Errors
     /// [`Error::Corrupt`] if frames are lost; [`Error::Io`] if the journal cannot be read.
     pub(crate) fn replay_all(&self, root: &Path) -> Result<BTreeMap<TopicPartition, Offset>, Error> {
-        let checkpoint = lock(&self.checkpoint);
+        let checkpoint = self.checkpoint.lock();
         if checkpoint.files == 0 {
             return Ok(BTreeMap::new());
         }
@@ -90,7 +91,7 @@ impl Journal {
         }
         let mut logs: Vec<_> = replayed.logs.into_iter().map(|(log, target)| (log, target.and_then(Target::into_whole))).collect();
         self.sync_all(&mut logs);
-        let (mut state, mut ends, mut completed) = (lock(&self.state), BTreeMap::new(), 0);
+        let (mut state, mut ends, mut completed) = (self.state.lock(), BTreeMap::new(), 0);
         for (log, target) in logs {
             let directory = directories.get(&log).cloned();
             match &target {
@@ -121,7 +122,7 @@ impl Journal {
         if let Some(target) = self.replay_into(log, self.target(directory)?)? {
             self.sync(&target)?;
         }
-        lock(&self.state).logs.entry(log).and_modify(|log| log.directory = Some(directory.to_owned()));
+        self.state.lock().logs.entry(log).and_modify(|log| log.directory = Some(directory.to_owned()));
         self.settled(log);
         Ok(())
     }
@@ -132,7 +133,7 @@ impl Journal {
     /// As [`Journal::replay_log`].
     pub(crate) fn replay_into(&self, log: LogKey, target: Target) -> Result<Option<Target>, Error> {
         // No file is freed meanwhile. Frames that are written meanwhile may seem to follow lost ones; they have no groups of this log.
-        let (checkpoint, mut target) = (lock(&self.checkpoint), Some(target));
+        let (checkpoint, mut target) = (self.checkpoint.lock(), Some(target));
         let mut open = |key| target.take_if(|_| key == log).map(Ok);
         replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?.logs.remove(&log).map(|target| target?.into_whole()).transpose()
     }

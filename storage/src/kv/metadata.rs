@@ -1,7 +1,5 @@
 //! The applied metadata. Each object has its own key, so a change writes only the changed objects.
 
-use std::sync::PoisonError;
-
 use rocksdb::WriteBatch;
 
 use super::keys::{self, KeyKind, MetadataKey};
@@ -57,7 +55,7 @@ impl KvStore {
         }
         state.add_to(&mut batch);
         snapshot::put(&mut batch, from);
-        let _one_at_a_time = self.snapshot_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.snapshot_lock.lock();
         self.write(batch, Sync::Wait)
     }
 

@@ -16,8 +16,8 @@ mod raft_log;
 mod snapshot;
 
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError, RwLock};
 
+use parking_lot::{Mutex, RwLock};
 use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions};
 use tidegate_types::NodeId;
 use uuid::Uuid;
@@ -90,12 +90,12 @@ impl KvStore {
 
     /// Closes the files. The store can then be opened again. All later calls return an error.
     pub fn close(&self) {
-        let db = self.db.write().unwrap_or_else(PoisonError::into_inner).take();
+        let db = self.db.write().take();
         drop(db);
     }
 
     fn with_db<T>(&self, work: impl FnOnce(&DB) -> Result<T, Error>) -> Result<T, Error> {
-        let guard = self.db.read().unwrap_or_else(PoisonError::into_inner);
+        let guard = self.db.read();
         match guard.as_ref() {
             Some(db) => work(db),
             None => Err(Error::Kv("it is closed".to_owned())),

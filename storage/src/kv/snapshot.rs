@@ -1,7 +1,5 @@
 //! Snapshots of the metadata, which are sent to nodes that need purged log entries. The store keeps only the newest one.
 
-use std::sync::PoisonError;
-
 use rocksdb::WriteBatch;
 
 use super::keys::KeyKind;
@@ -33,7 +31,7 @@ impl KvStore {
     /// # Errors
     /// [`Error::Kv`] or [`Error::Corrupt`].
     pub fn save_snapshot(&self, snapshot: &StoredSnapshot) -> Result<bool, Error> {
-        let _one_at_a_time = self.snapshot_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        let _one_at_a_time = self.snapshot_lock.lock();
         if self.snapshot_header()?.is_some_and(|(end_index, _)| end_index > snapshot.end_index) {
             return Ok(false);
         }

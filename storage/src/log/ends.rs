@@ -1,9 +1,10 @@
 //! How far a log is written and synced, for the node's checkpoints.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::{Offset, TopicPartition};
 
 /// The ends of one log. The log updates them; they outlive it.
@@ -39,7 +40,7 @@ pub(crate) struct AllLogEnds(Mutex<BTreeMap<TopicPartition, Arc<LogEnds>>>);
 
 impl AllLogEnds {
     fn lock(&self) -> MutexGuard<'_, BTreeMap<TopicPartition, Arc<LogEnds>>> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+        self.0.lock()
     }
 
     pub(crate) fn insert(&self, tp: &TopicPartition, ends: &Arc<LogEnds>) {

@@ -12,8 +12,9 @@
 //! A batch is noted after it is written. If the node crashes in between, the batch's header has the same information.
 
 use std::collections::HashMap;
-use std::sync::{Arc, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::Arc;
 
+use parking_lot::{RwLock, RwLockReadGuard, RwLockWriteGuard};
 use tidegate_types::{BatchHeader, Moment, Offset, ProducerStamp};
 
 mod idempotency_keys;
@@ -34,12 +35,11 @@ pub struct SharedIdempotencyKeys(Arc<RwLock<IdempotencyKeys>>);
 
 impl SharedIdempotencyKeys {
     fn read(&self) -> RwLockReadGuard<'_, IdempotencyKeys> {
-        // No change can panic half way.
-        self.0.read().unwrap_or_else(PoisonError::into_inner)
+        self.0.read()
     }
 
     fn write(&self) -> RwLockWriteGuard<'_, IdempotencyKeys> {
-        self.0.write().unwrap_or_else(PoisonError::into_inner)
+        self.0.write()
     }
 
     /// Whether the partition knows the key at `now`, in ms, with other records.

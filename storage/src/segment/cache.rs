@@ -1,8 +1,10 @@
 //! A cache of open sealed segments (LRU). All other sealed segments have no file handle and no index in memory.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use parking_lot::{Mutex, MutexGuard};
 
 use super::index::{IndexEntry, OffsetIndex};
 use super::time_index::{TimeEntry, TimeIndex};
@@ -53,7 +55,7 @@ impl SegmentCache {
     }
 
     fn lock(&self) -> MutexGuard<'_, OpenSegments> {
-        self.open.lock().unwrap_or_else(PoisonError::into_inner)
+        self.open.lock()
     }
 
     /// The segment with this key, if it is open.

@@ -1,9 +1,10 @@
 //! The segments of a log as its readers see them. The log's writer replaces the list; readers take a snapshot of it without a lock.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use arc_swap::ArcSwap;
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::Offset;
 
 use super::arrivals::LogClock;
@@ -40,7 +41,7 @@ impl SegmentList {
     }
 
     pub(crate) fn lock_files(&self) -> MutexGuard<'_, ()> {
-        self.files.lock().unwrap_or_else(PoisonError::into_inner)
+        self.files.lock()
     }
 
     pub(crate) fn truncations(&self) -> u64 {

@@ -3,8 +3,7 @@
 //! Linux reports a failed write-back to only one of two concurrent syncs of an open file. So the syncs run one after the other, and after
 //! a failure none succeeds.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
-
+use parking_lot::Mutex;
 use tidegate_types::Offset;
 
 use crate::io::File;
@@ -38,14 +37,10 @@ struct State {
 }
 
 impl SyncGate {
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Asks for a sync up to `end`, which is written. Returns true if the caller has to call [`SyncGate::sync_requested`] until that
     /// returns false; otherwise another thread does.
     pub(crate) fn request(&self, end: SegmentEnd) -> bool {
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.requested = Some(end);
         !std::mem::replace(&mut state.has_runner, true)
     }
@@ -61,8 +56,8 @@ impl SyncGate {
     }
 
     fn sync_as(&self, file: &dyn File, is_runner: bool) -> std::io::Result<bool> {
-        let _alone = self.syncing.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut state = self.state();
+        let _alone = self.syncing.lock();
+        let mut state = self.state.lock();
         let requested = state.requested.take();
         if is_runner && requested.is_none() {
             state.has_runner = false;
@@ -71,7 +66,7 @@ impl SyncGate {
         drop(state);
         self.progress()?;
         let synced = file.sync_data();
-        let mut state = self.state();
+        let mut state = self.state.lock();
         match &synced {
             Ok(()) => state.synced = requested.or(state.synced),
             Err(error) => state.failure = Some(error.to_string()),
@@ -81,7 +76,7 @@ impl SyncGate {
 
     /// The last request that a sync has covered, or the error of a sync. Does not block.
     pub(crate) fn progress(&self) -> std::io::Result<Option<SegmentEnd>> {
-        let state = self.state();
+        let state = self.state.lock();
         state.failure.clone().map_or(Ok(state.synced), |failure| Err(std::io::Error::other(failure)))
     }
 }

@@ -7,9 +7,11 @@
 //! | large, or the journal takes no appends | a thread of the pool | a sync of its segment |
 
 use std::collections::VecDeque;
-use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
+
+use parking_lot::{Condvar, Mutex, MutexGuard};
 
 use crate::{Error, PartitionLog};
 
@@ -89,13 +91,9 @@ impl<T> Queue<T> {
         Self { state: Mutex::new(State { jobs: VecDeque::new(), sleeping: 0, stopping: false }), wake: Condvar::new() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State<T>> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
     /// Returns the job if the queue's threads are told to end.
     fn push(&self, job: T) -> Result<(), T> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         if state.stopping {
             return Err(job);
         }
@@ -110,19 +108,19 @@ impl<T> Queue<T> {
 
     /// Waits until there are jobs; `None` if there will be no more.
     fn wait(&self) -> Option<MutexGuard<'_, State<T>>> {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         while state.jobs.is_empty() {
             if state.stopping {
                 return None;
             }
             state.sleeping += 1;
-            state = self.wake.wait(state).unwrap_or_else(PoisonError::into_inner);
+            self.wake.wait(&mut state);
         }
         Some(state)
     }
 
     fn stop(&self) {
-        self.lock().stopping = true;
+        self.state.lock().stopping = true;
         self.wake.notify_all();
     }
 }

@@ -1,7 +1,6 @@
 //! The maintenance of the data directory's [journal](crate::journal).
 
 use std::path::Path;
-use std::sync::PoisonError;
 
 use super::Store;
 use crate::Error;
@@ -23,7 +22,7 @@ impl Store {
     /// [`Error::Io`], also if the disk has no room for a file. Logs sync their own segments until a later call succeeds.
     pub fn maintain_journal(&self, bytes: u64) -> Result<(), Error> {
         if bytes > 0 {
-            let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut identity = self.identity.lock();
             if identity.format < JOURNAL_FORMAT {
                 Journal::create(self.io.as_ref(), &self.root)?;
                 let raised = DirectoryIdentity { format: JOURNAL_FORMAT, ..*identity };

@@ -20,9 +20,10 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{ClusterId, Moment, NodeId, Offset, TopicConfig, TopicId, TopicPartition};
 use uuid::Uuid;
@@ -154,7 +155,7 @@ impl Store {
 
     /// The ids of the node, the directory and the cluster.
     pub fn identity(&self) -> DirectoryIdentity {
-        *self.identity.lock().unwrap_or_else(PoisonError::into_inner)
+        *self.identity.lock()
     }
 
     /// Saves the cluster's id when the node joins its first cluster.
@@ -162,7 +163,7 @@ impl Store {
     /// # Errors
     /// [`Error::Directory`] if the directory belongs to another cluster; [`Error::Io`].
     pub fn join_cluster(&self, cluster_id: ClusterId) -> Result<(), Error> {
-        let mut identity = self.identity.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut identity = self.identity.lock();
         match identity.cluster_id {
             Some(known) if known == cluster_id => Ok(()),
             Some(known) => Err(refuse(&self.root, &format!("it belongs to cluster {known}, not to {cluster_id}"))),

@@ -27,9 +27,10 @@ mod tests;
 mod wire;
 
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use anyhow::{Context, ensure};
+use parking_lot::Mutex;
 use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
@@ -83,7 +84,7 @@ impl Proxy {
             let (shared, failure) = (Arc::clone(&shared), Arc::clone(&failure));
             tokio::spawn(async move {
                 if let Err(error) = accept(listener, port, receiver, listening_sender, shared, seed).await {
-                    *failure.lock().unwrap_or_else(PoisonError::into_inner) = Some(format!("{error:#}"));
+                    *failure.lock() = Some(format!("{error:#}"));
                 }
             })
         };
@@ -124,7 +125,7 @@ impl Proxy {
         self.settings.send_modify(|settings| settings.is_gone = is_gone);
         let mut listening = self.listening.clone();
         let is_done = listening.wait_for(|is_listening| *is_listening != is_gone).await.is_ok();
-        let failure = self.failure.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let failure = self.failure.lock().clone();
         ensure!(is_done, "the proxy has ended: {}", failure.unwrap_or_default());
         Ok(())
     }

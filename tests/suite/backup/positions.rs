@@ -2,9 +2,10 @@
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::thread;
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tidegate_tests::guarded::Caller;
@@ -259,7 +260,7 @@ fn interrupted_at(node: SocketAddr, path: &'static str, event: impl FnOnce() + S
             thread::spawn(move || {
                 let mut bytes = [0; 4096];
                 while let Ok(count @ 1..) = client.read(&mut bytes) {
-                    if let Some(event) = event.lock().unwrap().take_if(|_| String::from_utf8_lossy(&bytes[..count]).contains(path)) {
+                    if let Some(event) = event.lock().take_if(|_| String::from_utf8_lossy(&bytes[..count]).contains(path)) {
                         event();
                     }
                     upstream.write_all(&bytes[..count]).unwrap();

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tidegate_client::{
@@ -73,7 +74,7 @@ async fn members_get_each_record() {
             tokio::spawn(async move {
                 while *progress.borrow() < COUNT as usize {
                     let polled = numbers(&consumer.poll(Duration::from_millis(300)).await.unwrap());
-                    let mut read = read.lock().unwrap();
+                    let mut read = read.lock();
                     read.extend(polled);
                     progress.send_replace(read.len());
                 }
@@ -95,7 +96,7 @@ async fn members_get_each_record() {
     for member in members {
         tokio::time::timeout(LONG * 3, member).await.expect("the members read all records").unwrap();
     }
-    let mut read = read.lock().unwrap().clone();
+    let mut read = read.lock().clone();
     read.sort_unstable();
     assert!(read.iter().copied().eq(0..COUNT), "{} records instead of {COUNT}", read.len());
     assert!(proxy.counts().broken() > 5, "the network was bad: {:?}", proxy.counts());

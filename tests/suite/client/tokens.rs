@@ -1,10 +1,11 @@
 //! The Rust client against a node that needs credentials: tokens that end or are revoked, least rights, quotas.
 
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use axum::http::{HeaderMap, StatusCode};
 use futures_util::future::join_all;
+use parking_lot::Mutex;
 use serde_json::json;
 use tempfile::TempDir;
 use tidegate_client::security::{AclChange, AclTemplate, Grant, NamePattern, NewToken, Quota, Rate, UserChange};
@@ -33,7 +34,7 @@ pub(crate) struct Secured {
 type Minted = Arc<Mutex<Vec<String>>>;
 
 fn count(minted: &Minted) -> usize {
-    minted.lock().unwrap().len()
+    minted.lock().len()
 }
 
 fn client_with(url: &str, token: &Secret) -> Client {
@@ -77,7 +78,7 @@ impl Secured {
             async move {
                 let settings = NewToken { expires_in_ms: lifetime.as_millis().try_into().ok(), ..NewToken::default() };
                 let created = minter.create_token(&settings).await?;
-                ids.lock().unwrap().push(created.info.id);
+                ids.lock().push(created.info.id);
                 Ok(Token { secret: created.token, expires_in: knows_end.then_some(lifetime) })
             }
         });
@@ -85,7 +86,7 @@ impl Secured {
     }
 
     async fn revoke_last(&self, minted: &Minted) {
-        let id = minted.lock().unwrap().last().unwrap().clone();
+        let id = minted.lock().last().unwrap().clone();
         self.admin.revoke_token(&id).await.unwrap();
     }
 

@@ -4,9 +4,10 @@
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex};
 
+use parking_lot::Mutex;
 use serde_json::value::RawValue;
 use tidegate_client::{Client, Fetch, NewRecord, NewTopic, ProduceOptions, Value};
 use tidegate_tests::flights::{self, Flight};
@@ -86,7 +87,7 @@ async fn write(life: Arc<Life>, mut writer: Writer) -> Writer {
             Ok(produced) => {
                 let places = request.iter().zip(&produced.results).map(|(sent, at)| (sent.number, (at.partition, at.offset)));
                 assert_eq!(produced.results.len(), request.len());
-                life.acknowledged.lock().unwrap().extend(places);
+                life.acknowledged.lock().extend(places);
             }
             Err(error) if error.problem().is_none() => break,
             Err(error) => panic!("a node that lives says no: {error}"),
@@ -117,7 +118,7 @@ async fn live(data: &Path, writers: Vec<Writer>, fatal: usize) -> (Vec<Writer>, 
         }
     }
     drop(tasks);
-    let acknowledged = std::mem::take(&mut *life.acknowledged.lock().unwrap());
+    let acknowledged = std::mem::take(&mut *life.acknowledged.lock());
     (done, acknowledged)
 }
 

@@ -1,10 +1,10 @@
 //! A reader continues exactly at its cursor, and is told if it cannot.
 
 use std::net::SocketAddr;
-use std::sync::RwLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use parking_lot::RwLock;
 use tidegate_tests::live::cut_after;
 use tidegate_tests::proxy::Random;
 
@@ -59,7 +59,7 @@ impl Reader {
     fn suffer(mut self, node: &RwLock<SocketAddr>, transport: u64) -> Self {
         let (mut random, mut cuts, mut bytes) = (Random::new(transport), 0, 4_000);
         while cuts < CUTS {
-            let (proxy, before) = (cut_after(*node.read().unwrap(), random.below(bytes)).unwrap(), self.values.each_ref().map(Vec::len));
+            let (proxy, before) = (cut_after(*node.read(), random.below(bytes)).unwrap(), self.values.each_ref().map(Vec::len));
             self.follow(proxy, if transport == 3 { random.below(3) } else { transport }).unwrap_err();
             // A reader that is behind gets large frames.
             (cuts, bytes) = if before == self.values.each_ref().map(Vec::len) { (cuts, 80_000) } else { (cuts + 1, 4_000) };
@@ -79,8 +79,7 @@ fn readers_are_cut_a_thousand_times() {
         scope.spawn(|| {
             for round in (0_usize..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
                 let records: Vec<_> = (round * 30..).take(30).map(|n| json!({"partition": n % PARTITIONS, "value": n})).collect();
-                let (request, address) =
-                    (Request::json("/v1/topics/t/records", json!({"records": records}).to_string()), *node.read().unwrap());
+                let (request, address) = (Request::json("/v1/topics/t/records", json!({"records": records}).to_string()), *node.read());
                 // A kill can come at any point of a write.
                 let _ = request.send(address);
             }
@@ -91,7 +90,7 @@ fn readers_are_cut_a_thousand_times() {
         });
         while !readers.iter().all(|reader| reader.is_finished()) {
             std::thread::sleep(Duration::from_secs(1));
-            let mut address = node.write().unwrap();
+            let mut address = node.write();
             site.node.restart(site.data.path()).unwrap();
             (*address, kills) = (site.node.address(), kills + 1);
         }

@@ -26,8 +26,9 @@ mod refresh;
 mod token;
 
 use std::num::NonZero;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_types::Clock;
 use tokio::sync::Semaphore;
 
@@ -102,7 +103,7 @@ impl Issuers {
     }
 
     fn cache(&self) -> MutexGuard<'_, Cache> {
-        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
+        self.cache.lock()
     }
 
     /// Checks everything but the time. The cheap checks come first.

@@ -15,10 +15,11 @@
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
-use std::sync::{Arc, LazyLock, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, LazyLock};
 
 use bytes::Bytes;
 use http_body::Frame;
+use parking_lot::{Mutex, MutexGuard};
 use tidegate_cluster::subscription::Pieces;
 use tidegate_cluster::{FileRange, FileRanges};
 
@@ -73,7 +74,7 @@ pub(super) enum Next<R> {
 
 impl<R: QueuedRange> SendfileQueue<R> {
     fn ranges(&self) -> MutexGuard<'_, VecDeque<R>> {
-        self.ranges.lock().unwrap_or_else(PoisonError::into_inner)
+        self.ranges.lock()
     }
 
     /// Queues a range of at most [`PIECE_BYTES`]. Returns its placeholder.

@@ -1,8 +1,9 @@
 //! The consumers: read pages repeatedly or wait for new records, and read acknowledged records for the comparison.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use tidegate_client::Error;
 use tidegate_types::ErrorCode;
 use tokio::sync::watch;
@@ -106,7 +107,7 @@ impl Consuming {
         }
         workers::join(tasks, &this.schedule).await?;
         let this = Arc::into_inner(this).ok_or_else(|| Failure::Local("a reader did not end".to_owned()))?;
-        let State { mut tally, ended_early, unseen } = this.state.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let State { mut tally, ended_early, unseen } = this.state.into_inner();
         let now = Instant::now();
         // Consumers of stamped records have no schedule of their own.
         let unsent = if matches!(this.way, ConsumeMode::Around) { this.schedule.unsent(now) } else { None };
@@ -127,7 +128,7 @@ impl Consuming {
                     self.progress.add(page.records());
                     // The latency of an empty page only shows the wait for records.
                     if page.records() > 0 {
-                        self.lock().tally.answer(due, Instant::now(), page.records(), page.body.len() as u64);
+                        self.state.lock().tally.answer(due, Instant::now(), page.records(), page.body.len() as u64);
                     }
                     if matches!(self.way, ConsumeMode::Around) && offset >= page.high_watermark {
                         if page.records() == 0 && offset == start {
@@ -158,7 +159,7 @@ impl Consuming {
                     return;
                 }
                 if Instant::now() >= deadline || self.schedule.stopped_by().is_some() {
-                    self.lock().unseen += end - offset;
+                    self.state.lock().unseen += end - offset;
                     return;
                 }
             } else if ends.has_changed().is_err() {
@@ -167,7 +168,7 @@ impl Consuming {
             match self.pages.fetch(&mut connection, number(partition), offset, WAIT_MS).await {
                 Ok(page) => {
                     let now = Instant::now();
-                    let mut state = self.lock();
+                    let mut state = self.state.lock();
                     let outcome = page.read(|_, value| {
                         if let Some(stamp) = stamp_of(value) {
                             state.tally.seen(epoch + Duration::from_nanos(stamp), now, value.len() as u64);
@@ -189,20 +190,16 @@ impl Consuming {
         if !is_temporary(error) {
             return false;
         }
-        self.lock().tally.error(error);
+        self.state.lock().tally.error(error);
         tokio::time::sleep(BACKOFF).await;
         true
     }
 
     fn give_up(&self, error: Error) {
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tally.error(&error);
         state.ended_early.get_or_insert(error);
         self.schedule.end();
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -1,10 +1,11 @@
 //! The producers: send bodies from the pool or with stamps, and record the acknowledgements.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use hyper::Method;
+use parking_lot::Mutex;
 use serde::Deserialize;
 use tidegate_client::{AppendedBatches, Error, batch};
 use tokio::task::JoinSet;
@@ -130,7 +131,7 @@ impl Producing {
         workers::join(tasks, &this.schedule).await?;
         // All senders have ended, so this is the only reference.
         let this = Arc::into_inner(this).ok_or_else(|| Failure::Local("a sender did not end".to_owned()))?;
-        let State { mut tally, digests, ended_early } = this.state.into_inner().unwrap_or_else(PoisonError::into_inner);
+        let State { mut tally, digests, ended_early } = this.state.into_inner();
         let now = Instant::now();
         let unsent = this.schedule.unsent(now);
         if let Some(unsent) = unsent {
@@ -147,13 +148,13 @@ impl Producing {
             match self.send(&mut sender, n, partition, due).await {
                 Ok(()) => {}
                 Err(error) if is_temporary(&error) => {
-                    self.lock().failed(&error, due, self.schedule.is_open_loop());
+                    self.state.lock().failed(&error, due, self.schedule.is_open_loop());
                     if matches!(error, Error::Problem(_)) {
                         tokio::time::sleep(BACKOFF).await;
                     }
                 }
                 Err(error) => {
-                    let mut state = self.lock();
+                    let mut state = self.state.lock();
                     state.failed(&error, due, self.schedule.is_open_loop());
                     state.ended_early.get_or_insert(error);
                     self.schedule.end();
@@ -177,7 +178,7 @@ impl Producing {
         let now = Instant::now();
         let position = self.position(&answer, partition, body.hashes.len())?;
         self.progress.add(body.hashes.len() as u64);
-        let mut state = self.lock();
+        let mut state = self.state.lock();
         state.tally.answer(due, now, body.hashes.len() as u64, body.bytes.len() as u64);
         if let Some((partition, base)) = position {
             state.digests.acknowledge(partition, base, &body.hashes);
@@ -206,10 +207,6 @@ impl Producing {
                 if all_there { Ok(Some((u32::try_from(partition).unwrap_or_default(), base))) } else { Err(not_sent()) }
             }
         }
-    }
-
-    fn lock(&self) -> std::sync::MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -4,10 +4,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use openraft::Vote;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 /// The last message of a leader, or the last vote that this node has granted.
@@ -53,12 +53,12 @@ impl Default for Contacts {
 
 impl Contacts {
     pub(super) fn heard(&self) -> Heard {
-        *lock(&self.heard)
+        *self.heard.lock()
     }
 
     /// Notes a leader or a candidate, unless a later one is known. Returns the one that was known before.
     pub(super) fn hear(&self, vote: Vote<u64>) -> Vote<u64> {
-        let mut heard = lock(&self.heard);
+        let mut heard = self.heard.lock();
         let before = heard.vote;
         if vote >= before {
             *heard = Heard { vote, at: Instant::now() };
@@ -67,26 +67,26 @@ impl Contacts {
     }
 
     pub(super) fn note_accepted(&self, member: u64, sent_at: Instant) {
-        let mut accepted = lock(&self.accepted);
+        let mut accepted = self.accepted.lock();
         let latest = accepted.entry(member).or_insert(sent_at);
         *latest = sent_at.max(*latest);
     }
 
     /// The members that have accepted a call of the last `time`.
     pub(super) fn accepting(&self, time: Duration) -> BTreeSet<u64> {
-        lock(&self.accepted).iter().filter(|(_, sent_at)| sent_at.elapsed() <= time).map(|(member, _)| *member).collect()
+        self.accepted.lock().iter().filter(|(_, sent_at)| sent_at.elapsed() <= time).map(|(member, _)| *member).collect()
     }
 
     pub(super) fn writes(&self) -> Writes {
-        *lock(&self.writes)
+        *self.writes.lock()
     }
 
     /// Runs a write to the log, and notes its duration.
     pub(super) async fn timed<T>(&self, write: impl Future<Output = T>) -> T {
         let start = Instant::now();
-        lock(&self.writes).running_since = Some(start);
+        self.writes.lock().running_since = Some(start);
         let result = write.await;
-        *lock(&self.writes) = Writes { last: start.elapsed(), running_since: None };
+        *self.writes.lock() = Writes { last: start.elapsed(), running_since: None };
         result
     }
 
@@ -106,8 +106,4 @@ impl Contacts {
     pub(super) fn note_fork(&self) -> bool {
         !self.is_forked.swap(true, Ordering::Relaxed)
     }
-}
-
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

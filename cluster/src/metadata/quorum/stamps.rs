@@ -4,9 +4,10 @@
 //! with their own. So no crash leaves a store with a lower stamp than the one that another store has for it.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidegate_storage::kv::KvStore;
 use uuid::Uuid;
@@ -62,16 +63,16 @@ impl StampKeeper {
 
     /// The stamp to tell the other voters; `None` until this process has saved one.
     pub(crate) fn own(&self) -> Option<Stamp> {
-        self.state().own
+        self.state.lock().own
     }
 
     pub(super) fn known(&self) -> Stamps {
-        self.state().known.clone()
+        self.state.lock().known.clone()
     }
 
     /// Notes the stamp that another store has told. The next [`StampKeeper::renew`] saves it.
     pub(crate) fn note(&self, store_id: Uuid, stamp: Stamp) {
-        self.state().known.insert(store_id, stamp);
+        self.state.lock().known.insert(store_id, stamp);
     }
 
     /// Saves the next stamp of this store, and the known ones of `members`. Only one call may run at a time.
@@ -81,21 +82,17 @@ impl StampKeeper {
     pub(crate) async fn renew(&self, broker_epoch: u64, members: &BTreeSet<Uuid>) -> Result<(), QuorumError> {
         let store_id = self.kv.store_id();
         let next = Stamp { broker_epoch, count: self.own().map_or(0, |own| own.count + 1) };
-        self.state().known.retain(|store, _| members.contains(store));
+        self.state.lock().known.retain(|store, _| members.contains(store));
 
         let mut stamps = self.known();
         stamps.insert(store_id, next);
         let saved = blocking(&self.kv, move |kv| kv.save_stamps(&codec::encode(&stamps))).await;
         saved.map_err(|failure| QuorumError::Stopped(failure.to_string()))?;
 
-        let mut state = self.state();
+        let mut state = self.state.lock();
         state.known.insert(store_id, next);
         state.own = Some(next);
         Ok(())
-    }
-
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -13,7 +13,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::{Arc, PoisonError, Weak};
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -69,7 +69,7 @@ impl Partition {
 
     /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes on until then.
     pub(crate) fn follow(self: &Arc<Self>, assignment: &Assignment) {
-        let mut current = self.follower.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut current = self.follower.lock();
         if !current.as_ref().is_none_or(|(role, _)| assignment.role.is_later_than(*role)) {
             return;
         }

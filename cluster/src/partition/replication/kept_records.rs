@@ -1,6 +1,6 @@
 //! Which of its records a follower keeps: those that were acknowledged, unless it may have missed their tombstones.
 
-use std::sync::{Arc, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use tidegate_types::{LeaderEpoch, Offset, TopicPartition};
@@ -53,7 +53,7 @@ impl Partition {
             has_all: log_end >= leaders_high_watermark,
         };
         let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
-        let is_sure = self.continuity.lock().unwrap_or_else(PoisonError::into_inner).note(fetch, retention);
+        let is_sure = self.continuity.lock().note(fetch, retention);
         !is_sure && (has_gaps || self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()))
     }
 

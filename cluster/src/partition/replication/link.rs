@@ -4,12 +4,13 @@
 //! exchange fails, results may be lost, so all calls fail and a new session begins.
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use parking_lot::Mutex;
 use tidegate_types::{NodeId, TopicPartition};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, sleep_until};
@@ -100,7 +101,7 @@ impl Links {
             let (sender, calls) = mpsc::channel(EXCHANGE_CALLS_MAX);
             (Link(sender), AbortOnDropHandle::new(tokio::spawn(self.shared.clone().run(leader, calls))))
         };
-        self.links.lock().unwrap_or_else(PoisonError::into_inner).entry(leader).or_insert_with(start).0.clone()
+        self.links.lock().entry(leader).or_insert_with(start).0.clone()
     }
 
     /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new replica.
@@ -110,7 +111,7 @@ impl Links {
         let moving = state.filter(|state| !state.in_sync.contains(&me)).and_then(|state| state.moving.as_ref());
         let until = moving.filter(|moving| bytes > 0 && !moving.origin.contains(&me)).and_then(|moving| {
             let rate = image.reassignments.get(&moving.reassignment)?.throttle?.max(1);
-            let (mut throttled, now) = (self.throttled_until.lock().unwrap_or_else(PoisonError::into_inner), Instant::now());
+            let (mut throttled, now) = (self.throttled_until.lock(), Instant::now());
             throttled.retain(|_, until| *until > now);
             let until = throttled.entry(moving.reassignment).or_insert(now);
             *until += Duration::from_secs_f64(bytes as f64 / rate as f64);

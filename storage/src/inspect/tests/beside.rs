@@ -1,6 +1,6 @@
 //! Checks while a node is running: changes during a check do not count as damage.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 use crate::io::{DirEntry, DiskSpace, File, Io, Lock};
@@ -23,7 +23,7 @@ impl std::fmt::Debug for Busy {
 impl Io for Busy {
     fn open(&self, path: &Path) -> std::io::Result<Arc<dyn File>> {
         if path == self.at
-            && let Some(happens) = self.happens.lock().unwrap().take()
+            && let Some(happens) = self.happens.lock().take()
         {
             happens(&self.disk);
         }
@@ -97,7 +97,7 @@ fn files_removed_during_a_check_are_no_damage() {
         let report = verify_all(&busy, Path::new(ROOT), &mut |looks| looks < 3).unwrap();
         let said: Vec<_> = report.partitions.iter().flat_map(|p| p.summary.findings.iter().chain(&p.summary.notes)).collect();
         assert_eq!(said, Vec::<&Finding>::new(), "at {base}");
-        assert!(busy.happens.lock().unwrap().is_none());
+        assert!(busy.happens.lock().is_none());
         let seen: u64 = report.partitions.iter().map(|p| p.summary.records).sum();
         assert_eq!(seen, records, "at {base}");
     }

@@ -18,11 +18,11 @@ pub(super) struct FaultyFile {
 impl FaultyFile {
     /// Blocks without holding the lock, so that only the calling thread waits.
     fn stall(&self, pick: impl Fn(&FaultPlan) -> Duration) {
-        let state = self.disk.state();
+        let mut state = self.disk.state();
         let delay = pick(&state.plan);
         if !delay.is_zero() {
             // Only an endless stall ends with its plan.
-            drop(self.disk.replanned.wait_timeout_while(state, delay, |state| delay < Duration::MAX || pick(&state.plan) == delay));
+            self.disk.replanned.wait_while_for(&mut state, |state| delay < Duration::MAX || pick(&state.plan) == delay, delay);
         }
     }
 }

@@ -1,10 +1,11 @@
 //! A client that joins a group, polls, and ends in many ways. It writes down every answer.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context;
+use parking_lot::Mutex;
 use reqwest::{Method, StatusCode};
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -60,7 +61,7 @@ impl Shared {
     }
 
     pub(super) fn note(&self, note: impl FnOnce(&mut History)) {
-        note(&mut self.history.lock().unwrap_or_else(PoisonError::into_inner));
+        note(&mut self.history.lock());
     }
 
     fn is(&self, phase: Phase) -> bool {
@@ -82,7 +83,7 @@ impl Shared {
             };
             let answer = answer.await;
             let status = answer.as_ref().map_or(0, |(status, _)| status.as_u16());
-            *self.answers.lock().unwrap_or_else(PoisonError::into_inner).entry(status).or_default() += 1;
+            *self.answers.lock().entry(status).or_default() += 1;
             match answer {
                 Ok((status, bytes)) if !status.is_server_error() && status != StatusCode::TOO_MANY_REQUESTS => {
                     let body = serde_json::from_slice(&bytes).unwrap_or_default();

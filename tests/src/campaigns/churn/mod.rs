@@ -17,10 +17,11 @@ mod member;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use parking_lot::Mutex;
 use reqwest::Method;
 use serde_json::{Value, json};
 use tokio::sync::watch;
@@ -143,8 +144,8 @@ pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
 
     let group = shared.call(Method::GET, &format!("/v1/groups/{GROUP}"), None).await.body;
     let ends: BTreeMap<u32, u64> = positions(&group["partitions"], "latest_offset")?.into_iter().collect();
-    let history = std::mem::take(&mut *shared.history.lock().unwrap_or_else(PoisonError::into_inner));
-    let answers = std::mem::take(&mut *shared.answers.lock().unwrap_or_else(PoisonError::into_inner));
+    let history = std::mem::take(&mut *shared.history.lock());
+    let answers = std::mem::take(&mut *shared.answers.lock());
     let verdict = match settled {
         Err(_) => Err(Contradiction(format!("the group does not settle: {group}"))),
         Ok(ended) => {

@@ -1,12 +1,13 @@
 //! Clients that change the metadata, write records and watch the quorum, and the check of what they were told.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use crate::nodes::{Addresses, Nodes};
@@ -76,7 +77,7 @@ impl Load {
 
     /// Waits until more changes and more records are acknowledged than now.
     pub fn progresses(&self, nodes: &Nodes) -> anyhow::Result<()> {
-        let counts = || Some(lock(&self.told)).map(|told| (told.epochs.len(), told.records.len())).unwrap_or_default();
+        let counts = || Some(self.told.lock()).map(|told| (told.epochs.len(), told.records.len())).unwrap_or_default();
         let before = counts();
         nodes.until("the clients make progress", || Some(counts()).filter(|now| now.0 > before.0 && now.1 > before.1)).map(|_| ())
     }
@@ -91,7 +92,7 @@ impl Load {
     pub fn check(mut self, nodes: &Nodes, node: u8) -> anyhow::Result<Checked> {
         self.stop();
         nodes.until("a last change is acknowledged", || bind(nodes.at, node, 0, &self.told))?;
-        let told = lock(&self.told);
+        let told = self.told.lock();
         ensure!(told.contradictions.is_empty(), "{:?}", told.contradictions);
         let lost = told.epochs.windows(2).find(|pair| pair[0] >= pair[1]);
         ensure!(lost.is_none(), "an acknowledged change of the metadata was lost: the epochs {lost:?} follow each other");
@@ -135,7 +136,7 @@ pub fn read(nodes: &Nodes, node: u8, topic: &str, partition: u64) -> anyhow::Res
 
 fn bind(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
     let answer = at.call_within(TIMEOUT, node, "PUT", "/v1/producers/load", &Value::Null).ok().filter(|answer| answer.status == 200)?;
-    lock(told).epochs.push(answer.json()["epoch"].as_u64()?);
+    told.lock().epochs.push(answer.json()["epoch"].as_u64()?);
     Some(())
 }
 
@@ -144,7 +145,7 @@ fn write(at: Addresses, node: u8, number: u64, told: &Mutex<Told>) -> Option<()>
     let (target, body) = (format!("/v1/topics/{TOPIC}/partitions/{partition}/records"), json!({"records": [{"value": number}]}));
     let answer =
         at.call_within(TIMEOUT, leader(at, node, TOPIC, partition)?, "POST", &target, &body).ok().filter(|answer| answer.status == 200)?;
-    let (place, mut told) = ((partition, answer.json()["results"][0]["offset"].as_u64()?), lock(told));
+    let (place, mut told) = ((partition, answer.json()["results"][0]["offset"].as_u64()?), told.lock());
     if let Some(other) = told.records.insert(place, number) {
         told.contradictions.push(format!("the records {other} and {number} were both acknowledged at {place:?}"));
     }
@@ -153,7 +154,7 @@ fn write(at: Addresses, node: u8, number: u64, told: &Mutex<Told>) -> Option<()>
 
 fn watch(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
     let seen = at.look(node, "/v1/cluster/quorum")?;
-    let (term, version, mut told) = (seen["term"].as_u64()?, seen["metadata_version"].as_u64()?, lock(told));
+    let (term, version, mut told) = (seen["term"].as_u64()?, seen["metadata_version"].as_u64()?, told.lock());
     if seen["role"] == "leader" && seen["controller"] == node && *told.controllers.entry(term).or_insert(node) != node {
         told.contradictions.push(format!("term {term} has two active controllers"));
     }
@@ -161,8 +162,4 @@ fn watch(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
         told.contradictions.push(format!("the nodes have different metadata in version {version}"));
     }
     Some(())
-}
-
-fn lock(told: &Mutex<Told>) -> MutexGuard<'_, Told> {
-    told.lock().unwrap_or_else(PoisonError::into_inner)
 }

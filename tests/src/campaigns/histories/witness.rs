@@ -1,11 +1,12 @@
 //! Changes what nodes could answer from the past, and asks each node all the time.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{sleep, spawn};
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use serde_json::{Value, json};
 
 use super::clients::{Clients, time_of_day};
@@ -61,11 +62,7 @@ impl Witness {
 
     /// Notes that a node is away from now on, or that it is about to return.
     pub(super) fn set_outage(&self, away: Option<u8>) {
-        self.facts().outage = away.map(|node| (node, Instant::now()));
-    }
-
-    fn facts(&self) -> MutexGuard<'_, Facts> {
-        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+        self.facts.lock().outage = away.map(|node| (node, Instant::now()));
     }
 
     fn change(&self, random: &mut Random) {
@@ -83,7 +80,7 @@ impl Witness {
         let at = self.clients.at;
         let record = json!({"records": [{"key": (step % 10).to_string(), "value": step}]});
         let end = call(at, node, "POST", &format!("/v1/topics/{TABLE}/records"), &record)?["results"][0]["offset"].as_u64()? + 1;
-        self.facts().ends.insert(Instant::now(), end);
+        self.facts.lock().ends.insert(Instant::now(), end);
 
         // The condition keeps a request that has timed out from undoing a later one.
         let before = call(at, node, "GET", OFFSETS, &Value::Null)?["offsets"][0]["next_offset"].take();
@@ -91,9 +88,9 @@ impl Witness {
         call(at, node, "PUT", OFFSETS, &commit)?;
 
         // The condition has held, so `before` was stored. Unlike an answer, it may not be out of date at all.
-        let acknowledged = self.facts().commits.values().next_back().copied();
+        let acknowledged = self.facts.lock().commits.values().next_back().copied();
         self.judge(node, Some((before.as_u64() < acknowledged).then(|| format!("the stored commit {before} after {acknowledged:?}"))));
-        self.facts().commits.insert(Instant::now(), end);
+        self.facts.lock().commits.insert(Instant::now(), end);
         Some(())
     }
 
@@ -101,7 +98,7 @@ impl Witness {
         let at = self.clients.at;
         let key = call(at, node, "POST", &format!("{USER}/keys"), &json!({}))?;
         call(at, node, "DELETE", &format!("/v1/security/tokens/{}", key["id"].as_str()?), &Value::Null)?;
-        self.facts().revoked.insert(Instant::now(), format!("Bearer {}", key["token"].as_str()?).leak());
+        self.facts.lock().revoked.insert(Instant::now(), format!("Bearer {}", key["token"].as_str()?).leak());
         Some(())
     }
 
@@ -110,20 +107,20 @@ impl Witness {
         let at = self.clients.at;
         while self.clients.is_writing.load(Ordering::Relaxed) {
             sleep(PAUSE);
-            let end = due(&self.facts().ends, Instant::now());
+            let end = due(&self.facts.lock().ends, Instant::now());
             let seen = get(at, &format!("/v1/topics/{TABLE}")).and_then(|topic| topic["partitions"][0]["latest_offset"].as_u64());
             self.judge(node, end.zip(seen).map(|(end, seen)| (seen < end).then(|| format!("the end {seen} after {end}"))));
 
-            let commit = due(&self.facts().commits, Instant::now());
+            let commit = due(&self.facts.lock().commits, Instant::now());
             let seen = get(at, OFFSETS).map(|group| group["offsets"][0]["next_offset"].as_u64().unwrap_or(0));
             self.judge(node, commit.zip(seen).map(|(commit, seen)| (seen < commit).then(|| format!("the commit {seen} after {commit}"))));
 
-            let revoked = due(&self.facts().revoked, Instant::now());
+            let revoked = due(&self.facts.lock().revoked, Instant::now());
             let accepted = revoked.map(|key| get(at.with(key), "/v1/security/whoami"));
             self.judge(node, accepted.map(|caller| caller.map(|caller| format!("a revoked key is {caller}"))));
 
-            let outage = self.facts().outage.filter(|(_, since)| since.elapsed() > SESSION_TIMEOUT);
-            let cluster = get(at, "/v1/cluster").filter(|_| outage.is_some() && self.facts().outage == outage);
+            let outage = self.facts.lock().outage.filter(|(_, since)| since.elapsed() > SESSION_TIMEOUT);
+            let cluster = get(at, "/v1/cluster").filter(|_| outage.is_some() && self.facts.lock().outage == outage);
             let is_wrong = cluster.zip(outage).map(|(cluster, (away, _))| {
                 cluster["health"]["status"] == "healthy" && cluster["nodes"][usize::from(away) - 1]["state"] == "online"
             });

@@ -117,7 +117,7 @@ impl Cluster {
 
     /// Cuts the power of a node, which loses what it has not synced, and fences it.
     pub(super) async fn crash(&mut self, node: usize) {
-        self.network.brokers.lock().unwrap().remove(&id(node));
+        self.network.brokers.lock().remove(&id(node));
         let disk = self.disks[node].after_crash(Crash::LoseAll);
         std::mem::replace(&mut self.disks[node], disk).set_plan(FaultPlan { cut_at: Some(0), ..FaultPlan::default() });
         self.brokers[node].stop().await;
@@ -200,7 +200,7 @@ impl Cluster {
     }
 
     pub(super) async fn stop(self) {
-        self.network.brokers.lock().unwrap().clear();
+        self.network.brokers.lock().clear();
         for broker in self.brokers {
             broker.stop().await;
         }
@@ -223,7 +223,7 @@ async fn start_broker(shared: &Arc<SharedMetadata>, network: &Arc<Network>, node
         clock: Arc::new(SystemClock::new()),
     };
     let broker = until("the broker has started", Broker::start(parts)).await.unwrap();
-    network.brokers.lock().unwrap().insert(id(node), broker.clone());
+    network.brokers.lock().insert(id(node), broker.clone());
     broker
 }
 

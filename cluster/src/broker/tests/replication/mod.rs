@@ -137,7 +137,7 @@ async fn an_old_leader_refuses_appends() {
     assert_eq!(role(&mut roles).await, RoleChange::Leading { epoch: LeaderEpoch::ZERO });
     cluster.append(0, 0, 0).await.unwrap();
     // Without its follower the leader acknowledges nothing.
-    cluster.network.brokers.lock().unwrap().clear();
+    cluster.network.brokers.lock().clear();
     let partition = cluster.partition(0, index);
     let written = cluster.write_to_leader(A, "unknown", Acks::All).await;
     cluster.shared.move_leadership(index, B);

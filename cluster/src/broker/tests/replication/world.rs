@@ -1,10 +1,10 @@
 //! The metadata and the network that several brokers share. A test decides what each broker sees of them.
 
 use std::collections::BTreeSet;
-use std::sync::Mutex;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use tidegate_types::LeaderEpoch;
 
 use super::super::*;
@@ -29,7 +29,7 @@ pub(super) struct Random(Mutex<u64>);
 
 impl Random {
     pub(super) fn below(&self, end: u64) -> u64 {
-        let mut state = self.0.lock().unwrap();
+        let mut state = self.0.lock();
         *state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (*state >> 33) % end
     }
@@ -61,7 +61,7 @@ impl SharedMetadata {
     }
 
     pub(super) fn image(&self) -> Arc<MetadataImage> {
-        Arc::clone(self.state.lock().unwrap().1.image())
+        Arc::clone(self.state.lock().1.image())
     }
 
     /// Applies a command of the controller.
@@ -74,7 +74,7 @@ impl SharedMetadata {
         if let Command::RegisterNode { peer_address, .. } = &mut command {
             *peer_address = Some("in memory".to_owned());
         }
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         state.0 += 1;
         let index = state.0;
         let result = state.1.apply(index, &command).outcome;
@@ -89,7 +89,7 @@ impl SharedMetadata {
     }
 
     fn publish(&self) {
-        let state = self.state.lock().unwrap();
+        let state = self.state.lock();
         for (_, published) in self.published.iter().enumerate().filter(|(node, _)| !self.isolated.borrow().contains(node)) {
             published.send_replace(VersionedImage { version: state.0, image: Arc::clone(state.1.image()) });
         }
@@ -97,7 +97,7 @@ impl SharedMetadata {
 
     /// Makes a node the leader of a partition, in a new epoch.
     pub(super) fn move_leadership(&self, partition: PartitionIndex, to: usize) {
-        let mut state = self.state.lock().unwrap();
+        let mut state = self.state.lock();
         let mut image = MetadataImage::clone(state.1.image());
         let topic = Arc::make_mut(image.topics.values_mut().next().unwrap());
         let partition = &mut topic.partitions[partition.get() as usize];
@@ -129,7 +129,7 @@ impl MetadataQuorum for Member {
     fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>> {
         Box::pin(async move {
             self.shared.isolated.subscribe().wait_for(|nodes| !nodes.contains(&self.node)).await.unwrap();
-            Ok(self.shared.state.lock().unwrap().0)
+            Ok(self.shared.state.lock().0)
         })
     }
 
@@ -210,8 +210,7 @@ impl Transport for Network {
             let way = &self.ways[from][called];
             way.send_modify(|way| way.begun += 1);
             let is_sent = self.passes(way).await;
-            let broker =
-                self.brokers.lock().unwrap().get(&to.node_id).filter(|_| is_sent).cloned().ok_or(lost(CallFailure::NotConnected))?;
+            let broker = self.brokers.lock().get(&to.node_id).filter(|_| is_sent).cloned().ok_or(lost(CallFailure::NotConnected))?;
             let response = if to.is_for_client {
                 way.send_modify(|way| way.forwarded += 1);
                 broker.answer_for_client(&request).await.encode().into()

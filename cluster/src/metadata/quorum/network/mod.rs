@@ -6,7 +6,7 @@
 use std::fmt;
 use std::future::Future;
 use std::io::Cursor;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,6 +17,7 @@ use openraft::raft::{
     VoteResponse,
 };
 use openraft::{Entry, LogId, OptionalSend, Raft, Snapshot, SnapshotMeta, Vote};
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tidegate_types::NodeId;
 use tokio::time::Instant;
@@ -88,7 +89,7 @@ pub(super) struct SnapshotInbox(Mutex<Option<(VoteRecord, SnapshotRecord, Vec<u8
 impl SnapshotInbox {
     /// Adds a part. Returns the data after the last one.
     fn add(&self, call: &SnapshotCall, part: &[u8]) -> Result<Option<Vec<u8>>, PeerError> {
-        let mut inbox = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut inbox = self.0.lock();
         if call.position == 0 {
             *inbox = Some((call.vote, call.snapshot.clone(), Vec::new()));
         }

@@ -7,8 +7,8 @@
 //! So the metadata knows which replicas were in sync when the partition last took writes.
 
 use std::collections::BTreeMap;
-use std::sync::{Mutex, PoisonError};
 
+use parking_lot::Mutex;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{NodeId, Offset};
 use tokio::sync::{Notify, watch};
@@ -229,7 +229,7 @@ impl Proposals {
     pub(crate) fn add(&self, partition: PartitionId, proposal: Proposal, floor: Option<LogTip>) {
         let Proposal { partition_epoch, leaving, joining, .. } = proposal;
         let change = InSyncChange { partition, partition_epoch, leaving, joining, floor };
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner).insert(partition, change);
+        self.waiting.lock().insert(partition, change);
         self.added.notify_one();
     }
 
@@ -237,7 +237,7 @@ impl Proposals {
     pub(crate) async fn take(&self) -> Vec<InSyncChange> {
         loop {
             let changes: Vec<_> = {
-                let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+                let mut waiting = self.waiting.lock();
                 std::iter::from_fn(|| waiting.pop_first()).take(CHANGES_MAX).map(|(_, change)| change).collect()
             };
             if !changes.is_empty() {

@@ -1,10 +1,11 @@
 //! One publisher and many subscribers. The same reader serves all servers: it counts a mark in the payloads and parses nothing else.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::ensure;
+use parking_lot::Mutex;
 use serde_json::json;
 use tidegate_tests::usage::cpu_seconds;
 use tokio::net::TcpStream;
@@ -98,7 +99,7 @@ pub(crate) async fn read(stream: Arc<TcpStream>, received: Arc<Received>, is_tim
     let mut deframer = Deframer::default();
     let mut take = |buffer: &mut Vec<u8>| {
         let (length, now, mut count) = (stream.try_read(buffer)?, received.micros(), 0);
-        let mut latencies = is_timed.then(|| received.latencies.lock().unwrap_or_else(PoisonError::into_inner));
+        let mut latencies = is_timed.then(|| received.latencies.lock());
         deframer.payloads(&buffer[..length], |payload| {
             for at in memchr::memchr_iter(MARK, payload) {
                 count += 1;
@@ -138,7 +139,7 @@ async fn measure(kind: Kind, subscribers: u64, rate: Option<u32>) -> anyhow::Res
     received.wait_for(sent * subscribers)?;
     let (seconds, cpu, deliveries) = (begun.elapsed().as_secs_f64(), cpu_seconds(server.process)? - cpu, (sent * subscribers) as f64);
     readers.shutdown().await;
-    let mut latencies = received.latencies.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut latencies = received.latencies.lock();
     latencies.sort_unstable();
     let ms = |percent: usize| latencies[latencies.len() * percent / 100] as f64 / 1e3;
     Ok([deliveries / seconds, cpu / deliveries * 1e6, ms(50), ms(99)])

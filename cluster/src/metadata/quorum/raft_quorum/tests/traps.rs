@@ -1,7 +1,7 @@
 //! Quorums of several nodes in this process. A test named `trap_…` covers a known weakness of openraft 0.9.25, or a duty that it
 //! leaves to its user.
 
-use std::sync::Mutex;
+use parking_lot::Mutex;
 
 use super::*;
 use crate::metadata::command::RequestedElection;
@@ -34,10 +34,10 @@ impl Transport for InMemory {
     fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
         Box::pin(async move {
             let request = PeerRequest::decode(&request).unwrap();
-            let fault = self.faults.lock().unwrap().get(&(request.from.node_id.get(), to.node_id.get())).copied();
-            let mut node = self.nodes.lock().unwrap().get(&to.node_id.get()).cloned();
+            let fault = self.faults.lock().get(&(request.from.node_id.get(), to.node_id.get())).copied();
+            let mut node = self.nodes.lock().get(&to.node_id.get()).cloned();
             if request.kind == Kind::RaftSnapshot {
-                self.snapshot_parts.lock().unwrap().push(request.body.len());
+                self.snapshot_parts.lock().push(request.body.len());
                 node.take_if(|_| fault == Some(Fault::CutSnapshots) && request.body.len() < 1 << 20);
             }
             let node = node.ok_or_else(|| Unreachable { node_id: to.node_id, failure: CallFailure::Refused, reason: String::new() })?;
@@ -77,7 +77,7 @@ impl Quorum {
         let kv = Arc::new(KvStore::open(&directory.path().join("metadata"), NodeId::new(id), Uuid::new_v4()).unwrap());
         let config = RaftConfig { peer_address: Some(format!("node{id}")), first_start, ..self.config.clone() };
         let node = Arc::new(RaftQuorum::start(config, kv, Arc::clone(&self.network) as _).await.unwrap());
-        let old = self.network.nodes.lock().unwrap().insert(id, Arc::clone(&node));
+        let old = self.network.nodes.lock().insert(id, Arc::clone(&node));
         if let Some(old) = old {
             old.shutdown().await;
         }
@@ -92,11 +92,11 @@ impl Quorum {
     }
 
     fn node(&self, id: u64) -> Arc<RaftQuorum> {
-        Arc::clone(&self.network.nodes.lock().unwrap()[&id])
+        Arc::clone(&self.network.nodes.lock()[&id])
     }
 
     fn set(&self, from: &[u64], to: &[u64], fault: Fault) {
-        self.network.faults.lock().unwrap().extend(from.iter().flat_map(|from| to.iter().map(move |to| ((*from, *to), fault))));
+        self.network.faults.lock().extend(from.iter().flat_map(|from| to.iter().map(move |to| ((*from, *to), fault))));
     }
 
     fn split(&self, some: &[u64], others: &[u64]) {
@@ -105,7 +105,7 @@ impl Quorum {
     }
 
     fn heal(&self) {
-        self.network.faults.lock().unwrap().clear();
+        self.network.faults.lock().clear();
     }
 
     /// Waits until a node knows a controller that `is_meant`, or none.
@@ -128,7 +128,7 @@ impl Quorum {
     }
 
     async fn stop(self) {
-        let nodes = std::mem::take(&mut *self.network.nodes.lock().unwrap());
+        let nodes = std::mem::take(&mut *self.network.nodes.lock());
         for node in nodes.values() {
             node.shutdown().await;
         }
@@ -148,7 +148,7 @@ async fn any_member_proposes() {
         assert_eq!(quorum.node(3).propose(create(99, &format!("t{n}"))).await, Ok(CommandResult::Refused(CommandRejection::TopicExists)));
         assert!([2, 3].iter().all(|id| image(&quorum.node(*id)).topic(&format!("t{n}")).is_some()));
     }
-    let leader = quorum.network.nodes.lock().unwrap().remove(&1).unwrap();
+    let leader = quorum.network.nodes.lock().remove(&1).unwrap();
     leader.shutdown().await;
     done(&quorum.node(3), create(50, "after")).await;
     quorum.stop().await;
@@ -244,16 +244,16 @@ async fn trap_snapshots_are_streamed_and_atomic() {
         leader.raft.trigger().snapshot().await.unwrap();
     }
     quorum.set(&[1, 2, 3], &[4], Fault::CutSnapshots);
-    quorum.network.snapshot_parts.lock().unwrap().clear();
+    quorum.network.snapshot_parts.lock().clear();
     let new = quorum.add(1, 4).await;
-    while quorum.network.snapshot_parts.lock().unwrap().len() < 6 {
+    while quorum.network.snapshot_parts.lock().len() < 6 {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     assert_eq!(new.watch().borrow().version, 0);
     quorum.heal();
     quorum.all_have(done(&leader, delete(0)).await).await;
     assert_eq!((image(&new), new.membership().voters), (image(&leader), leader.membership().voters));
-    assert!(quorum.network.snapshot_parts.lock().unwrap().iter().all(|bytes| *bytes < (1 << 20) + 4_096));
+    assert!(quorum.network.snapshot_parts.lock().iter().all(|bytes| *bytes < (1 << 20) + 4_096));
     quorum.stop().await;
 }
 
