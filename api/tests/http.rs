@@ -86,7 +86,8 @@ async fn errors_are_problems() {
 #[tokio::test]
 async fn head_is_get_without_body() {
     let node = Node::start(ApiConfig::default()).await;
-    let (get, head) = (node.call("GET", "/openapi.json", "").await, node.call("HEAD", "/openapi.json", "").await);
+    let get = node.call("GET", "/openapi.json", "").await;
+    let head = node.call("HEAD", "/openapi.json", "").await;
     assert_eq!((head.status, head.header("content-length")), (200, get.header("content-length")));
     assert!(head.body.is_empty() && !get.body.is_empty());
     let missing = node.call("HEAD", "/nowhere", "").await;
@@ -143,7 +144,8 @@ async fn every_response_has_common_headers() {
         assert_eq!(answer.header("cross-origin-resource-policy"), Some("same-origin"));
         assert_eq!(answer.header("referrer-policy"), Some("no-referrer"));
     }
-    let (one, two) = (node.call("GET", "/livez", "").await, node.call("GET", "/livez", "").await);
+    let one = node.call("GET", "/livez", "").await;
+    let two = node.call("GET", "/livez", "").await;
     assert_ne!(one.header("request-id").unwrap(), two.header("request-id").unwrap());
 }
 

@@ -186,7 +186,8 @@ impl Client {
 
     /// Returns the items of all pages of a listing. `call` returns the request for the first page.
     pub(crate) async fn pages<T: DeserializeOwned>(&self, call: impl Fn() -> Call) -> Result<Vec<T>, Error> {
-        let (mut items, mut token) = (Vec::new(), None);
+        let mut items = Vec::new();
+        let mut token = None;
         loop {
             let page: Page<T> = self.send(&call().query_if("page_token", token.as_ref())).await?.json()?;
             items.extend(page.items);

@@ -169,13 +169,15 @@ impl FetchedBatches {
     }
 
     fn contradiction(&self, start: Option<u64>) -> Option<String> {
-        let (mut rest, mut end) = (self.bytes.clone(), None);
+        let mut rest = self.bytes.clone();
+        let mut end = None;
         while !rest.is_empty() {
             let batch = match StoredBatch::parse(&rest) {
                 Ok(batch) => batch,
                 Err(error) => return Some(format!("its last {} bytes are no batch: {error}", rest.len())),
             };
-            let (first, last) = (batch.header.first_offset().get(), batch.header.last_offset().get());
+            let first = batch.header.first_offset().get();
+            let last = batch.header.last_offset().get();
             // The first batch may begin before the requested offset, but must contain it.
             if end.is_some_and(|end| first < end) || end.is_none() && start.is_some_and(|start| last < start) {
                 return Some(format!("the batch of offsets {first} to {last} is out of place"));
@@ -297,7 +299,8 @@ impl Client {
     /// # Errors
     /// A problem `record-not-found` or `offset-out-of-range`; else as [`Client::fetch`].
     pub async fn fetch_value(&self, topic: &str, partition: u32, offset: u64) -> Result<StoredValue, Error> {
-        let (partition, offset) = (partition.to_string(), offset.to_string());
+        let partition = partition.to_string();
+        let offset = offset.to_string();
         let call = Call::new(Method::GET, in_partition(topic, &partition, "records").into_iter().chain([offset.as_str()]));
         let answer = self.send(&call.bounded(ResponseLimit::Bytes(BATCH_DECOMPRESSED_BYTES_MAX))).await?;
         if answer.status == 204 {

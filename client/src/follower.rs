@@ -76,7 +76,8 @@ impl Follower {
         loop {
             let frame = match socket.receive().await {
                 Err(error) if socket.can_be_reopened(&error, is_reopened) => {
-                    (socket, is_reopened) = (self.connect().await?, true);
+                    socket = self.connect().await?;
+                    is_reopened = true;
                     continue;
                 }
                 frame => frame?,

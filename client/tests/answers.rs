@@ -47,7 +47,8 @@ async fn responses_are_limited() {
 async fn large_batch() {
     let large = batch(0, 200_000);
     assert!(large.len() > 1 << 20);
-    let (one, two) = (large.clone(), [large.clone(), batch(200_000, 200_000)].concat());
+    let one = large.clone();
+    let two = [large.clone(), batch(200_000, 200_000)].concat();
     let fake = Fake::start(move |line: &str, _: &[u8]| match line {
         line if line.contains("offset=0") => Says::Batches(one.clone(), 200_000),
         _ => Says::Batches(two.clone(), 400_000),

@@ -23,8 +23,10 @@ struct Group {
 
 impl Group {
     async fn start() -> Self {
-        let (requests, error) = (Arc::new(Mutex::new(Vec::new())), Arc::new(Mutex::new(None)));
-        let (seen, next) = (Arc::clone(&requests), Arc::clone(&error));
+        let requests = Arc::new(Mutex::new(Vec::new()));
+        let error = Arc::new(Mutex::new(None));
+        let seen = Arc::clone(&requests);
+        let next = Arc::clone(&error);
         let script = move |line: &str, body: &[u8]| {
             seen.lock().push((line.to_owned(), serde_json::from_slice(body).unwrap_or_default()));
             let error = if line.contains("/poll ") { next.lock().take() } else { None };

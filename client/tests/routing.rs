@@ -152,12 +152,15 @@ async fn retries_repeat_the_same_bytes() {
 async fn dropping_a_consumer_ends_its_requests() {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
-    let (asked, ended) = (Arc::new(Notify::new()), Arc::new(Notify::new()));
-    let (asking, ending) = (Arc::clone(&asked), Arc::clone(&ended));
+    let asked = Arc::new(Notify::new());
+    let ended = Arc::new(Notify::new());
+    let asking = Arc::clone(&asked);
+    let ending = Arc::clone(&ended);
     let serving = tokio::spawn(async move {
         loop {
             let (mut stream, _) = listener.accept().await.unwrap();
-            let (asking, ending) = (Arc::clone(&asking), Arc::clone(&ending));
+            let asking = Arc::clone(&asking);
+            let ending = Arc::clone(&ending);
             tokio::spawn(async move {
                 while let Some((line, _)) = read_request(&mut stream).await {
                     let answer = match &line {
@@ -317,7 +320,8 @@ async fn frozen_leader() {
         assert_eq!(writers(&world), [2, 2]);
         {
             let mut world = world.lock();
-            (world.leader, world.frozen) = (1, Some(2));
+            world.leader = 1;
+            world.frozen = Some(2);
         }
         let error = careful.send("t", NewRecord::text("x")).await.unwrap().await.unwrap_err();
         assert_eq!((error.side_effects(), writers(&world)), (SideEffects::Possible, Vec::new()), "{error}");

@@ -68,7 +68,8 @@ impl Caller {
         mut metadata: watch::Receiver<VersionedImage>,
     ) -> Self {
         metadata.mark_changed();
-        let (principal, is_trusted) = (identity.principal.clone(), identity.method == Method::None);
+        let principal = identity.principal.clone();
+        let is_trusted = identity.method == Method::None;
         let state = Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
         Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
     }

@@ -146,7 +146,9 @@ impl TopicCursor {
     /// Reads a cursor that is sealed with `topic`. Its partitions need not exist.
     fn decode(bytes: &[u8], topic: TopicId) -> Result<Self, InvalidCursor> {
         let [KIND, flags @ 0..8, rest @ ..] = unseal(bytes, topic.get().as_bytes())? else { return Err(InvalidCursor) };
-        let (mut rest, mut positions, mut expected) = (rest, Vec::new(), 0_u16);
+        let mut rest = rest;
+        let mut positions = Vec::new();
+        let mut expected = 0_u16;
         while !rest.is_empty() {
             let index = expected.checked_add(number(&mut rest)?).ok_or(InvalidCursor)?;
             expected = index.checked_add(1).ok_or(InvalidCursor)?;
@@ -227,7 +229,8 @@ mod tests {
     const TOPIC: TopicId = TopicId::new(Uuid::from_u128(1));
 
     fn position(partition: u32, offset: u64, epoch: i32) -> LogPosition {
-        let (partition, next_offset) = (PartitionIndex::new(partition), Offset::new(offset).unwrap());
+        let partition = PartitionIndex::new(partition);
+        let next_offset = Offset::new(offset).unwrap();
         LogPosition { topic: TOPIC, partition, next_offset, epoch: LeaderEpoch::new(epoch), tombstone_floor: Offset::ZERO }
     }
 

@@ -249,8 +249,8 @@ mod tests {
 
     /// Topic `n` gets `n` records and bytes per second.
     fn reading(round: u32, topics: u64) -> Reading {
-        let (at, seconds) =
-            (Moment { wall: Timestamp::from_millis(round.into()), monotonic: SAMPLE_INTERVAL * round }, u64::from(round) * 5);
+        let at = Moment { wall: Timestamp::from_millis(round.into()), monotonic: SAMPLE_INTERVAL * round };
+        let seconds = u64::from(round) * 5;
         let topics = (0..topics).map(|n| (topic(n), [n * seconds, n * seconds, 0, 0])).collect();
         Reading { at, topics, groups: BTreeMap::new(), has_all_groups: true, readers: Arc::default() }
     }
@@ -271,7 +271,8 @@ mod tests {
     /// A reset and a new partition do not count as reading. A coordinator that does not answer leaves a gap.
     #[test]
     fn only_commits_count_as_reading() {
-        let (mut history, group) = (RateHistory::default(), GroupId::new("g").unwrap());
+        let mut history = RateHistory::default();
+        let group = GroupId::new("g").unwrap();
         for (round, (partitions, committed, latest)) in (0..).zip([(1, 0, 100), (1, 50, 110), (1, 10, 110), (2, 900, 1_000)]) {
             let sums = GroupReading { partitions, committed, latest, lag: u64::try_from(latest - committed).unwrap() };
             history.add(Reading { groups: [(group.clone(), sums)].into(), ..reading(round, 0) });

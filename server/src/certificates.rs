@@ -36,7 +36,8 @@ async fn reload(files: TlsFiles, mut loaded: Pem, replacer: TlsReplacer) {
                 let expires_at = settings.expires_at();
                 replacer.replace(settings);
                 report(&files, expires_at, "TLS files reloaded");
-                (loaded, refused) = (pem, None);
+                loaded = pem;
+                refused = None;
             }
             Err(reason) if refused.as_ref() != Some(&found) => {
                 metrics::counter!("tidegate_tls_reload_failures_total", "listener" => listener(&files)).increment(1);

@@ -86,7 +86,8 @@ impl Membership {
             joins_itself: peers.joins_itself,
         };
         let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport));
-        let (service, (stop, stopped)) = (PeerService::new(Arc::clone(&controller)), oneshot::channel());
+        let service = PeerService::new(Arc::clone(&controller));
+        let (stop, stopped) = oneshot::channel();
         let listener = tokio::spawn(peer::serve(listener, secret, tls, Arc::clone(&service), Box::pin(async { _ = stopped.await })));
         tracing::info!(%address, "listening for other nodes");
         let is_new_founder = belongs_to.is_none() && peers.founders.contains_key(&config.node_id);
@@ -184,7 +185,9 @@ async fn start_quorum(
     new_cluster: Option<(ClusterId, ClusterSecret)>,
     transport: Arc<dyn Transport>,
 ) -> Result<Arc<RaftQuorum>, StartError> {
-    let (path, node_id, store_id) = (store.metadata_path(), config.node_id, random_uuid()?);
+    let path = store.metadata_path();
+    let node_id = config.node_id;
+    let store_id = random_uuid()?;
     let kv = off_runtime(move || KvStore::open(&path, node_id, store_id)).await?;
     let raft = RaftConfig {
         peer_address,

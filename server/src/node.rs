@@ -246,7 +246,8 @@ impl Parts {
         let broker = broker.await?;
         membership.serve_partitions(&broker).await;
         self.warn_of_other_defaults(&broker);
-        let (node, access) = (Gateway::new(&broker, Principal::NODE), &self.config.access);
+        let node = Gateway::new(&broker, Principal::NODE);
+        let access = &self.config.access;
         if access.auth.is_none() {
             return Ok((broker, None));
         }
@@ -322,7 +323,9 @@ fn kept(setting: &ClusterSetting) -> (String, String) {
 
 /// Opens the data directory on a blocking thread, because the disk may be slow.
 async fn open_directory(config: &Config) -> Result<Store, StartError> {
-    let (data_dir, node_id, directory_id) = (config.data_dir.clone(), config.node_id, random_uuid()?);
+    let data_dir = config.data_dir.clone();
+    let node_id = config.node_id;
+    let directory_id = random_uuid()?;
     let knows_others = config.peers.as_ref().is_some_and(|peers| peers.knows_others(node_id));
     let open = move || {
         // A node that has lost only its metadata gets it from the other nodes.

@@ -64,7 +64,8 @@ impl Key {
         let pair = KeyPair::generate_for(kind)?;
         let point = &pair.public_key_raw()[1..];
         let (x, y) = point.split_at(point.len() / 2);
-        let (x, y) = (URL_SAFE_NO_PAD.encode(x), URL_SAFE_NO_PAD.encode(y));
+        let x = URL_SAFE_NO_PAD.encode(x);
+        let y = URL_SAFE_NO_PAD.encode(y);
         let jwk = json!({"kty": "EC", "use": "sig", "kid": uuid::Uuid::new_v4(), "crv": curve, "x": x, "y": y});
         Ok(Self { algorithm, private: EncodingKey::from_ec_der(pair.serialized_der()), jwk })
     }

@@ -77,7 +77,8 @@ async fn forward(client: &reqwest::Client, node: SocketAddr, request: Request) -
         headers.remove(name);
     }
     let given = client.request(parts.method, format!("http://{node}{target}")).headers(headers).body(body).send().await?;
-    let (status, mut headers) = (given.status(), given.headers().clone());
+    let status = given.status();
+    let mut headers = given.headers().clone();
     let mut body = given.bytes().await?;
     // The path of a single record returns the record's value.
     let is_value = target.path().rsplit('/').nth(1) == Some("records");

@@ -192,7 +192,8 @@ impl Ledger {
             let mut before: Vec<Option<Place>> = vec![None; self.words.len()];
             let mut highest: Vec<Option<u64>> = vec![None; self.words.len()];
             for (offset, record) in (0..).zip(records) {
-                let (place, writer) = (Place { partition, offset }, record.writer as usize);
+                let place = Place { partition, offset };
+                let writer = record.writer as usize;
                 match places.get_mut(writer).and_then(|places| places.get_mut(index(record.number))) {
                     Some(Some(first)) => contradict!("{record} is there twice: at {first} and at {place}"),
                     Some(none) => *none = Some(place),
@@ -201,7 +202,8 @@ impl Ledger {
                 if let (Some(number), Some(before)) = (highest[writer].filter(|number| *number > record.number), before[writer]) {
                     contradict!("{record} at {place} stands behind record {number} of the same writer at {before}");
                 }
-                (highest[writer], before[writer]) = (Some(record.number), Some(place));
+                highest[writer] = Some(record.number);
+                before[writer] = Some(place);
             }
         }
         Ok(places)
@@ -228,7 +230,8 @@ pub async fn read(node: &str, topic: &str) -> anyhow::Result<Log> {
     let client = Client::new(node)?;
     let mut log = Log::new();
     for partition in client.describe_topic(topic).await?.partitions {
-        let (mut records, mut next) = (Vec::new(), 0);
+        let mut records = Vec::new();
+        let mut next = 0;
         loop {
             let fetch = Fetch { max_records: Some(10_000), max_bytes: Some(8 << 20), ..Fetch::from_offset(next) };
             let fetched = client.fetch(topic, partition.partition, &fetch).await?;

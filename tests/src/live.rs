@@ -103,7 +103,9 @@ impl Stream {
 
     /// The next complete frame.
     pub fn frame(&mut self) -> anyhow::Result<Value> {
-        let (mut data, mut id, mut bytes) = (None, None, 0);
+        let mut data = None;
+        let mut id = None;
+        let mut bytes = 0;
         loop {
             let line = self.line()?;
             bytes += line.len() + 1;
@@ -124,7 +126,8 @@ impl Stream {
 
 /// The address of a proxy for one connection to `node`. It breaks the connection after `bytes` of the node's answer.
 pub fn cut_after(node: SocketAddr, bytes: u64) -> io::Result<SocketAddr> {
-    let (listener, node) = (TcpListener::bind("127.0.0.1:0")?, connect(node)?);
+    let listener = TcpListener::bind("127.0.0.1:0")?;
+    let node = connect(node)?;
     let address = listener.local_addr()?;
     std::thread::spawn(move || {
         let (client, _) = listener.accept()?;

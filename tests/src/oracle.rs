@@ -145,7 +145,8 @@ pub fn problems(report: &serde_json::Value) -> Vec<&serde_json::Value> {
 /// What it refuses.
 pub fn decode_with_python(directory: &Path) -> anyhow::Result<BTreeMap<String, Vec<OracleRecord>>> {
     let mut files = BTreeMap::<String, Vec<OracleRecord>>::new();
-    let (mut seen, mut counted) = (0, None);
+    let mut seen = 0;
+    let mut counted = None;
     for line in script("decode_log.py", directory)?.lines() {
         let mut line: Line = serde_json::from_str(line)?;
         match line.file.take() {
@@ -203,7 +204,8 @@ fn decode_batch(data: &mut Bytes) -> anyhow::Result<RecordSet> {
 /// # Errors
 /// The system's.
 pub fn log_files(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let (mut files, mut folders) = (Vec::new(), vec![directory.to_owned()]);
+    let mut files = Vec::new();
+    let mut folders = vec![directory.to_owned()];
     while let Some(folder) = folders.pop() {
         for entry in std::fs::read_dir(&folder)? {
             let path = entry?.path();

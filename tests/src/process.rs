@@ -263,7 +263,8 @@ fn wait_for_end(child: &mut Child) -> anyhow::Result<ExitStatus> {
 pub fn run(arguments: &[&str]) -> anyhow::Result<(Option<i32>, String, String)> {
     let mut child = Command::new(binary()?).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
     let (sender, _lines) = mpsc::channel();
-    let (out, err) = (Output::default(), Output::default());
+    let out = Output::default();
+    let err = Output::default();
     let readers = [
         out.follow(child.stdout.take().context("no stdout")?, sender.clone()),
         err.follow(child.stderr.take().context("no stderr")?, sender),

@@ -43,7 +43,8 @@ pub(crate) async fn authenticate(state: &ApiState, client: &Client, credential: 
 /// # Errors
 /// 401 `unauthenticated`, also for a token in the place of a ticket; the errors of the metadata quorum.
 pub(crate) async fn redeem(state: &ApiState, client: &Client, ticket: &str, path: &str) -> Result<Gateway, ApiError> {
-    let (node, secret) = (state.node()?, TokenSecret::parse(ticket).ok_or(CredentialFault::Invalid)?);
+    let node = state.node()?;
+    let secret = TokenSecret::parse(ticket).ok_or(CredentialFault::Invalid)?;
     caller(node, node.redeem_ticket(&secret, path).await?, client)
 }
 

@@ -76,7 +76,8 @@ pub(super) fn user_and_password(encoded: &str) -> Option<(String, String)> {
 
 /// Removes the parameter `ticket` from a request, and returns its value. So no handler and no log sees it.
 pub(crate) fn take_ticket(request: &mut Request) -> Option<String> {
-    let (uri, query) = (request.uri(), request.uri().query()?);
+    let uri = request.uri();
+    let query = request.uri().query()?;
     let ticket = query.split('&').find_map(|pair| pair.strip_prefix(TICKET_PARAMETER))?.to_owned();
     let rest: Vec<_> = query.split('&').filter(|pair| !pair.starts_with(TICKET_PARAMETER)).collect();
     let mut parts = uri.clone().into_parts();
@@ -104,7 +105,8 @@ mod tests {
     /// An explicit credential wins over those that a browser adds, and a wrong one is not replaced by them.
     #[test]
     fn credentials_have_an_order() {
-        let (cookie, protocol) = (("cookie", "as=0; a=1; s=c"), ("sec-websocket-protocol", "tidegate.v1.json, bearer.p"));
+        let cookie = ("cookie", "as=0; a=1; s=c");
+        let protocol = ("sec-websocket-protocol", "tidegate.v1.json, bearer.p");
         for (headers, expected) in [
             (&[("authorization", "bEARER  h"), protocol, cookie][..], Ok(Credential::Bearer("h"))),
             (&[("authorization", "Basic b")], Ok(Credential::Basic("b"))),

@@ -66,7 +66,8 @@ struct Metered {
 
 impl Metered {
     fn new(body: Body, caller: Gateway, direction: Direction) -> Self {
-        let (pause, rights) = (Pause::default(), RightsWatch::default());
+        let pause = Pause::default();
+        let rights = RightsWatch::default();
         Self { body, caller, direction, is_stream: true, pause, rights, _in_flight: InFlight::default() }
     }
 

@@ -166,7 +166,8 @@ impl HttpServer {
         let is_http2 = prefix.starts_with(H2_PREFACE_START);
         let head_timeout = (!is_http2).then_some(self.head_timeout);
         let mut socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(&activity), head_timeout);
-        let (app, shortcut) = (self.app.clone(), Arc::clone(&self.shortcut));
+        let app = self.app.clone();
+        let shortcut = Arc::clone(&self.shortcut);
         let service = HttpService { app, shortcut, client, activity: Arc::clone(&activity), guard: guard.clone(), sendfile_queue: None };
         if is_http2 {
             drive(self.http2.serve_connection(socket, service), &activity, guard).await
@@ -221,7 +222,8 @@ impl Connection for http2::Connection<Socket, HttpService, TokioExecutor> {
 
 /// Serves a connection until it ends, is upgraded, is idle for too long, or is cut off by a shutdown.
 async fn drive(connection: impl Connection, activity: &Activity, mut guard: ConnectionGuard) -> Result<(), BoxError> {
-    let (mut connection, mut idle) = (pin!(connection), pin!(activity.idle()));
+    let mut connection = pin!(connection);
+    let mut idle = pin!(activity.idle());
     loop {
         let interruption = async {
             tokio::select! {

@@ -18,7 +18,8 @@ async fn start(app: Router, idle_timeout: Duration) -> (std::net::SocketAddr, on
     let address = listener.local_addr().unwrap();
     let (stop, stopped) = oneshot::channel::<()>();
     let served = tokio::spawn(async move {
-        let (linger, drain_timeout) = (Duration::from_millis(10), Duration::from_millis(50));
+        let linger = Duration::from_millis(10);
+        let drain_timeout = Duration::from_millis(50);
         let config = ListenerConfig {
             open: metrics::Gauge::noop(),
             refused: metrics::Counter::noop(),

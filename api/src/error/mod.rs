@@ -42,7 +42,9 @@ struct Problem {
 impl ApiError {
     /// A problem. `detail` is a sentence about this occurrence. It should repeat only short parts of the request.
     pub fn new(code: ErrorCode, detail: impl Into<String>) -> Self {
-        let (extras, headers, side_effects) = (Map::new(), Vec::new(), code.side_effects());
+        let extras = Map::new();
+        let headers = Vec::new();
+        let side_effects = code.side_effects();
         Self(Box::new(Problem { code, detail: detail.into(), extras, headers, side_effects, inner: None }))
     }
 

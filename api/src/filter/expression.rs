@@ -152,9 +152,11 @@ impl Expression {
             .build(pattern.inner())
             .map_err(|_| r"a pattern is invalid or too large; a word boundary is written (?-u:\b)".to_owned())?;
         self.pattern_bytes += automaton.get_nfa().memory_usage() + PATTERN_BYTES;
-        let (states, is_exhausted) = (Mutex::new(automaton.create_cache()), Arc::clone(&self.is_exhausted));
+        let states = Mutex::new(automaton.create_cache());
+        let is_exhausted = Arc::clone(&self.is_exhausted);
         let matches = move |text: Arc<String>| {
-            let (mut states, input) = (states.lock(), Input::new(text.as_str()).earliest(true));
+            let mut states = states.lock();
+            let input = Input::new(text.as_str()).earliest(true);
             let found = automaton.try_search_fwd(&mut states, &input).or_else(|_| {
                 // Earlier records may have filled the memory.
                 states.reset(&automaton);

@@ -15,7 +15,8 @@ fn expression(source: &str) -> FilterFields {
 fn result(filter: &Filter, value: &str) -> Result<Option<bool>, TooExpensive> {
     let headers = [Header { name: "to", value: Some(b"http://a") }, Header { name: "to", value: Some(b"b") }];
     let stored = batch(5, &[(Encoding::Json, Some(b"user-1"), Some(value.as_bytes()), &headers)]);
-    let (records, mut tally) = (StoredBatch::parse(&stored.into()).unwrap().records().unwrap(), Tally::default());
+    let records = StoredBatch::parse(&stored.into()).unwrap().records().unwrap();
+    let mut tally = Tally::default();
     let matches = filter.matches(PartitionIndex::new(3), &records.iter().next().unwrap().unwrap(), &mut tally)?;
     Ok((tally.errors == 0).then_some(matches))
 }
@@ -60,7 +61,8 @@ fn conditions_are_combined() {
 /// Mistakes are refused before a record is read.
 #[test]
 fn mistakes_are_refused() {
-    let (deep, long) = ("1+".repeat(70) + "1", format!("key == '{}'", "x".repeat(2_000)));
+    let deep = "1+".repeat(70) + "1";
+    let long = format!("key == '{}'", "x".repeat(2_000));
     let folded = r"key.matches(r'(?i)[\w-]+@[\w-]+') || text.matches(r'(?i:\pL)')";
     assert!(expression(&folded.replace("(?i)", "")).compile('?').is_ok());
     for source in ["", "value >", "total > 1", "key.lower()", "key.matches(text)", "key.matches('(')", "A{b: 1}", folded, &deep, &long] {

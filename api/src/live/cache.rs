@@ -59,7 +59,8 @@ pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) ->
 impl LiveCache {
     /// The source for a reader. It is shared if all records are selected.
     pub(super) fn source(self: &Arc<Self>, log: LogHandle, selection: Selection) -> Arc<Source> {
-        let (key, is_shared) = ((log.version(), selection.format), selection.filter.is_none() && selection.only.is_none());
+        let key = (log.version(), selection.format);
+        let is_shared = selection.filter.is_none() && selection.only.is_none();
         let new = Arc::new(Source { log, selection, cache: Arc::clone(self), slots: Mutex::default() });
         if !is_shared {
             return new;
@@ -121,7 +122,8 @@ impl Source {
         let end = self.selection.only.as_ref().map_or(next, |only| next.min(only.end));
         let is_expensive = self.selection.filter.as_ref().is_some_and(|filter| filter.is_expensive());
         let work = if is_expensive { Work::Unpacking } else { Work::on_batches(&batches) };
-        let (source, memory) = (Arc::clone(self), gateway.in_flight().clone());
+        let source = Arc::clone(self);
+        let memory = gateway.in_flight().clone();
         let encode = move || Chunk::encode(source.log.id().partition, batches, start..end, &source.selection, &memory);
         let chunk = gateway.compute(work, encode).await??;
         metrics::counter!("tidegate_live_encoded_records_total").increment(chunk.entries.len() as u64);

@@ -184,7 +184,9 @@ struct Encoder<'s> {
 impl Encoder<'_> {
     /// Returns false if the chunk ends within the batch.
     fn batch(&mut self, batch: &StoredBatch, memory: &Admission) -> Result<bool, UnpackError> {
-        let ((records, _unpacked), header, first) = (unpack(batch, memory)?, &batch.header, self.chunk.entries.len());
+        let (records, _unpacked) = unpack(batch, memory)?;
+        let header = &batch.header;
+        let first = self.chunk.entries.len();
         for record in records.iter().filter(|_| !header.is_control()) {
             let record = record?;
             if (self.chunk.next..self.end).contains(&record.offset) && !self.record(&record)? {
@@ -201,14 +203,16 @@ impl Encoder<'_> {
 
     /// Returns false if the chunk ends before the record.
     fn record(&mut self, record: &Record<'_>) -> Result<bool, UnpackError> {
-        let (chunk, Selection { filter, only, .. }) = (&mut self.chunk, self.selection);
+        let chunk = &mut self.chunk;
+        let Selection { filter, only, .. } = self.selection;
         if only.as_ref().is_some_and(|only| only.offsets.binary_search(&record.offset).is_err()) {
             return Ok(true);
         }
         if chunk.encoded.len() >= CHUNK_BYTES || filter.is_some() && chunk.tally.scanned > 0 && chunk.made.elapsed() > SCAN_TIME {
             return Ok(false);
         }
-        let (Record { offset, timestamp, .. }, mut tally) = (*record, chunk.tally);
+        let Record { offset, timestamp, .. } = *record;
+        let mut tally = chunk.tally;
         tally.scanned += u64::from(filter.is_none());
         if filter.as_ref().map_or(Ok(true), |filter| filter.matches(self.partition, record, &mut tally))? {
             if let Some(json) = &mut self.json {
@@ -222,7 +226,8 @@ impl Encoder<'_> {
             }
             chunk.entries.push(Entry { offset, timestamp, end: chunk.encoded.len(), tally });
         }
-        (chunk.tally, chunk.next) = (tally, offset.next());
+        chunk.tally = tally;
+        chunk.next = offset.next();
         Ok(true)
     }
 }
@@ -261,17 +266,21 @@ mod tests {
             let records: Vec<_> = (0..log.len()).map(|n| (Encoding::Json, key(n), Some(values[n].as_bytes()), &[][..])).collect();
             let format = if is_binary { Format::Batches } else { Format::Line(ValueFormat { shape: ValueShape::Auto, json_depth: 9 }) };
             let filter = FilterFields { key: Some("k".to_owned()), ..FilterFields::default() }.compile('/').unwrap();
-            let (selection, end) = (Selection { format, filter, only: None }, Offset::new(log.len() as u64).unwrap());
+            let selection = Selection { format, filter, only: None };
+            let end = Offset::new(log.len() as u64).unwrap();
             let memory = Admission::new("test", usize::MAX);
             let chunk = Chunk::encode(PartitionIndex::new(0), batch(0, &records).into(), Offset::ZERO..end, &selection, &memory).unwrap();
-            let (mut next, mut tally, mut sent) = (Offset::ZERO, Tally::default(), Vec::new());
+            let mut next = Offset::ZERO;
+            let mut tally = Tally::default();
+            let mut sent = Vec::new();
             for (records, bytes) in rooms.into_iter().chain([(u64::MAX, u64::MAX)]) {
                 let run = chunk.select(next, Credit { records, bytes }, &[]);
                 prop_assert!(run.cost.records <= records && run.cost.bytes <= bytes);
                 if !run.entries.is_empty() {
                     let mut out = Vec::new();
                     chunk.write(&run, &mut out);
-                    let (bytes, offsets) = (out.len() as u64, offsets_in(out, format));
+                    let bytes = out.len() as u64;
+                    let offsets = offsets_in(out, format);
                     prop_assert_eq!(run.cost, Credit { records: offsets.len() as u64, bytes });
                     sent.extend(offsets);
                 }

@@ -93,7 +93,9 @@ impl Feed {
         from: LiveStart,
     ) -> Result<Self, ApiError> {
         let start = from.resolve(&options.gateway, options.gateway.topic(topic)?, chosen).await?;
-        let (id, name, is_whole) = (start.topic.id, start.topic.name.clone(), start.is_whole);
+        let id = start.topic.id;
+        let name = start.topic.name.clone();
+        let is_whole = start.is_whole;
         let growth = if is_whole { Job::start(added_logs(options.gateway.clone(), start.topic)) } else { Job::Idle };
         let mut feed = Self::new(Reader::new(options, start.logs, start.snapshot)?, Origin::Topic { id, name, is_whole, growth }, framing)?;
         feed.restore_gaps = start.restore_gaps;
@@ -187,7 +189,8 @@ impl Feed {
             Origin::Group(member) => member.cursor(&self.reader, needs_ack),
             Origin::Topic { .. } if !self.restore_gaps.unsent.is_empty() => self.restore_gaps.cursor.clone(),
             Origin::Topic { id, is_whole, .. } => {
-                let (is_in_state, positions) = (self.reader.is_in_state(), self.reader.positions().collect());
+                let is_in_state = self.reader.is_in_state();
+                let positions = self.reader.positions().collect();
                 URL_SAFE_NO_PAD.encode(TopicCursor { is_whole: *is_whole, is_in_state, positions }.encode(*id))
             }
         }
@@ -228,7 +231,8 @@ impl Feed {
 
     fn frame(&mut self, event: Event, credit: Credit) -> Frame {
         let cursor = self.cursor(matches!(&event, Event::Records(delivery) if delivery.cost.records > 0));
-        let (sub, is_binary) = (self.framing.sub, self.is_binary());
+        let sub = self.framing.sub;
+        let is_binary = self.is_binary();
         let (bytes, effect) = match event {
             Event::Records(delivery) => {
                 let at = self.reader.log(delivery.part).id();
@@ -253,7 +257,8 @@ impl Feed {
     }
 
     fn member_frame(&mut self, event: MemberEvent) -> Result<Frame, ApiError> {
-        let (sub, is_binary) = (self.framing.sub.unwrap_or_default(), self.is_binary());
+        let sub = self.framing.sub.unwrap_or_default();
+        let is_binary = self.is_binary();
         let (bytes, effect) = match event {
             MemberEvent::Acked { id, cursor } => {
                 (frames::encode(&AckedFrame { id, sub, cursor }, is_binary), id.map_or(Effect::None, Effect::Answered))
@@ -263,7 +268,8 @@ impl Feed {
                 self.check_rights()?;
                 self.make_room()?;
                 let add = add.iter().map(|(at, next)| PartitionPosition::new(at, *next)).collect();
-                let (revoke, cursor) = (revoke.iter().map(PartitionName::from).collect(), self.cursor(deadline_ms.is_some()));
+                let revoke = revoke.iter().map(PartitionName::from).collect();
+                let cursor = self.cursor(deadline_ms.is_some());
                 (frames::encode(&AssignFrame { sub, epoch, add, revoke, deadline_ms, cursor }, is_binary), Effect::None)
             }
         };
@@ -283,7 +289,8 @@ impl Drop for Feed {
 
 /// Waits until a topic has more partitions. They are read from their start.
 async fn added_logs(gateway: Gateway, before: Arc<Topic>) -> Result<(Arc<Topic>, Vec<LogStart>), ApiError> {
-    let (topic, mut logs) = (gateway.until_grown(&before).await?, Vec::new());
+    let topic = gateway.until_grown(&before).await?;
+    let mut logs = Vec::new();
     for partition in (before.partition_count()..topic.partition_count()).map(PartitionIndex::new) {
         logs.push(LogStart::at(gateway.open_or_await_log(&topic, partition).await?, Offset::ZERO));
     }

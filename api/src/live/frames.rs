@@ -54,7 +54,8 @@ pub(crate) fn error(error: &ApiError, request_id: &str, instance: &str) -> Error
 
 /// A [`RecordsFrame`](super::schemas::RecordsFrame). `socket` has the subscription's number, and its credit before this frame.
 pub(super) fn records(delivery: &Delivery, at: &TopicPartition, socket: Option<(u32, Credit)>, cursor: &str, is_binary: bool) -> Vec<u8> {
-    let (topic, cost) = (at.topic.as_str(), delivery.cost);
+    let topic = at.topic.as_str();
+    let cost = delivery.cost;
     let mut frame = begin(256 + topic.len() + cursor.len() + usize::try_from(cost.bytes).unwrap_or(0), is_binary);
     let out = &mut frame;
     let text = |out: &mut Vec<u8>, parts: &[&str]| parts.iter().for_each(|part| out.extend_from_slice(part.as_bytes()));
@@ -73,7 +74,9 @@ pub(super) fn records(delivery: &Delivery, at: &TopicPartition, socket: Option<(
         out.push(b'}');
     }
     if let Some((entry, bytes)) = delivery.omitted {
-        let (partition, offset, timestamp) = (at.partition, entry.offset, entry.timestamp.millis());
+        let partition = at.partition;
+        let offset = entry.offset;
+        let timestamp = entry.timestamp.millis();
         let place = format!(r#","records":[{{"partition":{partition},"offset":{offset},"timestamp":{timestamp}"#);
         let omitted = format!(r#","omitted":{{"bytes":{bytes},"href":"/v1/topics/{topic}/partitions/{partition}/records/{offset}"}}}}]"#);
         text(out, &[&place, &omitted]);

@@ -131,7 +131,8 @@ impl Member {
     /// Those of a heartbeat and of leaving.
     pub(crate) async fn finish(&mut self, leaves: bool) -> Result<Vec<(u64, String)>, ApiError> {
         self.call = Job::Idle;
-        let (GroupMemberPath { group, member }, mut acked) = (&*self.path, Vec::new());
+        let GroupMemberPath { group, member } = &*self.path;
+        let mut acked = Vec::new();
         if let Some(acks) = self.waiting.as_ref().or(self.committing.as_ref()) {
             self.gateway.heartbeat(group, member, &acks.cursor, true, Duration::ZERO).await?;
             acked.extend(self.unanswered().into_iter().map(|id| (id, acks.text.clone())));
@@ -179,7 +180,8 @@ impl Member {
     }
 
     fn start_call(&mut self, cursor: GroupCursor, acknowledges: bool, pause: Duration, wait: Duration) {
-        let (gateway, path) = (self.gateway.clone(), Arc::clone(&self.path));
+        let gateway = self.gateway.clone();
+        let path = Arc::clone(&self.path);
         self.call = Job::start(async move {
             if !pause.is_zero() {
                 tokio::time::sleep(pause).await;

@@ -269,7 +269,9 @@ impl Reader {
         let part = &mut self.parts[snapshot.part];
         let step = snapshot.step(&mut part.next, part.target);
         if let SnapshotStep::Index { with_tombstones } = step {
-            let (gateway, log, from) = (self.options.gateway.clone(), part.source.log.clone(), part.next);
+            let gateway = self.options.gateway.clone();
+            let log = part.source.log.clone();
+            let from = part.next;
             self.job = Job::start(async move {
                 let latest = gateway.latest_offsets(&log, from, with_tombstones).await.map_err(ApiError::from);
                 Ok(pause_on_overload(latest).await?.map(Loaded::Index))
@@ -295,8 +297,13 @@ impl Reader {
 
     /// Takes the records of a frame from `first` and from the cached chunks after it. `None` if there is nothing to report yet.
     fn take(&mut self, index: usize, first: Arc<Chunk>, credit: Credit, room: u64, high_watermark: Offset) -> Option<Event> {
-        let (mut runs, mut omitted, mut cost, mut starved) = (Vec::new(), None, Credit::default(), None);
-        let (mut following, scanned_before, mut bytes_max) = (Some(first), self.tally.scanned, room.min(credit.bytes).min(FRAME_BYTES));
+        let mut runs = Vec::new();
+        let mut omitted = None;
+        let mut cost = Credit::default();
+        let mut starved = None;
+        let mut following = Some(first);
+        let scanned_before = self.tally.scanned;
+        let mut bytes_max = room.min(credit.bytes).min(FRAME_BYTES);
         while let Some(chunk) = following.take() {
             let next = &mut self.parts[index].next;
             let left = Credit { records: credit.records - cost.records, bytes: bytes_max - cost.bytes };
@@ -307,7 +314,8 @@ impl Reader {
                     _ if cost.records > 0 => {}
                     bytes if bytes > room => {
                         chunk.advance(run.entries.start..run.entries.start + 1, next, &mut self.tally);
-                        (omitted, cost.records) = (Some((entry, bytes)), 1);
+                        omitted = Some((entry, bytes));
+                        cost.records = 1;
                     }
                     bytes if bytes > credit.bytes => starved = Some(Event::Starved(bytes)),
                     bytes => (bytes_max, following) = (bytes, Some(chunk)),
@@ -341,9 +349,11 @@ impl Reader {
 
     /// A frame without records.
     fn delivery(&mut self, part: usize, high_watermark: Offset) -> Delivery {
-        let (tally, next) = (Some(std::mem::take(&mut self.tally)).filter(|_| self.options.filter.is_some()), self.parts[part].next);
+        let tally = Some(std::mem::take(&mut self.tally)).filter(|_| self.options.filter.is_some());
+        let next = self.parts[part].next;
         if tally.is_some() {
-            (self.reported_at, self.unreported) = (Instant::now(), None);
+            self.reported_at = Instant::now();
+            self.unreported = None;
         }
         Delivery { part, runs: Vec::new(), omitted: None, cost: Credit::default(), next, high_watermark: high_watermark.max(next), tally }
     }

@@ -97,7 +97,8 @@ impl AccessControl {
         let is_listed =
             |origin: &HeaderValue| self.config.cookie_origins.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes()));
         let has_listed_origin = !self.config.cookie_origins.is_empty() && request.headers().get(ORIGIN).is_some_and(is_listed);
-        let (client, ticket) = (Arc::clone(client), take_ticket(request));
+        let client = Arc::clone(client);
+        let ticket = take_ticket(request);
         Visit { rule, client, ticket, caller: None, in_flight: InFlight::default(), body, audited: None, has_listed_origin }
     }
 
@@ -199,8 +200,10 @@ impl AccessControl {
             _ => (visit.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
         };
         let Some((kind, node)) = kind.zip(self.state.started()) else { return };
-        let (request_id, host) = (request_id.to_str().unwrap_or_default(), visit.client.address);
-        let (body, created) = (visit.body.as_ref().filter(|_| kind != AuditKind::Refusal), response.extensions().get().copied());
+        let request_id = request_id.to_str().unwrap_or_default();
+        let host = visit.client.address;
+        let body = visit.body.as_ref().filter(|_| kind != AuditKind::Refusal);
+        let created = response.extensions().get().copied();
         Audited { operation, path, request_id, host, caller: visit.caller.as_ref(), error, body, created }.record(node, kind);
     }
 }

@@ -188,7 +188,8 @@ where
             return Box::pin(async { Ok(ApiError::fault(ErrorCode::Internal, "a request has no connection").into_response()) });
         };
         // Routes are always ready, so a clone can be called.
-        let (mut route, state) = (self.inner.clone(), self.layer.config.state.clone());
+        let mut route = self.inner.clone();
+        let state = self.layer.config.state.clone();
         self.layer.around(request, template.as_ref().map(MatchedPath::as_str), &client, move |mut request, caller| {
             if caller.is_some() {
                 request.extensions_mut().insert(state.for_caller(caller));
@@ -313,7 +314,8 @@ impl MiddlewareConfig {
             headers.insert(CONNECTION, HeaderValue::from_static("close"));
         }
         // Otherwise long polls and endless streams would look like slow requests.
-        let (elapsed, waited) = (context.started.elapsed(), context.waited.saturating_add(context.body.waited()));
+        let elapsed = context.started.elapsed();
+        let waited = context.waited.saturating_add(context.body.waited());
         context.metrics.count(response.status(), elapsed.saturating_sub(waited));
         tracing::debug!(status = response.status().as_u16(), elapsed_us = elapsed.as_micros(), uri = %context.uri, "answered");
     }

@@ -16,7 +16,8 @@ const EVENTS: &str = "/v1/topics/{topic}/stream";
 
 /// Adds the schema of a frame with its field `op`, and returns the reference to it.
 fn frame<T: ToSchema>(components: &mut Components, ops: &[&str]) -> Value {
-    let (mut schema, mut used) = (T::schema(), Vec::new());
+    let mut schema = T::schema();
+    let mut used = Vec::new();
     if let RefOr::T(Schema::Object(object)) = &mut schema {
         let op = ObjectBuilder::new()
             .schema_type(Type::String)
@@ -78,9 +79,12 @@ pub(super) fn add_to(document: &mut OpenApi) {
 pub(super) fn async_api(document: &OpenApi) -> Value {
     let document = json!(document);
     let name = |reference: &str| reference.rsplit('/').next().unwrap_or_default().to_owned();
-    let (mut channels, mut operations, mut used) = (Map::new(), Map::new(), BTreeSet::new());
+    let mut channels = Map::new();
+    let mut operations = Map::new();
+    let mut used = BTreeSet::new();
     for (channel, path, server) in [("socket", SOCKET, "ws"), ("stream", EVENTS, "http")] {
-        let (operation, mut messages) = (&document["paths"][path]["get"], Map::new());
+        let operation = &document["paths"][path]["get"];
+        let mut messages = Map::new();
         collect(&document, &operation[STREAM], &mut used);
         for (action, field) in [("receive", "requestBody"), ("send", "responses")] {
             let Some(frames) = operation[STREAM][field].as_array() else { continue };

@@ -23,7 +23,8 @@ fn object<'v>(value: &'v Value, pointer: &str) -> impl Iterator<Item = (&'v Stri
 
 /// All objects in the document with their JSON pointers, except in examples.
 fn objects(document: &Value) -> Vec<(String, &Map<String, Value>)> {
-    let (mut found, mut open) = (Vec::new(), vec![(String::new(), document)]);
+    let mut found = Vec::new();
+    let mut open = vec![(String::new(), document)];
     while let Some((at, value)) = open.pop() {
         match value {
             Value::Object(fields) => {
@@ -177,12 +178,14 @@ fn schemas_are_not_named_as_answers() {
 #[test]
 fn only_responses_allow_additional_fields() {
     let document = document();
-    let (requests, responses) = (references_of(&document, "requestBody"), references_of(&document, "responses"));
+    let requests = references_of(&document, "requestBody");
+    let responses = references_of(&document, "responses");
     let current = current();
     let mut checked = 0;
     for (name, schema) in object(&current, "/components/schemas").filter(|(_, schema)| schema.get("properties").is_some()) {
         let reference = format!("#/components/schemas/{name}");
-        let (in_request, in_response) = (requests.contains(&reference), responses.contains(&reference));
+        let in_request = requests.contains(&reference);
+        let in_response = responses.contains(&reference);
         assert!(in_request != in_response, "{name}: requests and responses need different schemas");
         assert_eq!(schema["additionalProperties"], in_response, "{name}");
         checked += 1;

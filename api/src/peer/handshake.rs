@@ -119,7 +119,8 @@ mod tests {
     /// A proof holds only with the same secret, for the same side, and on the same connection.
     #[test]
     fn proofs_cannot_be_reused() {
-        let (secret, nonces) = (PeerSecret::new("the secret of a test"), [[1; 16], [2; 16]]);
+        let secret = PeerSecret::new("the secret of a test");
+        let nonces = [[1; 16], [2; 16]];
         let headers = HeaderMap::from_iter([(PROOF_HEADER, secret.prove(Side::Caller, &nonces))]);
         assert!(secret.is_proved(Side::Caller, &nonces, &headers));
         assert!(!secret.is_proved(Side::Listener, &nonces, &headers));

@@ -162,7 +162,8 @@ impl Connection {
 
     async fn call(&self, request: Request<Incoming>) -> Answer {
         // The cluster's own calls, and with them replication, use HTTP/1.1.
-        let (is_own, body) = (request.version() == Version::HTTP_11, request.into_body());
+        let is_own = request.version() == Version::HTTP_11;
+        let body = request.into_body();
         let Ok(Ok(message)) = timeout(MESSAGE_TIMEOUT, Limited::new(body, MESSAGE_BYTES_MAX).collect()).await else {
             return refuse(StatusCode::BAD_REQUEST, "the message is too large or incomplete");
         };

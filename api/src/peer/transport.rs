@@ -114,7 +114,8 @@ impl HttpTransport {
     }
 
     async fn send(&self, to: Target<'_>, message: Bytes, is_shared: bool) -> Result<Bytes, Failed> {
-        let (pool, mut request) = (self.pool(to.route), post(handshake::CALL, HeaderMap::new(), message));
+        let pool = self.pool(to.route);
+        let mut request = post(handshake::CALL, HeaderMap::new(), message);
         loop {
             let (mut connection, is_new) = if is_shared {
                 // It is not tried twice: the caller repeats what was not sent.
@@ -155,8 +156,12 @@ impl HttpTransport {
     /// than the timeout of a call.
     async fn connect(&self, pool: &Arc<Pool>, to: Target<'_>) -> Result<Connection, Failed> {
         let permit = Arc::clone(&pool.connecting).acquire_owned().await;
-        let (pool, secret, tls, (sender, connected)) = (Arc::clone(pool), self.secret.clone(), self.tls.clone(), oneshot::channel());
-        let (route, address) = (to.route.to_owned(), to.address.to_owned());
+        let pool = Arc::clone(pool);
+        let secret = self.secret.clone();
+        let tls = self.tls.clone();
+        let (sender, connected) = oneshot::channel();
+        let route = to.route.to_owned();
+        let address = to.address.to_owned();
         tokio::spawn(async move {
             let to = Target { route: &route, address: &address };
             let result = timeout(HANDSHAKE_TIMEOUT, Box::pin(open(to, &secret, tls.as_ref(), false))).await;
@@ -276,7 +281,9 @@ async fn step(connection: &mut Connection, path: &'static str, headers: HeaderMa
 
 fn post(path: &'static str, headers: HeaderMap, body: Bytes) -> Request<Full<Bytes>> {
     let mut request = Request::new(Full::new(body));
-    (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (Method::POST, Uri::from_static(path), headers);
+    *request.method_mut() = Method::POST;
+    *request.uri_mut() = Uri::from_static(path);
+    *request.headers_mut() = headers;
     request.headers_mut().insert(HOST, HeaderValue::from_static(handshake::HOST));
     request
 }

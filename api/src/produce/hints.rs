@@ -207,7 +207,8 @@ fn path_hint(code: ErrorCode, method: &str, path: &str) -> Option<String> {
 
 /// The names in `pattern` with the segments of `path` that they stand for; `None` if the path does not match.
 fn names<'n, 'p>(pattern: &'n str, path: &'p str) -> Option<Vec<(&'n str, &'p str)>> {
-    let (mut wanted, mut given) = (pattern.split('/'), path.split('/'));
+    let mut wanted = pattern.split('/');
+    let mut given = path.split('/');
     let mut names = Vec::new();
     loop {
         match (wanted.next(), given.next()) {

@@ -259,7 +259,10 @@ mod tests {
     /// Incomplete, contradictory and misplaced headers are refused, never ignored.
     #[test]
     fn headers_are_read_or_refused() {
-        let (id, epoch, seq, key) = (&PRODUCER_ID, &PRODUCER_EPOCH, &PRODUCER_SEQ, &IDEMPOTENCY_KEY);
+        let id = &PRODUCER_ID;
+        let epoch = &PRODUCER_EPOCH;
+        let seq = &PRODUCER_SEQ;
+        let key = &IDEMPOTENCY_KEY;
         let by_sequence = RequestIdentity::Sequence { producer: "meter-7".to_owned(), epoch: 3, sequence: 2_147_483_647 };
         let whole = [(id, "meter-7"), (epoch, "3"), (seq, "2147483647")];
         assert_eq!(read(&[], RequestTarget::Topic), Ok(RequestIdentity::None));
@@ -319,7 +322,8 @@ mod tests {
             lines.sort();
             lines
         };
-        let (written, replayed) = ((DuplicateStatus::Written, Some(600_000)), (DuplicateStatus::Replayed, Some(9_999)));
+        let written = (DuplicateStatus::Written, Some(600_000));
+        let replayed = (DuplicateStatus::Replayed, Some(9_999));
         assert_eq!(told(&[written, written], None), ["idempotency-window: 600"]);
         assert_eq!(told(&[written, replayed], None), ["idempotency-window: 9"]);
         assert_eq!(told(&[replayed], None), ["idempotency-replayed: true", "idempotency-window: 9"]);

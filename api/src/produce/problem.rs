@@ -89,7 +89,8 @@ fn shortened(mut quoted: String) -> String {
 
 /// The problem of a produce that failed.
 pub(crate) fn produce_problem(error: ProduceError, form: Form) -> ApiError {
-    let (detail, has_indexes) = (error.to_string(), matches!(form, Form::Envelope | Form::List));
+    let detail = error.to_string();
+    let has_indexes = matches!(form, Form::Envelope | Form::List);
     match error {
         ProduceError::Records(errors) => {
             let errors: Vec<_> = errors.listed.iter().take(ERRORS_MAX).map(|error| record_json(error, form)).collect();
@@ -132,7 +133,9 @@ fn record_json(error: &RecordError, form: Form) -> Value {
         RecordField::Timestamp => "/timestamp".to_owned(),
         RecordField::Partition => "/partition".to_owned(),
     };
-    let (index, code, detail) = (error.index, error.rule.name(), &error.detail);
+    let index = error.index;
+    let code = error.rule.name();
+    let detail = &error.detail;
     match form {
         Form::Envelope => json!({"index": index, "pointer": format!("/records/{index}{pointer}"), "code": code, "detail": detail}),
         Form::List => json!({"index": index, "pointer": format!("/{index}"), "code": code, "detail": detail}),

@@ -112,7 +112,8 @@ pub(crate) fn places(produced: &Produced) -> impl Iterator<Item = ProduceResult>
     let Produced { partitions, records, .. } = produced;
     let mut next: Vec<u64> = partitions.iter().map(|part| part.receipt.as_ref().map_or(0, |receipt| receipt.base_offset.get())).collect();
     records.iter().filter_map(move |record| {
-        let (part, offset) = (&partitions[record.part], next[record.part]);
+        let part = &partitions[record.part];
+        let offset = next[record.part];
         let receipt = part.receipt.as_ref()?;
         next[record.part] += 1;
         let (offset, timestamp) = match receipt.origin {

@@ -88,7 +88,8 @@ pub(crate) fn check_required(attribute: &str, value: Option<&str>) -> Result<(),
 pub(crate) fn read_event<'a>(text: &'a str, depth_max: usize, pointer: &str) -> Result<Option<Cow<'a, str>>, ApiError> {
     let refused = |error: ScanError| invalid(pointer, error.reason());
     let mut attributes: [Option<Cow<'a, str>>; REQUIRED.len()] = Default::default();
-    let (mut partition_key, mut is_first) = (None, true);
+    let mut partition_key = None;
+    let mut is_first = true;
     let mut scanner = Scanner::new(text, depth_max);
     scanner.open_object().map_err(refused)?;
     while let Some(name) = scanner.next_field(std::mem::take(&mut is_first)).map_err(refused)? {

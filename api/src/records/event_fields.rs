@@ -118,7 +118,8 @@ fn plain(json: &str) -> Result<Option<Cow<'_, str>>, &'static str> {
 
 /// Skips a value and returns its text. `steps` lead from the value to the parts that are `found`.
 fn scan<'a>(scanner: &mut Scanner<'a>, steps: Steps<'_>, found: &mut Found<'a>) -> Result<&'a str, ScanError> {
-    let (first, start) = (scanner.peek(), scanner.at());
+    let first = scanner.peek();
+    let start = scanner.at();
     let is_around = steps.iter().flatten().any(|steps| !steps.is_empty());
     match first {
         Some(b'{') if is_around => scanner.inside(|scanner| scan_object(scanner, steps, found))?,

@@ -184,7 +184,8 @@ mod tests {
         for none in [of("set-cookie", Some(b"a=b")), of("ce_subject", None), of("ce_datacontenttype", Some(b"a/b"))] {
             assert_eq!(none, Some(Vec::new()));
         }
-        let (long, controls) = (vec![b'a'; RESPONSE_BYTES_MAX], vec![0; RESPONSE_BYTES_MAX / 2]);
+        let long = vec![b'a'; RESPONSE_BYTES_MAX];
+        let controls = vec![0; RESPONSE_BYTES_MAX / 2];
         for (name, value) in [
             ("ce_subject", &b"\xff"[..]),
             ("ce_", b"x"),

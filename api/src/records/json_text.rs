@@ -31,7 +31,8 @@ fn put_escape(out: &mut Vec<u8>, byte: u8) {
         0x08 => b'b',
         0x0c => b'f',
         _ => {
-            let (high, low) = (HEX[usize::from(byte >> 4)], HEX[usize::from(byte & 0xf)]);
+            let high = HEX[usize::from(byte >> 4)];
+            let low = HEX[usize::from(byte & 0xf)];
             out.extend_from_slice(&[b'\\', b'u', b'0', b'0', high, low]);
             return;
         }

@@ -74,7 +74,9 @@ impl<'a> KafkaRestRecord<'a> {
 
     /// The record to be produced. Without a value it is a tombstone.
     pub(crate) fn as_new<'r>(&'r self, headers: &'r [Header<'r>]) -> NewRecord<'r> {
-        let (key, value, partition) = (self.key.as_deref(), self.value.as_deref(), self.partition.map(PartitionIndex::new));
+        let key = self.key.as_deref();
+        let value = self.value.as_deref();
+        let partition = self.partition.map(PartitionIndex::new);
         NewRecord { partition, key, encoding: self.encoding, value, headers, timestamp: self.timestamp }
     }
 }
@@ -110,7 +112,8 @@ fn read_value<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<Encod
 
 /// The value of a header is base64 in each form.
 fn read_header<'a>(scanner: &mut Scanner<'a>, unknown: &mut UnknownFields) -> Result<(Cow<'a, str>, Option<Vec<u8>>), ReadError> {
-    let (mut key, mut value) = (None, None);
+    let mut key = None;
+    let mut value = None;
     read_object(scanner, unknown, HEADER_FIELDS, |name, scanner, _| {
         match name {
             "key" => key = Some(scanner.string("a string is expected here").map_err(plain)?),
@@ -175,7 +178,8 @@ mod tests {
 
     /// Key, value and encoding of the only record; or the pointer of the error.
     fn read(form: EmbeddedForm, record: &str) -> Result<Fields, String> {
-        let (text, mut found) = (format!(r#"{{"records":[{record}]}}"#), None);
+        let text = format!(r#"{{"records":[{record}]}}"#);
+        let mut found = None;
         let result = read_kafka_rest_records(&text, form, 8, &mut UnknownFields::default(), |record| {
             let text = |bytes: Option<&[u8]>| bytes.map(|bytes| String::from_utf8(bytes.to_vec()).unwrap());
             let new = record.as_new(&[]);
@@ -198,7 +202,8 @@ mod tests {
     fn the_form_decides_how_a_record_is_read() {
         use EmbeddedForm::{Binary, Json, Unstated};
         let fields = |key: Option<&str>, value: Option<&str>, encoding| Ok((key.map(str::to_owned), value.map(str::to_owned), encoding));
-        let (json, unknown) = (Encoding::Json, Encoding::Unknown);
+        let json = Encoding::Json;
+        let unknown = Encoding::Unknown;
         for (form, record, expected) in [
             (Json, r#"{"key":"a\u0062","value": {"x" : 1.10} }"#, fields(Some("ab"), Some(r#"{"x" : 1.10}"#), json)),
             (Json, r#"{"key":{"id": 7},"value":"S2Fma2E="}"#, fields(Some(r#"{"id": 7}"#), Some("\"S2Fma2E=\""), json)),
@@ -231,7 +236,8 @@ mod tests {
     #[test]
     fn other_fields_are_skipped() {
         let text = r#"{"key_schema_id":null,"value_schema":"{}","records":[{"value":1,"headers":[{"key":"a","value":"AAE=","x":1}],"y":2}],"z":3}"#;
-        let (mut unknown, mut headers) = (UnknownFields::new(Handling::Lenient), Vec::new());
+        let mut unknown = UnknownFields::new(Handling::Lenient);
+        let mut headers = Vec::new();
         let read = read_kafka_rest_records(text, EmbeddedForm::Json, 8, &mut unknown, |record| {
             headers.extend(record.headers().iter().map(|header| (header.name.to_owned(), header.value.map(<[u8]>::to_vec))));
             Ok::<_, ReadError>(())

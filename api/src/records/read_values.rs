@@ -47,7 +47,8 @@ impl<'a> Values<'a> {
             Self::Json(values) => values.next().map_err(|error| ReadError::new(error, "")),
             Self::Text([], _) => Ok(None),
             Self::Text(rest, at) => {
-                let (start, end) = (*at, memchr::memchr(b'\n', rest).unwrap_or(rest.len()));
+                let start = *at;
+                let end = memchr::memchr(b'\n', rest).unwrap_or(rest.len());
                 let line = &rest[..end];
                 *rest = rest.get(end + 1..).unwrap_or_default();
                 *at += end + 1;

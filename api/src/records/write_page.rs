@@ -181,7 +181,8 @@ impl<'l> PageWriter<'l> {
                     return Ok(PageSpace::Full);
                 }
                 if !filter.matches(self.partition, &record, &mut tally)? {
-                    (self.tally, *next_offset) = (tally, record.offset.next());
+                    self.tally = tally;
+                    *next_offset = record.offset.next();
                     continue;
                 }
             }

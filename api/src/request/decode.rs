@@ -161,7 +161,8 @@ impl Codec {
 }
 
 fn step_inflate(inflate: &mut Decompress, input: &[u8], output: &mut [u8]) -> Option<Step> {
-    let (in_before, out_before) = (inflate.total_in(), inflate.total_out());
+    let in_before = inflate.total_in();
+    let out_before = inflate.total_out();
     let status = inflate.decompress(input, output, FlushDecompress::None).ok()?;
     Some(Step {
         consumed: usize::try_from(inflate.total_in() - in_before).ok()?,
@@ -171,14 +172,18 @@ fn step_inflate(inflate: &mut Decompress, input: &[u8], output: &mut [u8]) -> Op
 }
 
 fn step_zstd(decoder: &mut ZstdDecoder<'static>, input: &[u8], output: &mut [u8]) -> Option<Step> {
-    let (mut source, mut target) = (InBuffer::around(input), OutBuffer::around(output));
+    let mut source = InBuffer::around(input);
+    let mut target = OutBuffer::around(output);
     let remaining = decoder.run(&mut source, &mut target).ok()?;
     Some(Step { consumed: source.pos(), produced: target.pos(), ended: remaining == 0 })
 }
 
 fn step_brotli(state: &mut BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>, input: &[u8], output: &mut [u8]) -> Option<Step> {
-    let (mut available_in, mut consumed) = (input.len(), 0);
-    let (mut available_out, mut produced, mut total_out) = (output.len(), 0, 0);
+    let mut available_in = input.len();
+    let mut consumed = 0;
+    let mut available_out = output.len();
+    let mut produced = 0;
+    let mut total_out = 0;
     let result =
         BrotliDecompressStream(&mut available_in, &mut consumed, input, &mut available_out, &mut produced, output, &mut total_out, state);
     match result {
@@ -237,7 +242,8 @@ mod tests {
     /// Decompresses `coded` in parts of `piece` bytes, with an output buffer of `room` bytes.
     fn decode(coding: ContentCoding, coded: &[u8], piece: usize, room: usize) -> Result<Vec<u8>, ApiError> {
         let mut decoder = Decoder::new(coding)?;
-        let (mut plain, mut space) = (Vec::new(), vec![0; room]);
+        let mut plain = Vec::new();
+        let mut space = vec![0; room];
         for piece in coded.chunks(piece) {
             let mut input = piece;
             loop {

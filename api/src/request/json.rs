@@ -130,7 +130,8 @@ pub fn parse_json_as<'de, T: Deserialize<'de>>(bytes: &'de [u8], handling: Handl
 
 fn refused(error: &serde_json::Error, tracker: FieldTracker) -> ApiError {
     let pointer = tracker.pointer();
-    let (line, column) = (error.line(), error.column());
+    let line = error.line();
+    let column = error.column();
     if let Some(unknown) = tracker.unknown {
         let meant = unknown.did_you_mean.map(|name| format!("; did you mean '{name}'?")).unwrap_or_default();
         return ApiError::new(ErrorCode::UnknownField, format!("line {line}, column {column}: there is no such field{meant}"))

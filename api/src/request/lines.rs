@@ -112,7 +112,8 @@ impl BodyLines {
     pub async fn next_lines(&mut self, lines_max: usize, bytes_max: usize) -> Result<Option<Lines>, ApiError> {
         self.count_bytes().await?;
         let mut found: Vec<Range<usize>> = Vec::new();
-        let (mut line_start, mut searched) = (0, 0);
+        let mut line_start = 0;
+        let mut searched = 0;
         while found.len() < lines_max && line_start < bytes_max.max(1) {
             if let Some(at) = memchr::memchr(b'\n', &self.buffer[searched..]) {
                 found.push(line_start..searched + at);

@@ -203,7 +203,8 @@ impl<S: Send + Sync> FromRequestParts<S> for RecordPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let params = path_params(parts, state).await?;
-        let (topic, partition) = (topic(&params)?, partition(&params)?);
+        let topic = topic(&params)?;
+        let partition = partition(&params)?;
         let offset =
             number(param(&params, "offset")).ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "an offset is a number from 0"))?;
         Ok(Self { topic, partition, offset })

@@ -30,7 +30,9 @@ pub(crate) async fn respond<E: Serialize>(
     let own = gateway.clone();
     let write = move || -> Result<_, ApiError> {
         let mut writer = PageWriter::new(stored_bytes, &limits, own.in_flight())?;
-        let (mut read, mut space, mut failure) = (Vec::with_capacity(fetched.len()), PageSpace::Left, None);
+        let mut read = Vec::with_capacity(fetched.len());
+        let mut space = PageSpace::Left;
+        let mut failure = None;
         for fetched in fetched {
             let mut next_offset = fetched.start;
             if space == PageSpace::Left && !fetched.batches.is_empty() {

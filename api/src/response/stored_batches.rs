@@ -85,7 +85,8 @@ struct FileBody {
 
 impl FileBody {
     fn new(ranges: &FileRanges, permit: Permit) -> Self {
-        let (pieces, bytes_left) = (ranges.pieces(READ_BYTES), ranges.bytes());
+        let pieces = ranges.pieces(READ_BYTES);
+        let bytes_left = ranges.bytes();
         Self { pieces, bytes_left, reading: None, permit: Arc::new(permit), is_used: Arc::default() }
     }
 

@@ -27,7 +27,8 @@ use crate::state::ApiState;
 pub(crate) fn to_produces(state: ApiState, middleware: MiddlewareLayer) -> Shortcut {
     Arc::new(move |request, client| match Produce::of(&request) {
         Some(produce) => {
-            let (template, state) = (Some(produce.template()), state.clone());
+            let template = Some(produce.template());
+            let state = state.clone();
             let handle = |request, caller| produce.call(state.for_caller(caller), request).map(respond);
             ControlFlow::Break(middleware.around(request, template, client, handle))
         }
@@ -57,7 +58,8 @@ impl Produce {
             return None;
         }
         let (topic, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once(['/'])?;
-        let (topic, query) = (TopicName::new(topic).ok()?, request.uri().query().unwrap_or_default());
+        let topic = TopicName::new(topic).ok()?;
+        let query = request.uri().query().unwrap_or_default();
         Some(match rest {
             "raw" => Self::Raw(TopicPath { topic }, parse_query(query).ok()?),
             "records" => Self::Records(TopicPath { topic }, parse_query(query).ok()?),

@@ -67,7 +67,8 @@ impl PageEncoder {
     fn batch(&mut self, at: &TopicPartition, batch: &StoredBatch, wanted: &[(Offset, usize)]) -> Result<(), UnpackError> {
         let (records, _unpacked) = unpack(batch, &self.memory)?;
         for record in records.iter() {
-            let (record, start) = (record?, self.out.len());
+            let record = record?;
+            let start = self.out.len();
             if wanted.last().is_some_and(|last| record.offset > last.0) {
                 break;
             }

@@ -118,7 +118,9 @@ impl Merge {
             Order::Newest => part.unscanned.end = scanned.offsets.start,
         }
         part.hits.extend(scanned.hits.into_iter().map(|hit| Hit { passed: hit.passed + std::mem::take(&mut part.passed), ..hit }));
-        (part.passed, part.last, part.is_new) = (part.passed + scanned.passed, scanned.last.or(part.last), false);
+        part.passed = part.passed + scanned.passed;
+        part.last = scanned.last.or(part.last);
+        part.is_new = false;
         self.queue(index);
     }
 
@@ -148,7 +150,8 @@ mod tests {
     }
 
     fn scan(log: &Log, offsets: Range<Offset>, order: Order, count: usize) -> Scanned {
-        let (start, end) = (usize::try_from(offsets.start.get()).unwrap(), usize::try_from(offsets.end.get()).unwrap());
+        let start = usize::try_from(offsets.start.get()).unwrap();
+        let end = usize::try_from(offsets.end.get()).unwrap();
         let range = if order == Order::Oldest { start..end.min(start + count) } else { end.saturating_sub(count).max(start)..end };
         let mut scanned =
             Scanned { offsets: offset(range.start)..offset(range.end), hits: Vec::new(), passed: Tally::default(), last: None };
@@ -174,7 +177,8 @@ mod tests {
             logs.iter_mut().filter(|_| is_sorted).for_each(|log| log.sort_by_key(|record| record.0));
             let order = if is_newest { Order::Newest } else { Order::Oldest };
             let mut ranges: Vec<_> = logs.iter().map(|log| offset(0)..offset(log.len())).collect();
-            let (mut found, mut scanned) = (Vec::new(), 0);
+            let mut found = Vec::new();
+            let mut scanned = 0;
             while ranges.iter().any(|range| !range.is_empty()) {
                 let mut merge = Merge::new(order, ranges);
                 for _ in 0..steps {
@@ -188,7 +192,8 @@ mod tests {
                     }
                 }
                 let rest = merge.rest();
-                (ranges, scanned) = (rest.0, scanned + rest.1.scanned);
+                ranges = rest.0;
+                scanned = scanned + rest.1.scanned;
             }
             if is_newest {
                 found.reverse();

@@ -77,7 +77,8 @@ impl Search {
         conditions: Conditions,
         limit: usize,
     ) -> Result<Self, ApiError> {
-        let (mut logs, mut unscanned) = (Vec::new(), Vec::new());
+        let mut logs = Vec::new();
+        let mut unscanned = Vec::new();
         for (partition, range) in ranges {
             let log =
                 gateway.open_log(&topic, partition).await.map_err(|error| ApiError::from(error).with("partition", partition.get()))?;
@@ -113,7 +114,10 @@ impl Search {
         if self.gateway.topic(self.topic.name.as_str())?.id != self.topic.id {
             return Err(ApiError::topic_not_found(self.topic.name.as_str()));
         }
-        let (begun, mut hits, mut bytes, mut has_advanced) = (Instant::now(), Vec::new(), 0, false);
+        let begun = Instant::now();
+        let mut hits = Vec::new();
+        let mut bytes = 0;
+        let mut has_advanced = false;
         let stop = loop {
             match self.merge.peek() {
                 Step::End => break Stop::End,
@@ -143,7 +147,8 @@ impl Search {
 
     async fn scan(&mut self, part: usize, offsets: Range<Offset>) -> Result<(), ApiError> {
         let (batches, covered) = self.read(part, offsets).await?;
-        let (scanner, partition) = (Arc::clone(&self.scanner), self.logs[part].id().partition);
+        let scanner = Arc::clone(&self.scanner);
+        let partition = self.logs[part].id().partition;
         let work = if scanner.conditions.filter.is_some() { Work::Unpacking } else { Work::on_batches(&batches) };
         self.merge.scanned(self.gateway.compute(work, move || scanner.scan(partition, batches, covered)).await??);
         tokio::task::coop::consume_budget().await;
@@ -152,7 +157,9 @@ impl Search {
 
     /// Reads batches at the end of `offsets` at which the search is. Returns them with the part of `offsets` that they cover.
     async fn read(&mut self, part: usize, offsets: Range<Offset>) -> Result<(Bytes, Range<Offset>), ApiError> {
-        let (log, span, is_forwards) = (&self.logs[part], &mut self.spans[part], self.scanner.conditions.order == Order::Oldest);
+        let log = &self.logs[part];
+        let span = &mut self.spans[part];
+        let is_forwards = self.scanner.conditions.order == Order::Oldest;
         // A log can only be read forwards. A backward search guesses a start from which one read gets to the end of `offsets`.
         let mut start = if is_forwards { offsets.start } else { offsets.end.saturating_sub(*span).max(offsets.start) };
         loop {
@@ -189,7 +196,8 @@ impl Search {
                     continue;
                 };
                 let (wanted, later) = places.split_at(places.partition_point(|it| it.1 < next).max(1));
-                let (wanted, at): (Vec<_>, _) = (wanted.iter().map(|it| (it.1, it.2)).collect(), log.id().clone());
+                let wanted: Vec<_> = wanted.iter().map(|it| (it.1, it.2)).collect();
+                let at = log.id().clone();
                 let work = Work::on_batches(&batches);
                 encoder = self.gateway.compute(work, move || encoder.add(&at, batches, &wanted).map(|()| encoder)).await??;
                 places = later;

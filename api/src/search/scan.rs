@@ -41,7 +41,8 @@ impl Scanner {
         let batches = StoredBatches::new(batches).collect::<Result<Vec<_>, _>>();
         let mut batches = batches.map_err(|error| UnpackError::from(error).into_problem(partition, offsets.start))?;
         batches.retain(|batch| batch.header.base_offset < offsets.end.to_i64() && !batch.header.is_control());
-        let (mut scanned, begun) = (Scanned { offsets, hits: Vec::new(), passed: Tally::default(), last: None }, Instant::now());
+        let mut scanned = Scanned { offsets, hits: Vec::new(), passed: Tally::default(), last: None };
+        let begun = Instant::now();
         for batch in self.in_order(batches) {
             let is_whole = self.batch(partition, &batch, &mut scanned, begun);
             if !is_whole
@@ -87,7 +88,8 @@ impl Scanner {
 
     /// The tally of a record that does not match.
     fn reject(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<Tally>, UnpackError> {
-        let (Conditions { filter, from, to, .. }, mut tally) = (&self.conditions, Tally::default());
+        let Conditions { filter, from, to, .. } = &self.conditions;
+        let mut tally = Tally::default();
         let is_in_time = from.is_none_or(|from| record.timestamp >= from) && to.is_none_or(|to| record.timestamp < to);
         let matches = is_in_time && filter.as_ref().map_or(Ok(true), |filter| filter.matches(partition, record, &mut tally))?;
         Ok((!matches).then_some(Tally { scanned: 1, ..tally }))

@@ -81,7 +81,8 @@ impl Access {
     fn watch(&mut self, caller: Gateway) {
         let left = caller.time_left().filter(|left| *left / 2 >= WARNING_TIME_MIN);
         self.warning = left.map(|left| Pause::new(left - WARNING_TIME.min(left / 2)));
-        (self.rights, self.caller) = (RightsWatch::default(), Some(caller));
+        self.rights = RightsWatch::default();
+        self.caller = Some(caller);
     }
 
     /// Counts a frame that is a request, with the bytes of its message.
@@ -126,7 +127,9 @@ impl Access {
     /// Records an error of the socket with this request id, if it is a refusal.
     pub(super) fn audit(&self, state: &ApiState, request_id: &str, error: &ApiError) {
         if let Some(node) = state.started().filter(|_| is_refusal(error)) {
-            let (host, caller, error) = (self.client.address, self.caller.as_ref(), Some(error));
+            let host = self.client.address;
+            let caller = self.caller.as_ref();
+            let error = Some(error);
             let event = Audited { operation: "openSocket", path: "/v1/ws", request_id, host, caller, error, body: None, created: None };
             event.record(node, AuditKind::Refusal);
         }

@@ -30,9 +30,12 @@ pub(super) type Producing = BoxFuture<'static, (u64, Result<Vec<ProducedFrame>, 
 /// # Errors
 /// As over HTTP. Nothing was written.
 pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -> Result<Producing, ApiError> {
-    let (gateway, limits) = (terms.state.gateway()?.clone(), terms.state.limits());
+    let gateway = terms.state.gateway()?.clone();
+    let limits = terms.state.limits();
     let AckOptions { acks, timeout } = AckOptions::new(frame.acks, frame.timeout_ms, limits)?;
-    let (topic, partition, has_batches) = (gateway.topic(&frame.topic)?, frame.partition.map(PartitionIndex::new), !batches.is_empty());
+    let topic = gateway.topic(&frame.topic)?;
+    let partition = frame.partition.map(PartitionIndex::new);
+    let has_batches = !batches.is_empty();
     if frame.records.is_some() == has_batches || has_batches && frame.producer.is_some() {
         return Err(ApiError::invalid(
             "/records",
@@ -63,15 +66,19 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
     };
     let options = gateway.route(&topic, options).await?;
     let (work, form) = if has_batches { (Work::on_batches(&body), Form::Record) } else { (Work::Bytes(body.len()), Form::Envelope) };
-    let (own, own_topic, depth) = (gateway.clone(), Arc::clone(&topic), limits.json_depth);
+    let own = gateway.clone();
+    let own_topic = Arc::clone(&topic);
+    let depth = limits.json_depth;
     let submit = move || match has_batches {
         true => batches::submit(&own, &own_topic, options, &body, BatchKind::Own { keeps_producers: true }, depth),
         false => submit_json(&own, &own_topic, options, &body, Handling::Strict, depth).map(|(pending, _)| pending),
     };
     let pending = gateway.compute(work, submit).await??;
-    let (id, results_max) = (frame.id, (terms.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES);
+    let id = frame.id;
+    let results_max = (terms.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES;
     let answer = async move {
-        let (retry_by, _memory) = (pending.retry_by(), memory);
+        let retry_by = pending.retry_by();
+        let _memory = memory;
         let mut produced = pending.wait(timeout).await.map_err(|error| produce_problem(error, form).with_retry_advice(retry_by))?;
         if has_batches {
             return Ok(frames(id, acks, &produced, ends(&produced), results_max));
@@ -97,7 +104,9 @@ fn ends(produced: &ProduceResponse) -> impl Iterator<Item = ProduceResult> {
 
 fn frames(id: u64, acks: Acks, produced: &ProduceResponse, all: impl Iterator<Item = ProduceResult>, max: usize) -> Vec<ProducedFrame> {
     let duplicate = produced.partitions.iter().all(|part| part.receipt.is_some_and(|receipt| receipt.origin != DuplicateStatus::Written));
-    let (mut all, mut frames, durability) = (all.peekable(), Vec::new(), durability(acks, produced));
+    let mut all = all.peekable();
+    let mut frames = Vec::new();
+    let durability = durability(acks, produced);
     while frames.is_empty() || all.peek().is_some() {
         let results = all.by_ref().take(max).collect();
         frames.push(ProducedFrame { id, results, more: all.peek().map(|_| true), durability, duplicate, next_seq: produced.next_sequence });

@@ -46,7 +46,8 @@ pub(super) struct Flow {
 
 impl Flow {
     pub(super) fn new(credit: Option<LiveCredit>) -> Result<Self, Refusal> {
-        let (LiveCredit { records, bytes }, mut flow) = (credit.unwrap_or_default(), Self::default());
+        let LiveCredit { records, bytes } = credit.unwrap_or_default();
+        let mut flow = Self::default();
         flow.grant(records.unwrap_or(CREDIT_DEFAULT.records), bytes.unwrap_or(CREDIT_DEFAULT.bytes))?;
         Ok(flow)
     }
@@ -56,7 +57,8 @@ impl Flow {
         if sum.records.max(sum.bytes) > NUMBER_MAX {
             return violation("a credit stays below 2^53");
         }
-        (self.left, self.peak) = (sum, self.peak.max(sum.bytes));
+        self.left = sum;
+        self.peak = self.peak.max(sum.bytes);
         Ok(())
     }
 
@@ -67,7 +69,8 @@ impl Flow {
 
     /// Takes a frame's cost, which is within [`Flow::allowed`].
     pub(super) fn spend(&mut self, cost: Credit) {
-        (self.left, self.needed) = (Credit { records: self.left.records - cost.records, bytes: self.left.bytes - cost.bytes }, 0);
+        self.left = Credit { records: self.left.records - cost.records, bytes: self.left.bytes - cost.bytes };
+        self.needed = 0;
     }
 
     /// Allows nothing until `bytes` are left. Returns whether a client that only gives back what it has used would wait for ever.
@@ -176,7 +179,8 @@ mod tests {
     /// An id in use closes the socket. Too many requests fail only the last one.
     #[test]
     fn requests_in_flight_are_limited() {
-        let (mut session, produce) = (subscribed(), |id: usize| json!({"op": "produce", "id": id, "topic": "t"}));
+        let mut session = subscribed();
+        let produce = |id: usize| json!({"op": "produce", "id": id, "topic": "t"});
         for id in 0..IN_FLIGHT_MAX {
             admit(&mut session, &produce(id)).unwrap();
             session.in_flight.insert(id as u64);
@@ -189,7 +193,8 @@ mod tests {
         /// A subscription may send exactly what its client has granted and not yet got, and no record while it is paused.
         #[test]
         fn credit_is_never_exceeded(steps in prop::collection::vec((0..5_u8, 0..2_u8, 0..9_u64, 0..900_u64), 0..80)) {
-            let (mut session, mut clients) = (subscribed(), [(Credit::default(), false); 2]);
+            let mut session = subscribed();
+            let mut clients = [(Credit::default(), false); 2];
             for (kind, sub, records, bytes) in steps {
                 let (owed, is_paused) = &mut clients[usize::from(sub)];
                 if kind == 0 {

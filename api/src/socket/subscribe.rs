@@ -57,7 +57,8 @@ impl Terms {
     pub(super) async fn subscribe(&self, frame: SubscribeFrame) -> Result<Feed, ApiError> {
         let SubscribeFrame { key, key_prefix, contains, header, filter, .. } = frame;
         let options = self.options(FilterFields { key, key_prefix, contains, header, filter }, frame.encoding)?;
-        let (framing, chosen) = (self.framing(frame.sub, frame.max_records)?, frame.partitions.map(|all| all.into_iter().collect()));
+        let framing = self.framing(frame.sub, frame.max_records)?;
+        let chosen = frame.partitions.map(|all| all.into_iter().collect());
         Feed::of_topic(options, framing, &frame.topic, chosen, frame.from.unwrap_or_default()).await
     }
 
@@ -83,8 +84,11 @@ impl Terms {
             join_id: None,
             cursor: None,
         };
-        let (start, takes_over, subscription) = (join.start(), join.takes_over(), join.into_subscription()?);
-        let (gateway, cursor) = (&options.gateway, frame.cursor.map(|cursor| path.read_cursor(&cursor)).transpose()?);
+        let start = join.start();
+        let takes_over = join.takes_over();
+        let subscription = join.into_subscription()?;
+        let gateway = &options.gateway;
+        let cursor = frame.cursor.map(|cursor| path.read_cursor(&cursor)).transpose()?;
         if let Some(cursor) = &cursor {
             // The join may take partitions away, and their positions with them.
             gateway.heartbeat(&path.group, &path.member, cursor, true, Duration::ZERO).await?;

@@ -59,8 +59,11 @@ pub(crate) async fn serve(mut wire: Wire, state: ApiState, client: Arc<Client>, 
     // The handshake was accepted, so the node has started.
     let Some(gateway) = state.started().cloned() else { return };
     wire.set_caller(state.gateway_of_admitted().ok());
-    let (terms, timer, access) = (Terms::new(state, is_binary), Box::pin(sleep(HELLO_TIME)), Access::new(client));
-    let (session, producing) = (Session::new(), FuturesUnordered::new());
+    let terms = Terms::new(state, is_binary);
+    let timer = Box::pin(sleep(HELLO_TIME));
+    let access = Access::new(client);
+    let session = Session::new();
+    let producing = FuturesUnordered::new();
     let mut task = Task { wire, terms, gateway, access, id, session, producing, timer, sending: None };
     let Err(end) = task.run().await;
     tracing::debug!(request_id = task.id, ?end, "the socket ends");
@@ -254,13 +257,16 @@ impl Task {
                 self.send(&OkFrame { id, sub: None, cursor: None });
             }
             Request::Subscribe(frame) => {
-                let (number, flow, mut feed) =
-                    (frame.sub, Flow::new(frame.credit)?, Box::new(Box::pin(self.terms.subscribe(*frame)).await?));
+                let number = frame.sub;
+                let flow = Flow::new(frame.credit)?;
+                let mut feed = Box::new(Box::pin(self.terms.subscribe(*frame)).await?);
                 self.send(&OkFrame { id, sub: Some(number), cursor: Some(feed.cursor(false)) });
                 self.session.subscriptions.push_back(Subscription { number, flow, feed });
             }
             Request::Join(frame) => {
-                let (number, flow, feed) = (frame.sub, Flow::new(frame.credit)?, Box::new(Box::pin(self.terms.join(*frame)).await?));
+                let number = frame.sub;
+                let flow = Flow::new(frame.credit)?;
+                let feed = Box::new(Box::pin(self.terms.join(*frame)).await?);
                 self.send(&OkFrame { id, sub: Some(number), cursor: None });
                 self.session.subscriptions.push_back(Subscription { number, flow, feed });
                 let at = self.next_ping().min(self.timer.deadline());
@@ -300,7 +306,8 @@ impl Task {
         self.wire.set_caller(self.terms.state.gateway_of_admitted().ok());
         self.terms.agree(hello)?;
         tracing::debug!(request_id = self.id, client = hello.client, "hello");
-        let (max_frame_bytes, max_message_bytes) = (self.wire.received_bytes_max, self.terms.max_message_bytes);
+        let max_frame_bytes = self.wire.received_bytes_max;
+        let max_message_bytes = self.terms.max_message_bytes;
         let limits = LiveLimits { max_frame_bytes, max_message_bytes, max_subs: SUBSCRIPTIONS_MAX, in_flight: IN_FLIGHT_MAX };
         self.send(&ReadyFrame { id: hello.id, session: self.id.clone(), ping_ms: PING_MS, limits });
         self.timer.as_mut().reset(Instant::now() + Duration::from_millis(PING_MS));

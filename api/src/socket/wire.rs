@@ -98,7 +98,8 @@ impl Arrival {
         while let [first, rest @ ..] = bytes {
             if self.left > 0 {
                 let count = bytes.len().min(usize::try_from(self.left).unwrap_or(usize::MAX));
-                (self.left, bytes) = (self.left - count as u64, &bytes[count..]);
+                self.left = self.left - count as u64;
+                bytes = &bytes[count..];
                 self.message_bytes += if self.is_control { 0 } else { count };
                 largest = largest.max(self.message_bytes);
                 continue;
@@ -106,7 +107,8 @@ impl Arrival {
             self.header.push(*first);
             bytes = rest;
             if let Ok(Some((header, length))) = FrameHeader::parse(&mut Cursor::new(&self.header)) {
-                (self.left, self.is_control) = (length, matches!(header.opcode, OpCode::Control(_)));
+                self.left = length;
+                self.is_control = matches!(header.opcode, OpCode::Control(_));
                 if !self.is_control {
                     self.message_bytes = if self.is_fragmented { self.message_bytes } else { 0 };
                     self.is_fragmented = !header.is_final;
@@ -218,7 +220,8 @@ impl Wire {
 
     /// Writes the queued messages. Nothing is read meanwhile, so the answers to a client that does not read cannot pile up.
     pub(super) async fn flush(&mut self) -> Result<(), End> {
-        let (meter, bytes) = (self.socket.get_mut(), std::mem::take(&mut self.queued_bytes));
+        let meter = self.socket.get_mut();
+        let bytes = std::mem::take(&mut self.queued_bytes);
         meter.peak = meter.peak.max(bytes);
         for message in self.queued.drain(..) {
             self.socket.feed(message).await.map_err(|_| End::ByClient)?;
@@ -231,7 +234,8 @@ impl Wire {
                 Err(_) => {}
             }
         }
-        let (config, meter) = (*self.socket.get_config(), self.socket.get_mut());
+        let config = *self.socket.get_config();
+        let meter = self.socket.get_mut();
         if meter.peak > KEPT_BYTES_MAX && self.is_drained {
             let meter = Meter::new(meter.io.take(), meter.memory.clone());
             self.socket = Box::pin(WebSocketStream::from_raw_socket(meter, Role::Server, Some(config))).await;

@@ -93,7 +93,8 @@ impl TlsSettings {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let chain = certificates(&pem.certificate, PemFile::Certificate)?;
         let (_, own) = X509Certificate::from_der(&chain[0]).map_err(|_| PemFile::Certificate.error("its first certificate is damaged"))?;
-        let (expires_at, usage) = (own.validity().not_after.timestamp(), own.extended_key_usage().ok().flatten());
+        let expires_at = own.validity().not_after.timestamp();
+        let usage = own.extended_key_usage().ok().flatten();
         if usage.is_some_and(|usage| !usage.value.server_auth) {
             return Err(PemFile::Certificate.error("its first certificate is not for servers: the extended key usage lacks serverAuth"));
         }
@@ -114,7 +115,8 @@ impl TlsSettings {
         listener.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         if purpose != TlsPurpose::Clients(ClientAuth::None) {
             // A resumed session skips the check of the client's certificate, which may have expired since.
-            (listener.session_storage, listener.send_tls13_tickets) = (Arc::new(NoServerSessionStorage {}), 0);
+            listener.session_storage = Arc::new(NoServerSessionStorage {});
+            listener.send_tls13_tickets = 0;
         }
         let caller = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions).map_err(unsupported)?;
         let caller = caller.with_root_certificates(roots).with_client_cert_resolver(identity);

@@ -49,7 +49,8 @@ fn text(name: &[u8]) -> Option<String> {
 /// The encoded elements of a sequence or a set.
 fn elements(der: &[u8], tag: Tag) -> Option<Vec<&[u8]>> {
     let (_, outer) = Any::from_der(der).ok().filter(|(_, outer)| outer.tag() == tag)?;
-    let (mut left, mut elements) = (outer.data, Vec::new());
+    let mut left = outer.data;
+    let mut elements = Vec::new();
     while !left.is_empty() {
         let (rest, _) = Any::from_der(left).ok()?;
         elements.push(&left[..left.len() - rest.len()]);
@@ -60,7 +61,8 @@ fn elements(der: &[u8], tag: Tag) -> Option<Vec<&[u8]>> {
 
 fn attribute(der: &[u8]) -> Option<String> {
     let [kind, value] = elements(der, SEQUENCE)?[..] else { return None };
-    let ((_, kind), (_, content)) = (Oid::from_der(kind).ok()?, Any::from_der(value).ok()?);
+    let (_, kind) = Oid::from_der(kind).ok()?;
+    let (_, content) = Any::from_der(value).ok()?;
     let name = NAMES.iter().find(|(id, _)| *id == kind.as_bytes()).map(|(_, name)| *name);
     let is_string = content.class() == Class::Universal
         && content.header.is_primitive()

@@ -99,7 +99,9 @@ async fn find(arguments: &Arguments, key: Bytes, session: &Session, show: &mut S
 
     let options = ReadOptions { key: Some(key), timeout: session.timeout(), ..ReadOptions::default() };
     let mut reader = Reader::open(&client, &topic.name, &spans, options).await?;
-    let (mut scanned, mut latest, mut elsewhere) = (0_u64, BTreeMap::new(), 0_u64);
+    let mut scanned = 0_u64;
+    let mut latest = BTreeMap::new();
+    let mut elsewhere = 0_u64;
     let limit = arguments.limit.unwrap_or(u64::MAX);
     'scan: while let Some(event) = reader.next().await? {
         let Event::Page(page) = event else { continue };

@@ -118,7 +118,9 @@ async fn last(lines: u64, client: &Client, topic: &str, known: &[Known], options
     let spans: Vec<_> = known.iter().filter(|_| lines > 0).map(|known| end_of(*known, lines)).collect();
     let count = usize::try_from(lines).unwrap_or(usize::MAX);
     let mut reader = Reader::open(client, topic, &spans, options).await?;
-    let (mut last, mut records, mut partition) = (VecDeque::new(), VecDeque::new(), None);
+    let mut last = VecDeque::new();
+    let mut records = VecDeque::new();
+    let mut partition = None;
     while let Some(event) = reader.next().await? {
         let Event::Page(page) = event else { continue };
         if partition.replace(page.partition).is_some_and(|before| before != page.partition) {

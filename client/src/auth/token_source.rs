@@ -100,7 +100,8 @@ impl TokenSource {
 
     async fn token_except(&self, old: Option<&Arc<Issued>>) -> Result<Arc<Issued>, Error> {
         let mut refresh = {
-            let (mut state, now) = (self.state(), Instant::now());
+            let mut state = self.state();
+            let now = Instant::now();
             let usable = state.token.clone().filter(|token| token.usable_until.is_none_or(|end| now < end));
             if let Some(token) = usable.filter(|token| old.is_none_or(|old| !Arc::ptr_eq(old, token))) {
                 if state.refresh_at.is_some_and(|at| at <= now) {

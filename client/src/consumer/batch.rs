@@ -36,7 +36,8 @@ impl ConsumedBatch {
             return Ok(None);
         }
         let records = stored.records()?;
-        let (mut count, mut before) = (0, None);
+        let mut count = 0;
+        let mut before = None;
         for record in &records {
             let offset = record?.offset.get();
             if before.is_some_and(|before| before >= offset) {
@@ -45,7 +46,8 @@ impl ConsumedBatch {
             before = Some(offset);
             count += usize::from(offsets.contains(&offset));
         }
-        let (topic, is_empty) = (Arc::clone(topic), count == 0);
+        let topic = Arc::clone(topic);
+        let is_empty = count == 0;
         Ok((!is_empty).then_some(Self { topic, partition, high_watermark, records, offsets, count }))
     }
 

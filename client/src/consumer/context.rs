@@ -45,7 +45,8 @@ pub(super) struct Counts {
 
 impl FetcherContext {
     pub(super) fn new(client: Client, config: ConsumerConfig) -> Self {
-        let (partitions, requests) = (AtomicUsize::new(0), Semaphore::new(REQUESTS_MAX));
+        let partitions = AtomicUsize::new(0);
+        let requests = Semaphore::new(REQUESTS_MAX);
         Self { client, config, partitions, requests, counts: Counts::default(), last_retry: Mutex::default() }
     }
 

@@ -75,14 +75,16 @@ pub(super) async fn poll_end_offsets(context: Arc<FetcherContext>, end_offsets: 
     let mut failures = 0;
     loop {
         let start = Instant::now();
-        let (mut has_failed, mut retry_after) = (false, Duration::ZERO);
+        let mut has_failed = false;
+        let mut retry_after = Duration::ZERO;
         for topic in end_offsets.topics() {
             match context.client.describe_topic(&topic).await {
                 Ok(described) => end_offsets.set(&topic, Some(&described)),
                 // The last known ends stay until the next poll.
                 Err(error) if error.may_pass() => {
                     context.record_retry(&error);
-                    (has_failed, retry_after) = (true, retry_after.max(error.retry_after()));
+                    has_failed = true;
+                    retry_after = retry_after.max(error.retry_after());
                 }
                 // The fetchers get the error from their own requests.
                 Err(_) => end_offsets.set(&topic, None),

@@ -137,8 +137,12 @@ enum State {
 impl Fetcher {
     pub(super) fn new(context: Arc<FetcherContext>, assignment: Assignment, events: mpsc::UnboundedSender<FetcherEvent>) -> Self {
         let Assignment { reader, topic, partition, until, end_offset } = assignment;
-        let (space, state) = (Arc::new(Semaphore::new(RESPONSES_MAX)), State::Stopped);
-        let (generation, end, failures, failing_since) = (0, None, 0, None);
+        let space = Arc::new(Semaphore::new(RESPONSES_MAX));
+        let state = State::Stopped;
+        let generation = 0;
+        let end = None;
+        let failures = 0;
+        let failing_since = None;
         Self { context, reader, topic, partition, events, space, generation, state, until, end, failures, failing_since, end_offset }
     }
 
@@ -166,7 +170,8 @@ impl Fetcher {
     fn begin(&mut self, command: FetcherCommand) {
         self.generation = command.generation;
         self.state = State::Starting(command.from);
-        (self.failures, self.failing_since) = (0, None);
+        self.failures = 0;
+        self.failing_since = None;
     }
 
     fn send(&self, kind: EventKind) {
@@ -299,7 +304,8 @@ impl Fetcher {
         context.counts.bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         context.counts.buffered_bytes.fetch_add(bytes, Ordering::Relaxed);
         let buffer = BufferSpace { context, bytes, _permit: permit };
-        let (next_offset, high_watermark) = (fetched.next_offset, fetched.high_watermark);
+        let next_offset = fetched.next_offset;
+        let high_watermark = fetched.high_watermark;
         self.send(EventKind::Fetched(Chunk { batches: fetched.batches(), position, next_offset, high_watermark, _buffer: buffer }));
         Ok(())
     }

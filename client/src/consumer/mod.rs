@@ -188,8 +188,10 @@ impl Consumer {
     }
 
     fn add(&mut self, topic: &Arc<str>, partition: u32, span: Span) {
-        let (id, config) = (self.readers.len(), &self.context.config);
-        let (from, until) = (span.from.unwrap_or(config.from), span.until.unwrap_or(config.until));
+        let id = self.readers.len();
+        let config = &self.context.config;
+        let from = span.from.unwrap_or(config.from);
+        let until = span.until.unwrap_or(config.until);
         let is_paused = config.snapshot && id >= SNAPSHOT_WINDOW;
         let command = FetcherCommand { generation: 0, from, is_paused, is_stopped: false };
         let (commands, receiver) = watch::channel(command);

@@ -66,7 +66,8 @@ impl GroupConsumerBuilder {
     /// gets the partitions that it had. With `takeover`, its first join also replaces an active member that has the name.
     #[must_use]
     pub fn instance_id(mut self, name: &str, takeover: bool) -> Self {
-        (self.subscription.instance_id, self.subscription.takeover) = (Some(name.to_owned()), takeover);
+        self.subscription.instance_id = Some(name.to_owned());
+        self.subscription.takeover = takeover;
         self
     }
 

@@ -156,7 +156,8 @@ impl GroupConsumer {
                 }
                 // The group has removed the member, because it was silent for too long. Others may have its partitions.
                 Err(error) if is_removed(&error) => {
-                    (self.cursor, self.has_lost_all) = (None, true);
+                    self.cursor = None;
+                    self.has_lost_all = true;
                     self.seeks.clear();
                     self.paused.clear();
                 }
@@ -178,7 +179,8 @@ impl GroupConsumer {
     /// Drops the seeks in a topic that `error` reports as deleted. Returns whether there were any.
     fn drop_seeks(&mut self, error: &Error) -> bool {
         let Some(problem) = error.problem().filter(|_| has_code(error, ErrorCode::TopicNotFound)) else { return false };
-        let (deleted, before) = (problem.extras.get("topic"), self.seeks.len());
+        let deleted = problem.extras.get("topic");
+        let before = self.seeks.len();
         self.seeks.retain(|at| deleted.is_some_and(|topic| *topic != at.partition.topic));
         self.seeks.len() < before
     }
@@ -308,7 +310,9 @@ impl GroupConsumer {
         let joined: Polled = self.send(&call).await?.json()?;
         // Two clients with the same instance id would replace each other for ever.
         self.config.subscription.takeover = false;
-        (self.cursor, self.positions, self.skipped) = (Some(joined.cursor.clone()), joined.assignment, joined.skipped);
+        self.cursor = Some(joined.cursor.clone());
+        self.positions = joined.assignment;
+        self.skipped = joined.skipped;
         Ok(joined.cursor)
     }
 
@@ -324,7 +328,8 @@ impl GroupConsumer {
 
     /// Sends a call, and repeats it after temporary errors. All calls of a member can be repeated.
     async fn send(&self, call: &Call) -> Result<Answer, Error> {
-        let (start, mut failures) = (Instant::now(), 0);
+        let start = Instant::now();
+        let mut failures = 0;
         loop {
             match self.config.client.send(call).await {
                 Err(error) if error.may_pass() && self.config.retry_timeout.is_none_or(|limit| start.elapsed() < limit) => {

@@ -219,7 +219,8 @@ impl Accumulator {
             self.metrics.requests_in_flight += 1;
             self.pending.insert(batch.position(), Arc::clone(batch.deliveries.completion()));
             let remaining = batch.created.saturating_add(self.config.delivery_timeout).saturating_sub(now);
-            let (topic, partition) = (Arc::clone(&queue.topic), queue.partition);
+            let topic = Arc::clone(&queue.topic);
+            let partition = queue.partition;
             sendings.push(Sending { key, topic, partition, batch, timeout: remaining.min(self.config.request_timeout) });
         }
     }

@@ -192,12 +192,15 @@ impl Batch {
             Ok(sets) => sets,
             Err(reason) => return Err((Box::new(self), reason)),
         };
-        let (mut rest, mut overhead, mut stamp) = (self.deliveries, self.overhead, self.stamp);
+        let mut rest = self.deliveries;
+        let mut overhead = self.overhead;
+        let mut stamp = self.stamp;
         let mut parts = Vec::with_capacity(sets.len());
         for set in sets {
             let others = rest.split_off(u32::try_from(set.len()).unwrap_or(u32::MAX));
             let deliveries = std::mem::replace(&mut rest, others);
-            let (bytes, body) = (set.bytes(), Body::Records(set));
+            let bytes = set.bytes();
+            let body = Body::Records(set);
             // Each record keeps its sequence.
             let own = stamp;
             stamp = stamp.map(|stamp| stamp.advanced_by(deliveries.len()));

@@ -133,7 +133,8 @@ impl Accumulator {
     pub(super) fn fail_expired(&mut self, key: PartitionKey, batch: Batch) {
         let queue = &self.queues[key.0];
         let earlier = if queue.needs_producer_id { self.producer_id.last_error.as_ref() } else { queue.last_error.as_ref() };
-        let (side_effects, last) = (batch.deliveries.side_effects(), batch.last_error.clone().or_else(|| earlier.cloned()));
+        let side_effects = batch.deliveries.side_effects();
+        let last = batch.last_error.clone().or_else(|| earlier.cloned());
         self.complete_failed(key, batch, ProducerError::Expired { after: self.config.delivery_timeout, side_effects, last });
     }
 
@@ -275,7 +276,9 @@ impl Accumulator {
 
     fn release_waiting(&mut self) {
         let cache = &mut self.producer_id;
-        (cache.retry_at, cache.failures, cache.last_error) = (None, 0, None);
+        cache.retry_at = None;
+        cache.failures = 0;
+        cache.last_error = None;
         for key in std::mem::take(&mut cache.waiting) {
             self.queues[key.0].needs_producer_id = false;
             self.reset_timer(key);

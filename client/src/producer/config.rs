@@ -175,7 +175,8 @@ impl ProducerBuilder {
     /// Sets [`ProducerConfig::idempotent`]. Settings that contradict it are an error then.
     #[must_use]
     pub fn idempotent(mut self, idempotent: bool) -> Self {
-        (self.config.idempotent, self.is_explicit) = (idempotent, true);
+        self.config.idempotent = idempotent;
+        self.is_explicit = true;
         self
     }
 

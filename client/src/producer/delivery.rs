@@ -34,7 +34,8 @@ impl Future for Delivery {
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let mut state = self.completion.lock();
         if let Some(result) = state.result(self.index) {
-            let (partition, timestamp) = (self.completion.partition, self.timestamp);
+            let partition = self.completion.partition;
+            let timestamp = self.timestamp;
             return Poll::Ready(result.map(|offset| RecordPosition { partition, offset, timestamp }));
         }
         let known = state.wakers.entry(self.index).or_insert_with(|| context.waker().clone());
@@ -80,7 +81,8 @@ impl State {
 
     /// Stores a range. Returns the wakers of those who wait for it.
     fn complete(&mut self, range: CompletedRange) -> Vec<Waker> {
-        let (start, end) = (range.start, range.end);
+        let start = range.start;
+        let end = range.end;
         let at = self.completed.partition_point(|other| other.start < start);
         self.completed.insert(at, range);
         self.open = self.open.saturating_sub(end - start);

@@ -132,7 +132,8 @@ impl Shared {
             }
         };
         batch.body = Body::Encoded(body.clone());
-        let (body, sent_bytes) = (body.into_bytes(), batch.body.len());
+        let body = body.into_bytes();
+        let sent_bytes = batch.body.len();
         // If this task is cancelled before the driver has the result, the outcome is unknown.
         batch.deliveries.set_side_effects(SideEffects::Possible);
         let options = ProduceOptions { acks: self.config.acks, timeout: self.server_timeout };
@@ -312,7 +313,9 @@ mod tests {
     async fn time_includes_sleep() {
         let producer = Client::new("http://127.0.0.1:1").unwrap().producer().build().unwrap();
         let boot_time = || Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).unwrap();
-        let (before, now, after) = (boot_time(), producer.shared.now(), boot_time());
+        let before = boot_time();
+        let now = producer.shared.now();
+        let after = boot_time();
         assert!((before..=after).contains(&now), "{before:?} {now:?} {after:?}");
     }
 

@@ -120,7 +120,8 @@ impl Shared {
         let is_old = appended.needs_poll && !topic.is_refreshing && topic.route.learned.elapsed() > self.config.metadata_max_age;
         if is_old {
             topic.is_refreshing = true;
-            let (shared, route) = (Arc::clone(self), Arc::clone(&topic.route));
+            let shared = Arc::clone(self);
+            let route = Arc::clone(&topic.route);
             self.runtime.spawn(async move { shared.refresh(route).await });
         }
         drop(guard);

@@ -110,7 +110,8 @@ impl PartitionQueue {
             batch.stamp = self.sequence.take(batch.deliveries.len());
         }
         let position = batch.position();
-        (batch.is_oldest, batch.waits_for_earlier) = (self.in_flight.iter().all(|other| other.position > position), false);
+        batch.is_oldest = self.in_flight.iter().all(|other| other.position > position);
+        batch.waits_for_earlier = false;
         self.in_flight.push(InFlightBatch { send_order, position });
         Some(batch)
     }

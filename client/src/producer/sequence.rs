@@ -95,7 +95,10 @@ impl Sequence {
     }
 
     fn start_epoch(&mut self) {
-        (self.first_failed, self.first_unwritten, self.refused, self.acknowledged_at) = (None, None, None, None);
+        self.first_failed = None;
+        self.first_unwritten = None;
+        self.refused = None;
+        self.acknowledged_at = None;
         let is_id_lost = std::mem::take(&mut self.is_id_lost);
         let Some(last) = self.next else { return };
         match last.epoch.checked_add(1).filter(|_| !is_id_lost) {
@@ -189,7 +192,8 @@ mod tests {
         let waiting = || VecDeque::from([batch(2, Possible), batch(3, Certain), batch(4, Possible)]);
         let in_flight = [InFlightBatch { send_order: 0, position: (2, 0) }];
         for failure in [Possible, Certain] {
-            let (mut sequence, mut sealed) = (started(0), waiting());
+            let mut sequence = started(0);
+            let mut sealed = waiting();
             sequence.acknowledged(Duration::ZERO);
             assert!(sequence.may_send(sealed.front(), &in_flight));
             sequence.failed((1, 0), failure);

@@ -80,7 +80,8 @@ impl World {
     }
 
     fn with(config: ProducerConfig, refused: Vec<u64>, records_max: u32) -> Self {
-        let (max_in_flight, buffer_bytes) = (config.max_in_flight, config.buffer_bytes);
+        let max_in_flight = config.max_in_flight;
+        let buffer_bytes = config.buffer_bytes;
         let config = ProducerConfig {
             batch_bytes: 200,
             linger: Duration::from_millis(5),
@@ -458,7 +459,8 @@ fn all_records_are_sent() {
         }
         let mut state = producer.shared.lock();
         state.accumulator.flush();
-        let (mut sent, now) = (0, producer.shared.now());
+        let mut sent = 0;
+        let now = producer.shared.now();
         loop {
             let sendings = state.accumulator.poll(now);
             if sendings.is_empty() {

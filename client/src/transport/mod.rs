@@ -203,7 +203,8 @@ impl Transport {
     }
 
     async fn read(&self, call: &Call, response: Response) -> Result<Answer, Error> {
-        let (status, headers) = (response.status().as_u16(), response.headers().clone());
+        let status = response.status().as_u16();
+        let headers = response.headers().clone();
         let is_success = (200..300).contains(&status);
         if let Some(version) = headers.get(METADATA_VERSION).and_then(|value| value.to_str().ok()?.parse().ok()) {
             let mut known = self.metadata_version();
@@ -252,7 +253,8 @@ impl Transport {
     async fn open(&self, call: &Call, token: Option<&Issued>) -> Result<(usize, Result<Response, Error>), Error> {
         let servers = &self.servers;
         let first = self.current.load(Ordering::Relaxed);
-        let (mut reason, mut certificate) = (String::new(), None);
+        let mut reason = String::new();
+        let mut certificate = None;
         for index in (first..first + servers.len()).map(|n| n % servers.len()) {
             match self.request(&servers[index], call, token)?.send().await {
                 Ok(response) => {

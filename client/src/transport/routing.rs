@@ -371,8 +371,10 @@ mod tests {
     /// A redirected call goes to the new leader. It does not go back to a leader that refused it.
     #[test]
     fn redirects() {
-        let (a, b) = (parse_server("a:1").unwrap(), parse_server("b:1").unwrap());
-        let (a, b) = (Some(&a), Some(&b));
+        let a = parse_server("a:1").unwrap();
+        let b = parse_server("b:1").unwrap();
+        let a = Some(&a);
+        let b = Some(&b);
         let connect = Error::Connect { addresses: String::new(), reason: String::new() };
         let no = problem(421, "not-leader");
         for (error, before, now, wanted) in [

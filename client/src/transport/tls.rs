@@ -243,10 +243,12 @@ z3nuVPxebHOr11QCIHGuwxcwCZLjRmFtlS1Iey5ytBGxDno+m6fhlOXHmcDf
         let given = GivenAuthorities::new(SIGNED[0].as_bytes(), Arc::new(rustls::crypto::ring::default_provider())).unwrap();
         let verify = |pem: &str, name: &'static str, second| {
             let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
-            let (name, now) = (ServerName::try_from(name).unwrap(), UnixTime::since_unix_epoch(Duration::from_secs(second)));
+            let name = ServerName::try_from(name).unwrap();
+            let now = UnixTime::since_unix_epoch(Duration::from_secs(second));
             given.verify_server_cert(&certificate, &[], &name, &[], now).err().map(|error| error.to_string()).unwrap_or_default()
         };
-        let (valid, expired) = (1_798_100_000, 1_801_000_000);
+        let valid = 1_798_100_000;
+        let expired = 1_801_000_000;
         assert_eq!(verify(SIGNED[0], "localhost", valid), "");
         for (pem, name, second, help) in [
             (SIGNED[0], "localhost", expired, "expired"),

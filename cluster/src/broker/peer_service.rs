@@ -32,7 +32,8 @@ impl PeerService {
     /// # Errors
     /// [`MessageError`] if the request cannot be decoded.
     pub async fn answer(&self, request: &Bytes) -> Result<PeerBody, MessageError> {
-        let (request, from) = (PeerRequest::decode(request)?, self.controller.identity());
+        let request = PeerRequest::decode(request)?;
+        let from = self.controller.identity();
         let response = match (request.kind, self.broker.get()) {
             (Kind::Replicate, Some(broker)) => return Ok(broker.answer_peer(&request).await),
             (Kind::Partition | Kind::Group, Some(broker)) => Box::pin(broker.answer_for_client(&request)).await,

@@ -94,7 +94,8 @@ impl Broker {
                 self.register().await?;
                 continue;
             }
-            let (lost, failed) = (lost.clone(), self.partitions().failed());
+            let lost = lost.clone();
+            let failed = self.partitions().failed();
             let _ = self.propose_patiently(Command::UnfenceNode { node_id: node.node_id, since: node.since, lost, failed }).await?;
         }
         Ok(())
@@ -102,7 +103,8 @@ impl Broker {
 
     /// Puts the node online again each time that it was fenced.
     async fn stay_online(self) {
-        let (mut metadata, node_id) = (self.inner.metadata.clone(), self.config().node_id);
+        let mut metadata = self.inner.metadata.clone();
+        let node_id = self.config().node_id;
         while metadata.wait_for(|now| now.image.nodes.get(&node_id).is_some_and(|node| node.state == NodeState::Fenced)).await.is_ok() {
             if self.is_draining() {
                 return;

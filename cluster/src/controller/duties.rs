@@ -33,7 +33,8 @@ const VOTER_LAG_MAX: u64 = 100;
 
 impl Controller {
     pub(super) async fn control(self: Arc<Self>) {
-        let (mut leaders, me) = (self.quorum.leaders(), Some(self.identity().node_id));
+        let mut leaders = self.quorum.leaders();
+        let me = Some(self.identity().node_id);
         loop {
             let mut previous = None;
             let is_elected = |leader: &Option<NodeId>| {
@@ -59,7 +60,8 @@ impl Controller {
     /// Fences the nodes whose sessions have ended.
     async fn end_sessions(&self) {
         loop {
-            let (image, now) = (self.metadata().image, Instant::now());
+            let image = self.metadata().image;
+            let now = Instant::now();
             let session_timeout = image.controller_config.session_timeout;
             let nodes: BTreeSet<_> = self.quorum.membership().members.into_keys().chain(image.nodes.keys().copied()).collect();
             let others = nodes.into_iter().filter(|node| *node != self.identity().node_id);
@@ -143,12 +145,14 @@ impl Controller {
     /// Changes the voters or removes a dead learner, if that is needed.
     async fn change_members_once(&self) -> Result<(), QuorumError> {
         let _changing = self.changing.lock().await;
-        let (image, membership) = (self.metadata().image, self.quorum.membership());
+        let image = self.metadata().image;
+        let membership = self.quorum.membership();
         if let Some(next) = &membership.next_voters {
             // An earlier controller has left a joint change half done.
             return self.quorum.set_voters(&next.iter().copied().collect(), true).await;
         }
-        let (voters, config) = (membership.voters.iter().copied().collect(), image.controller_config);
+        let voters = membership.voters.iter().copied().collect();
+        let config = image.controller_config;
         let next = next_voters(&voters, self.identity().node_id, &self.fit_members(&image, &membership), config.quorum_size);
         if next != voters {
             self.quorum.set_voters(&next, true).await?;
@@ -173,7 +177,8 @@ impl Controller {
 
     /// Raises the replication factor of internal topics, and gives partitions back to their preferred leaders.
     async fn keep_partitions(&self) {
-        let (mut balanced_at, mut checked_version) = (Instant::now(), 0);
+        let mut balanced_at = Instant::now();
+        let mut checked_version = 0;
         loop {
             sleep(PARTITIONS_INTERVAL).await;
             let published = self.metadata();

@@ -36,7 +36,9 @@ impl Controller {
         let mut leaders = self.quorum.leaders();
         let mut reports = self.own_report.subscribe();
         loop {
-            let (leader, published, start) = (*leaders.borrow_and_update(), self.metadata(), Instant::now());
+            let leader = *leaders.borrow_and_update();
+            let published = self.metadata();
+            let start = Instant::now();
             let config = published.image.controller_config;
             let mut suspects = self.transport.suspects.take();
             suspects.retain(|node| published.image.nodes.get(node).is_some_and(|node| node.state != NodeState::Fenced));
@@ -166,7 +168,10 @@ fn status_after<'a>(
     why_no_election: Option<&str>,
     replies: impl Iterator<Item = (&'a String, &'a Asked)>,
 ) -> Option<MemberStatus> {
-    let (mut refusal, mut advice, mut others, mut rejected) = (None, None, Vec::new(), Vec::new());
+    let mut refusal = None;
+    let mut advice = None;
+    let mut others = Vec::new();
+    let mut rejected = Vec::new();
     for (address, asked) in replies {
         match asked {
             Ok((_, Ok(JoinReply::Accepted))) => return None,

@@ -87,7 +87,8 @@ impl Controller {
 
     /// Makes a node a member, or gives a member its new address.
     async fn admit(&self, node: &Introduction, is_by_operator: bool) -> Result<JoinReply, QuorumError> {
-        let (Introduction { node: identity, peer_address: address, .. }, node_id) = (node, node.node.node_id);
+        let node_id = node.node.node_id;
+        let Introduction { node: identity, peer_address: address, .. } = node;
         let known = self.quorum.client(node_id);
         if known.as_ref().is_some_and(|known| known.to == *identity && known.address.as_ref() == Some(address)) {
             return Ok(JoinReply::Accepted);
@@ -127,7 +128,8 @@ impl Controller {
 
     /// Why a node cannot be a member, whatever store the cluster knows for it.
     async fn objection(&self, node: &Introduction) -> Option<JoinReply> {
-        let (image, node_id) = (self.metadata().image, node.node.node_id);
+        let image = self.metadata().image;
+        let node_id = node.node.node_id;
         if let Some((own, other)) = image.cluster_id.zip(node.cluster_id).filter(|(own, other)| own != other) {
             return Some(JoinReply::Refused(format!("node {node_id} belongs to cluster {other}, but this is cluster {own}")));
         }
@@ -138,7 +140,8 @@ impl Controller {
             return Some(JoinReply::Wait(CommandRejection::VersionTooLow { needed: version::NODES }.to_string()));
         }
         if !node.versions.contains(image.cluster_version) {
-            let (versions, version) = (node.versions, image.cluster_version);
+            let versions = node.versions;
+            let version = image.cluster_version;
             return Some(JoinReply::Refused(format!("node {node_id} supports cluster versions {versions}, but the cluster has {version}")));
         }
         let known = self.quorum.client(node_id)?;
@@ -165,7 +168,8 @@ impl Controller {
     }
 
     async fn remove(&self, node_id: NodeId) -> Result<ChangeReply, QuorumError> {
-        let (image, membership) = (self.metadata().image, self.quorum.membership());
+        let image = self.metadata().image;
+        let membership = self.quorum.membership();
         if !image.nodes.contains_key(&node_id) && !membership.members.contains_key(&node_id) {
             return Ok(ChangeReply::NodeNotFound(node_id));
         }

@@ -250,7 +250,8 @@ impl Controller {
 
     /// Runs a task until it ends or the node stops. It does not end with its caller.
     fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> tokio::task::JoinHandle<Option<T>> {
-        let (stopped, task) = (self.stopped.clone(), Box::pin(task));
+        let stopped = self.stopped.clone();
+        let task = Box::pin(task);
         self.tasks.spawn(async move { stopped.run_until_cancelled(task).await })
     }
 }

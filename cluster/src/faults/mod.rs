@@ -306,7 +306,8 @@ impl Faults {
         let ids: BTreeSet<_> = topics().map(|topic| topic.id).collect();
         let state = self.lock();
         let with = |kind| state.partitions.keys().filter(|(of, topic, _)| *of == kind && ids.contains(topic)).count();
-        let (offline, read_only) = (leaderless + with(FaultKind::PartitionOffline), with(FaultKind::PartitionReadOnly));
+        let offline = leaderless + with(FaultKind::PartitionOffline);
+        let read_only = with(FaultKind::PartitionReadOnly);
         let online = all.saturating_sub(offline + read_only);
         [(Availability::Online, online), (Availability::ReadOnly, read_only), (Availability::Offline, offline)]
     }

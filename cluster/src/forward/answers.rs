@@ -131,14 +131,16 @@ impl OwnPartitions {
         bytes: Bytes,
         wait: Duration,
     ) -> Result<Vec<Result<AppendReceipt, RemoteError>>, Error> {
-        let (partition, mut stored) = (self.get(of)?, StoredBatches::new(bytes));
+        let partition = self.get(of)?;
+        let mut stored = StoredBatches::new(bytes);
         let mut payloads = Vec::new();
         for head in heads {
             let batches = stored.by_ref().take(head.batches).map(|batch| RecordBatch::from_peer(&batch?, head.are_copies));
             let batches = batches.collect::<Result<Vec<_>, _>>().ok().filter(|batches| batches.len() == head.batches.max(1));
             payloads.push((head, batches.ok_or_else(|| Error::Internal("another node has sent damaged batches".to_owned()))?));
         }
-        let (mut pending, mut refusal) = (Vec::new(), None);
+        let mut pending = Vec::new();
+        let mut refusal = None;
         for (head, batches) in payloads {
             let bytes = batches.iter().map(RecordBatch::len).sum();
             match partition.reserve(bytes, &self.in_flight) {
@@ -152,7 +154,8 @@ impl OwnPartitions {
                 }
             }
         }
-        let (deadline, mut results) = (Instant::now() + wait, Vec::new());
+        let deadline = Instant::now() + wait;
+        let mut results = Vec::new();
         for append in pending {
             results.push(append.wait(deadline.saturating_duration_since(Instant::now())).await.map_err(RemoteError::from));
         }

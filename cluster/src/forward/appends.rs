@@ -157,11 +157,13 @@ impl Forward {
 
     fn queue(self, payload: Payload, bytes: usize, reply: AppendReply) {
         let numbered = payload.stamps().next().map(|(stamp, _)| stamp).filter(|stamp| !stamp.is_idempotency_key());
-        let (are_copies, batches) = (payload.required_offset().is_some(), payload.into_batches());
+        let are_copies = payload.required_offset().is_some();
+        let batches = payload.into_batches();
         let attempts = Attempts { is_repeatable: batches.iter().all(|batch| batch.producer().is_some()), may_be_written: false };
         let head = AppendHead { acks: reply.acks, batches: batches.len(), are_copies, known_partitions: self.known_partitions };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
-        let (mut queues, mut id) = (self.queues.queues.lock(), (self.of, None));
+        let mut queues = self.queues.queues.lock();
+        let mut id = (self.of, None);
         id.1 =
             numbered.filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp))).map(|stamp| (stamp.id, stamp.sequence));
         let start = |id: &QueueId| {
@@ -221,7 +223,9 @@ impl AppendQueues {
     }
 
     async fn forward(self: Arc<Self>, id: QueueId) {
-        let (mut sending, mut answered, mut retry) = (Vec::new(), Vec::new(), Retry::new());
+        let mut sending = Vec::new();
+        let mut answered = Vec::new();
+        let mut retry = Retry::new();
         while self.fill(&id, &mut sending, &mut answered) {
             // An append whose time is over is not sent.
             let now = Instant::now();
@@ -291,7 +295,9 @@ mod tests {
     /// An append that may be written is sent again only if its leader recognises it, and is never reported as not written.
     #[test]
     fn appends_are_sent_again_only_if_that_is_safe() {
-        let (absent, lost, fenced) = (|| Error::LeaderUnavailable, || Error::WriteTimeout, || Error::ProducerFenced { current: 1 });
+        let absent = || Error::LeaderUnavailable;
+        let lost = || Error::WriteTimeout;
+        let fenced = || Error::ProducerFenced { current: 1 };
         for (is_repeatable, errors, is_late, answer) in [
             (false, vec![absent(), absent()], false, None),
             (false, vec![absent(), absent()], true, Some(ErrorCode::LeaderUnavailable)),
@@ -301,7 +307,8 @@ mod tests {
             (true, vec![lost(), absent()], true, Some(ErrorCode::WriteTimeout)),
             (true, vec![lost(), fenced()], false, Some(ErrorCode::WriteTimeout)),
         ] {
-            let (mut attempts, (last, earlier)) = (Attempts { is_repeatable, may_be_written: false }, errors.split_last().unwrap());
+            let mut attempts = Attempts { is_repeatable, may_be_written: false };
+            let (last, earlier) = errors.split_last().unwrap();
             assert!(earlier.iter().all(|error| attempts.settle(Err(error.clone()), false).is_none()), "{errors:?}");
             assert_eq!(attempts.settle(Err(last.clone()), is_late).map(|result| result.unwrap_err().code()), answer, "{errors:?}");
         }

@@ -129,7 +129,8 @@ impl Leaders {
     /// # Errors
     /// As [`Leaders::of`] and [`Leaders::call_node`].
     pub(crate) async fn call<T: DeserializeOwned>(&self, of: &PartitionRef, call: PartitionCall, is_repeatable: bool) -> Result<T, Error> {
-        let (mut retry, mut last) = (Retry::new(), Error::LeaderUnavailable);
+        let mut retry = Retry::new();
+        let mut last = Error::LeaderUnavailable;
         loop {
             match self.call_once(of, call.clone(), &[]).await {
                 Err(Error::LeaderUnavailable) => {}

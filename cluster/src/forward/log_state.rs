@@ -27,8 +27,10 @@ pub(crate) struct LogState {
 
 impl LogState {
     pub(super) fn of(partition: &Partition) -> Self {
-        let (log_start, marks) = (partition.reader().log_start(), partition.marks());
-        let (epoch, mut epochs) = (marks.role.epoch().unwrap_or(LeaderEpoch::ZERO), partition.reader().epochs());
+        let log_start = partition.reader().log_start();
+        let marks = partition.marks();
+        let epoch = marks.role.epoch().unwrap_or(LeaderEpoch::ZERO);
+        let mut epochs = partition.reader().epochs();
         if epochs.last().is_none_or(|(last, _)| *last < epoch) {
             epochs.push((epoch, marks.role_start));
         }
@@ -143,7 +145,8 @@ mod tests {
     fn log(start: u64, end: u64, epochs: &[u64]) -> LogState {
         let offset = |n| Offset::new(n).unwrap();
         let epochs: Vec<_> = (0..).map(LeaderEpoch::new).zip(epochs.iter().copied().map(offset)).collect();
-        let (log_start, epoch) = (offset(start), epochs[epochs.len() - 1].0);
+        let log_start = offset(start);
+        let epoch = epochs[epochs.len() - 1].0;
         LogState {
             log_start,
             high_watermark: offset(end),

@@ -59,7 +59,8 @@ impl Logs {
 
     /// Describes logs, with one call to each leader. Every record that was acknowledged before is below [`LogState::known_end`].
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, patience: Patience) -> LogStates {
-        let (mut states, mut retry) = (LogStates::default(), Retry::new());
+        let mut states = LogStates::default();
+        let mut retry = Retry::new();
         let handed_over = Instant::now() + NEW_LEADER_WAIT;
         loop {
             self.describe_once(wanted, &mut states).await;

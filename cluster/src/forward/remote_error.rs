@@ -106,7 +106,8 @@ mod tests {
     /// A client gets the same problem from any node. Only that the leader is gone, or stops, is no news about the node that answers.
     #[test]
     fn errors_keep_their_meaning() {
-        let (earliest, latest) = (Offset::new(3).unwrap(), Offset::new(9).unwrap());
+        let earliest = Offset::new(3).unwrap();
+        let latest = Offset::new(9).unwrap();
         for error in [
             Error::IdempotencyKeyReused,
             Error::OffsetOutOfRange { requested: 12, earliest, latest, reason: RangeReason::Future },

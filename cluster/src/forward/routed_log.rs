@@ -58,7 +58,9 @@ impl RoutedLogs {
     /// A log that its caller shares with nobody.
     pub(super) fn begin(self: &Arc<Self>, leaders: &Arc<Leaders>, of: PartitionRef, state: &LogState) -> Arc<RoutedLog> {
         let (sender, offsets) = watch::channel(offsets_of(state));
-        let (id, generation, state) = (of.name(), state.generation(), Mutex::new((Arc::new(state.clone()), Some(sender))));
+        let id = of.name();
+        let generation = state.generation();
+        let state = Mutex::new((Arc::new(state.clone()), Some(sender)));
         let log = Arc::new(RoutedLog { leaders: Arc::clone(leaders), of, id, generation, state, offsets });
         tokio::spawn(Arc::clone(self).watch(Arc::clone(&log)));
         log
@@ -67,7 +69,8 @@ impl RoutedLogs {
     /// Keeps the state of a log current while it has readers.
     async fn watch(self: Arc<Self>, log: Arc<RoutedLog>) {
         loop {
-            let (state, of) = (log.state(), log.of.clone());
+            let state = log.state();
+            let of = log.of.clone();
             let call = PartitionCall::Watch {
                 of,
                 generation: state.generation(),
@@ -134,7 +137,8 @@ impl RoutedLog {
 
     /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the leader.
     pub(super) async fn read(&self, from: Offset, to: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
-        let (in_flight, mut retry) = (&self.leaders.own.in_flight, Retry::new());
+        let in_flight = &self.leaders.own.in_flight;
+        let mut retry = Retry::new();
         if from < self.state().log_start {
             return Ok(None);
         }

@@ -115,7 +115,8 @@ pub struct NodeStanding {
 impl Gateway {
     /// Describes this node.
     pub fn standing(&self) -> NodeStanding {
-        let (image, me) = (self.metadata().image, self.broker.config().node_id);
+        let image = self.metadata().image;
+        let me = self.broker.config().node_id;
         let is_answered = image.nodes.len() <= 1 || self.broker.controller().is_none_or(|controller| controller.is_answered());
         let is_confirmed = if image.has_evidence() { self.is_confirmed_at(std::time::Instant::now()) } else { is_answered };
         let lags = |state: &PartitionState| state.settled_replicas().contains(&me) && !state.in_sync.contains(&me);
@@ -127,7 +128,8 @@ impl Gateway {
 
     /// Describes the cluster.
     pub fn describe_cluster(&self) -> ClusterDescription {
-        let (published, quorum) = (self.metadata(), self.broker.quorum());
+        let published = self.metadata();
+        let quorum = self.broker.quorum();
         let membership = quorum.membership();
         let partitions = published.image.topics.values().flat_map(|topic| &topic.partitions);
         let sees_all = self.sees_cluster();

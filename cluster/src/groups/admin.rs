@@ -235,7 +235,8 @@ impl Coordinator {
                 change.emit(GroupRecord::Epoch { value: Some(0), owner: None });
             }
             for (topic_id, commit) in commits {
-                let (topic, partition) = (&commit.partition.topic, commit.partition.partition);
+                let topic = &commit.partition.topic;
+                let partition = commit.partition.partition;
                 let position = Position { topic: *topic_id, partition, next_offset: commit.next_offset, leader_epoch: commit.leader_epoch };
                 change.commit(topic, position, commit.metadata.clone(), wall);
             }

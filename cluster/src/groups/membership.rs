@@ -222,7 +222,8 @@ impl GroupChange<'_> {
             if !is_confirmed {
                 return;
             }
-            (next.revoking, next.revocation) = (Assignment::new(), 0);
+            next.revoking = Assignment::new();
+            next.revocation = 0;
             // Others, and this member again, may get the partitions.
             self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(next.clone()) });
         }
@@ -251,7 +252,8 @@ impl GroupChange<'_> {
 
 /// The partitions of `assigned` that are in `target`, and the others.
 fn split(assigned: &Assignment, target: &Assignment) -> (Assignment, Assignment) {
-    let (mut keep, mut surplus) = (Assignment::new(), Assignment::new());
+    let mut keep = Assignment::new();
+    let mut surplus = Assignment::new();
     for (topic, partition) in partitions(assigned) {
         let part = if has(target, topic, partition) { &mut keep } else { &mut surplus };
         part.entry(topic).or_default().insert(partition);

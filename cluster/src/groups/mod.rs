@@ -82,8 +82,11 @@ impl Groups {
         let topic = TopicName::new(OFFSETS_TOPIC).map_err(|error| Error::Internal(error.to_string()))?;
         let coordinators = Arc::new(Mutex::new(Coordinators::new()));
         let (changed, changes) = watch::channel(0);
-        let (mut roles, registry) = (registry.role_changes(&topic), Arc::clone(registry));
-        let (context, limits, own) = (Arc::clone(context), limits.clone(), Arc::clone(&coordinators));
+        let mut roles = registry.role_changes(&topic);
+        let registry = Arc::clone(registry);
+        let context = Arc::clone(context);
+        let limits = limits.clone();
+        let own = Arc::clone(&coordinators);
         let follow = async move {
             loop {
                 let (index, role) = roles.next().await;

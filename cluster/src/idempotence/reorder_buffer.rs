@@ -103,7 +103,8 @@ impl ReorderBuffer {
         let mut due = Vec::new();
         while self.held.first().is_some_and(|held| held.until <= now) {
             let first = self.held.remove(0);
-            let (stamp, is_unknown) = (first.gap.stamp, first.gap.expected.is_none());
+            let stamp = first.gap.stamp;
+            let is_unknown = first.gap.expected.is_none();
             let mut released = vec![first];
             if is_unknown {
                 // The partition accepts any first sequence of an unknown producer. So the lowest one has to be decided first.

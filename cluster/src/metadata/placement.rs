@@ -72,7 +72,8 @@ impl<'a> Placement<'a> {
     fn best(&self, replicas: &[NodeId]) -> Option<NodeId> {
         let racks: Vec<_> = replicas.iter().filter_map(|node| self.brokers.get(node)?.node.rack.as_ref()).collect();
         let cost = |broker: &&Broker<'_>| {
-            let (topic, cluster) = (broker.of_topic, broker.of_cluster);
+            let topic = broker.of_topic;
+            let cluster = broker.of_cluster;
             let in_rack = racks.iter().filter(|rack| Some(**rack) == broker.node.rack.as_ref()).count();
             let load = match replicas {
                 [] => [topic.leaders, cluster.leaders, topic.replicas, cluster.replicas],

@@ -35,7 +35,8 @@ impl Partition {
         turns: Arc<Semaphore>,
         announce: impl Fn(Removal) -> F + Send + 'static,
     ) -> Result<CompactionResult, CompactionFailure> {
-        let (partition, runtime) = (Arc::clone(self), Handle::current());
+        let partition = Arc::clone(self);
+        let runtime = Handle::current();
         let compact = move || {
             if run.stop.load(Ordering::Relaxed) {
                 return Ok(CompactionResult::Cancelled);

@@ -69,7 +69,8 @@ impl Counts {
     /// Counts batches that were written together in `time`.
     pub(crate) fn appended(&self, batches: &[SequencedBatch], time: Duration) {
         self.node.append_seconds.record(time);
-        let (mut records, mut bytes) = (0, 0);
+        let mut records = 0;
+        let mut bytes = 0;
         for batch in batches {
             self.node.batch_records.record(f64::from(batch.header.record_count));
             records += u64::try_from(batch.header.record_count).unwrap_or(0);

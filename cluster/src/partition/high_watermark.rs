@@ -89,7 +89,8 @@ impl HighWatermark {
     /// The high watermark of a log that is synced up to its end. If there are other replicas, it rises when they have reported their
     /// logs.
     pub(super) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
-        let (role, role_start) = (assignment.role, log_end);
+        let role = assignment.role;
+        let role_start = log_end;
         let offsets = PartitionOffsets {
             high_watermark: log_start,
             log_end,
@@ -317,7 +318,8 @@ mod tests {
         #[test]
         fn the_high_watermark_never_decreases(steps in proptest::collection::vec((0_u64..5, 0_u64..5, any::<bool>()), 0..50)) {
             let mut high_watermark = alone(Durability::Fsync, Offset::ZERO);
-            let (mut end, mut synced) = (0, 0);
+            let mut end = 0;
+            let mut synced = 0;
             for (written, sync, fsync) in steps {
                 end += written;
                 synced = (synced + sync).min(end);

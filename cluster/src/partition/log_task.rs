@@ -205,7 +205,8 @@ impl LogTask {
         if !is_due && self.jobs.is_empty() && !self.leader.has_work() {
             return LogState::Idle(log);
         }
-        let (now, config) = (self.context.clock.moment(), self.config.borrow().clone());
+        let now = self.context.clock.moment();
+        let config = self.config.borrow().clone();
         log.set_config(LogConfig::from(&config));
         self.drop_expired_producers(&mut log, now, instant);
         // A log that is being closed is repaired by the next start.

@@ -116,8 +116,11 @@ impl Partition {
         reporter: Reporter,
     ) -> Arc<Self> {
         let (mailbox, inbox) = mpsc::channel(limits.partition_in_flight_requests + MAILBOX_RESERVE);
-        let (reader, compactor, keys) = (log.reader(), log.compactor(), log.producers().keys().clone());
-        let (config, tasks) = (watch::Sender::new(config), DirectoryTasks::new());
+        let reader = log.reader();
+        let compactor = log.compactor();
+        let keys = log.producers().keys().clone();
+        let config = watch::Sender::new(config);
+        let tasks = DirectoryTasks::new();
         let context = PartitionContext { counts: context.counts.of_topic(&id.topic), ..context };
         let task = LogTask::new(id.clone(), assignment, log, config.subscribe(), context.clone(), reporter.clone(), tasks.clone());
         let offsets = task.offsets();

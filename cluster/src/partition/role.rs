@@ -78,7 +78,8 @@ impl Assignment {
             leader => RoleChange::Following { leader, epoch },
         };
         let others = |replicas: &[NodeId]| replicas.iter().copied().filter(|replica| *replica != node).collect();
-        let (in_sync_min, partition_epoch) = (state.in_sync_min(&topic.config), state.partition_epoch);
+        let in_sync_min = state.in_sync_min(&topic.config);
+        let partition_epoch = state.partition_epoch;
         Some(Self {
             topic: topic.id,
             role,
@@ -123,7 +124,8 @@ impl Assignment {
 
     /// A partition whose other replicas are all in sync.
     pub(crate) fn all_in_sync(role: RoleChange, others: &[NodeId]) -> Self {
-        let (in_sync, followers) = (others.to_vec(), others.to_vec());
+        let in_sync = others.to_vec();
+        let followers = others.to_vec();
         Self {
             topic: TopicId::new(uuid::Uuid::nil()),
             role,

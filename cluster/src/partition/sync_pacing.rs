@@ -42,7 +42,8 @@ mod tests {
     #[test]
     fn a_busy_node_syncs_less_often() {
         let interval = |(appends, cores)| {
-            let (counts, cores) = (Counts::new(), NonZeroU32::new(cores).unwrap());
+            let counts = Counts::new();
+            let cores = NonZeroU32::new(cores).unwrap();
             let pacing = SyncPacing { counts, appends: Admission::new("tests", usize::MAX), cores };
             let _under_way = pacing.appends.admit(appends).unwrap();
             pacing.journal_interval().as_micros()

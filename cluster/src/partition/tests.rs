@@ -25,7 +25,8 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Self {
-        let (disk, pool) = (Faulty::new(), Arc::new(DiskPool::new(1, ()).unwrap()));
+        let disk = Faulty::new();
+        let pool = Arc::new(DiskPool::new(1, ()).unwrap());
         let clock = Arc::new(ManualClock::at(Timestamp::from_millis(1_763_709_600_000)));
         let memory = MemoryBudget::new(usize::MAX, Duration::from_millis(1));
         let id = TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(0) };

@@ -35,7 +35,8 @@ impl Partition {
     /// # Errors
     /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends before: the next leader may still have the records.
     pub(crate) async fn trim_replicas(self: &Arc<Self>, before: u64, turn: OwnedSemaphorePermit) -> Result<Offset, Error> {
-        let (role, mut offsets) = (self.marks().role, self.watch());
+        let role = self.marks().role;
+        let mut offsets = self.watch();
         if role.refusal().is_some() {
             return Err(Error::LeaderUnavailable);
         }
@@ -47,7 +48,9 @@ impl Partition {
     /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. `turn` is returned then,
     /// or when the files are deleted. Once polled, it runs to its end.
     pub(crate) async fn expire(self: &Arc<Self>, turn: OwnedSemaphorePermit) {
-        let (offsets, config, clock) = (self.watch(), self.config.subscribe(), Arc::clone(&self.context.clock));
+        let offsets = self.watch();
+        let config = self.config.subscribe();
+        let clock = Arc::clone(&self.context.clock);
         let delay = Duration::from_millis(config.borrow().file_delete_delay_ms);
         let id = self.id.clone();
         let expire = move |log: &mut PartitionLog| {
@@ -72,7 +75,8 @@ impl Partition {
         delay: Duration,
         turn: OwnedSemaphorePermit,
     ) -> Result<T, Error> {
-        let (partition, (reply, result)) = (Arc::clone(self), oneshot::channel());
+        let partition = Arc::clone(self);
+        let (reply, result) = oneshot::channel();
         self.tasks.tracker().spawn(async move {
             let trimmed = partition.with_log(move |log| {
                 let was_writable = log.is_writable();

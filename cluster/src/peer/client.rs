@@ -75,7 +75,8 @@ impl PeerClient {
     }
 
     async fn send(&self, kind: Kind, body: Bytes, timeout: Duration) -> Result<PeerResponse, CallError> {
-        let (address, is_for_client) = (self.address.clone().ok_or(CallError::NoAddress)?, matches!(kind, Kind::Partition | Kind::Group));
+        let address = self.address.clone().ok_or(CallError::NoAddress)?;
+        let is_for_client = matches!(kind, Kind::Partition | Kind::Group);
         let address = PeerAddress { node_id: self.to.node_id, address, is_for_client };
         let request = PeerRequest { kind, from: self.from, to: self.to, body }.encode();
         let response = tokio::time::timeout(timeout, self.transport.call(&address, request)).await;

@@ -49,7 +49,8 @@ impl PartitionRegistry {
     async fn write_checkpoint(&self, saved: SavedOffsets) -> SavedOffsets {
         // No topic may be deleted meanwhile: a new topic of the same name would find the old topic's offsets.
         let _changing = self.changing.lock().await;
-        let (current, store) = (self.current_offsets(), Arc::clone(&self.store));
+        let current = self.current_offsets();
+        let store = Arc::clone(&self.store);
         let write = move || {
             if current.synced_ends != saved.synced_ends {
                 store.write_recovery_points(&current.synced_ends)?;

@@ -68,7 +68,8 @@ impl PartitionRegistry {
             seed: Uuid::new_v4().into_bytes(),
             stop: candidate.partition.stop_compaction(),
         };
-        let (partition, start) = (candidate.partition.id(), std::time::Instant::now());
+        let partition = candidate.partition.id();
+        let start = std::time::Instant::now();
         match candidate.partition.compact(run, Arc::clone(&self.trims), announce).await {
             Ok(CompactionResult::Done(report)) => {
                 let seconds = start.elapsed();
@@ -77,8 +78,11 @@ impl PartitionRegistry {
                 metrics::counter!("tidegate_compaction_written_bytes_total").increment(report.bytes_out);
                 metrics::histogram!("tidegate_compaction_seconds").record(seconds);
                 if report.segments_in > 0 {
-                    let (bytes_in, bytes_out, first_dirty) = (report.bytes_in, report.bytes_out, report.first_dirty.get());
-                    let (segments_in, segments_out) = (report.segments_in, report.segments_out);
+                    let bytes_in = report.bytes_in;
+                    let bytes_out = report.bytes_out;
+                    let first_dirty = report.first_dirty.get();
+                    let segments_in = report.segments_in;
+                    let segments_out = report.segments_out;
                     tracing::info!(%partition, bytes_in, bytes_out, segments_in, segments_out, first_dirty, ?seconds, "compacted");
                 }
             }

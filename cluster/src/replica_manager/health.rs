@@ -77,7 +77,8 @@ impl PartitionRegistry {
 
     /// Measures the free disk space and sets the metrics. `None` if it cannot be measured.
     pub(crate) async fn check_disk(&self) -> Option<DiskSpace> {
-        let (store, directory) = (Arc::clone(&self.store), self.store.root().display().to_string());
+        let store = Arc::clone(&self.store);
+        let directory = self.store.root().display().to_string();
         let measured = tokio::task::spawn_blocking(move || store.check_room()).await;
         if let Ok(Ok(space)) = measured {
             *self.disk_space.lock() = Some(space);

@@ -18,13 +18,15 @@ const URGENT_SETTLING_MAX: usize = 8;
 
 impl PartitionRegistry {
     pub(super) async fn maintain_journal(self: Arc<Self>) {
-        let (work, mut metadata) = (Arc::new(Notify::new()), self.metadata.clone());
+        let work = Arc::new(Notify::new());
+        let mut metadata = self.metadata.clone();
         let woken = Arc::clone(&work);
         self.store.journal().on_work(move || woken.notify_one());
         loop {
             // Until the upgrade is finalized, the previous program must be able to use the directory.
             let is_allowed = metadata.borrow_and_update().image.cluster_version >= version::JOURNAL;
-            let (store, bytes) = (Arc::clone(&self.store), if is_allowed { self.config.journal_bytes } else { 0 });
+            let store = Arc::clone(&self.store);
+            let bytes = if is_allowed { self.config.journal_bytes } else { 0 };
             let maintain = tokio::task::spawn_blocking(move || store.maintain_journal(bytes));
             let (maintained, settled) = tokio::join!(maintain, self.settle_due());
             if let Ok(Err(error)) = maintained {
@@ -48,7 +50,8 @@ impl PartitionRegistry {
 
     /// Returns the number of logs that were settled.
     async fn settle_due(&self) -> usize {
-        let (mut due, mut settled) = (self.store.journal().due().into_iter(), 0);
+        let mut due = self.store.journal().due().into_iter();
+        let mut settled = 0;
         while self.journal_status().is_accepting
             && let Some(log) = due.next()
         {

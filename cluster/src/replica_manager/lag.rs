@@ -15,7 +15,8 @@ pub(super) struct ReplicaLag(HashMap<PartitionId, (Offset, Instant)>);
 impl ReplicaLag {
     /// Takes the log end of each leader and of its slowest follower. Returns the largest lag, in records and in time.
     pub(super) fn sample(&mut self, ends: impl Iterator<Item = (PartitionId, Offset, Offset)>, now: Instant) -> (u64, Duration) {
-        let (mut records, before) = (0, std::mem::take(&mut self.0));
+        let mut records = 0;
+        let before = std::mem::take(&mut self.0);
         for (id, leader, follower) in ends.filter(|(_, leader, follower)| follower < leader) {
             records = records.max(leader.since(follower));
             self.0.insert(id, before.get(&id).copied().filter(|(target, _)| follower < *target).unwrap_or((leader, now)));
@@ -33,7 +34,9 @@ mod tests {
     /// A follower that is always a little behind has no lag in time. One that stands still has.
     #[test]
     fn time_counts_while_an_earlier_end_is_not_reached() {
-        let (mut lag, start, id) = (ReplicaLag::default(), Instant::now(), (TopicId::new(uuid::Uuid::nil()), PartitionIndex::new(0)));
+        let mut lag = ReplicaLag::default();
+        let start = Instant::now();
+        let id = (TopicId::new(uuid::Uuid::nil()), PartitionIndex::new(0));
         let samples = [(10, 8, (2, 0)), (20, 15, (5, 0)), (30, 15, (15, 1)), (30, 19, (11, 2)), (30, 30, (0, 0))];
         for (second, (leader, follower, expected)) in (0..).zip(samples) {
             let ends = (id, Offset::new(leader).unwrap(), Offset::new(follower).unwrap());

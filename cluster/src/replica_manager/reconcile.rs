@@ -120,8 +120,11 @@ impl PartitionRegistry {
 
     async fn open_partition(&self, topic: &Arc<Topic>, index: PartitionIndex, assignment: Assignment, attempt: Attempt) -> Slot {
         let id = TopicPartition { topic: topic.name.clone(), partition: index };
-        let (store, opened, path) = (Arc::clone(&self.store), Arc::clone(topic), id.clone());
-        let (role, clock) = (assignment.role, Arc::clone(&self.context.clock));
+        let store = Arc::clone(&self.store);
+        let opened = Arc::clone(topic);
+        let path = id.clone();
+        let role = assignment.role;
+        let clock = Arc::clone(&self.context.clock);
         let image = Arc::clone(&self.metadata.borrow().image);
         let open = move || {
             // A failed deletion has left the offsets of an earlier topic with this name.
@@ -157,7 +160,8 @@ impl PartitionRegistry {
                 if report.has_unsure_epochs && !assignment.followers.is_empty() {
                     reporter.raise(FaultKind::ReplicaDamaged, "the leader epochs of its compacted log are lost".to_owned());
                 }
-                let (config, limits) = (topic.config.clone(), &self.config.limits);
+                let config = topic.config.clone();
+                let limits = &self.config.limits;
                 Slot::Open(Partition::start(id, &assignment, log, config, limits, self.context.clone(), reporter))
             }
             Ok(Err(error)) => {
@@ -246,7 +250,8 @@ impl PartitionRegistry {
             }
         }
         for id in ids {
-            let (store, path) = (Arc::clone(&self.store), id.clone());
+            let store = Arc::clone(&self.store);
+            let path = id.clone();
             match tokio::task::spawn_blocking(move || store.remove_log(&path)).await {
                 Ok(Ok(())) => {}
                 Ok(Err(error)) => {

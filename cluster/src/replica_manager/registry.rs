@@ -116,7 +116,8 @@ impl PartitionRegistry {
         metadata: watch::Receiver<VersionedImage>,
         transport: Arc<dyn Transport>,
     ) -> Result<Arc<Self>, Error> {
-        let (counts, appends) = (Counts::new(), Admission::new("appends", usize::MAX));
+        let counts = Counts::new();
+        let appends = Admission::new("appends", usize::MAX);
         let cores = std::thread::available_parallelism().ok().and_then(|cores| cores.try_into().ok()).unwrap_or(NonZeroU32::MIN);
         let pacing = SyncPacing { counts: counts.clone(), appends: appends.clone(), cores };
         let disk = DiskPool::new(config.disk_threads, pacing).map_err(|source| tidegate_storage::Error::Io {

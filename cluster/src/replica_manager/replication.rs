@@ -26,7 +26,8 @@ impl PartitionRegistry {
         if request.to != self.context.links.node() {
             return Err(PeerError::NotMe);
         }
-        let (follower, image) = (request.from.node_id, Arc::clone(&self.metadata.borrow().image));
+        let follower = request.from.node_id;
+        let image = Arc::clone(&self.metadata.borrow().image);
         // A node whose data directory was replaced has lost the records that it reported before.
         if image.nodes.get(&follower).map(|node| node.directory_id) != Some(request.from.store_id) {
             return Err(PeerError::UnknownStore);
@@ -41,7 +42,9 @@ impl PartitionRegistry {
         let session = self.sessions.get(follower, session).ok_or(PeerError::OldSession)?;
         calls.into_iter().for_each(|(call, request)| session.add(call, request, self.find(&request)));
         session.wait().await;
-        let (mut results, mut batches, mut total) = (Vec::new(), Vec::new(), 0);
+        let mut results = Vec::new();
+        let mut batches = Vec::new();
+        let mut total = 0;
         while results.len() < EXCHANGE_CALLS_MAX && total < EXCHANGE_BYTES_MAX {
             let Some(ready) = session.take() else { break };
             let (response, stored) = self.respond(&ready).await;

@@ -18,7 +18,8 @@ impl PartitionRegistry {
     /// Applies retention every `log.retention.check.interval.ms`, and whenever the wall clock has jumped: logs then save the corrected
     /// arrival times of their records, which a start after a kill needs.
     pub(super) async fn run_retention(self: Arc<Self>) {
-        let (interval, clock) = (self.config.retention_check_interval, &self.context.clock);
+        let interval = self.config.retention_check_interval;
+        let clock = &self.context.clock;
         let mut due = Instant::now() + interval;
         let mut difference = clock.moment().clock_difference_ms();
         loop {
@@ -35,7 +36,8 @@ impl PartitionRegistry {
     /// Checks all partitions once. A partition without expired segments is only read. The others are trimmed one at a time.
     pub(crate) async fn apply_retention(&self) {
         for (topic, partition) in self.all_open() {
-            let (offsets, policy) = (partition.marks(), RetentionPolicy::from(&topic.config));
+            let offsets = partition.marks();
+            let policy = RetentionPolicy::from(&topic.config);
             // A follower removes what its leader has removed.
             let is_leader = matches!(offsets.role, RoleChange::Leading { .. });
             if is_leader && partition.reader().has_expired(offsets.log_end, offsets.high_watermark, &policy, self.context.clock.moment()) {

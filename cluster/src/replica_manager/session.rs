@@ -64,7 +64,8 @@ impl Sessions {
 impl Session {
     /// Takes a call. `partition` is `None` if it is not open on this node.
     pub(super) fn add(self: &Arc<Self>, call: u64, request: ReplicaRequest, partition: Option<Arc<Partition>>) {
-        let (session, follower) = (Arc::downgrade(self), self.follower);
+        let session = Arc::downgrade(self);
+        let follower = self.follower;
         let mut calls = self.calls.lock();
         let open = calls.open.entry((request.topic, request.partition));
         // Exchanges can overtake each other.

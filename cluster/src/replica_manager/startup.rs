@@ -55,7 +55,8 @@ impl PartitionRegistry {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let (stopped, run) = (self.stopped.clone(), task(Arc::clone(self)));
+        let stopped = self.stopped.clone();
+        let run = task(Arc::clone(self));
         self.background.spawn(async move { stopped.run_until_cancelled(run).await });
     }
 
@@ -150,7 +151,8 @@ impl PartitionRegistry {
 
     /// Returns the bytes that were read so far, and the number of partitions that are left.
     fn set_recovery_metrics(&self) -> (u64, usize) {
-        let (read_bytes, unopened) = (self.store.recovered_bytes(), self.unopened.load(Ordering::Relaxed));
+        let read_bytes = self.store.recovered_bytes();
+        let unopened = self.unopened.load(Ordering::Relaxed);
         metrics::counter!("tidegate_recovery_read_bytes_total").absolute(read_bytes);
         metrics::gauge!("tidegate_recovery_partitions_remaining").set(f64::from(u32::try_from(unopened).unwrap_or(u32::MAX)));
         (read_bytes, unopened)

@@ -42,7 +42,8 @@ impl AclIndex {
 
     /// The ACLs that come after `after` in a fixed order; with a principal, only its own.
     pub fn list<'i>(&'i self, principal: Option<&Principal>, after: Option<&'i Acl>) -> impl Iterator<Item = &'i Acl> + use<'i> {
-        let (head, last) = (principal.map(|it| [it.name().as_bytes(), &[0]].concat()).unwrap_or_default(), after.map(key_of));
+        let head = principal.map(|it| [it.name().as_bytes(), &[0]].concat()).unwrap_or_default();
+        let last = after.map(key_of);
         let start = last.clone().unwrap_or_default().max(head.clone());
         let entries = self.by_key.range((Included(start), Unbounded)).take_while(move |(key, _)| key.starts_with(&head));
         entries.flat_map(move |(key, acls)| {
@@ -94,7 +95,8 @@ impl AclIndex {
     pub(super) fn covering<'i>(&'i self, principal: &Principal, prefix: Resource<'_>, mut visit: impl FnMut(&'i Acl)) {
         self.at(&key(principal, prefix.resource_type, PatternType::Literal, ANY_NAME)).iter().for_each(&mut visit);
         let whole = key(principal, prefix.resource_type, PatternType::Prefixed, prefix.name);
-        let (head, mut end) = (whole.len() - prefix.name.len(), whole.len());
+        let head = whole.len() - prefix.name.len();
+        let mut end = whole.len();
         // The last key up to `whole[..end]` is its longest prefix, or shares with it all that a shorter prefix can have.
         while end > head
             && let Some((key, acls)) = self.by_key.range::<[u8], _>((Excluded(&whole[..head]), Included(&whole[..end]))).next_back()

@@ -133,7 +133,9 @@ impl AuditQueue {
     pub(crate) fn take(&self) -> Option<(AuditKind, Vec<Vec<u8>>)> {
         let mut state = self.state.lock();
         let kind = AuditKind::ALL.into_iter().find(|kind| !state.events[*kind as usize].0.is_empty())?;
-        let ((events, bytes), mut taken, mut size) = (&mut state.events[kind as usize], Vec::new(), 0);
+        let (events, bytes) = &mut state.events[kind as usize];
+        let mut taken = Vec::new();
+        let mut size = 0;
         while let Some(event) = events.pop_front_if(|event| size == 0 || size + event.len() <= WRITE_BYTES_MAX) {
             size += event.len();
             taken.push(event);

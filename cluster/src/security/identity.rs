@@ -164,7 +164,8 @@ impl Subject {
         if self.is_super || in_scope == Operations::NONE {
             return in_scope;
         }
-        let (mut allowed, mut denied) = (Operations::NONE, Operations::NONE);
+        let mut allowed = Operations::NONE;
+        let mut denied = Operations::NONE;
         self.matching(accounts, resource, |acl| match acl.permission {
             Permission::Allow => allowed = allowed | acl.operations(),
             Permission::Deny => denied = denied | acl.operations(),
@@ -177,7 +178,8 @@ impl Subject {
         let pattern = NamePattern::Prefix(prefix.to_owned());
         let has_all = |scope: &Scope| scope.all_operations().has(Operation::Read) && scope.topics.iter().any(|own| own.covers(&pattern));
         let counts = |acl: &Acl, permission| acl.permission == permission && self.applies(acl) && acl.operations().has(Operation::Read);
-        let (mut is_allowed, mut is_denied) = (false, false);
+        let mut is_allowed = false;
+        let mut is_denied = false;
         for principal in &self.principals {
             accounts.acls().covering(principal, Resource::topic(prefix), |acl| {
                 is_allowed |= counts(acl, Permission::Allow);
@@ -198,7 +200,8 @@ impl Subject {
 
     /// Why the ACLs allow an operation or not. The scope plays no part.
     pub(crate) fn explain(&self, accounts: &Accounts, operation: Operation, resource: Resource<'_>) -> Explanation {
-        let (mut allowing, mut denying) = (Vec::new(), Vec::new());
+        let mut allowing = Vec::new();
+        let mut denying = Vec::new();
         self.matching(accounts, resource, |acl| match acl.permission {
             _ if !acl.operations().has(operation) => {}
             Permission::Allow => allowing.push(acl.clone()),

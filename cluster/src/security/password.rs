@@ -33,7 +33,8 @@ impl Password {
     pub(crate) fn derive(text: &str, salt: Salt, iterations: NonZeroU32) -> Self {
         let mut salted = [0; 32];
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, iterations, &salt, text.as_bytes(), &mut salted);
-        let (key, mut server_key) = (hmac::Key::new(hmac::HMAC_SHA256, &salted), [0; 32]);
+        let key = hmac::Key::new(hmac::HMAC_SHA256, &salted);
+        let mut server_key = [0; 32];
         server_key.copy_from_slice(hmac::sign(&key, b"Server Key").as_ref());
         Self { salt, iterations, stored_key: sha256(hmac::sign(&key, b"Client Key").as_ref()), server_key }
     }

@@ -141,10 +141,15 @@ mod tests {
         /// A reader that applies the latest records part by part has the state of one that applies all, however small an index is.
         #[test]
         fn parts_give_the_same_state(log in prop::collection::vec((0..8_u8, any::<bool>()), 1..60), keys_max in 1..10_usize) {
-            let (timestamp, offset) = (Timestamp::from_millis(0), |n: usize| Offset::new(n as u64).unwrap());
-            let (excerpt, mut encoded, mut batch) = (Excerpt { base_offset: Offset::ZERO, base_timestamp: timestamp }, vec![], vec![]);
+            let timestamp = Timestamp::from_millis(0);
+            let offset = |n: usize| Offset::new(n as u64).unwrap();
+            let excerpt = Excerpt { base_offset: Offset::ZERO, base_timestamp: timestamp };
+            let mut encoded = vec![];
+            let mut batch = vec![];
             for (n, (key, is_set)) in log.iter().enumerate() {
-                let (key, value, headers) = (Some(std::slice::from_ref(key)), is_set.then_some(&b"v"[..]), Headers::default());
+                let key = Some(std::slice::from_ref(key));
+                let value = is_set.then_some(&b"v"[..]);
+                let headers = Headers::default();
                 excerpt.put_record(&mut encoded, &Record { offset: offset(n), timestamp, encoding: Encoding::Text, key, value, headers });
             }
             excerpt.put_batch(&mut batch, &encoded, (0..log.len()).map(|n| (offset(n), timestamp)));

@@ -136,7 +136,8 @@ impl LogHandle {
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the log has another version now.
     pub fn readable(&self) -> Result<Range<Offset>, Error> {
-        let (start, marks) = (self.partition.log_start(), self.partition.marks());
+        let start = self.partition.log_start();
+        let marks = self.partition.marks();
         if self.partition.generation() != Some((self.version.epoch, self.version.repairs)) {
             return Err(self.explain(Error::LeaderUnavailable));
         }

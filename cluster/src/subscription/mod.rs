@@ -67,7 +67,8 @@ impl Subscription {
         reset: OffsetReset,
         bound: ReadBound,
     ) -> Result<Self, FetchError> {
-        let (mut cursors, mut changes) = (Vec::with_capacity(from.len()), PartitionChanges::default());
+        let mut cursors = Vec::with_capacity(from.len());
+        let mut changes = PartitionChanges::default();
         for (partition, position) in from {
             changes.add(cursors.len(), &partition);
             let end = bound.end(partition.marks());
@@ -177,7 +178,8 @@ impl Subscription {
 
     /// Waits until at least `min_bytes` can be read, the deadline has passed, or the node begins to stop.
     async fn wait(&mut self, min_bytes: u64, deadline: Instant) -> Result<(), FetchError> {
-        let (mut waiting, mut is_late) = (None, false);
+        let mut waiting = None;
+        let mut is_late = false;
         loop {
             self.check_changed().await?;
             if self.available >= min_bytes || is_late {
@@ -239,7 +241,8 @@ impl Subscription {
         self.checks.push(index);
         let cursor = &mut self.cursors[index];
         let offsets = cursor.partition.marks();
-        let (log_start, end) = (cursor.partition.log_start(), self.bound.end(offsets));
+        let log_start = cursor.partition.log_start();
+        let end = self.bound.end(offsets);
         if cursor.next > offsets.log_end && cursor.position == StartPosition::Earliest {
             // A repair has shortened the log. A reader that began at the end continues at the new end.
             cursor.next = end;

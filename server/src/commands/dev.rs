@@ -64,7 +64,8 @@ struct Node {
 pub(super) fn run(arguments: &DevArguments, session: &Session) -> Result<(), Failure> {
     keep_files_private();
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let (mut signals, mut nodes) = (runtime.block_on(async { Signals::listen() })?, Vec::new());
+    let mut signals = runtime.block_on(async { Signals::listen() })?;
+    let mut nodes = Vec::new();
     let outcome = start(arguments, &session.output, &mut nodes).and_then(|()| {
         runtime.block_on(async {
             tokio::select! {
@@ -85,8 +86,10 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Re
     let secret = random_uuid().map_err(|error| Failure::Local(error.to_string()))?;
     keep_or_write(&root.join("secret"), &format!("{}\n", secret.simple()))?;
     for id in 1..=arguments.nodes {
-        let (folder, port) = (root.join(id.to_string()), arguments.port + id - 1);
-        let (file, log) = (folder.join("node.toml"), folder.join("log"));
+        let folder = root.join(id.to_string());
+        let port = arguments.port + id - 1;
+        let file = folder.join("node.toml");
+        let log = folder.join("log");
         fs::create_dir_all(&folder).map_err(failed(&folder))?;
         if !keep_or_write(&file, &configuration(arguments, id, &root))?.contains(&format!("CLIENT://127.0.0.1:{port},")) {
             return Err(Failure::Usage(format!("{} has another port than {port}; give the --port of the first start", file.display())));
@@ -228,7 +231,8 @@ async fn why_not_ready(nodes: &[Node]) -> Option<String> {
 }
 
 async fn view(nodes: &[Node], output: &Output) -> String {
-    let (mut cluster, mut hints) = (None::<ClusterDescription>, String::new());
+    let mut cluster = None::<ClusterDescription>;
+    let mut hints = String::new();
     for node in nodes {
         match node.describe().await {
             Ok(seen) if cluster.as_ref().is_none_or(|known| known.metadata_version < seen.metadata_version) => cluster = Some(seen),

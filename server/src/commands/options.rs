@@ -117,14 +117,20 @@ fn bounds_of(kind: topic_config::ConfigType) -> Value {
 }
 
 fn of_topic(definition: &'static topic_config::ConfigDefinition) -> Entry {
-    let (key, default, description) = (definition.name, definition.default, definition.description);
-    let (takes, bounds) = (definition.kind.to_string(), bounds_of(definition.kind));
+    let key = definition.name;
+    let default = definition.default;
+    let description = definition.description;
+    let takes = definition.kind.to_string();
+    let bounds = bounds_of(definition.kind);
     Entry { key, scope: Scope::Topic, default, takes, description, acts: definition.effect, bounds }
 }
 
 fn of_cluster(definition: &'static cluster_config::ClusterConfigDefinition) -> Entry {
-    let (key, default, description) = (definition.name, definition.default(), definition.description());
-    let (takes, bounds) = (definition.takes(), bounds_of(definition.kind()));
+    let key = definition.name;
+    let default = definition.default();
+    let description = definition.description();
+    let takes = definition.takes();
+    let bounds = bounds_of(definition.kind());
     Entry { key, scope: Scope::Cluster, default, takes, description, acts: definition.effect(), bounds }
 }
 
@@ -136,7 +142,9 @@ fn of_node(definition: &'static Definition) -> Entry {
         Kind::Text | Kind::LogFilter => json!({"type": "string"}),
         Kind::List | Kind::Origins | Kind::Hosts => json!({"type": "list"}),
     };
-    let (key, default, description) = (definition.name, definition.default, definition.description);
+    let key = definition.name;
+    let default = definition.default;
+    let description = definition.description;
     // All keys of nodes have an effect.
     let acts = topic_config::ConfigEffect::Full;
     Entry { key, scope: Scope::Node, default, takes: definition.kind.to_string(), description, acts, bounds }

@@ -57,7 +57,9 @@ fn admin_key(path: &str) -> Result<TokenSecret, String> {
 }
 
 fn auth_config(values: &Values<'_>) -> Result<AuthConfig, String> {
-    let (name, origins, cors) = (values.text("auth.cookie.name"), values.list("auth.cookie.origins"), values.list("cors.origins"));
+    let name = values.text("auth.cookie.name");
+    let origins = values.list("auth.cookie.origins");
+    let cors = values.list("cors.origins");
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
         return Err("auth.cookie.name: a name has letters, digits, '_' and '-'".to_owned());
     }

@@ -143,12 +143,16 @@ impl Config {
     /// Converts the settings, and checks those that depend on each other.
     fn from_settings(settings: &[Setting]) -> Result<Self, ConfigError> {
         let values = Values { by_name: settings.iter().map(|s| (s.definition.name, s.value.as_str())).collect() };
-        let (listener, advertised, data_dir) = (client_listener(&values), advertised(&values), data_dir(&values));
+        let listener = client_listener(&values);
+        let advertised = advertised(&values);
+        let data_dir = data_dir(&values);
         let limits = values.limits();
         let mut problems = Vec::from_iter(check_limits(&limits).err());
         let issuers = issuers::read(settings).map_err(|problem| problems.push(problem)).unwrap_or_default();
         let tls = TlsConfig::of(&values).map_err(|problem| problems.push(problem)).unwrap_or_default();
-        let (peers, roles, cluster_id) = (PeerConfig::of(&values), peers::roles(&values), peers::cluster_id(&values));
+        let peers = PeerConfig::of(&values);
+        let roles = peers::roles(&values);
+        let cluster_id = peers::cluster_id(&values);
         let (Ok(listener), Ok(advertised), Ok(data_dir), Ok(peers), Ok(roles), Ok(cluster_id), true) =
             (&listener, &advertised, &data_dir, &peers, &roles, &cluster_id, problems.is_empty())
         else {

@@ -54,7 +54,9 @@ impl PeerConfig {
         else {
             return Ok(None);
         };
-        let (secret, founders, routes) = (secret(values)?, nodes(values, VOTERS)?, nodes(values, "peer.routes")?);
+        let secret = secret(values)?;
+        let founders = nodes(values, VOTERS)?;
+        let routes = nodes(values, "peer.routes")?;
         let seeds = values.list(SEEDS).iter().map(|seed| callable(SEEDS, seed)).collect::<Result<Vec<_>, _>>()?;
         if listeners.peer.is_none() && secret.is_none() && founders.is_empty() && seeds.is_empty() {
             return Ok(None);
@@ -83,7 +85,8 @@ pub(super) fn roles(values: &Values<'_>) -> Result<Roles, String> {
     if names.is_empty() || names.iter().any(|name| name != "broker" && name != "controller") {
         return Err("process.roles: the roles are broker, controller, or both".to_owned());
     }
-    let (own, founders) = (NodeId::new(values.number("node.id")), nodes(values, VOTERS).unwrap_or_default());
+    let own = NodeId::new(values.number("node.id"));
+    let founders = nodes(values, VOTERS).unwrap_or_default();
     let is_founder = founders.contains_key(&own) || (values.optional(VOTERS).is_none() && values.optional(SEEDS).is_none());
     if is_founder && !has("controller") {
         return Err(format!("process.roles: a node that founds a cluster needs the role controller; name other nodes in {SEEDS}"));

@@ -22,7 +22,8 @@ pub(super) fn parse(text: &str) -> Result<Vec<Property>, String> {
         }
         let number = index + 1;
         let (key, value) = split(&logical);
-        let (key, value) = (unescape(key), unescape(value));
+        let key = unescape(key);
+        let value = unescape(value);
         let (Some(key), Some(value)) = (key, value) else {
             return Err(format!("line {number}: a '\\u' needs four hexadecimal digits"));
         };

@@ -183,7 +183,8 @@ impl Given {
     /// Stores a config of the cluster. A later source wins; within one source the smaller unit wins, as in Kafka. Returns the name that
     /// was given.
     fn set_cluster(&mut self, setting: ClusterSetting) -> &'static str {
-        let (name, given) = (setting.config.definition.name, setting.config.given);
+        let name = setting.config.definition.name;
+        let given = setting.config.given;
         let is_overruled = self.cluster.get(name).is_some_and(|other| {
             std::mem::discriminant(&other.source) == std::mem::discriminant(&setting.source) && other.config.unit < setting.config.unit
         });

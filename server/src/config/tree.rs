@@ -8,7 +8,8 @@ use toml::Value;
 /// The errors, with their lines if known.
 pub(super) fn parse(text: &str) -> Result<Vec<(String, String)>, Vec<String>> {
     let table = text.parse::<toml::Table>().map_err(|error| vec![describe(text, &error)])?;
-    let (mut entries, mut problems) = (Vec::new(), Vec::new());
+    let mut entries = Vec::new();
+    let mut problems = Vec::new();
     flatten("", Value::Table(table), &mut entries, &mut problems);
     if problems.is_empty() { Ok(entries) } else { Err(problems) }
 }

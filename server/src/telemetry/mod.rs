@@ -76,7 +76,8 @@ pub fn recorder() -> Result<PrometheusHandle, BuildError> {
 /// 1.
 fn begin_series() {
     for metric in metric::DEFINITIONS {
-        let (name, help) = (metric.name, metric.help);
+        let name = metric.name;
+        let help = metric.help;
         match metric.kind {
             MetricKind::Counter => metrics::describe_counter!(name, help),
             MetricKind::Gauge => metrics::describe_gauge!(name, help),

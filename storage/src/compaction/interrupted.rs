@@ -95,7 +95,8 @@ pub(crate) fn with_good_swaps(io: &dyn Io, directory: &Path, mut segments: Files
 fn end_of_whole(io: &dyn Io, path: &Path, base: Offset) -> Result<Offset, Error> {
     let file = io.open(path).map_err(Error::io("open", path))?;
     let corrupt = |position, reason| Error::Corrupt { path: path.to_owned(), position, reason };
-    let (mut end, mut position) = (base, 0);
+    let mut end = base;
+    let mut position = 0;
     let damage = scan(file.as_ref(), 0, &mut |at, batch| {
         if batch.header.first_offset() < end {
             return Err(format!("the batch begins at offset {}, before {end}", batch.header.base_offset));

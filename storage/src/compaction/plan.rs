@@ -75,7 +75,8 @@ pub(crate) fn dirt(
 ) -> Option<DirtyRatio> {
     let dirty = dirty(segments, end, first_dirty);
     let bytes = |range: Range<usize>| segments[range].iter().map(|segment| segment.bytes).sum::<u64>();
-    let (dirty_bytes, all_bytes) = (bytes(dirty.clone()), bytes(0..end));
+    let dirty_bytes = bytes(dirty.clone());
+    let all_bytes = bytes(0..end);
     if dirty_bytes == 0 {
         return None;
     }

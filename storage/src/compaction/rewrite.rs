@@ -126,7 +126,8 @@ pub(crate) fn rewrite(
                     writer.put(batch)?;
                 }
                 Retained::Rewritten(batch) => {
-                    (dropped, is_changed) = (None, true);
+                    dropped = None;
+                    is_changed = true;
                     writer.put(&batch)?;
                 }
                 Retained::Nothing => {
@@ -234,7 +235,9 @@ pub(crate) fn each_batch(
     pace: &RateLimiter,
     visit: &mut dyn FnMut(&StoredBatch) -> Result<ControlFlow<()>, ScanError>,
 ) -> Result<ScanEnd, Error> {
-    let (mut walk, mut failed, mut end) = (ScanEnd::Ended, None, 0);
+    let mut walk = ScanEnd::Ended;
+    let mut failed = None;
+    let mut end = 0;
     let damage = scan(opened.file.as_ref(), 0, &mut |position, batch| {
         end = position + batch.bytes().len() as u64;
         pace.spend(batch.bytes().len() as u64);

@@ -81,7 +81,8 @@ impl Compactor {
 
     /// Why the log should be compacted; `None` if it should not.
     pub fn look(&self, policy: &CompactionPolicy, high_watermark: Offset, now: Moment) -> Option<DirtyRatio> {
-        let (facts, now) = (facts(&self.shared.segments.load()), self.shared.clock.time(now));
+        let facts = facts(&self.shared.segments.load());
+        let now = self.shared.clock.time(now);
         let end = plan::compactable(&facts, high_watermark, now, policy);
         plan::dirt(&facts, end, self.first_dirty(&facts), now, policy)
     }
@@ -101,7 +102,8 @@ impl Compactor {
         round: &CompactionRun,
         install: &mut dyn FnMut(Compacted) -> Result<bool, Error>,
     ) -> Result<CompactionResult, Error> {
-        let (begins_at, truncations) = (self.shared.log_start(), self.shared.truncations());
+        let begins_at = self.shared.log_start();
+        let truncations = self.shared.truncations();
         match self.run(round, truncations, install) {
             // The files of its segments have changed.
             Err(_) if self.shared.truncations() != truncations => Ok(CompactionResult::Cancelled),
@@ -169,7 +171,8 @@ impl Compactor {
         report: &mut CompactionReport,
         install: &mut dyn FnMut(Compacted) -> Result<bool, Error>,
     ) -> Result<bool, Error> {
-        let (bytes_in, bytes_out) = (compacted.bytes_in(), compacted.bytes_out());
+        let bytes_in = compacted.bytes_in();
+        let bytes_out = compacted.bytes_out();
         let installed = install(compacted);
         // These segments were not replaced, so their names still belong to their files.
         let segments = self.shared.segments.load();

@@ -39,7 +39,9 @@ pub enum PreviousShutdown {
 /// [`Error::Io`] if a marker cannot be removed.
 pub(crate) fn begin(io: &dyn Io, root: &Path, is_new: bool) -> Result<PreviousShutdown, Error> {
     let read = |name: &str| read_small(io, &root.join(name)).ok().flatten();
-    let (is_clean, before, now) = (is_clean(io, root), read(BOOT), io.boot_id());
+    let is_clean = is_clean(io, root);
+    let before = read(BOOT);
+    let now = io.boot_id();
     take_back(io, root)?;
     let now = now.unwrap_or_default();
     if before.as_deref() != Some(now.as_bytes())

@@ -104,7 +104,8 @@ impl RewrittenSegment {
     }
 
     fn fill(&mut self, from: &dyn File, bytes: u64) -> Result<(), Error> {
-        let (mut synced, mut buffer) = (0, vec![0; usize::try_from(bytes.min(COPY_BYTES)).unwrap_or(0)]);
+        let mut synced = 0;
+        let mut buffer = vec![0; usize::try_from(bytes.min(COPY_BYTES)).unwrap_or(0)];
         while self.bytes < bytes {
             let wanted = usize::try_from((bytes - self.bytes).min(COPY_BYTES)).unwrap_or(0);
             let read = from.read_at(&mut buffer[..wanted], self.bytes).map_err(Error::io("copy to", &self.path))?;

@@ -16,7 +16,8 @@ use crate::{LogReader, PartitionLog, ReadMode, ReadResult, inspect};
 /// Checks a log through its readers, and the state of its producers and epochs.
 pub(super) fn log(disk: &Faulty, partition: &Partition, random: &mut SplitMix) -> Check {
     let Some(log) = &partition.log else { return Ok(()) };
-    let (model, reader) = (&partition.model, log.reader());
+    let model = &partition.model;
+    let reader = log.reader();
     ensure!(
         (log.log_start().get(), log.log_end().get()) == (model.start, model.end),
         "the log is from {} to {}, not from {} to {}",

@@ -18,11 +18,15 @@ impl World {
     /// Appends to most partitions, makes the records durable together, and repeats that a few times.
     pub(super) fn append_together(&mut self, turn: u64, random: &mut SplitMix) -> Check {
         for round in 0..1 + random.below(12) {
-            let (moment, time, ahead) = (self.moment(), self.now - self.jumped, self.ahead);
-            let (mut written, mut outcomes) = (Vec::new(), Vec::new());
+            let moment = self.moment();
+            let time = self.now - self.jumped;
+            let ahead = self.ahead;
+            let mut written = Vec::new();
+            let mut outcomes = Vec::new();
             for partition in self.partitions.iter_mut().filter(|partition| !partition.is_poisoned) {
                 if !random.one_in(4) {
-                    (partition.time, partition.ahead) = (time, ahead);
+                    partition.time = time;
+                    partition.ahead = ahead;
                     partition.log().advance_producers(moment, i64::MAX);
                     partition.may_forget_producers |= self.faulty_for > 0 && partition.model.start == partition.model.end;
                     match partition.write(random, self.now, &format!("{turn}r{round}")) {

@@ -120,7 +120,9 @@ fn shrink(mut failure: Failure, play: Play) -> Failure {
 /// Plays histories from seed `first` on, on all processors, as long as `goes_on` returns true for their number. Returns the number of
 /// histories and of their crashes.
 fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u64, u64) {
-    let (next, crashes, failed) = (AtomicU64::new(0), AtomicU64::new(0), Mutex::new(None));
+    let next = AtomicU64::new(0);
+    let crashes = AtomicU64::new(0);
+    let failed = Mutex::new(None);
     let work = || {
         while failed.lock().is_none() {
             let n = next.fetch_add(1, Ordering::Relaxed);
@@ -193,7 +195,8 @@ fn histories_with_a_journal_keep_all_promises() {
         let role = if seed % 2 == 0 { Role::Leader } else { Role::Follower };
         play_as(role, [16 << 10, 16 << 10, 32 << 10, 32 << 10, 64 << 10][usize::try_from(seed % 5).unwrap()], seed, left_out)
     };
-    let (histories, freed) = (play_many(play, 10_000), journal::FILES_FREED.load(Ordering::Relaxed));
+    let histories = play_many(play, 10_000);
+    let freed = journal::FILES_FREED.load(Ordering::Relaxed);
     println!("the journals have freed files {freed} times");
     assert!(histories < 100 || freed > 8 * histories, "the journals hardly wrap");
 }

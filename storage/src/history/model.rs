@@ -96,7 +96,8 @@ impl Model {
     /// Recovery has opened the log. It must be in one of the possible states; from now on it stays in this one.
     pub(super) fn recovered(&mut self, start: u64, end: u64) -> Check {
         let Some(truncation) = self.possible_truncation.take() else { return self.opened(start, end) };
-        let (mut before, mut after) = (self.clone(), self.clone());
+        let mut before = self.clone();
+        let mut after = self.clone();
         match (before.opened(start, end), after.truncate(&truncation, start, end)) {
             (before, Ok(())) => {
                 if before.is_ok() {
@@ -126,7 +127,9 @@ impl Model {
             self.possible_starts
         );
         self.appended.truncate(index(end));
-        (self.end, self.synced_end, self.start) = (end, end, start);
+        self.end = end;
+        self.synced_end = end;
+        self.start = start;
         self.possible_starts.clear();
         Ok(())
     }
@@ -164,7 +167,9 @@ impl Model {
             }
         }
         self.compactions.iter_mut().for_each(|compaction| compaction.end = compaction.end.min(end));
-        (self.start, self.end, self.synced_end) = (start, end, end);
+        self.start = start;
+        self.end = end;
+        self.synced_end = end;
         self.possible_starts.clear();
         Ok(())
     }
@@ -178,7 +183,8 @@ impl Model {
 
     /// The latest arrival among the records below `start`.
     pub(super) fn youngest(&self, start: u64) -> Option<i64> {
-        let (from, to) = (index(self.start), index(start));
+        let from = index(self.start);
+        let to = index(start);
         self.appended[from..to.max(from)].iter().filter(|appended| !appended.is_gap).map(|appended| appended.arrival).max()
     }
 

@@ -20,11 +20,13 @@ impl World {
         self.now += i64::try_from(random.below(80)).unwrap();
         let at = usize::try_from(random.below(self.partitions.len() as u64)).unwrap();
         let what = random.below(100);
-        let (moment, is_faulty) = (self.moment(), self.faulty_for > 0);
+        let moment = self.moment();
+        let is_faulty = self.faulty_for > 0;
         self.disk.set_time(self.now);
         let ahead = self.ahead;
         let partition = &mut self.partitions[at];
-        (partition.time, partition.ahead) = (self.now - self.jumped, ahead);
+        partition.time = self.now - self.jumped;
+        partition.ahead = ahead;
         if let Some(log) = &mut partition.log {
             log.advance_producers(moment, i64::MAX);
         }
@@ -87,7 +89,8 @@ impl World {
             _ => ("begin anew", partition.truncate(random.below(end + 30), true)?),
         };
         self.report(format!("{turn}: {name} {at}: {outcome:?}, at step {}, ends {}", self.disk.steps(), self.partitions[at].model.end));
-        let (is_truncated, is_done) = (name != "replicate", matches!(outcome, Outcome::Done));
+        let is_truncated = name != "replicate";
+        let is_done = matches!(outcome, Outcome::Done);
         self.may_refuse(outcome)?;
         if is_truncated && random.one_in(2) {
             let store = self.store.as_ref().unwrap();
@@ -149,7 +152,8 @@ impl World {
             79..80 => self.replace(turn, at, random),
             80..81 => {
                 partition.epoch += 1;
-                let (epoch, log) = (partition.epoch, partition.log.as_mut().unwrap());
+                let epoch = partition.epoch;
+                let log = partition.log.as_mut().unwrap();
                 let begun = log.begin_epoch(LeaderEpoch::new(epoch));
                 self.report(format!("{turn}: epoch {epoch} of {at}: {begun:?}"));
                 // A leader that could not save its epoch must not write.
@@ -161,7 +165,8 @@ impl World {
                 }
                 let may_fail = self.faulty_for > 0 || partition.model.has_failed_sync;
                 let upper = partition.high_watermark();
-                let (model, clients) = (&partition.model, &mut partition.clients);
+                let model = &partition.model;
+                let clients = &mut partition.clients;
                 clients.read_on(model, upper, 1 + usize::try_from(random.below(1_500)).unwrap(), may_fail)?;
                 clients.check_held(may_fail)?;
                 clients.hold(model, upper, random, may_fail)?;
@@ -239,9 +244,12 @@ impl World {
 
     /// Compacts a log. Appends and trims may come in between.
     fn compact(&mut self, turn: u64, at: usize, random: &mut SplitMix) -> Result<(&'static str, Outcome), String> {
-        let (now, moment, policy) = (self.now, self.moment(), CompactionPolicy::from(&self.partitions[at].config));
+        let now = self.now;
+        let moment = self.moment();
+        let policy = CompactionPolicy::from(&self.partitions[at].config);
         let partition = &mut self.partitions[at];
-        let (compactor, high_watermark) = (partition.log.as_ref().unwrap().compactor(), offset(partition.high_watermark()));
+        let compactor = partition.log.as_ref().unwrap().compactor();
+        let high_watermark = offset(partition.high_watermark());
         if compactor.look(&policy, high_watermark, moment).is_none() {
             return Ok(("look", Outcome::Done));
         }
@@ -254,7 +262,8 @@ impl World {
         let map_bytes = if random.one_in(3) { 480 } else { 1 << 20 };
         let stop = Arc::new(AtomicBool::new(random.one_in(20)));
         let run = CompactionRun { policy, high_watermark, now: moment, map_bytes, seed: [9; 16], io_bytes_per_second: u64::MAX, stop };
-        let (mut is_installed, mut meanwhile) = (true, Ok(Outcome::Done));
+        let mut is_installed = true;
+        let mut meanwhile = Ok(Outcome::Done);
         let outcome = compactor.round(&run, &mut |compacted| {
             match random.below(20) {
                 0..3 => {
@@ -307,7 +316,8 @@ impl World {
         self.report(format!("{turn}: {at} is deleted and made again"));
         let old = &mut self.partitions[at];
         old.end();
-        let (tp, old_topic) = (old.tp.clone(), old.topic);
+        let tp = old.tp.clone();
+        let old_topic = old.topic;
         // The metadata has the new topic before any file changes.
         self.topics += 1;
         self.partitions[at] = Partition::new(tp.clone(), self.topics, draw_config(random));

@@ -82,7 +82,8 @@ impl Partition {
         self.removed.clear();
         self.detached.clear();
         self.clients.stop();
-        (self.is_poisoned, self.is_compaction_broken) = (false, false);
+        self.is_poisoned = false;
+        self.is_compaction_broken = false;
     }
 
     /// Recovery has opened the log.
@@ -198,7 +199,8 @@ impl Partition {
 
     /// Applies retention.
     pub(super) fn expire(&mut self, now: Moment) -> Result<Outcome, String> {
-        let (high_watermark, policy) = (self.high_watermark(), RetentionPolicy::from(&self.config));
+        let high_watermark = self.high_watermark();
+        let policy = RetentionPolicy::from(&self.config);
         // Retention deletes whole segments.
         let segments = self.log().reader().segments();
         let ends = segments.iter().map(|segment| segment.base.get()).chain([self.model.end]);
@@ -299,7 +301,8 @@ impl Partition {
         self.model.possible_truncation = None;
         if is_all || offset(to) < end_before {
             self.may_forget_producers |= is_all || has_deleted;
-            let (start, end) = (self.log().log_start().get(), self.log().log_end().get());
+            let start = self.log().log_start().get();
+            let end = self.log().log_end().get();
             self.model.truncate(&truncation, start, end)?;
             ensure!(self.log().synced_end().get() == end, "a truncated log is not synced");
             // The old end of a file is gone, or the file is.

@@ -108,7 +108,8 @@ impl Replicas {
         let store = Store::open(Arc::new(replica.disk.clone()), Path::new(ROOT), NodeId::new(1), Uuid::nil())?;
         let (log, report) = store.open_log(&tp, TopicId::new(Uuid::from_u128(5)), &self.config, now)?;
         self.events.push(format!("   {at} opened: {report:?}"));
-        (replica.log, replica.store) = (Some(log), Some(store));
+        replica.log = Some(log);
+        replica.store = Some(store);
         Ok(())
     }
 
@@ -156,7 +157,8 @@ impl Replicas {
 
     /// Begins a new leader epoch.
     fn lead(&mut self, at: usize, random: &mut SplitMix) -> Check {
-        (self.leader, self.must_truncate) = (at, true);
+        self.leader = at;
+        self.must_truncate = true;
         self.epoch += 1;
         let begun = self.replicas[at].log().begin_epoch(LeaderEpoch::new(self.epoch));
         self.events.push(format!(
@@ -170,7 +172,8 @@ impl Replicas {
     }
 
     fn append(&mut self, random: &mut SplitMix, tag: &str) -> Check {
-        let (leader, now) = (self.leader, self.now);
+        let leader = self.leader;
+        let now = self.now;
         let log = self.replicas[leader].log();
         let mut writer = BatchWriter {
             plan: log.producers().plan(),
@@ -192,7 +195,8 @@ impl Replicas {
 
     /// The high watermark is the least synced end of the replicas in sync.
     fn advance_high_watermark(&mut self) -> Check {
-        let (leader, follower) = (&self.replicas[self.leader], &self.replicas[self.follower()]);
+        let leader = &self.replicas[self.leader];
+        let follower = &self.replicas[self.follower()];
         let end = if self.is_in_sync { leader.synced_end().min(follower.synced_end()) } else { leader.synced_end() };
         if self.must_truncate && self.is_in_sync || end <= self.high_watermark {
             return Ok(());
@@ -206,7 +210,8 @@ impl Replicas {
 
     /// The follower truncates its log to where it agrees with the leader's, if it has to, and copies some batches.
     fn fetch(&mut self, max_bytes: usize, random: &mut SplitMix) -> Check {
-        let (leader, follower) = (self.leader, self.follower());
+        let leader = self.leader;
+        let follower = self.follower();
         if self.must_truncate {
             let mut asked = self.replicas[follower].log().last_epoch();
             while let Some(epoch) = asked {
@@ -220,7 +225,8 @@ impl Replicas {
             ensure!(!self.is_in_sync || end >= self.high_watermark, "the follower was truncated to {end}, below {}", self.high_watermark);
             self.must_truncate = false;
         }
-        let (reader, from) = (self.replicas[leader].log().reader(), self.replicas[follower].log().log_end());
+        let reader = self.replicas[leader].log().reader();
+        let from = self.replicas[follower].log().log_end();
         let end = self.replicas[leader].log().log_end();
         let copied = match reader.read(from, end, max_bytes, ReadMode::Blocking).map_err(|error| format!("the leader: {error}"))? {
             ReadResult::Batches { bytes, .. } => {
@@ -260,14 +266,16 @@ impl Replicas {
 
     /// Removes the files of trimmed and compacted segments, perhaps long after a truncation.
     fn remove_files(&mut self, at: usize, random: &mut SplitMix) -> Check {
-        let (removed, replaced) = (std::mem::take(&mut self.replicas[at].removed), self.replicas[at].replaced.take());
+        let removed = std::mem::take(&mut self.replicas[at].removed);
+        let replaced = self.replicas[at].replaced.take();
         let done =
             removed.into_iter().try_for_each(RemovedSegments::remove).and_then(|()| replaced.map_or(Ok(()), ReplacedSegments::finish));
         self.result(at, done, random).map(|_| ())
     }
 
     fn compact(&mut self, at: usize, random: &mut SplitMix) -> Check {
-        let (now, policy) = (self.moment(), CompactionPolicy::from(&self.config));
+        let now = self.moment();
+        let policy = CompactionPolicy::from(&self.config);
         // Before its log agrees with the leader's, the follower does not know which of its records are committed.
         let knows_committed = at == self.leader || !self.must_truncate;
         let replica = &mut self.replicas[at];

@@ -33,8 +33,10 @@ fn open(partition: &mut Partition, disk: &Faulty) -> Result<Store, String> {
 
 fn compact(partition: &mut Partition, now: i64) -> Result<(), Error> {
     let log = partition.log.as_mut().unwrap();
-    let (compactor, policy) = (log.compactor(), CompactionPolicy::from(&partition.config));
-    let (high_watermark, stop) = (log.log_end(), Arc::default());
+    let compactor = log.compactor();
+    let policy = CompactionPolicy::from(&partition.config);
+    let high_watermark = log.log_end();
+    let stop = Arc::default();
     partition.model.compactions.push(Compaction { end: compactor.active_base().get(), at: now, horizon: i64::MAX });
     // Later than all records, some of which have timestamps in the future.
     let now = now + 1_000_000;
@@ -72,7 +74,8 @@ fn directory(end: End) -> (Faulty, Partition) {
         ..TopicConfig::default()
     };
     let mut partition = Partition::new(tp.clone(), 5, config);
-    let (mut random, mut now) = (SplitMix(11), 1_000_000);
+    let mut random = SplitMix(11);
+    let mut now = 1_000_000;
     let store = open(&mut partition, &disk).unwrap();
     for epoch in 0..3 {
         partition.epoch = epoch;
@@ -99,7 +102,8 @@ fn directory(end: End) -> (Faulty, Partition) {
         End::Killed => {}
         End::MidCompaction(suffix) => {
             // Cuts the power at one step after the other, until the file is left.
-            let (before, compactions) = (disk.after_crash(Crash::Kill), partition.model.compactions.clone());
+            let before = disk.after_crash(Crash::Kill);
+            let compactions = partition.model.compactions.clone();
             for step in 0..1_000 {
                 let disk = before.after_crash(Crash::Kill);
                 disk.set_plan(FaultPlan { cut_at: Some(step), ..FaultPlan::default() });
@@ -149,7 +153,9 @@ enum Effect {
 /// Reads the log as a client does, up to the first error.
 fn read(partition: &Partition) -> (Vec<ReadRecord>, Option<String>) {
     let log = partition.log.as_ref().unwrap();
-    let (reader, mut next, mut all) = (log.reader(), log.log_start(), Vec::new());
+    let reader = log.reader();
+    let mut next = log.log_start();
+    let mut all = Vec::new();
     while next < log.log_end() {
         let (bytes, next_offset) = match reader.read(next, log.log_end(), 300, ReadMode::Blocking) {
             Ok(ReadResult::Batches { bytes, next_offset }) if next_offset > next => (bytes, next_offset),
@@ -201,8 +207,10 @@ fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Re
             return Ok(Effect::Refused);
         }
     };
-    let (start, end) = (log.log_start().get(), log.log_end().get());
-    (partition.model, partition.log) = (left.model.clone(), Some(log));
+    let start = log.log_start().get();
+    let end = log.log_end().get();
+    partition.model = left.model.clone();
+    partition.log = Some(log);
     ensure!(end <= partition.model.end, "the log ends at {end}");
     if path.ends_with("partition.metadata") && end == 0 {
         let names = disk.list(Path::new(ROOT)).map_err(|error| error.to_string())?;

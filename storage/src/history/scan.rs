@@ -9,7 +9,8 @@ use crate::{LogReader, ReadMode, ReadResult};
 
 /// Reads all records from `start` to `end`, and follows the returned offsets as a client does.
 pub(super) fn scan(reader: &LogReader, start: u64, end: u64, max_bytes: usize) -> Result<Vec<ReadRecord>, String> {
-    let (mut next, mut all) = (start, Vec::new());
+    let mut next = start;
+    let mut all = Vec::new();
     while next < end {
         let result = reader.read(offset(next), offset(end), max_bytes, ReadMode::Blocking).map_err(|error| error.to_string())?;
         let ReadResult::Batches { bytes, next_offset } = result else { return Err(format!("no batches at {next}: {result:?}")) };

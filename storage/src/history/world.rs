@@ -158,7 +158,8 @@ impl World {
             } else {
                 partition.model.has_failed_sync = true;
             }
-            let (was_poisoned, was_closed) = (partition.is_poisoned, closed.is_ok() && !self.disk.is_off());
+            let was_poisoned = partition.is_poisoned;
+            let was_closed = closed.is_ok() && !self.disk.is_off();
             partition.was_closed = was_closed;
             if !was_poisoned {
                 self.may_fail(closed)?;

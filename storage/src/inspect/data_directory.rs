@@ -60,7 +60,8 @@ pub fn verify(io: &dyn Io, directory: &Path) -> Result<Summary, Error> {
 pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) -> Result<Report, Error> {
     let (directories, is_root) = partitions(io, path)?;
     let mut report = Report::default();
-    let (root, mut journal) = (if is_root { path } else { root_of(path) }, Default::default());
+    let root = if is_root { path } else { root_of(path) };
+    let mut journal = Default::default();
     let of_journal = settled(again, || {
         journal = check_journal(io, root)?;
         Ok(Summary { findings: std::mem::take(&mut journal.damage), ..Summary::default() })

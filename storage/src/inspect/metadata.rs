@@ -104,7 +104,8 @@ impl LostMetadata {
         let directories = found.values().flat_map(BTreeMap::values).map(|(directory, _)| directory);
         let epochs = directories.filter_map(|directory| LeaderEpochs::read(io.as_ref(), directory).ok()??.latest());
         let last_epoch = epochs.max().unwrap_or(LeaderEpoch::ZERO);
-        let (mut topics, mut unsigned) = (Vec::new(), Vec::new());
+        let mut topics = Vec::new();
+        let mut unsigned = Vec::new();
         for (name, partitions) in found {
             let mut ids: Vec<_> = partitions.values().filter_map(|(_, id)| *id).collect();
             ids.dedup();

@@ -274,7 +274,8 @@ fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -
             continue;
         }
         if seen.is_damage_read() || cut_all {
-            (parts.cut, is_broken) = (Some(seen), true);
+            parts.cut = Some(seen);
+            is_broken = true;
             continue;
         }
         parts.end = check.segments.get(place + 1).map(|next| next.base);

@@ -141,10 +141,12 @@ struct SegmentScan<'a> {
 
 impl<'a> SegmentScan<'a> {
     fn new(io: &dyn Io, expected: SegmentExpectation<'a>) -> Result<Self, Error> {
-        let (mut index, mut times) = (Entries::default(), Entries::default());
+        let mut index = Entries::default();
+        let mut times = Entries::default();
         let mut indexes_match = false;
         if expected.has_indexes {
-            let (bytes, time_bytes) = (read_index(io, expected.path, "index")?, read_index(io, expected.path, "timeindex")?);
+            let bytes = read_index(io, expected.path, "index")?;
+            let time_bytes = read_index(io, expected.path, "timeindex")?;
             indexes_match = expected.known.is_some_and(|known| {
                 bytes.as_deref().map(crc32c::crc32c) == Some(known.sums.index)
                     && time_bytes.as_deref().map(crc32c::crc32c) == Some(known.sums.times)
@@ -175,8 +177,10 @@ impl<'a> SegmentScan<'a> {
     /// Checks the next batch. An error ends the valid part of the segment.
     fn batch(&mut self, position: u64, batch: &StoredBatch) -> Result<(), String> {
         let header = &batch.header;
-        let (first, last) = (header.first_offset(), header.last_offset());
-        let (before, jump) = (self.valid, self.last_jump.take());
+        let first = header.first_offset();
+        let last = header.last_offset();
+        let before = self.valid;
+        let jump = self.last_jump.take();
         if let Err(reason) = check_next(header, before.end, false) {
             // Only sealed segments are compacted. The last one can be compacted if later ones are lost.
             let may_jump = match self.expected.next {
@@ -222,7 +226,8 @@ impl<'a> SegmentScan<'a> {
 
     /// Compares the leader epoch of a batch with the previous ones and with `leader-epoch-checkpoint`.
     fn epoch(&mut self, position: u64, header: &BatchHeader) {
-        let (epoch, path) = (header.leader_epoch, self.expected.path.to_owned());
+        let epoch = header.leader_epoch;
+        let path = self.expected.path.to_owned();
         if let Some(seen) = &mut self.epochs {
             let last = seen.last().map_or(-1, |(last, _)| last.get());
             if epoch < last || epoch < 0 || seen.len() >= EPOCHS_MAX {
@@ -262,7 +267,8 @@ impl<'a> SegmentScan<'a> {
         }
         while let Some(entry) = self.times.next().filter(|entry| entry.relative <= relative) {
             if Some(entry) != self.valid.latest {
-                let (time, offset) = (entry.timestamp, self.absolute(entry.relative));
+                let time = entry.timestamp;
+                let offset = self.absolute(entry.relative);
                 self.times
                     .deny(format!("it says that {time} is the largest timestamp up to offset {offset} and first there, which is wrong"));
                 break;
@@ -339,7 +345,8 @@ impl<'a> SegmentScan<'a> {
         if !self.expected.has_indexes {
             return Indexes::Good;
         }
-        let (end, bytes) = (self.valid.end, self.valid.bytes);
+        let end = self.valid.end;
+        let bytes = self.valid.bytes;
         if is_whole && self.index.next().is_some() {
             self.index.deny(format!("it has a position after the segment's {bytes} bytes"));
         }
@@ -357,7 +364,8 @@ impl<'a> SegmentScan<'a> {
         let mut is_reported = false;
         for (suffix, kind, state_of) in states {
             let Some(wrong) = state_of else { continue };
-            (state, is_reported) = (Indexes::Bad, true);
+            state = Indexes::Bad;
+            is_reported = true;
             self.findings.push(Finding::note(kind, self.expected.path.with_extension(suffix), wrong.position(), again(&wrong.reason())));
         }
         if !is_reported && sums.is_some() {

@@ -17,7 +17,9 @@ fn header_at(file: &dyn File, at: u64) -> Option<BatchHeader> {
 
 /// Skips one damaged batch, if its length is known, and reads the following good ones. Returns the offset after them.
 pub(super) fn valid_end_after(file: &dyn File, position: u64, length: u64, end: Offset) -> Option<Offset> {
-    let (mut at, mut known, mut is_first) = (position, None, true);
+    let mut at = position;
+    let mut known = None;
+    let mut is_first = true;
     while at < length {
         let Some(header) = header_at(file, at).filter(|header| at + header.total_bytes() as u64 <= length) else { break };
         let mut bytes = vec![0; header.total_bytes()];

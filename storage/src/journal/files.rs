@@ -74,7 +74,9 @@ pub(crate) fn read_frames(
     checkpoint: &Checkpoint,
     visit: &mut dyn FnMut(&Frame<'_>),
 ) -> Result<Vec<Error>, Error> {
-    let (mut lost, mut next, mut buffer) = (Vec::new(), checkpoint.first_frame, Vec::new());
+    let mut lost = Vec::new();
+    let mut next = checkpoint.first_frame;
+    let mut buffer = Vec::new();
     for turn in 0..checkpoint.files {
         let path = path_of(directory, (checkpoint.first_file + turn) % checkpoint.files);
         let corrupt = |position, reason| Error::Corrupt { path: path.clone(), position, reason };

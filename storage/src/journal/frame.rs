@@ -95,7 +95,8 @@ pub(super) fn encode<'a>(out: &mut Vec<u8>, id: Uuid, number: u64, groups: impl 
         row.put_u32(entry.bytes);
         row.put_u32(crc);
     }
-    let (data_bytes, table_crc) = (out.len() - data_start, crc32c::crc32c(&out[HEAD_BYTES..data_start]));
+    let data_bytes = out.len() - data_start;
+    let table_crc = crc32c::crc32c(&out[HEAD_BYTES..data_start]);
     let mut head = &mut out[..HEAD_BYTES];
     head.put_slice(MAGIC);
     head.put_slice(id.as_bytes());
@@ -127,8 +128,11 @@ impl Head {
         }
         let group = |mut row: &[u8]| {
             let log = LogKey { topic: TopicId::new(Uuid::from_u128(row.get_u128())), partition: PartitionIndex::new(row.get_u32()) };
-            let (segment, position) = (Offset::new(row.get_u64())?, row.get_u64());
-            let (first, end, bytes) = (Offset::new(row.get_u64())?, Offset::new(row.get_u64())?, row.get_u32());
+            let segment = Offset::new(row.get_u64())?;
+            let position = row.get_u64();
+            let first = Offset::new(row.get_u64())?;
+            let end = Offset::new(row.get_u64())?;
+            let bytes = row.get_u32();
             position.checked_add(bytes.into())?;
             let entry = Entry { log, segment, position, first, end, bytes };
             Some(StoredGroup { entry, data: data.split_off(..bytes as usize)?, crc: row.get_u32() })

@@ -83,7 +83,8 @@ impl Journal {
         if file_bytes == 0 {
             return Ok(());
         }
-        let (id, files) = (Uuid::new_v4(), vec![self.prepare(0, file_bytes, take_space)?]);
+        let id = Uuid::new_v4();
+        let files = vec![self.prepare(0, file_bytes, take_space)?];
         let first = Checkpoint { id, files: 1, file_bytes, ..Checkpoint::default() };
         let saved = self.save(&mut self.checkpoint.lock(), |checkpoint| *checkpoint = first);
         // After an error the checkpoint may name the file, so it has to be emptied before the file may go.
@@ -109,7 +110,8 @@ impl Journal {
         });
         let Some((turn, first_frame)) = start else { return Ok(()) };
         self.save(&mut checkpoint, |checkpoint| {
-            (checkpoint.first_file, checkpoint.first_frame) = (file_of(turn), first_frame);
+            checkpoint.first_file = file_of(turn);
+            checkpoint.first_frame = first_frame;
             checkpoint.voided.retain(|_, first| *first > first_frame);
         })?;
         self.grow(|open| open.ring.start_at(turn));

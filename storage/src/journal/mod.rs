@@ -149,7 +149,8 @@ impl Journal {
             let (count, bytes) = one_frame(groups, FRAME_BYTES_MAX.min(open.ring.file_bytes()))?;
             let place = open.ring.reserve(bytes);
             open.is_full = place.is_none();
-            let (place, id) = (place?, open.id);
+            let place = place?;
+            let id = open.id;
             let file = Arc::clone(&open.files[file_of(place.turn)]);
             for group in &groups[..count] {
                 let new = || JournaledLog { directory: Some(group.directory.to_owned()), unsettled: None };

@@ -103,7 +103,8 @@ impl Target {
             self.run.0 = entry.position;
         }
         self.run.1.extend_from_slice(data);
-        (self.length, self.end) = (self.length.max(entry.position + data.len() as u64), entry.end);
+        self.length = self.length.max(entry.position + data.len() as u64);
+        self.end = entry.end;
         Ok(())
     }
 
@@ -117,7 +118,8 @@ impl Target {
 
     /// A file that lacks nothing is not written, so it keeps its time, from which retention estimates the age of its records.
     fn write_run(&mut self) -> Result<(), Error> {
-        let (position, run) = (self.run.0, std::mem::take(&mut self.run.1));
+        let position = self.run.0;
+        let run = std::mem::take(&mut self.run.1);
         self.run.0 += run.len() as u64;
         if run.is_empty() {
             return Ok(());
@@ -181,7 +183,9 @@ pub(crate) fn replay(
             *log = Some(Err(error));
         }
     }
-    let (mut logs, mut last_frame, mut waiting) = (BTreeMap::new(), 0, 0);
+    let mut logs = BTreeMap::new();
+    let mut last_frame = 0;
+    let mut waiting = 0;
     let lost_frames = read_frames(io, directory, checkpoint, &mut |frame| {
         last_frame = frame.number;
         for group in frame.groups.iter().filter(|group| checkpoint.counts(group.entry.log, frame.number)) {

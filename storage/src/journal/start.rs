@@ -91,7 +91,9 @@ impl Journal {
         }
         let mut logs: Vec<_> = replayed.logs.into_iter().map(|(log, target)| (log, target.and_then(Target::into_whole))).collect();
         self.sync_all(&mut logs);
-        let (mut state, mut ends, mut completed) = (self.state.lock(), BTreeMap::new(), 0);
+        let mut state = self.state.lock();
+        let mut ends = BTreeMap::new();
+        let mut completed = 0;
         for (log, target) in logs {
             let directory = directories.get(&log).cloned();
             match &target {
@@ -133,7 +135,8 @@ impl Journal {
     /// As [`Journal::replay_log`].
     pub(crate) fn replay_into(&self, log: LogKey, target: Target) -> Result<Option<Target>, Error> {
         // No file is freed meanwhile. Frames that are written meanwhile may seem to follow lost ones; they have no groups of this log.
-        let (checkpoint, mut target) = (self.checkpoint.lock(), Some(target));
+        let checkpoint = self.checkpoint.lock();
+        let mut target = Some(target);
         let mut open = |key| target.take_if(|_| key == log).map(Ok);
         replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?.logs.remove(&log).map(|target| target?.into_whole()).transpose()
     }

@@ -62,7 +62,8 @@ fn damage_to_a_frame_is_detected() {
 /// A checkpoint survives writing and reading; one that was cut or has a wrong bit is refused.
 #[test]
 fn a_damaged_checkpoint_is_refused() {
-    let (disk, directory) = (Faulty::new(), Path::new("/"));
+    let disk = Faulty::new();
+    let directory = Path::new("/");
     let checkpoint = Checkpoint { id: ID, files: 3, file_bytes: 8_192, first_file: 2, first_frame: 17, voided: [(log(4), 20)].into() };
     checkpoint.write(&disk, directory).unwrap();
     assert_eq!(Checkpoint::read(&disk, directory).unwrap().as_ref(), Some(&checkpoint));

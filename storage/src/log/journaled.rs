@@ -39,7 +39,8 @@ impl PartitionLog {
     }
 
     fn group(&self) -> Option<Group<'_>> {
-        let (segment, bytes) = (self.active.as_ref().filter(|_| self.waits_for_journal())?, self.journal.staged_bytes);
+        let segment = self.active.as_ref().filter(|_| self.waits_for_journal())?;
+        let bytes = self.journal.staged_bytes;
         let entry = Entry {
             log: self.journal.key?,
             segment: segment.shared().base,
@@ -57,9 +58,11 @@ impl PartitionLog {
         let mut logs: Vec<_> = logs.into_iter().filter(|log| log.group().is_some()).collect();
         logs.iter_mut().for_each(|log| log.journal.is_unsettled = true);
         let groups: Vec<_> = logs.iter().filter_map(|log| log.group()).collect();
-        let (mut durable, mut syncs) = (0, 0);
+        let mut durable = 0;
+        let mut syncs = 0;
         while let Some(count) = logs.get(durable).map(|log| log.disk.journal.commit(&groups[durable..])).filter(|count| *count > 0) {
-            (durable, syncs) = (durable + count, syncs + 1);
+            durable = durable + count;
+            syncs = syncs + 1;
         }
         logs[..durable].iter_mut().for_each(|log| log.set_ends(log.log_end, log.log_end));
         syncs

@@ -188,7 +188,8 @@ impl PartitionLog {
     }
 
     fn set_ends(&mut self, log_end: Offset, synced_end: Offset) {
-        (self.log_end, self.synced_end) = (log_end, synced_end);
+        self.log_end = log_end;
+        self.synced_end = synced_end;
         self.ends.set(log_end, synced_end);
         self.detached_end.take_if(|end| *end <= synced_end || synced_end == log_end);
         if synced_end == log_end {

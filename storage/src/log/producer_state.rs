@@ -153,7 +153,8 @@ impl PartitionLog {
         let rules = self.config.keys;
         for at in saved.iter().rev() {
             if let Some(producers) = self.read_producer_file(*at, state_file::SUFFIX, |bytes| state_file::decode(bytes, rules, now))? {
-                (self.producers, self.producer_files.saved) = (producers, Some(*at));
+                self.producers = producers;
+                self.producer_files.saved = Some(*at);
                 break;
             }
         }
@@ -165,7 +166,8 @@ impl PartitionLog {
         let from = found.unwrap_or(Offset::ZERO);
         let is_whole = segments.first().is_some_and(|first| first.base <= from) && (found.is_some() || !was_compacted);
         let read_bytes = self.read_headers(from, if is_whole { HistoryCoverage::Whole } else { HistoryCoverage::Unknown })?;
-        (self.producer_files.bytes_since_saved, self.producer_files.bytes_since_snapshot) = (read_bytes, read_bytes);
+        self.producer_files.bytes_since_saved = read_bytes;
+        self.producer_files.bytes_since_snapshot = read_bytes;
         for at in snapshots.iter().rev().filter(|at| **at > from) {
             if let Some(entries) = self.read_producer_file(*at, kafka_snapshot::SUFFIX, kafka_snapshot::decode)? {
                 self.producers.fill_up(entries);
@@ -185,7 +187,9 @@ impl PartitionLog {
     /// past them, they would describe records that it never had.
     fn list_producer_files(&self) -> Result<(Vec<Offset>, Vec<Offset>), Error> {
         let io = self.disk.io.as_ref();
-        let (mut saved, mut snapshots, mut has_removed) = (Vec::new(), Vec::new(), false);
+        let mut saved = Vec::new();
+        let mut snapshots = Vec::new();
+        let mut has_removed = false;
         for entry in io.list(&self.directory).map_err(Error::io("list", &self.directory))? {
             let of = |suffix| parse_file_name_of(&entry.name, suffix);
             match (of(state_file::SUFFIX), of(kafka_snapshot::SUFFIX)) {
@@ -263,7 +267,9 @@ fn damaged(why: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> std::io:
 fn each_header(file: &Arc<dyn File>, from: u64, to: u64, mut visit: impl FnMut(&BatchHeader)) -> std::io::Result<()> {
     const WINDOW_BYTES: usize = 64 << 10;
     let mut window = vec![0; WINDOW_BYTES];
-    let (mut begins, mut length, mut position) = (from, 0, from);
+    let mut begins = from;
+    let mut length = 0;
+    let mut position = from;
     while position < to {
         let in_window = usize::try_from(position - begins).map_err(std::io::Error::other)?;
         if in_window + limits::BATCH_HEADER_BYTES > length {

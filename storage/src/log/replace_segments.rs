@@ -101,7 +101,8 @@ impl PartitionLog {
         self.has_abandoned_swap = false;
         segments.splice(at..at + replaces.len(), [Arc::clone(&segment)]);
         self.shared.segments.store(Arc::new(segments));
-        let (io, shared) = (Arc::clone(&self.disk.io), Arc::clone(&self.shared));
+        let io = Arc::clone(&self.disk.io);
+        let shared = Arc::clone(&self.shared);
         Ok(Some(ReplacedSegments { io, directory: self.directory.clone(), shared, old: replaces, new: segment, indexes }))
     }
 }

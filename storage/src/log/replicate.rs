@@ -98,11 +98,13 @@ impl PartitionLog {
 
     /// Checks the order of the batches and puts an empty batch into each gap.
     fn without_gaps(&self, batches: &[SequencedBatch]) -> Result<Vec<SequencedBatch>, Error> {
-        let (mut end, mut epoch) = (self.log_end, self.epochs.latest().unwrap_or(LeaderEpoch::ZERO));
+        let mut end = self.log_end;
+        let mut epoch = self.epochs.latest().unwrap_or(LeaderEpoch::ZERO);
         let mut all = Vec::with_capacity(batches.len());
         for batch in batches {
             let header = &batch.header;
-            let (first, after) = (header.first_offset(), header.last_offset().checked_add(1));
+            let first = header.first_offset();
+            let after = header.last_offset().checked_add(1);
             let Some(after) = after.filter(|_| first >= end && header.leader_epoch >= epoch.get()) else {
                 let reason = format!(
                     "a batch has offsets {first} to {} and epoch {}, but offset {end} and epoch {epoch} come next",

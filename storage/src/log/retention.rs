@@ -259,7 +259,8 @@ mod tests {
             (30, 30, all, Some((30, 300, (2, 1, 0), true))),
         ] {
             let mut log = log_of(&[(100, 0), (100, 0), (100, 0)]);
-            (log.log_start, log.high_watermark) = (offset(start), offset(high_watermark));
+            log.log_start = offset(start);
+            log.high_watermark = offset(high_watermark);
             assert_eq!(plain(select(&log, &policy, Timestamp::from_millis(NOW))), gone, "{start} {high_watermark} {policy:?}");
         }
     }

@@ -49,8 +49,10 @@ impl PartitionLog {
 
     /// Replaces the active segment by a synced copy.
     fn rewrite_active(&mut self, now: Moment) -> Result<(), Error> {
-        let (io, directory) = (Arc::clone(&self.disk.io), self.directory.clone());
-        let (io, directory) = (io.as_ref(), directory.as_path());
+        let io = Arc::clone(&self.disk.io);
+        let directory = self.directory.clone();
+        let io = io.as_ref();
+        let directory = directory.as_path();
         let old = self.active.as_ref().ok_or_else(no_active_segment)?;
         let base = old.shared().base;
         self.remove_later_segments(base)?;
@@ -79,7 +81,8 @@ impl PartitionLog {
 
     /// Cuts the copy of the active segment after its last good batch. Returns it as a segment, and its end.
     fn check_copy(&self, old: &ActiveSegment, copy: &RewrittenSegment) -> Result<(ActiveSegment, Offset), Error> {
-        let (base, path) = (old.shared().base, old.shared().path.clone());
+        let base = old.shared().base;
+        let path = old.shared().path.clone();
         let mut active = ActiveSegment::over(base, path.clone(), Arc::clone(&copy.file), self.config.index_interval_bytes);
         active.shared().arrivals.set(old.shared().arrivals.get());
         // Only the segment that a truncation has cut may be a compacted one.

@@ -17,7 +17,8 @@ impl PartitionLog {
     /// Whether an append of `incoming_bytes` bytes up to the offset `end` has to begin a new segment.
     pub(super) fn needs_roll(&self, incoming_bytes: u64, end: Offset) -> bool {
         let Some(active) = &self.active else { return false };
-        let (size, base) = (active.bytes(), active.shared().base);
+        let size = active.bytes();
+        let base = active.shared().base;
         let is_too_large = size + incoming_bytes > self.config.segment_bytes;
         // Positions and relative offsets in Kafka's indexes have 31 bits.
         let is_too_far = end.since(base) > u64::from(i32::MAX.unsigned_abs());

@@ -114,7 +114,8 @@ impl PartitionLog {
                 tracing::warn!(%error, "the manifest still has trimmed segments");
             }
         }
-        let (io, shared) = (Arc::clone(&self.disk.io), Arc::clone(&self.shared));
+        let io = Arc::clone(&self.disk.io);
+        let shared = Arc::clone(&self.shared);
         RemovedSegments { io, directory: self.directory.clone(), shared, paths }
     }
 }

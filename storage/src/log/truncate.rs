@@ -129,9 +129,11 @@ impl PartitionLog {
             sums: IndexChecksums::NONE,
             arrivals: segment.arrivals.get(),
         };
-        let (path, file) = (segment.path.clone(), Arc::clone(&opened.file));
+        let path = segment.path.clone();
+        let file = Arc::clone(&opened.file);
         let mut part = ActiveSegment::resumed(&known, path, file, (index, times), None, self.config.index_interval_bytes);
-        let (mut part_end, mut is_cut) = (segment.base, false);
+        let mut part_end = segment.base;
+        let mut is_cut = false;
         let damage = scan(opened.file.as_ref(), part.bytes(), &mut |position, batch| {
             is_cut = batch.header.last_offset() >= end || position >= segment.bytes();
             if is_cut {
@@ -170,7 +172,8 @@ impl PartitionLog {
         self.active = last;
         // The checkpoints must not get an offset that the log on the disk may not have yet.
         self.ends.set(truncation.end.min(self.log_end), truncation.end.min(self.synced_end));
-        (self.log_end, self.synced_end) = (truncation.end, truncation.end);
+        self.log_end = truncation.end;
+        self.synced_end = truncation.end;
         shared.replace_truncated(segments);
         if truncation.last.is_none() {
             shared.set_log_start(truncation.end);

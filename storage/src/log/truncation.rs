@@ -169,7 +169,8 @@ pub(crate) fn finish_interrupted(disk: &Disk, directory: &Path, checkpoints: &Lo
 
 /// Step 6.
 fn cut(disk: &Disk, directory: &Path, KeptSegment { base, bytes }: KeptSegment) -> Result<(), Error> {
-    let (io, path) = (disk.io.as_ref(), directory.join(file_name(base, "log")));
+    let io = disk.io.as_ref();
+    let path = directory.join(file_name(base, "log"));
     let file = io.open(&path).map_err(Error::io("open", &path))?;
     let length = file.len().map_err(Error::io("read the length of", &path))?;
     if length < bytes {

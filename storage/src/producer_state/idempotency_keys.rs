@@ -125,7 +125,9 @@ impl IdempotencyKeys {
         }
         // Removing many keys also frees their memory.
         if self.ring.capacity() > 4 * self.ring.len().max(1024) {
-            let (ring, first, room) = (&self.ring, self.first, 2 * self.ring.len());
+            let ring = &self.ring;
+            let first = self.first;
+            let room = 2 * self.ring.len();
             let at = |number: &u32| ring.get(number.wrapping_sub(first) as usize).map_or(0, |packed| packed[0]);
             self.places.shrink_to(room, |number| hash(at(number)));
             self.ring.shrink_to(room);
@@ -168,7 +170,8 @@ impl IdempotencyKeys {
 
     /// Appends an entry. It replaces an earlier one with the same id.
     pub(super) fn push(&mut self, key: IdempotencyEntry) {
-        let (ring, first) = (&self.ring, self.first);
+        let ring = &self.ring;
+        let first = self.first;
         let number = first.wrapping_add(u32::try_from(ring.len()).unwrap_or(u32::MAX));
         let packed = key.pack();
         let at = |number: u32| ring.get(number.wrapping_sub(first) as usize).map_or(packed[0], |packed| packed[0]);
@@ -234,7 +237,8 @@ impl IdempotencyKeys {
         self.ring.pop_front();
         self.first = self.first.wrapping_add(1);
         if self.ring.is_empty() {
-            (self.ring, self.places) = (VecDeque::new(), HashTable::new());
+            self.ring = VecDeque::new();
+            self.places = HashTable::new();
         }
     }
 }

@@ -173,7 +173,8 @@ impl ProducerState {
     pub(crate) fn become_like(&mut self, found: Self) {
         let Self { sequences, keys, told } = found;
         std::mem::swap(&mut *self.keys.write(), &mut *keys.write());
-        (self.sequences, self.told) = (sequences, told);
+        self.sequences = sequences;
+        self.told = told;
     }
 
     /// Notes that earlier batches may be unknown.

@@ -71,7 +71,8 @@ pub(crate) fn decode(bytes: &[u8], rules: IdempotencyConfig, now: Moment) -> Opt
         return None;
     }
     let let_go = i64::from_be_bytes(take(rest)?);
-    let (known, keys) = (u32::from_be_bytes(take(rest)?), u32::from_be_bytes(take(rest)?));
+    let known = u32::from_be_bytes(take(rest)?);
+    let keys = u32::from_be_bytes(take(rest)?);
     let mut producers = ProducerState::new(rules, now);
     for _ in 0..known {
         let (id, mut known) = producer(rest)?;
@@ -106,7 +107,8 @@ fn producer(rest: &mut &[u8]) -> Option<(i64, ProducerEntry)> {
     }
     let mut known = ProducerEntry::new(epoch, (begins >= 0).then_some(begins), arrival);
     for _ in 0..count {
-        let (first_sequence, last_sequence) = (i32::from_be_bytes(take(rest)?), i32::from_be_bytes(take(rest)?));
+        let first_sequence = i32::from_be_bytes(take(rest)?);
+        let last_sequence = i32::from_be_bytes(take(rest)?);
         let offset = Offset::from_i64(i64::from_be_bytes(take(rest)?))?;
         let timestamp = i64::from_be_bytes(take(rest)?);
         if first_sequence < 0 || last_sequence < 0 || sequences_behind(first_sequence, last_sequence).is_none() {

@@ -234,7 +234,8 @@ fn entries_from_a_clock_that_was_ahead_expire() {
 /// half of the size.
 #[test]
 fn memory_is_bounded() {
-    let (key, producer) = (48, 300);
+    let key = 48;
+    let producer = 300;
     for (keys, producers_before, most, left) in [
         (100, 100, 34_800, (100, 100)),
         (100, 100, 34_799, (87, 100)),
@@ -368,7 +369,8 @@ fn the_later_batch_counts() {
 fn damaged_files_are_ignored() {
     let mut known = after(7);
     known.note(&header(stamp(IDEMPOTENCY_KEY_IDS | 5, 0, 5), 1, 200), HistoryCoverage::Whole);
-    let (kept, snapshot) = (state_file::encode(&known), kafka_snapshot::encode(&known));
+    let kept = state_file::encode(&known);
+    let snapshot = kafka_snapshot::encode(&known);
     let says = |is_kept: bool, bytes: &[u8]| {
         if is_kept { state_file::decode(bytes, RULES, after_ms(0)).is_some() } else { kafka_snapshot::decode(bytes).is_some() }
     };

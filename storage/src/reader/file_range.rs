@@ -146,7 +146,8 @@ impl LogReader {
         if start < self.log_start() {
             return Ok(Located::Trimmed);
         }
-        let (mut ranges, mut next_offset) = (Vec::new(), start);
+        let mut ranges = Vec::new();
+        let mut next_offset = start;
         let mut room = max_bytes as u64;
         for at in holding(&segments, start)..segments.len() {
             let segment = &segments[at];
@@ -245,7 +246,8 @@ struct Headers<'a> {
 
 impl<'a> Headers<'a> {
     fn new(segment: &'a Segment, opened: &'a OpenSegment, mode: ReadMode) -> Self {
-        let (end, expected) = (segment.bytes(), (0, ExpectedOffset::First(segment.base)));
+        let end = segment.bytes();
+        let expected = (0, ExpectedOffset::First(segment.base));
         Self { segment, opened, expected, end, mode, position: 0, window: Vec::new(), windows: 0 }
     }
 

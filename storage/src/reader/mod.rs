@@ -96,7 +96,8 @@ impl LogReader {
     }
 
     fn find_timestamp_once(&self, timestamp: Timestamp, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
-        let (segments, log_start) = (self.shared.segments.load_full(), self.log_start());
+        let segments = self.shared.segments.load_full();
+        let log_start = self.log_start();
         for segment in segments.iter().filter(|segment| segment.max_timestamp() >= timestamp.millis() && segment.base < upper) {
             if let Some(found) = self.unless_trimmed(segment, first_in(segment, timestamp, log_start, upper))?.flatten() {
                 return Ok(Some(found));
@@ -114,7 +115,8 @@ impl LogReader {
     }
 
     fn find_max_timestamp_once(&self, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
-        let (segments, log_start) = (self.shared.segments.load_full(), self.log_start());
+        let segments = self.shared.segments.load_full();
+        let log_start = self.log_start();
         let mut best: Option<i64> = None;
         for (i, segment) in segments.iter().enumerate().take_while(|(_, segment)| segment.base < upper) {
             // The largest timestamp of a compacted segment may be that of a removed record.
@@ -158,7 +160,8 @@ fn first_in(segment: &Segment, timestamp: Timestamp, log_start: Offset, upper: O
 /// The largest timestamp of a segment's records in `[log_start, upper)`. That of the whole segment may belong to a record outside this
 /// range.
 fn largest_in(segment: &Segment, log_start: Offset, upper: Offset) -> Result<Option<i64>, Error> {
-    let (mut next, mut best) = (segment.base.max(log_start), None);
+    let mut next = segment.base.max(log_start);
+    let mut best = None;
     let entry = segment.open()?.times.last_before(upper.since(segment.base));
     if let Some(entry) = entry.filter(|_| segment.base >= log_start) {
         best = Some(entry.timestamp);

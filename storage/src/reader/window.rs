@@ -123,7 +123,8 @@ pub(super) fn read_segment(segment: &Segment, start: Offset, upper: Offset, max_
         match select(segment, window, start, upper, max_bytes)? {
             Selected::Batches(bytes, next_offset) => return Ok(ReadResult::Batches { bytes, next_offset }),
             Selected::ReadOn { from, bytes, expected: next } if from + bytes as u64 <= end => {
-                (position, expected) = (from, next);
+                position = from;
+                expected = next;
                 want = (bytes as u64).max(SCAN_BYTES + max_bytes as u64);
             }
             Selected::ReadOn { from, expected: ExpectedOffset::First(next), .. } if from == end => {
@@ -165,7 +166,8 @@ fn select(segment: &Segment, window: Window, start: Offset, upper: Offset, max_b
         let total = header.total_bytes();
         let after = ExpectedOffset::First(header.last_offset().next());
         if header.last_offset() < start {
-            (at, expected) = (at + total, after);
+            at = at + total;
+            expected = after;
             continue;
         }
         if header.first_offset() >= upper {
@@ -182,7 +184,8 @@ fn select(segment: &Segment, window: Window, start: Offset, upper: Offset, max_b
             break;
         }
         chosen = Some((begin, header.last_offset().next()));
-        (at, expected) = (at + total, after);
+        at = at + total;
+        expected = after;
     }
     match chosen {
         Some((begin, next_offset)) => Ok(Selected::Batches(Bytes::from(window.bytes).slice(begin..at), next_offset)),

@@ -90,7 +90,9 @@ impl ActiveSegment {
         index_interval_bytes: u64,
     ) -> Self {
         let opened = Arc::new(OpenSegment { file, index, times });
-        let (bytes, max_timestamp, body) = (AtomicU64::new(0), AtomicI64::new(i64::MIN), Body::Active(Arc::clone(&opened)));
+        let bytes = AtomicU64::new(0);
+        let max_timestamp = AtomicI64::new(i64::MIN);
+        let body = Body::Active(Arc::clone(&opened));
         let arrivals = SharedArrivals::new(Arrivals::NONE);
         let shared = Arc::new(Segment { base, path, bytes, max_timestamp, arrivals, body });
         let rule = IndexRule::new(index_interval_bytes);
@@ -107,7 +109,8 @@ impl ActiveSegment {
         first: Option<&BatchHeader>,
         index_interval_bytes: u64,
     ) -> Self {
-        let (last_indexed, latest) = (index.last(), times.last());
+        let last_indexed = index.last();
+        let latest = times.last();
         let mut segment = Self::with_indexes(known.base, path, file, index, times, index_interval_bytes);
         segment.rule.resume(known.bytes - last_indexed.map_or(0, |entry| u64::from(entry.position)).min(known.bytes));
         segment.latest = latest;
@@ -163,7 +166,8 @@ impl ActiveSegment {
     /// Estimates unknown arrivals. `modified` is the time of the file, `before` the last arrival in the previous segment.
     pub(crate) fn estimate_arrivals(&self, modified: Option<i64>, before: i64, now: i64) {
         if self.bytes() > 0 {
-            let (known, max_timestamp) = (self.shared.arrivals.get(), self.shared.max_timestamp());
+            let known = self.shared.arrivals.get();
+            let max_timestamp = self.shared.max_timestamp();
             let traces = Traces { known, modified, first_timestamp: self.first_timestamp, max_timestamp, before };
             self.shared.arrivals.set(traces.arrivals(now));
         }
@@ -181,13 +185,15 @@ impl ActiveSegment {
 
     /// Whether an index file has reached `bytes` bytes. The time index reserves space for its last entry.
     pub(crate) fn has_full_index(&self, bytes: u64) -> bool {
-        let (offsets, times) = (self.opened.index.len() as u64, self.opened.times.len() as u64);
+        let offsets = self.opened.index.len() as u64;
+        let times = self.opened.times.len() as u64;
         offsets >= bytes / IndexEntry::BYTES as u64 || times + 1 >= bytes / TimeEntry::BYTES as u64
     }
 
     /// The number of zeros that a write of `bytes` bytes would add.
     pub(crate) fn prepared_by(&self, bytes: u64, segment_bytes: u64) -> u64 {
-        let (begin, end) = (self.bytes(), self.bytes() + bytes);
+        let begin = self.bytes();
+        let end = self.bytes() + bytes;
         prepare_to(begin, end, self.prepared, segment_bytes) - end
     }
 
@@ -252,7 +258,8 @@ impl ActiveSegment {
     /// The segment as a sealed one that ends at `end`. `entry` is its manifest entry if the indexes were written.
     pub(crate) fn seal(&self, disk: &Disk, end: Offset, entry: Option<&ManifestEntry>, may_have_gaps: bool) -> Arc<Segment> {
         self.note_latest();
-        let (path, sums) = (self.shared.path.clone(), entry.map(|entry| entry.sums));
+        let path = self.shared.path.clone();
+        let sums = entry.map(|entry| entry.sums);
         let sealed = Segment::sealed(disk.clone(), path, &self.entry_without_checksums(end), sums, may_have_gaps);
         if let Body::Sealed(Sealed { key, .. }) = &sealed.body {
             // Readers at the log's end still use it.

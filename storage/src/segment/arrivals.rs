@@ -169,7 +169,8 @@ mod tests {
     #[test]
     fn lost_arrivals_are_estimated() {
         let none = Arrivals::NONE;
-        let (none_before, known) = (i64::MIN, Arrivals { first: 300, last: 400 });
+        let none_before = i64::MIN;
+        let known = Arrivals { first: 300, last: 400 };
         for (known, modified, timestamps, before, (first, last)) in [
             (none, Some(700), (600, 650), none_before, (600, 700)),
             // Old timestamps do not make arrivals old.
@@ -186,7 +187,8 @@ mod tests {
             (known, Some(0), (5, 6), 200, (300, 400)),
             (known, Some(0), (5, 2_000), 5_000, (300, NOW)),
         ] {
-            let (first_timestamp, max_timestamp) = (Some(timestamps.0), timestamps.1);
+            let first_timestamp = Some(timestamps.0);
+            let max_timestamp = timestamps.1;
             let traces = Traces { known, modified, first_timestamp, max_timestamp, before };
             assert_eq!(traces.arrivals(NOW), Arrivals { first, last }, "{traces:?}");
         }

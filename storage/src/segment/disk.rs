@@ -50,8 +50,10 @@ const SMALLEST_BYTES: u64 = 4 << 10;
 impl FreeSpaceGuard {
     /// Reserves `kept` bytes of the disk that has `root`, or a sixteenth of the disk if that is less.
     pub(crate) fn new(io: Arc<dyn Io>, root: &Path, kept: u64) -> Self {
-        let (unlooked, wanted) = (AtomicU64::new(0), AtomicU64::new(0));
-        let (is_full, is_refused_by_system) = (AtomicBool::new(false), AtomicBool::new(false));
+        let unlooked = AtomicU64::new(0);
+        let wanted = AtomicU64::new(0);
+        let is_full = AtomicBool::new(false);
+        let is_refused_by_system = AtomicBool::new(false);
         Self { io, root: root.to_owned(), kept, unlooked, is_full, wanted, is_refused_by_system }
     }
 
@@ -115,7 +117,8 @@ impl FreeSpaceGuard {
 
     /// Why records are refused; `None` if the disk is not full.
     pub(crate) fn why_full(&self) -> Option<String> {
-        let (root, kept) = (self.root.display(), self.kept);
+        let root = self.root.display();
+        let kept = self.kept;
         self.is_full.load(Ordering::Relaxed).then(|| {
             format!("{root}: the disk has no room for records; its last {kept} bytes, at most a sixteenth of it, are kept from them (log.min.free.bytes)")
         })
@@ -154,7 +157,8 @@ impl FreeSpaceGuard {
         if self.is_full.load(Ordering::Relaxed) == is_full || self.is_full.swap(is_full, Ordering::Relaxed) == is_full {
             return;
         }
-        let (data_dir, kept) = (self.root.display(), self.kept);
+        let data_dir = self.root.display();
+        let kept = self.kept;
         if !is_full {
             self.is_refused_by_system.store(false, Ordering::Relaxed);
         }
@@ -194,7 +198,8 @@ mod tests {
     #[test]
     fn the_last_space_is_reserved() {
         let disk = Faulty::new();
-        let (io, root): (Arc<dyn Io>, _) = (Arc::new(disk.clone()), Path::new("/data"));
+        let io: Arc<dyn Io> = Arc::new(disk.clone());
+        let root = Path::new("/data");
         let capacity = |capacity| disk.set_plan(FaultPlan { capacity: Some(capacity), ..FaultPlan::default() });
         let refuses =
             |room: &FreeSpaceGuard, bytes| matches!(room.take(bytes), Err(error) if error.code() == tidegate_types::ErrorCode::StorageFull);

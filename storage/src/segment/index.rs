@@ -96,7 +96,8 @@ impl OffsetIndex {
 
     /// The last entry for which `is_before` holds. It holds for all entries before that one, too.
     fn last_while(&self, is_before: impl Fn(&IndexEntry) -> bool) -> Option<IndexEntry> {
-        let (mut low, mut high) = (0, self.entries.count());
+        let mut low = 0;
+        let mut high = self.entries.count();
         while low < high {
             let middle = low.midpoint(high);
             // An entry that is being written counts as later. The scan then only begins earlier.
@@ -163,7 +164,8 @@ mod tests {
         fn lookup_is_the_floor(gaps in proptest::collection::vec((1_u32..50, 61_u32..5000), 0..200), wanted in 0_u64..10_000) {
             let index = OffsetIndex::default();
             let mut model = BTreeMap::new();
-            let (mut relative, mut position) = (0, 0);
+            let mut relative = 0;
+            let mut position = 0;
             for (offsets, bytes) in gaps {
                 relative += offsets;
                 position += bytes;

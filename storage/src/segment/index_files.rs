@@ -60,9 +60,12 @@ pub(super) struct SegmentExtent {
 /// # Errors
 /// [`Error::Corrupt`] if the file does not have the expected batches; [`Error::Io`].
 pub(crate) fn rebuild_indexes(path: &Path, file: &dyn File, extent: &SegmentExtent) -> Result<(OffsetIndex, TimeIndex), Error> {
-    let (index, times) = (OffsetIndex::default(), TimeIndex::default());
+    let index = OffsetIndex::default();
+    let times = TimeIndex::default();
     let mut rule = IndexRule::new(INDEX_INTERVAL_BYTES);
-    let (mut next_offset, mut good_bytes, mut latest) = (extent.base, 0, i64::MIN);
+    let mut next_offset = extent.base;
+    let mut good_bytes = 0;
+    let mut latest = i64::MIN;
     let damage = scan(file, 0, &mut |position, batch| {
         let header = &batch.header;
         if position >= extent.bytes {

@@ -92,7 +92,9 @@ pub(crate) fn read(io: &dyn Io, directory: &Path) -> Result<Vec<ManifestEntry>, 
 fn to_text(entries: &[ManifestEntry]) -> String {
     let mut text = format!("1\n{}\n", entries.len());
     for ManifestEntry { base, end, bytes, max_timestamp, sums, arrivals } in entries {
-        let (index, times, Arrivals { first, last }) = (sums.index, sums.times, arrivals);
+        let index = sums.index;
+        let times = sums.times;
+        let Arrivals { first, last } = arrivals;
         // Writing to a string cannot fail.
         let _ = writeln!(text, "{base} {end} {bytes} {max_timestamp} {index:08x} {times:08x} {first} {last}");
     }

@@ -163,7 +163,8 @@ impl Segment {
         let (index, times) = match indexes {
             Some(indexes) => indexes,
             None => {
-                let (bytes, may_have_gaps) = (self.bytes(), sealed.may_have_gaps);
+                let bytes = self.bytes();
+                let may_have_gaps = sealed.may_have_gaps;
                 rebuild_indexes(&self.path, file.as_ref(), &SegmentExtent { base: self.base, end: sealed.end, bytes, may_have_gaps })?
             }
         };

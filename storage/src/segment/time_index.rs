@@ -91,7 +91,8 @@ impl TimeIndex {
 
     /// The last entry for which `holds` is true. It is true for all entries before that one, too.
     fn last_where(&self, holds: impl Fn(&TimeEntry) -> bool) -> Option<TimeEntry> {
-        let (mut low, mut high) = (0, self.entries.count());
+        let mut low = 0;
+        let mut high = self.entries.count();
         while low < high {
             let middle = low.midpoint(high);
             // An entry that is being written counts as later. The search then only begins earlier.

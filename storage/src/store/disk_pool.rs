@@ -132,7 +132,8 @@ impl Shared {
 
     /// Syncs the log's own segment, unless all its records are durable.
     fn sync_segment(&self, mut log: Box<PartitionLog>, done: Done) {
-        let (start, is_durable) = (Instant::now(), log.is_writable() && log.synced_end() == log.log_end());
+        let start = Instant::now();
+        let is_durable = log.is_writable() && log.synced_end() == log.log_end();
         let synced = if is_durable { Ok(()) } else { log.sync().inspect(|()| self.observer.synced(start.elapsed())) };
         done(log, synced);
     }
@@ -149,7 +150,8 @@ impl Shared {
     }
 
     fn run_journal(self: &Arc<Self>) {
-        let (mut jobs, mut written) = (VecDeque::new(), Vec::new());
+        let mut jobs = VecDeque::new();
+        let mut written = Vec::new();
         while self.journal_jobs.wait().map(|mut queue| std::mem::swap(&mut queue.jobs, &mut jobs)).is_some() {
             written.extend(jobs.drain(..).map(|JournalJob { mut log, write }| (write(&mut log), log)));
             let start = Instant::now();

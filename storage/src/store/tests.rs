@@ -49,7 +49,8 @@ fn a_topic_created_again_starts_empty() {
     let store = Store::open(Arc::clone(&io), Path::new("/data"), NodeId::new(1), Uuid::nil()).unwrap();
     let long = "x".repeat(249);
     for name in ["orders", long.as_str()] {
-        let (first, second) = (TopicId::new(Uuid::from_u128(1)), TopicId::new(Uuid::from_u128(2)));
+        let first = TopicId::new(Uuid::from_u128(1));
+        let second = TopicId::new(Uuid::from_u128(2));
         store.open_log(&tp(name), first, &TopicConfig::default(), Moment::default()).unwrap();
         let metadata = Path::new("/data").join(tp(name).to_string()).join("partition.metadata");
         assert_eq!(read_small(io.as_ref(), &metadata).unwrap().unwrap(), b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ\n");

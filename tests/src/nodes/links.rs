@@ -119,20 +119,24 @@ impl Network {
 
 impl Gate {
     async fn relay(mut self, caller: TcpStream, nodes: Addresses) -> io::Result<()> {
-        let (there, back) = (self.ends, [self.ends[1], self.ends[0]]);
+        let there = self.ends;
+        let back = [self.ends[1], self.ends[0]];
         self.until_open(there).await;
         let target = nodes.peer(self.network.borrow().reached(self.ends[1]));
         let called = TcpStream::connect(target).await?;
         caller.set_nodelay(true).and(called.set_nodelay(true))?;
-        let ((from_caller, to_caller), (from_called, to_called)) = (caller.into_split(), called.into_split());
+        let (from_caller, to_caller) = caller.into_split();
+        let (from_called, to_called) = called.into_split();
         tokio::try_join!(self.clone().copy(there, from_caller, to_called), self.copy(back, from_called, to_caller)).map(|_| ())
     }
 
     /// Reading goes on while earlier bytes wait, so that delays do not add up.
     async fn copy(mut self, way: [u8; 2], mut from: OwnedReadHalf, mut to: OwnedWriteHalf) -> io::Result<()> {
-        let (network, (sender, mut receiver)) = (self.network.clone(), mpsc::channel(WINDOW));
+        let network = self.network.clone();
+        let (sender, mut receiver) = mpsc::channel(WINDOW);
         let read = async move {
-            let (mut buffer, mut goes_on) = (vec![0; 16 << 10], true);
+            let mut buffer = vec![0; 16 << 10];
+            let mut goes_on = true;
             while goes_on {
                 let read = from.read(&mut buffer).await.map(|bytes| buffer[..bytes].to_vec());
                 let due = Some(network.borrow().latency).filter(|latency| !latency.is_zero()).map(|latency| Instant::now() + latency);

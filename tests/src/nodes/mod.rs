@@ -39,7 +39,9 @@ pub struct Nodes {
 impl Nodes {
     /// A cluster that the nodes 1 to `founders` are configured to found. None of them runs yet.
     pub fn new(founders: u8) -> anyhow::Result<Self> {
-        let (at, program, root) = (Addresses::new(), crate::process::binary()?, tempfile::tempdir()?);
+        let at = Addresses::new();
+        let program = crate::process::binary()?;
+        let root = tempfile::tempdir()?;
         let mut nodes = Self { at, program, root, configs: BTreeMap::new(), children: BTreeMap::new(), links: None };
         let voters = (1..=founders).map(|node| format!("{node}@{}", at.peer(node))).collect::<Vec<_>>().join(",");
         (1..=founders).for_each(|node| _ = nodes.set(node, "controller.quorum.voters", &voters));
@@ -56,7 +58,8 @@ impl Nodes {
     /// Puts a relay between each two nodes, so that they can be cut off. Call this before they start.
     pub fn with_links(mut self) -> anyhow::Result<Self> {
         let ids: Vec<_> = self.configs.keys().copied().collect();
-        let (at, mut links) = (self.at, Links::new()?);
+        let at = self.at;
+        let mut links = Links::new()?;
         for from in &ids {
             let mut routes = Vec::new();
             for to in ids.iter().filter(|to| *to != from) {

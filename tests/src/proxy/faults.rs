@@ -39,7 +39,8 @@ pub const OVERTAKERS: u64 = 8;
 impl Faults {
     /// Each fault on the request's own connection with this rate.
     pub const fn each(rate: u64) -> Self {
-        let (zero, delay) = (Duration::ZERO, Duration::from_millis(20));
+        let zero = Duration::ZERO;
+        let delay = Duration::from_millis(20);
         Self {
             dropped: rate,
             cut_requests: rate,

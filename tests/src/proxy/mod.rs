@@ -81,7 +81,8 @@ impl Proxy {
         let shared = Arc::new(Shared { settings: receiver.clone(), counters: Counters::default(), passed: watch::Sender::new(0) });
         let failure = Arc::new(Mutex::new(None));
         let accepting = {
-            let (shared, failure) = (Arc::clone(&shared), Arc::clone(&failure));
+            let shared = Arc::clone(&shared);
+            let failure = Arc::clone(&failure);
             tokio::spawn(async move {
                 if let Err(error) = accept(listener, port, receiver, listening_sender, shared, seed).await {
                     *failure.lock() = Some(format!("{error:#}"));

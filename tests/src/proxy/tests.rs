@@ -28,7 +28,8 @@ impl Drop for Node {
 impl Node {
     async fn start() -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (address, sender) = (listener.local_addr().unwrap(), watch::Sender::<Received>::default());
+        let address = listener.local_addr().unwrap();
+        let sender = watch::Sender::<Received>::default();
         let received = sender.subscribe();
         let task = tokio::spawn(async move {
             let mut connections = JoinSet::new();

@@ -50,7 +50,9 @@ fn content(node: &Process, topic: &str, partition: u32, end: Option<u64>) -> (u6
     let path = format!("/v1/topics/{topic}/partitions/{partition}");
     let offsets = http::get(node.address(), &format!("{path}/offsets")).unwrap().json();
     let [earliest, latest] = ["earliest_offset", "latest_offset"].map(|name| offsets[name].as_u64().unwrap());
-    let (end, mut next, mut records) = (end.unwrap_or(latest), earliest, Vec::new());
+    let end = end.unwrap_or(latest);
+    let mut next = earliest;
+    let mut records = Vec::new();
     while next < end {
         let page = http::get(node.address(), &format!("{path}/records?offset={next}")).unwrap().json();
         records.extend(page["records"].as_array().unwrap().iter().filter(|record| record["offset"].as_u64().unwrap() < end).cloned());
@@ -131,7 +133,8 @@ fn compare(node: &Process, other: &Process, least: u64) {
             }
         }
     }
-    let (there, here) = (content(node, "table", 0, None), content(other, "table", 0, None));
+    let there = content(node, "table", 0, None);
+    let here = content(other, "table", 0, None);
     assert_eq!((here.0, here.1, table(&here.2)), (there.0, there.1, table(&there.2)));
     assert!(here.2.len() < 300, "{} of 400 records are left", here.2.len());
 }
@@ -149,7 +152,8 @@ async fn backups_restore_all_records() {
     let defaults = Request::new("PATCH", "/v1/cluster/config").header("content-type", "application/json");
     assert_eq!(defaults.body(json!({"config": {"log.retention.ms": "-1"}}).to_string()).send(node.address()).unwrap().status, 200);
     let is_over = Arc::new(AtomicBool::new(false));
-    let (client, stop) = (Client::new(&node.url()).unwrap(), Arc::clone(&is_over));
+    let client = Client::new(&node.url()).unwrap();
+    let stop = Arc::clone(&is_over);
     let writer = tokio::spawn(async move {
         let mut count = 0;
         while !stop.load(Ordering::Acquire) {

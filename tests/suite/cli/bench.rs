@@ -176,7 +176,8 @@ fn verify(node: &Process, topic: &str, file: &str, form: &str) -> (Option<i32>, 
 /// After a restart, another process verifies the records of a kept result. If one record differs, it reports that and exits with 1.
 #[test]
 fn an_altered_record_is_found() {
-    let (data, folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let folder = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let (topic, file, result) = keep(&node, folder.path());
     node.kill().unwrap();
@@ -191,8 +192,8 @@ fn an_altered_record_is_found() {
     let mut records: Vec<Value> = page["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect();
     assert_eq!(records.len(), 300);
     records[217]["d"] = "altered".into();
-    let (deleted, made) =
-        (Request::new("DELETE", &format!("/v1/topics/{topic}")), Request::json("/v1/topics", format!(r#"{{"name":"{topic}"}}"#)));
+    let deleted = Request::new("DELETE", &format!("/v1/topics/{topic}"));
+    let made = Request::json("/v1/topics", format!(r#"{{"name":"{topic}"}}"#));
     assert_eq!((deleted.send(node.address()).unwrap().status, made.send(node.address()).unwrap().status), (204, 201));
     // The fields keep their order, because bytes are compared.
     let text = |record: &Value| format!(r#"{{"value":{{"t":{},"d":{}}}}}"#, record["t"], record["d"]);
@@ -238,7 +239,8 @@ fn the_node_disappears() {
         let gone = Instant::now();
         let output = child.wait_with_output().unwrap();
         assert!(gone.elapsed() < Duration::from_secs(15), "{what} ends soon");
-        let (out, err) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+        let out = String::from_utf8(output.stdout).unwrap();
+        let err = String::from_utf8(output.stderr).unwrap();
         assert_eq!(output.status.code(), Some(5), "{what}: {out} {err}");
         let result = json(&out);
         let errors = result["produce"]["errors"].as_object().unwrap();
@@ -273,7 +275,8 @@ fn latencies_include_a_hanging_node() {
     signal(rustix::process::Signal::CONT);
     let output = child.wait_with_output().unwrap();
     let result = json(&String::from_utf8(output.stdout).unwrap());
-    let (latency, unsent) = (&result["produce"]["latency_us"], result["unsent_requests"].as_u64().unwrap());
+    let latency = &result["produce"]["latency_us"];
+    let unsent = result["unsent_requests"].as_u64().unwrap();
     assert!(latency["p95"].as_f64() > Some(500_000.0) && unsent > 100, "{unsent}: {latency}");
 }
 
@@ -318,7 +321,8 @@ fn ends_by(signal: rustix::process::Signal, code: i32, word: &str) {
     }
     rustix::process::kill_process(rustix::process::Pid::from_child(&child), signal).unwrap();
     let output = child.wait_with_output().unwrap();
-    let (out, err) = (String::from_utf8(output.stdout).unwrap(), String::from_utf8(output.stderr).unwrap());
+    let out = String::from_utf8(output.stdout).unwrap();
+    let err = String::from_utf8(output.stderr).unwrap();
     assert_eq!((output.status.code(), err.as_str()), (Some(code), ""), "{out}");
     let result = json(&out);
     assert_eq!((&result["ended_early"], result["produce"]["records"].as_u64() > Some(0)), (&word.into(), true));

@@ -329,7 +329,8 @@ fn help_and_version_as_commands() {
     for (verb, flag) in
         [(&["help"][..], &["--help"][..]), (&["help", "topic", "create"], &["topic", "create", "--help"]), (&["version"], &["--version"])]
     {
-        let (word, flag) = (person.run(verb), person.run(flag));
+        let word = person.run(verb);
+        let flag = person.run(flag);
         assert_eq!((word.code, &word.stdout), (Some(0), &flag.stdout), "{verb:?}");
     }
     let ran = person.run(&["help", "topic", "lst"]);

@@ -85,7 +85,8 @@ impl Site {
     /// Runs a command with `input`, which it may leave unread.
     pub(crate) fn run(&self, arguments: &[&str], input: impl Into<Vec<u8>>) -> Ran {
         let mut child = self.command(arguments).spawn().unwrap();
-        let (mut stdin, input) = (child.stdin.take().unwrap(), input.into());
+        let mut stdin = child.stdin.take().unwrap();
+        let input = input.into();
         let writer = std::thread::spawn(move || drop(stdin.write_all(&input)));
         let ran = end(child);
         writer.join().unwrap();
@@ -101,7 +102,8 @@ impl Site {
 
 /// Waits for the end of a command and of its output.
 pub(crate) fn end(mut child: Child) -> Ran {
-    let (out, mut err) = (child.stdout.take(), child.stderr.take().unwrap());
+    let out = child.stdout.take();
+    let mut err = child.stderr.take().unwrap();
     let out = std::thread::spawn(move || {
         let mut bytes = Vec::new();
         out.map_or(Ok(0), |mut out| out.read_to_end(&mut bytes)).map(|_| bytes).unwrap()
@@ -287,7 +289,8 @@ async fn a_copy_is_exact() {
         site.topic(form, 3).await;
         site.run(&["produce", form, "--input", form], out.out).ok();
         for partition in 0..3 {
-            let (original, copy) = (site.records("original", partition).await, site.records(form, partition).await);
+            let original = site.records("original", partition).await;
+            let copy = site.records(form, partition).await;
             assert_eq!(original.len(), odd_records().len());
             assert_eq!(original, copy, "{form}");
         }

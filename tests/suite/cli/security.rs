@@ -44,7 +44,8 @@ async fn transcript() {
 /// A login stores a token and no password, in a file that only its owner reads. No other server gets it. `logout` revokes it.
 #[tokio::test]
 async fn logins() {
-    let (site, other) = (Secured::start().await, Secured::start().await);
+    let site = Secured::start().await;
+    let other = Secured::start().await;
     site.admin.put_user("anna", &UserChange { password: Some("correct horse".into()), groups: None }).await.unwrap();
     let person = Person::new(None);
     assert!(run(&person, "login --user anna --server events.invalid:8080", "").stderr.contains("needs an address with https://"));
@@ -66,11 +67,13 @@ async fn passwords_are_not_shown() {
     let site = Secured::start().await;
     site.admin.put_user("anna", &UserChange { password: Some("correct horse".into()), groups: None }).await.unwrap();
     let home = tempfile::tempdir().unwrap();
-    let (program, url) = (binary().unwrap(), site.node.url());
+    let program = binary().unwrap();
+    let url = site.node.url();
     let login = format!("XDG_CONFIG_HOME={} {} login --user anna --server {url}", home.path().display(), program.display());
     for (typed, words) in [("correct horse\n", "logged in as User:anna"), ("correct horse\x03", "code 130")] {
         let (mut child, done) = on_terminal(&format!("trap : INT; {login}; echo code $?; stty -a"));
-        let (mut keys, mut out) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
+        let mut keys = child.stdin.take().unwrap();
+        let mut out = BufReader::new(child.stdout.take().unwrap());
         let mut prompt = Vec::new();
         out.read_until(b':', &mut prompt).unwrap();
         assert_eq!(prompt, b"password:");
@@ -88,8 +91,10 @@ async fn passwords_are_not_shown() {
 async fn commands_with_tokens() {
     let site = Secured::start().await;
     let person = Person::new(Some(site.node.url()));
-    let (writer, reader) = (site.user("w", AclTemplate::Producer).await, site.user("r", AclTemplate::Consumer).await);
-    let (writer, reader) = (writer.expose(), reader.expose());
+    let writer = site.user("w", AclTemplate::Producer).await;
+    let reader = site.user("r", AclTemplate::Consumer).await;
+    let writer = writer.expose();
+    let reader = reader.expose();
     ok(run(&person, &format!("produce t --key k --token {writer}"), "one\ntwo\n"));
     for line in ["consume t", "consume t --group g --from start", "tail t", "find t --key k"] {
         assert_eq!(ok(run(&person, &format!("{line} --token {reader}"), "")), "one\ntwo\n", "{line}");
@@ -101,7 +106,8 @@ async fn commands_with_tokens() {
         assert_eq!(ran.code, Some(4), "{}", ran.stderr);
         assert!(ran.stderr.contains(&format!("tidegate acl check {advice}")) && !ran.stderr.contains("tg_"), "{}", ran.stderr);
     }
-    let (admin, copy) = (site.data.path().join("admin.token"), person.home.path().join("copy"));
+    let admin = site.data.path().join("admin.token");
+    let copy = person.home.path().join("copy");
     for line in [
         format!("backup create {}", copy.display()),
         "topic delete t --yes".to_owned(),
@@ -156,7 +162,8 @@ async fn proxy(node: std::net::SocketAddr, authority: &CertifiedIssuer<'_, KeyPa
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
     let config = config.with_client_cert_verifier(verifier).with_single_cert(vec![certificate.der().clone()], key).unwrap();
-    let (acceptor, listener) = (tokio_rustls::TlsAcceptor::from(Arc::new(config)), TcpListener::bind("127.0.0.1:0").await.unwrap());
+    let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
     tokio::spawn(async move {
         while let Ok((stream, _)) = listener.accept().await {
@@ -183,7 +190,8 @@ fn client_certificates() {
     let authority = CertifiedIssuer::self_signed(settings, KeyPair::generate().unwrap()).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
     let person = Person::new(Some(format!("https://localhost:{}", runtime.block_on(proxy(node.address(), &authority)))));
-    let (key, home) = (KeyPair::generate().unwrap(), person.home.path().to_str().unwrap());
+    let key = KeyPair::generate().unwrap();
+    let home = person.home.path().to_str().unwrap();
     let certificate = CertificateParams::default().signed_by(&key, &authority).unwrap().pem();
     for (name, text) in [
         ("ca", authority.pem()),

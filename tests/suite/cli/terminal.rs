@@ -39,7 +39,8 @@ async fn one_ctrl_d_ends_the_input() {
         site.topic(&topic, 1).await;
         let produce = words(&site.command(&["produce", &topic]));
         let (mut child, done) = on_terminal(&format!("{produce} {flags}; echo the shell got: $(head -1)"));
-        let (mut keys, mut out) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
+        let mut keys = child.stdin.take().unwrap();
+        let mut out = BufReader::new(child.stdout.take().unwrap());
         let mut seen = String::new();
         let mut until = |words: &str| {
             while !seen.contains(words) {
@@ -73,7 +74,9 @@ async fn values_fit_on_the_screen() {
 
 /// The rows of a terminal with this number of columns after it has printed `text`.
 fn screen(text: &str, columns: usize) -> Vec<String> {
-    let (mut rows, mut row, mut column) = (vec![String::new()], 0_usize, 0_usize);
+    let mut rows = vec![String::new()];
+    let mut row = 0_usize;
+    let mut column = 0_usize;
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match character {
@@ -99,7 +102,8 @@ fn screen(text: &str, columns: usize) -> Vec<String> {
             _ => {
                 // A character behind the last column goes to the next row.
                 if column == columns {
-                    (row, column) = (row + 1, 0);
+                    row = row + 1;
+                    column = 0;
                 }
                 rows.resize(rows.len().max(row + 1), String::new());
                 let mut line: Vec<char> = rows[row].chars().collect();
@@ -123,8 +127,10 @@ async fn progress_is_removed() {
     assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
     let (mut child, done) = on_terminal(&words(&site.command(&["produce", "t", path.to_str().unwrap()])));
     let mut lines = std::fs::File::options().write(true).open(&path).unwrap();
-    let (mut keys, mut out) = (child.stdin.take().unwrap(), child.stdout.take().unwrap());
-    let (mut seen, mut piece) = (Vec::new(), [0; 4096]);
+    let mut keys = child.stdin.take().unwrap();
+    let mut out = child.stdout.take().unwrap();
+    let mut seen = Vec::new();
+    let mut piece = [0; 4096];
     while !String::from_utf8_lossy(&seen).contains("B/s  ") {
         lines.write_all(b"a\n").unwrap();
         let taken = out.read(&mut piece).unwrap();

@@ -56,7 +56,8 @@ fn masked(text: &str) -> String {
 /// Masks tokens, their ids and their times. Returns the first id, too.
 fn without_credentials(text: &str) -> (String, Option<&str>) {
     let is_part = |c: char| c.is_ascii_alphanumeric() || "_-:.".contains(c);
-    let (mut masked, mut first_id) = (String::new(), None);
+    let mut masked = String::new();
+    let mut first_id = None;
     for piece in text.split_inclusive(|c| !is_part(c)) {
         let (word, end) = piece.split_at(piece.find(|c| !is_part(c)).unwrap_or(piece.len()));
         masked.push_str(match word.len() {
@@ -100,7 +101,8 @@ impl Scene<'_> {
 
     /// Runs the commands of a transcript and returns it with their present output.
     fn replay(&self, script: &str, has_credentials: bool) -> String {
-        let (mut text, mut last_id) = (String::new(), String::new());
+        let mut text = String::new();
+        let mut last_id = String::new();
         for line in script.lines().filter(|line| line.starts_with("$ ") || line.starts_with('#')) {
             text.push_str(line);
             text.push('\n');

@@ -50,7 +50,8 @@ async fn send_all(producer: &Producer, from: u64, to: u64) -> Vec<(u64, Producer
 
 /// The same. If the offsets of deliveries must rise, `next` has the lowest possible offset for each partition.
 async fn send(producer: &Producer, from: u64, to: u64, mut next: Option<Vec<Option<u64>>>) -> Vec<(u64, ProducerError)> {
-    let (mut open, mut failed) = (VecDeque::new(), Vec::new());
+    let mut open = VecDeque::new();
+    let mut failed = Vec::new();
     for number in from..to {
         open.push_back((number, producer.send_to("t", partition_of(number), record(number)).await.unwrap()));
         if open.len() > 100_000 {
@@ -170,7 +171,8 @@ async fn a_million_records_without_idempotence() {
     println!("{:?}; {:?}", producer.metrics(), proxy.counts());
     assert!(failed.is_empty(), "{:?}", failed.first());
     assert!(proxy.counts().broken() > 20, "the network was bad: {:?}", proxy.counts());
-    let (mut overtaken, mut farthest) = (0, 0);
+    let mut overtaken = 0;
+    let mut farthest = 0;
     for (partition, log) in read_all(&node.url()).await.iter().enumerate() {
         let (first, _) = first_copies(log, COUNT);
         let mut highest = 0;
@@ -225,7 +227,8 @@ async fn send_to_an_unreachable_node() {
     assert!(matches!(error, ProducerError::BufferFull(waited) if waited == MAX_BLOCK), "{error}");
     assert!(waited >= MAX_BLOCK && waited < DELIVERY, "{waited:?}");
     assert!(taken.len() > 90 && taken.len() * 10_000 < BUFFER, "{} taken", taken.len());
-    let (mut last, mut certain) = (None, 0);
+    let mut last = None;
+    let mut certain = 0;
     for delivery in taken {
         let error = delivery.await.unwrap_err();
         // Records in progress when the connection broke may have been written.
@@ -278,7 +281,8 @@ async fn offer_half_a_gigabyte(client: &Client, buffer: usize) {
             refused
         });
     }
-    let (mut refused, mut most) = (0, 0);
+    let mut refused = 0;
+    let mut most = 0;
     loop {
         most = most.max(resident_bytes());
         assert!(producer.metrics().buffered_bytes <= buffer);
@@ -288,7 +292,8 @@ async fn offer_half_a_gigabyte(client: &Client, buffer: usize) {
             Err(_) => {}
         }
     }
-    let (grown, taken) = (most.saturating_sub(before), TASKS * EACH - refused);
+    let grown = most.saturating_sub(before);
+    let taken = TASKS * EACH - refused;
     println!("{refused} of {} offers were refused; memory grew by {} KiB; {:?}", TASKS * EACH, grown >> 10, producer.metrics());
     assert!(taken > 0 && taken * BYTES <= buffer && refused > TASKS * EACH * 9 / 10, "{refused} were refused");
     assert!(grown < 64 << 20, "memory grew by {grown} bytes");

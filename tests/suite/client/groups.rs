@@ -68,7 +68,8 @@ async fn members_get_each_record() {
     let progress = watch::Sender::new(0);
     let members: Vec<_> = (0..2)
         .map(|_| {
-            let (read, progress) = (Arc::clone(&read), progress.clone());
+            let read = Arc::clone(&read);
+            let progress = progress.clone();
             let mut consumer = client.group_consumer("g").topic("t").from_earliest().build();
             consumer.limit_records(Some(100));
             tokio::spawn(async move {
@@ -83,7 +84,8 @@ async fn members_get_each_record() {
         })
         .collect();
     for life in 0..LIVES {
-        let (from, to) = (COUNT / LIVES * life, COUNT / LIVES * (life + 1));
+        let from = COUNT / LIVES * life;
+        let to = COUNT / LIVES * (life + 1);
         produce(&Client::new(&node.url()).unwrap(), PARTITIONS, from, to).await;
         // The node is killed while the members read.
         let part = (from + COUNT / LIVES / 3) as usize;
@@ -152,7 +154,8 @@ async fn instances_come_back() {
     let client = Client::new(&node.url()).unwrap();
     topic(&client, 2).await;
     let instance = |name: &str, takeover| -> GroupConsumerBuilder { client.group_consumer("g").topic("t").instance_id(name, takeover) };
-    let (mut first, mut second) = (instance("pod-1", false).build(), instance("pod-2", false).build());
+    let mut first = instance("pod-1", false).build();
+    let mut second = instance("pod-2", false).build();
     first.poll(Duration::ZERO).await.unwrap();
     second.poll(Duration::ZERO).await.unwrap();
     first.poll(LONG).await.unwrap();
@@ -250,7 +253,9 @@ async fn listeners_run_between_the_records() {
     topic(&client, 2).await;
     produce(&client, 2, 0, 10).await;
     let member = || client.group_consumer("g").topic("t").from_earliest().manual_commit().build();
-    let (mut first, mut second, mut listener) = (member(), member(), Listener::default());
+    let mut first = member();
+    let mut second = member();
+    let mut listener = Listener::default();
     assert_eq!(numbers(&first.poll_with(LONG, &mut listener).await.unwrap()).len(), 0);
     assert_eq!(BTreeSet::from_iter(numbers(&first.poll_with(LONG, &mut listener).await.unwrap())), (6..10).collect());
     let name = client.describe_group("g").await.unwrap().members.remove(0).member_id;

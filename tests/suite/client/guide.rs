@@ -155,7 +155,8 @@ fn without_indentation(text: &str) -> String {
 /// Each code block on the page is in this file, except for the line with the server's address.
 #[test]
 fn the_page_has_this_code() {
-    let (page, here) = (page(), without_indentation(include_str!("guide.rs")));
+    let page = page();
+    let here = without_indentation(include_str!("guide.rs"));
     let blocks: Vec<&str> = page.split("```rust\n").skip(1).map(|rest| rest.split("\n```").next().unwrap()).collect();
     assert!(blocks.len() >= 5, "the blocks were not found");
     let begins = format!("let client = Client::new(\"{ADDRESS}\")?;\n");

@@ -85,7 +85,8 @@ async fn pass(State(front): State<Arc<Front>>, request: Request) -> Response {
     let body = reqwest::Body::wrap_stream(body.into_data_stream());
     let sent = front.client.request(parts.method, format!("http://{}{target}", front.node)).headers(headers).body(body).send().await;
     let answer = sent.unwrap();
-    let (status, mut headers) = (answer.status(), answer.headers().clone());
+    let status = answer.status();
+    let mut headers = answer.headers().clone();
     headers.remove(TRANSFER_ENCODING);
     (status, headers, Body::from_stream(answer.bytes_stream())).into_response()
 }
@@ -207,7 +208,8 @@ fn mistakes_behind_a_proxy() {
 #[test]
 fn tokens_of_the_environment() {
     let site = Site::new();
-    let (url, list) = ("https://localhost:PORT/events", "topic list --ca cert.pem --http-header X-Team:blue");
+    let url = "https://localhost:PORT/events";
+    let list = "topic list --ca cert.pem --http-header X-Team:blue";
     site.run(&format!("context add cloud {url}"), "").ok();
     for (variables, flag, code) in [
         ("", format!("--server {url}"), 0),

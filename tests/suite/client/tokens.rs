@@ -71,10 +71,12 @@ impl Secured {
 
     /// A client whose source mints tokens with `key`. Unless it `knows_end`, it learns of a token's end from the node.
     fn refreshing(&self, key: &Secret, lifetime: Duration, knows_end: bool) -> (Client, Minted) {
-        let (minter, minted) = (client_with(&self.node.url(), key), Minted::default());
+        let minter = client_with(&self.node.url(), key);
+        let minted = Minted::default();
         let ids = Arc::clone(&minted);
         let source = TokenSource::new(move || {
-            let (minter, ids) = (minter.clone(), Arc::clone(&ids));
+            let minter = minter.clone();
+            let ids = Arc::clone(&ids);
             async move {
                 let settings = NewToken { expires_in_ms: lifetime.as_millis().try_into().ok(), ..NewToken::default() };
                 let created = minter.create_token(&settings).await?;
@@ -119,7 +121,8 @@ async fn records_pass(knows_end: bool) -> Secured {
     let (reader, read_with) = site.refreshing(&site.user("r", AclTemplate::Consumer).await, SHORT, knows_end);
     let producer = writer.producer().batch_bytes(100).build().unwrap();
     let mut member = reader.group_consumer("g").topic("t").from_earliest().build();
-    let (mut sent, mut received) = (0, Vec::new());
+    let mut sent = 0;
+    let mut received = Vec::new();
     while count(&written_with).min(count(&read_with)) < 4 {
         for _ in 0..20 {
             drop(producer.send("t", NewRecord::text(sent.to_string())).await.unwrap());
@@ -154,7 +157,8 @@ async fn tokens_are_replaced_after_a_refusal() {
 async fn concurrent_calls_share_one_refresh() {
     let site = Secured::start().await;
     let (client, minted) = site.refreshing(&site.user("w", AclTemplate::Producer).await, LONG, true);
-    let (records, options) = ([NewRecord::text("x")], ProduceOptions::default());
+    let records = [NewRecord::text("x")];
+    let options = ProduceOptions::default();
     for round in 1..=2 {
         for result in join_all((0..30).map(|_| client.produce("t", &records, &options))).await {
             result.unwrap();
@@ -189,7 +193,8 @@ async fn a_follower_outlives_its_tokens() {
     let site = Secured::start().await;
     let (client, minted) = site.refreshing(&site.user("r", AclTemplate::BrowserTail).await, SHORT, false);
     let mut follower = client.follow("t", [(0, 0)]).await.unwrap();
-    let (start, mut next) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut next = 0;
     while start.elapsed() < SHORT * 2 {
         site.write(next).await;
         assert_eq!(next_numbers(&mut follower).await, [next]);
@@ -257,7 +262,8 @@ async fn least_rights_in_a_cluster() {
     for partition in 0..3 {
         producer.send_to("t", partition, NewRecord::text("x")).await.unwrap().await.unwrap();
     }
-    let (mut consumer, mut read) = (client.consumer().topic("t").until(Until::Latest).build().await.unwrap(), 0);
+    let mut consumer = client.consumer().topic("t").until(Until::Latest).build().await.unwrap();
+    let mut read = 0;
     while let Some(batch) = consumer.next().await.unwrap() {
         read += batch.len();
     }
@@ -323,7 +329,8 @@ async fn quotas_delay_a_producer() {
     site.admin.set_quota(&Quota { principal: "User:w".to_owned(), rate }).await.unwrap();
     let pause = Duration::from_millis(1);
     let producer = client.producer().retry_backoff(pause).retry_backoff_max(pause).build().unwrap();
-    let (start, mut sent) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut sent = 0;
     while producer.metrics().retries < 2 {
         assert_eq!(producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset, sent);
         sent += 1;

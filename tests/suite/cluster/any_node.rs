@@ -95,7 +95,8 @@ GET /v1/topics/T/partitions/1/records?offset=2 - => 416 "reason":"trimmed"
 /// All endpoints for records and groups, through each node, while leaders move. The group's coordinator is another node for two of them.
 #[test]
 fn every_endpoint_is_answered_by_every_node() {
-    let (nodes, mut wrong) = (cluster(), Vec::new());
+    let nodes = cluster();
+    let mut wrong = Vec::new();
     // A request with a gap in its sequence waits for a second, and needs one leader for that long.
     while_leaders_move(&nodes, Duration::from_secs(3), |next_move| {
         for node in 1..=3 {
@@ -138,7 +139,8 @@ fn large_bodies_are_forwarded() {
             let path = |topic: &str, rest: &str| format!("/v1/topics/{topic}/partitions/{partition}/{rest}");
             let read = |topic: &str| {
                 assert_eq!(send(Request::get(&path(topic, "offsets"))).json()["latest_offset"], 300, "{topic} through node {node}");
-                let (mut all, mut next) = (Vec::new(), "0".to_owned());
+                let mut all = Vec::new();
+                let mut next = "0".to_owned();
                 while next != "300" {
                     let page = send(Request::get(&path(topic, &format!("batches?offset={next}&max_bytes=33554432"))));
                     page.header("next-offset").unwrap().clone_into(&mut next);
@@ -163,7 +165,8 @@ fn clients_can_demand_the_leader_and_a_version() {
     let get = |node, name: &str, value: &str| -> Answer {
         Request::get("/v1/topics/t1/partitions/0/records").header(name, value).send(nodes.at.client(node)).unwrap()
     };
-    let (direct, refused) = (get(1, "route", "direct"), get(2, "route", "direct"));
+    let direct = get(1, "route", "direct");
+    let refused = get(2, "route", "direct");
     assert_eq!((direct.status, refused.status, &refused.json()["leader"]), (200, 421, &json!(1)));
     let version: u64 = direct.header("metadata-version").unwrap().parse().unwrap();
     let statuses = [version.to_string(), (version + 1_000).to_string(), "x".to_owned()].map(|it| get(3, "metadata-version", &it).status);

@@ -47,8 +47,9 @@ fn claim_ports() -> (u16, TcpListener) {
 fn dev_runs_three_nodes() {
     let (port, _claim) = claim_ports();
     let folder = tempfile::tempdir().unwrap();
-    let (text, path, at) =
-        (port.to_string(), folder.path().to_str().unwrap(), |node: u16| SocketAddr::from(([127, 0, 0, 1], port + node - 1)));
+    let text = port.to_string();
+    let path = folder.path().to_str().unwrap();
+    let at = |node: u16| SocketAddr::from(([127, 0, 0, 1], port + node - 1));
     let arguments = ["dev", "--nodes", "3", "--port", &text, "--data-dir", path];
     let mut dev = start(&arguments);
     until_ready(&mut dev);

@@ -23,7 +23,8 @@ fn wrong_nodes_do_not_join() {
     is_refused(&mut nodes, 4, ("cluster.id", other), &format!("node 4 belongs to cluster {other}, but this is cluster"));
     is_refused(&mut nodes, 5, ("cluster.secret", "another secret than theirs"), "the nodes have different values of cluster.secret");
     is_refused(&mut nodes, 6, ("cluster.secret", ""), "the nodes have different values of cluster.secret");
-    let (in_use, client) = (format!("node.id 2 is in use: another node with this id runs at {}", nodes.at.peer(2)), nodes.at.client(1));
+    let in_use = format!("node.id 2 is in use: another node with this id runs at {}", nodes.at.peer(2));
+    let client = nodes.at.client(1);
     is_refused(&mut nodes, 7, ("node.id", "2"), &in_use);
     is_refused(&mut nodes, 8, ("controller.quorum.bootstrap.servers", &client.to_string()), "this is no peer listener");
 
@@ -60,7 +61,8 @@ fn without_a_secret_an_operator_adds_nodes() {
 #[test]
 fn strangers_are_turned_away() {
     let nodes = Nodes::running(1).unwrap();
-    let (peer, host) = (nodes.at.peer(1), "peer.tidegate.invalid");
+    let peer = nodes.at.peer(1);
+    let host = "peer.tidegate.invalid";
     let mut silent = http::connect(peer).unwrap();
     let hello = |versions: &str| {
         Request::new("POST", "/peer/hello").header("tidegate-peer-versions", versions).header("tidegate-nonce", "AAAAAAAAAAAAAAAAAAAAAA==")

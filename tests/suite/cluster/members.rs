@@ -125,7 +125,8 @@ fn the_controller_is_removed_and_a_dead_learner_returns() {
     nodes.kill(5).unwrap();
     nodes.shows(4, "/v1/cluster/quorum", |quorum| quorum["members"].as_array().unwrap().len() == 3).unwrap();
     must(&nodes, 4, "PATCH", "/v1/cluster/config", &json!({"reset": ["controller.learner.timeout.ms"]}));
-    let (client, peer) = (nodes.at.client(5), nodes.at.peer(9));
+    let client = nodes.at.client(5);
+    let peer = nodes.at.peer(9);
     nodes.set(5, "listeners", &format!("CLIENT://{client},PEER://{peer}")).start(5).unwrap();
     nodes.healthy().unwrap();
     assert_eq!(must(&nodes, 4, "GET", "/v1/nodes/4", &Value::Null)["rack"], "b");

@@ -60,7 +60,8 @@ fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
 /// Writes a record to the leader of partition 0, until it is acknowledged.
 #[track_caller]
 fn write(nodes: &Nodes, node: u8, topic: &str, value: &Value) {
-    let (target, body) = (format!("/v1/topics/{topic}/partitions/0/records"), json!({"records": [{"value": value}]}));
+    let target = format!("/v1/topics/{topic}/partitions/0/records");
+    let body = json!({"records": [{"value": value}]});
     let write = || nodes.at.call(load::leader(nodes.at, node, topic, 0)?, "POST", &target, &body).ok();
     nodes.until(&target, || write().filter(|answer| answer.status == 200)).unwrap();
 }

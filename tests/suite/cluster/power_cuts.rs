@@ -104,7 +104,8 @@ fn followers_have_synced_what_is_acknowledged() {
 /// real winner would send an entry at once, whose sync covers the vote too.
 #[test]
 fn a_vote_survives_a_power_cut() {
-    let (mut nodes, runtime) = (Nodes::new(2).unwrap(), tokio::runtime::Runtime::new().unwrap());
+    let mut nodes = Nodes::new(2).unwrap();
+    let runtime = tokio::runtime::Runtime::new().unwrap();
     let Some(mut disks) = Disk::for_nodes(&mut nodes, 1) else { return };
     let to = PeerAddress { node_id: NodeId::new(1), address: nodes.at.peer(1).to_string(), is_for_client: false };
     let transport = HttpTransport::new(PeerSecret::new(SECRET), BTreeMap::new());

@@ -27,7 +27,8 @@ fn try_client(language: &str) {
     let mut script = Command::new(root().join("openapi/client.sh"));
     script.env("FOLDER", &folder).args([language, &node.url(), &later.url()]);
     let Some(output) = script_output(&mut script).unwrap() else { return };
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{out}\n{err}\nthe node said:\n{}", node.output());
     assert_eq!(out, account("") + &account("later-"), "{err}");
 }

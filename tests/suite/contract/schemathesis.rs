@@ -17,10 +17,12 @@ response_schema_conformance,unsupported_method,use_after_free,ensure_resource_av
 #[test]
 fn the_node_follows_its_document() {
     // Long polls would only take time. The generated requests revoke tokens and delete users, which cannot affect a JWT.
-    let (data, issuer) = (tempfile::tempdir().unwrap(), Issuer::start().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let issuer = Issuer::start().unwrap();
     let [url, audience] = issuer.arguments();
     let guarded = Guarded::start(&[&url, &audience, "--set", "super.users=User:test/root", "--set", "limit.max.wait.ms=100"]).unwrap();
-    let (node, root) = (&guarded.process, guarded.admin.with(&issuer.token("root")));
+    let node = &guarded.process;
+    let root = guarded.admin.with(&issuer.token("root"));
     // The examples in the document use these names, so the generated requests find something.
     root.must("POST", "/v1/topics", &json!({"name": "flights", "partitions": 4})).unwrap();
 

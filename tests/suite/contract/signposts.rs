@@ -53,7 +53,8 @@ fn problems_name_the_right_request() {
         assert!(answer.status >= 400 && detail.contains(words), "{words}\n{}", answer.text());
         if answer.status == 405 {
             let named = detail.strip_prefix("the path takes ").and_then(|rest| rest.split(';').next()).unwrap();
-            let (named, allowed): (BTreeSet<_>, _) = (named.split(", ").collect(), answer.header("allow").unwrap());
+            let named: BTreeSet<_> = named.split(", ").collect();
+            let allowed = answer.header("allow").unwrap();
             assert_eq!(named, allowed.split(',').filter(|method| *method != "HEAD").collect(), "{detail}");
         }
     }

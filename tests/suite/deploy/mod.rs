@@ -125,7 +125,8 @@ fn alerts_link_to_the_guide() {
     let rules: Vec<&Value> = alerts["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap()).collect();
     let mut names = BTreeSet::new();
     for rule in rules {
-        let (name, annotations) = (rule["alert"].as_str().unwrap(), &rule["annotations"]);
+        let name = rule["alert"].as_str().unwrap();
+        let annotations = &rule["annotations"];
         assert!(names.insert(name.to_owned()), "{name} is there twice");
         for annotation in ["summary", "description"] {
             assert!(annotations[annotation].as_str().is_some_and(|text| text.len() > 20), "{name} has no {annotation}");
@@ -156,7 +157,8 @@ fn the_image_starts_a_node() {
     let dockerfile = read("Dockerfile");
     assert_eq!(instruction(&dockerfile, "ENTRYPOINT"), ["tidegate"]);
     let words = instruction(&dockerfile, "CMD");
-    let (data_dir, listen) = (value_of(&words, "--data-dir"), value_of(&words, "--listen"));
+    let data_dir = value_of(&words, "--data-dir");
+    let listen = value_of(&words, "--listen");
     assert!(dockerfile.contains(&format!("\nVOLUME {data_dir}\n")) && dockerfile.contains("\nUSER tidegate\n"));
     assert_eq!(listen, format!("0.0.0.0:{}", dockerfile.lines().find_map(|line| line.strip_prefix("EXPOSE ")).unwrap()));
     let others: Vec<&str> =
@@ -182,7 +184,8 @@ fn the_image_starts_a_node() {
 /// Compose publishes ports only on this machine, keeps the data in a volume, and gives the node a valid configuration.
 #[test]
 fn compose_fits_the_image() {
-    let (compose, words) = (yaml("docker-compose.yml"), instruction(&read("Dockerfile"), "CMD"));
+    let compose = yaml("docker-compose.yml");
+    let words = instruction(&read("Dockerfile"), "CMD");
     let strings = |value: &Value| value.as_array().unwrap().iter().map(|text| text.as_str().unwrap().to_owned()).collect::<Vec<_>>();
     let services = compose["services"].as_object().unwrap();
     for (name, service) in services {

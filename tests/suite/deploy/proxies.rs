@@ -29,7 +29,9 @@ fn example(language: &str, changes: &[(&str, &str)]) -> String {
 
 /// Creates a certificate for [`NAME`]. Returns a file with the certificate and its key.
 fn certificate(folder: &Path) -> PathBuf {
-    let (key, certificate, both) = (folder.join("key.pem"), folder.join("certificate.pem"), folder.join("both.pem"));
+    let key = folder.join("key.pem");
+    let certificate = folder.join("certificate.pem");
+    let both = folder.join("both.pem");
     let made = Command::new("openssl")
         .args(["req", "-x509", "-nodes", "-newkey", "rsa:2048", "-days", "2", "-subj", &format!("/CN={NAME}")])
         .args(["-addext", &format!("subjectAltName=DNS:{NAME}"), "-keyout"])

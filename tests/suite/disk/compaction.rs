@@ -53,11 +53,14 @@ fn page(node: &Process, what: &str) -> serde_json::Value {
 
 /// The latest value of each key for a reader from the start to `end`, and the number of records that it read.
 fn table(node: &Process, end: u64) -> (BTreeMap<u64, u64>, u64) {
-    let (mut next, mut table, mut count) = (0, BTreeMap::new(), 0);
+    let mut next = 0;
+    let mut table = BTreeMap::new();
+    let mut count = 0;
     while next < end {
         let page = page(node, &format!("offset={next}&max_bytes=300000&max_wait_ms=20000"));
         for record in page["records"].as_array().unwrap() {
-            let (offset, key) = (record["offset"].as_u64().unwrap(), record["key"].as_str().unwrap().parse().unwrap());
+            let offset = record["offset"].as_u64().unwrap();
+            let key = record["key"].as_str().unwrap().parse().unwrap();
             assert!(offset >= next && offset % KEYS == key, "{offset} has key {key}, after {next}");
             next = offset + 1;
             count += 1;
@@ -115,7 +118,8 @@ async fn compaction_keeps_latest_values() {
     let is_over = Arc::new(AtomicBool::new(false));
     let readers: Vec<_> = (0..2)
         .map(|_| {
-            let (node, is_over) = (Arc::clone(&node), Arc::clone(&is_over));
+            let node = Arc::clone(&node);
+            let is_over = Arc::clone(&is_over);
             std::thread::spawn(move || {
                 let mut rounds = 0;
                 loop {
@@ -147,7 +151,8 @@ async fn compaction_keeps_latest_values() {
     assert_eq!(stored.header("next-offset").unwrap(), last.header.last_offset().next().to_string());
     assert_eq!(client.describe_topic("t").await.unwrap().partitions[0].earliest_offset, Some(0));
     assert!(metric(&node, "tidegate_compaction_rounds_total") >= 1.0);
-    let (read, written) = (metric(&node, "tidegate_compaction_read_bytes_total"), metric(&node, "tidegate_compaction_written_bytes_total"));
+    let read = metric(&node, "tidegate_compaction_read_bytes_total");
+    let written = metric(&node, "tidegate_compaction_written_bytes_total");
     assert!(read > 10e6 && written < read / 2.0, "{read} bytes in, {written} out");
 
     let Ok(node) = Arc::try_unwrap(node) else { panic!("the readers have gone") };
@@ -173,7 +178,8 @@ async fn kills_during_compaction_lose_nothing() {
         assert_eq!(table(&node, found).0, expected(found), "life {life}");
         // The node is killed at different times during a compaction.
         let writer = tokio::spawn(async move { produce(&client, found..found + 3_000).await });
-        let (rounds, begin) = (1.0 + f64::from(u32::try_from(life % 4).unwrap()), Instant::now());
+        let rounds = 1.0 + f64::from(u32::try_from(life % 4).unwrap());
+        let begin = Instant::now();
         while metric(&node, "tidegate_compaction_rounds_total") < rounds {
             assert!(begin.elapsed() < PATIENCE, "no round");
         }

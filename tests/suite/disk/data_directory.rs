@@ -17,7 +17,8 @@ fn stop(node: Process) {
 fn records(node: &Process, topic: &str) -> Vec<Vec<(Value, Value)>> {
     let described = describe(node, topic);
     let read = |partition: &Value| {
-        let (mut all, mut next) = (Vec::new(), 0);
+        let mut all = Vec::new();
+        let mut next = 0;
         loop {
             let path = format!("/v1/topics/{topic}/partitions/{}/records?offset={next}", partition["partition"]);
             let page = http::get(node.address(), &path).unwrap().json();
@@ -109,7 +110,8 @@ fn lost_metadata_is_restored() {
     let topics = ["flights", "prices"];
     let seen = |node: &Process| topics.map(|topic| (describe(node, topic)["topic_id"].clone(), records(node, topic)));
     let cluster = |node: &Process| http::get(node.address(), "/v1/cluster").unwrap().json()["cluster_id"].clone();
-    let (before, cluster_id) = (seen(&node), cluster(&node));
+    let before = seen(&node);
+    let cluster_id = cluster(&node);
     assert_eq!(
         Request::json("/v1/topics", json!({"name": "ledger", "partitions": 2}).to_string()).send(node.address()).unwrap().status,
         201

@@ -96,7 +96,8 @@ async fn other_decoders_read_our_files() {
     let by_crate = by_partition(oracle::decode_with_crate(data.path()).unwrap());
     assert_eq!(by_python.keys().collect::<Vec<_>>(), wanted.keys().collect::<Vec<_>>());
     for (partition, wanted) in wanted {
-        let (python, other) = (&by_python[&partition], &by_crate[&partition]);
+        let python = &by_python[&partition];
+        let other = &by_crate[&partition];
         assert_eq!((python.len(), other.len()), (wanted.len(), wanted.len()), "{partition}");
         for ((wanted, python), other) in wanted.into_iter().zip(python).zip(other) {
             assert_eq!(&wanted, python, "{partition}: kafka-python");
@@ -110,7 +111,8 @@ async fn other_decoders_read_our_files() {
 /// Batches of kafka-python are accepted with all five codecs, and give the same records as JSON and as batches.
 #[tokio::test]
 async fn batches_of_other_encoders_are_accepted() {
-    let (data, scratch) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let data = tempfile::tempdir().unwrap();
+    let scratch = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let client = Client::new(&node.url()).unwrap();
     client.create_topic("theirs", &NewTopic { partitions: Some(5), ..NewTopic::default() }).await.unwrap();

@@ -47,7 +47,8 @@ fn log(arguments: &[&str]) -> (Option<i32>, String, String) {
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_files_are_repaired() {
     let folder = tempfile::tempdir().unwrap();
-    let (data, root) = (folder.path(), folder.path().to_str().unwrap());
+    let data = folder.path();
+    let root = folder.path().to_str().unwrap();
     let node = Process::start(data).unwrap();
     fill(&node, "rotten").await;
     fill(&node, "fresh").await;

@@ -174,7 +174,8 @@ fn old_segments_are_deleted() {
 /// one. Each page must begin where the previous one ended, and each value must match its offset. A reader that `lags` waits after its first
 /// page until its offset is deleted. Returns the number of records, and how often its offset was deleted.
 fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) {
-    let (mut read, mut resets) = (0, 0);
+    let mut read = 0;
+    let mut resets = 0;
     let mut next = 0;
     loop {
         let last = is_last.load(Ordering::Acquire);
@@ -184,7 +185,8 @@ fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) 
             assert_eq!((answer.code().as_str(), &problem["reason"]), ("offset-out-of-range", &json!("trimmed")));
             let earliest = problem["earliest_offset"].as_u64().unwrap();
             assert!(earliest > next, "{problem}");
-            (next, resets) = (earliest, resets + 1);
+            next = earliest;
+            resets = resets + 1;
             continue;
         }
         assert_eq!(answer.status, 200, "{}", answer.text());
@@ -192,7 +194,8 @@ fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) 
         for record in page["records"].as_array().unwrap() {
             assert_eq!(record["offset"], next, "no gap");
             assert_eq!(record["text"].as_str().unwrap().parse::<u64>().unwrap(), next);
-            (next, read) = (next + 1, read + 1);
+            next = next + 1;
+            read = read + 1;
         }
         while lags && resets == 0 && earliest(address) <= next {
             std::thread::sleep(Duration::from_millis(2));
@@ -211,7 +214,8 @@ fn readers_get_all_records_or_an_error() {
     let data = tempfile::tempdir().unwrap();
     let node = start(data.path());
     create(&node, &json!({"retention.bytes": "3000000", "file.delete.delay.ms": "100"}));
-    let (address, is_last) = (node.address(), Arc::new(AtomicBool::new(false)));
+    let address = node.address();
+    let is_last = Arc::new(AtomicBool::new(false));
     let readers = [false, true].map(|lags| {
         let is_last = Arc::clone(&is_last);
         std::thread::spawn(move || consume(address, lags, &is_last))

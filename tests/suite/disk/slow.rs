@@ -29,7 +29,8 @@ impl FaultyNode {
     fn start() -> (Self, Client) {
         let mut command = Command::new(env!("CARGO_BIN_EXE_harness"));
         let mut child = command.arg("faulty-node").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (orders, answers) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
+        let orders = child.stdin.take().unwrap();
+        let answers = BufReader::new(child.stdout.take().unwrap());
         let mut node = Self { child, orders, answers };
         let client = Client::new(&node.heard()).unwrap();
         (node, client)
@@ -96,7 +97,9 @@ async fn a_hanging_disk_does_not_fill_memory() {
     node.order(&format!("stall {STALL_MS}"));
     let mut outcomes: JoinSet<_> =
         (0..PARTITIONS).cycle().take(CLIENTS).map(|partition| send(client.clone(), partition, packed.clone())).collect();
-    let (mut acknowledged, mut refusals, mut grown) = (Vec::new(), Vec::new(), 0);
+    let mut acknowledged = Vec::new();
+    let mut refusals = Vec::new();
+    let mut grown = 0;
     while let Some(outcome) = outcomes.join_next().await {
         match outcome.unwrap() {
             (Outcome::Refused, at) => {

@@ -33,7 +33,8 @@ fn trim(node: &Process, before: u64) -> Answer {
 
 /// The offsets of all readable records. Checks that the value of each record matches its offset.
 fn readable(node: &Process) -> Vec<u64> {
-    let (mut offsets, mut position) = (Vec::new(), "at=earliest".to_owned());
+    let mut offsets = Vec::new();
+    let mut position = "at=earliest".to_owned();
     loop {
         let answer = get(node, &format!("records?{position}&max_bytes=67108864"));
         assert_eq!(answer.status, 200, "{}", answer.text());
@@ -87,7 +88,8 @@ async fn trims_are_permanent() {
     let node = Process::start(data.path()).unwrap();
     let client = Client::new(&node.url()).unwrap();
     fill(&client).await;
-    let (files, bytes) = (log_files(data.path()), client.describe_topic("t").await.unwrap().partitions[0].size_bytes.unwrap());
+    let files = log_files(data.path());
+    let bytes = client.describe_topic("t").await.unwrap().partitions[0].size_bytes.unwrap();
     assert!(files.len() > 4, "{files:?}");
 
     // Each batch has three records: 31 is the second one of its batch.

@@ -79,7 +79,8 @@ async fn members_share_a_topic() {
 
     let subscription = json!({"topics": ["orders"], "offset_reset": "earliest"});
     let mut first = Member::join(&node, "billing", "a", &subscription);
-    let (lost, answer) = (first.lost_poll(0).json(), first.poll(0));
+    let lost = first.lost_poll(0).json();
+    let answer = first.poll(0);
     assert_eq!((texts(&lost), lost["cursor"].clone()), (texts(&answer), answer["cursor"].clone()), "a repeated poll has the same answer");
     assert_eq!(partitions(&answer), BTreeSet::from([0, 1, 2, 3]));
     seen.extend(texts(&answer));
@@ -102,7 +103,8 @@ async fn members_share_a_topic() {
     }
 
     second.leave();
-    let (path, cursor) = (first.path.clone(), first.cursor.clone());
+    let path = first.path.clone();
+    let cursor = first.cursor.clone();
     node.kill().unwrap();
     let node = Process::start(data.path()).unwrap();
     let client = Client::new(&node.url()).unwrap();

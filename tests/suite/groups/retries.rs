@@ -35,7 +35,8 @@ fn committed(node: &Process, group: &str) -> Vec<Value> {
 
 /// Sends a request twice, as if the first answer was lost. Both answers are the same.
 fn twice(send: impl Fn() -> Answer) -> Value {
-    let (lost, answer) = (send(), send());
+    let lost = send();
+    let answer = send();
     assert_eq!((lost.status, lost.text()), (answer.status, answer.text()));
     assert!(answer.status < 300, "{}", answer.text());
     answer.json()

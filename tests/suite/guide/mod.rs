@@ -174,7 +174,8 @@ fn skipped_commands_are_listed() {
 #[test]
 fn translations_have_the_same_commands() {
     for (original, translation) in TRANSLATED {
-        let (english, chinese) = (read(original), read(translation));
+        let english = read(original);
+        let chinese = read(translation);
         assert_eq!(english.steps_without_lines(), chinese.steps_without_lines(), "{original} and {translation}");
         for (document, other) in [(&english, translation), (&chinese, original)] {
             let name = other.rsplit('/').next().unwrap();

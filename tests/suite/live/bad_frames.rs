@@ -56,7 +56,8 @@ fn assert_closes(mut socket: Socket, (what, bytes, code, reason): (&str, Vec<u8>
 fn violations_close_the_socket() {
     let site = Site::with(2, &[("TIDEGATE_LIMIT_BODY_IDLE_TIMEOUT_MS", "4000")]);
     let open = |is_binary| Socket::open(site.node.address(), is_binary).unwrap();
-    let (mut bystander, silent) = (site.subscribe(&json!({"partitions": [0]})), open(false));
+    let mut bystander = site.subscribe(&json!({"partitions": [0]}));
+    let silent = open(false);
     for (offset, row) in (0..).zip(violations()) {
         assert_closes(site.subscribe(&json!({"partitions": [0]})), row);
         site.fill(0, 1);

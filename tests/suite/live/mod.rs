@@ -133,7 +133,8 @@ fn frames_keep_their_size() {
         }
     };
     let mut socket = site.subscribe(&json!({"from": {"at": "earliest"}, "credit": {"records": 9_000, "bytes": 9_000_000}}));
-    let (mut events, mut large) = (site.stream("at=earliest"), site.stream("at=earliest&max_event_bytes=70000"));
+    let mut events = site.stream("at=earliest");
+    let mut large = site.stream("at=earliest&max_event_bytes=70000");
     check(until_caught_up(|| socket.frame()), 31_500);
     check(until_caught_up(|| events.frame()), 58_500);
     check(until_caught_up(|| large.frame()), usize::MAX);
@@ -169,8 +170,8 @@ fn streams_follow_their_topic() {
 async fn a_stopping_node_sends_its_clients_away() {
     let node = tidegate_tests::cluster::TestNode::start(tidegate_storage::io::Faulty::new(), Default::default()).await.unwrap();
     Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap();
-    let (mut events, mut socket) =
-        (Stream::open(node.address(), "/v1/topics/t/stream", "").unwrap(), Socket::open(node.address(), false).unwrap());
+    let mut events = Stream::open(node.address(), "/v1/topics/t/stream", "").unwrap();
+    let mut socket = Socket::open(node.address(), false).unwrap();
     until_caught_up(|| events.frame());
     ask(&mut socket, &json!({"op": "hello"}), "ready");
     node.broker().drain();

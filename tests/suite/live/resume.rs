@@ -57,9 +57,12 @@ impl Reader {
 
     /// Follows until [`CUTS`] connections have delivered records and were cut. With transport 3, each connection has a random one.
     fn suffer(mut self, node: &RwLock<SocketAddr>, transport: u64) -> Self {
-        let (mut random, mut cuts, mut bytes) = (Random::new(transport), 0, 4_000);
+        let mut random = Random::new(transport);
+        let mut cuts = 0;
+        let mut bytes = 4_000;
         while cuts < CUTS {
-            let (proxy, before) = (cut_after(*node.read(), random.below(bytes)).unwrap(), self.values.each_ref().map(Vec::len));
+            let proxy = cut_after(*node.read(), random.below(bytes)).unwrap();
+            let before = self.values.each_ref().map(Vec::len);
             self.follow(proxy, if transport == 3 { random.below(3) } else { transport }).unwrap_err();
             // A reader that is behind gets large frames.
             (cuts, bytes) = if before == self.values.each_ref().map(Vec::len) { (cuts, 80_000) } else { (cuts + 1, 4_000) };
@@ -74,12 +77,15 @@ impl Reader {
 fn readers_are_cut_a_thousand_times() {
     let mut site = Site::new(3);
     let cursor = site.stream("").frame().unwrap()["cursor"].as_str().unwrap().to_owned();
-    let (node, is_over, mut kills) = (&RwLock::new(site.node.address()), AtomicBool::new(false), 0);
+    let node = &RwLock::new(site.node.address());
+    let is_over = AtomicBool::new(false);
+    let mut kills = 0;
     let readers = std::thread::scope(|scope| {
         scope.spawn(|| {
             for round in (0_usize..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
                 let records: Vec<_> = (round * 30..).take(30).map(|n| json!({"partition": n % PARTITIONS, "value": n})).collect();
-                let (request, address) = (Request::json("/v1/topics/t/records", json!({"records": records}).to_string()), *node.read());
+                let request = Request::json("/v1/topics/t/records", json!({"records": records}).to_string());
+                let address = *node.read();
                 // A kill can come at any point of a write.
                 let _ = request.send(address);
             }
@@ -92,7 +98,8 @@ fn readers_are_cut_a_thousand_times() {
             std::thread::sleep(Duration::from_secs(1));
             let mut address = node.write();
             site.node.restart(site.data.path()).unwrap();
-            (*address, kills) = (site.node.address(), kills + 1);
+            *address = site.node.address();
+            kills = kills + 1;
         }
         is_over.store(true, Ordering::Relaxed);
         readers.map(|reader| reader.join().unwrap())
@@ -149,6 +156,7 @@ fn a_shortened_log_is_reported() {
     assert_eq!([(); 3].map(|()| stream.frame().unwrap()["op"].clone()), ["ok", "gap", "caught_up"]);
     site.fill(0, 3);
     let mut socket = site.subscribe(&json!({"from": {"cursor": cursor}}));
-    let (gap, read) = (expect(&mut socket, "gap"), offsets(&expect(&mut socket, "records")));
+    let gap = expect(&mut socket, "gap");
+    let read = offsets(&expect(&mut socket, "records"));
     assert_eq!(json!([gap["from"], gap["to"], gap["reason"], read]), json!([4, 2, "truncation", [2, 3, 4]]));
 }

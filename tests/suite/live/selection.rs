@@ -35,7 +35,9 @@ fn state_is_followed_by_its_changes() {
     for policy in ["delete", "compact"] {
         let site = Site::with(3, &[("TIDEGATE_LOG_CLEANER_BACKOFF_MS", "100")]);
         site.call("PATCH", "/v1/topics/t", &json!({"config": {"cleanup.policy": policy, "segment.bytes": "1048576"}}));
-        let (mut random, mut expected, mut state) = (Random::new(3), BTreeMap::new(), BTreeMap::new());
+        let mut random = Random::new(3);
+        let mut expected = BTreeMap::new();
+        let mut state = BTreeMap::new();
         (0..25).for_each(|_| change(&site, &mut random, &mut expected, 1_000));
         let mut stream = site.stream("at=state");
         let frames = until_caught_up(|| stream.frame());
@@ -50,7 +52,8 @@ fn state_is_followed_by_its_changes() {
         }
         assert_eq!((changes, &state), (500, &expected));
 
-        let (mut from, mut state) = (json!({"at": "state"}), BTreeMap::new());
+        let mut from = json!({"at": "state"});
+        let mut state = BTreeMap::new();
         for _ in 0..8 {
             let frame = expect(&mut site.subscribe(&json!({"from": from, "credit": {"records": 30}})), "records");
             apply(&mut state, records(&frame));
@@ -83,7 +86,8 @@ fn filters_report_their_progress() {
     };
     let many = |next| merged(json!({"max_records": 2, "partitions": [{"topic": "t", "partition": 0, "next_offset": next}]}), &fields);
     let mut socket = site.subscribe(&merged(json!({"from": {"offset": 0}, "max_records": 1}), &fields));
-    let (mut events, mut lines) = (site.stream(&format!("offset=0&{query}")), site.stream(&format!("format=ndjson&offset=0&{query}")));
+    let mut events = site.stream(&format!("offset=0&{query}"));
+    let mut lines = site.stream(&format!("format=ndjson&offset=0&{query}"));
     for answers in [
         pages(&|next| site.get(&format!("/v1/topics/t/partitions/0/records?offset={next}&max_records=2&{query}"))),
         pages(&|next| site.call("POST", "/v1/fetch", &many(next))),

@@ -12,12 +12,14 @@ fn credit_holds_on_the_wire() {
     struct Frame {
         records: Vec<Box<RawValue>>,
     }
-    let (site, mut random) = (Site::new(3), Random::new(17));
+    let site = Site::new(3);
+    let mut random = Random::new(17);
     for _ in 0..10 {
         site.produce((0..100).map(|n| json!({"partition": n % 3, "text": "x".repeat(random.within(0..900))})));
     }
     let mut socket = site.subscribe(&json!({"from": {"at": "earliest"}, "credit": {"records": 0, "bytes": 0}}));
-    let (mut left, mut received) = ((0, 0), 0);
+    let mut left = (0, 0);
+    let mut received = 0;
     for _ in 0..2_000 {
         // Each of the two is the tighter limit at times.
         let grant = (random.within(0..9).saturating_sub(left.0), random.within(0..4_000).saturating_sub(left.1));
@@ -78,7 +80,8 @@ fn records_are_encoded_once() {
 fn stalled_sockets_are_closed() {
     let site = Site::new(1);
     let credit = json!({"credit": {"records": 1_000_000, "bytes": 1_000_000_000}});
-    let (mut stalled, mut other) = (site.subscribe(&credit), site.subscribe(&credit));
+    let mut stalled = site.subscribe(&credit);
+    let mut other = site.subscribe(&credit);
     for _ in 0..25 {
         site.produce(vec![json!({"text": "x".repeat(30_000)}); 30]);
         (0..30).for_each(|_| _ = expect(&mut other, "records"));
@@ -95,8 +98,8 @@ fn stalled_sockets_are_closed() {
 #[test]
 fn idle_sockets_keep_no_large_buffers() {
     let site = Site::new(1);
-    let (before, ping) =
-        (tidegate_tests::usage::resident_mib(site.node.id()).unwrap(), format!(r#"{{"op":"ping"}}{}"#, " ".repeat(4_000_000)));
+    let before = tidegate_tests::usage::resident_mib(site.node.id()).unwrap();
+    let ping = format!(r#"{{"op":"ping"}}{}"#, " ".repeat(4_000_000));
     let mut sockets: Vec<_> = (0..100).map(|_| site.socket()).collect();
     for socket in &mut sockets {
         socket.inner.send(ping.as_str().into()).unwrap();
@@ -124,7 +127,8 @@ fn produces_can_be_repeated() {
             let answer = expect(&mut socket, "produced");
             assert_eq!((&answer["results"][0]["offset"], answer["duplicate"].as_bool()), (&answer["id"], Some(is_duplicate)));
         }
-        let (first, second) = (ask(&mut socket, &keyed(ids.start), "produced"), expect(&mut socket, "produced"));
+        let first = ask(&mut socket, &keyed(ids.start), "produced");
+        let second = expect(&mut socket, "produced");
         assert_eq!((&first["more"], &second["more"], &first["results"][0]["offset"]), (&json!(true), &Value::Null, &json!(50)));
         assert!(second["results"].as_array().unwrap().last().unwrap()["offset"] == 749 && socket.largest <= 32_768);
         site.node.kill().unwrap();

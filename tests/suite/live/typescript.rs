@@ -13,7 +13,8 @@ fn run_script(runtime: &str) {
     let mut script = Command::new(folder.join("bin/node"));
     script.arg(runner).arg(binary().unwrap()).arg(runtime);
     let Some(output) = script_output(&mut script).unwrap() else { return };
-    let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    let out = String::from_utf8_lossy(&output.stdout);
+    let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && out.ends_with("cases passed\n"), "{out}\n{err}");
 }
 

@@ -21,7 +21,8 @@ fn files_are_served() {
         assert!(page.text().contains(&format!(r#"<base href="{base}""#)), "{view}: {}", page.text());
         assert!(page.header("content-security-policy").unwrap().starts_with("default-src 'none'"));
     }
-    let (page, mut bytes) = (get("/console/").text(), 0);
+    let page = get("/console/").text();
+    let mut bytes = 0;
     for file in page.split('"').filter_map(|part| part.strip_prefix("./assets/")) {
         let target = format!("/console/assets/{file}");
         let packed = Request::get(&target).header("accept-encoding", "zstd, gzip").send(site.node.address()).unwrap();

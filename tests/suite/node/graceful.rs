@@ -98,7 +98,8 @@ fn read_back(address: SocketAddr) -> std::collections::HashMap<String, u64> {
             return found;
         }
         for record in records {
-            let (text, offset) = (record["text"].as_str().unwrap(), record["offset"].as_u64().unwrap());
+            let text = record["text"].as_str().unwrap();
+            let offset = record["offset"].as_u64().unwrap();
             assert_eq!(found.insert(text.to_owned(), offset), None, "{text} is there once");
         }
         next = body["next_offset"].as_u64().unwrap();
@@ -123,7 +124,8 @@ fn every_request_gets_an_answer() {
         move |_| wait_for_nothing(address, &started)
     });
     let uploads = many(UPLOADS, {
-        let (started, stopping) = (Arc::clone(&started), Arc::clone(&stopping));
+        let started = Arc::clone(&started);
+        let stopping = Arc::clone(&stopping);
         move |n| upload(address, &format!("upload {n}"), &started, &stopping)
     });
     started.wait();
@@ -206,8 +208,8 @@ fn ids_survive_restarts() {
     let create = Request::json("/v1/topics", r#"{"name":"t","partitions":3,"config":{"retention.ms":"-1"}}"#);
     assert_eq!(create.send(node.address()).unwrap().status, 201);
     let who = |node: &Process| {
-        let (cluster, topic) =
-            (http::get(node.address(), "/v1/cluster").unwrap().json(), http::get(node.address(), "/v1/topics/t").unwrap().json());
+        let cluster = http::get(node.address(), "/v1/cluster").unwrap().json();
+        let topic = http::get(node.address(), "/v1/topics/t").unwrap().json();
         (
             cluster["cluster_id"].clone(),
             cluster["nodes"][0]["node_id"].clone(),

@@ -15,7 +15,8 @@ fn partitions_leave_room_for_connections() {
     let node = Process::start_after(few, data.path(), &[]).unwrap();
     let address = node.address();
     let limits = http::get(address, "/v1/limits").unwrap().json();
-    let (connections, partitions) = (limits["connections"].as_u64().unwrap(), limits["partitions"].as_u64().unwrap());
+    let connections = limits["connections"].as_u64().unwrap();
+    let partitions = limits["partitions"].as_u64().unwrap();
     assert_eq!((connections, partitions), (150, 150), "400 files: 100 of its own, and equal shares");
     let create = |name: &str, partitions: u64| {
         let answer = Request::json("/v1/topics", json!({"name": name, "partitions": partitions}).to_string()).send(address).unwrap();

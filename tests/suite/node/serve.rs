@@ -131,7 +131,8 @@ fn one_node_per_directory() {
 /// A node that cannot start names the reason and what to do.
 #[test]
 fn start_errors() {
-    let (dir, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    let other = tempfile::tempdir().unwrap();
     let node = serve(dir.path());
     let start = |data: &str, listen: &str| {
         let second = command(&["serve", "--listen", listen, "--data-dir", data]).output().unwrap();

@@ -66,7 +66,8 @@ fn a_dry_run_changes_nothing() {
     let planned = site.call("PATCH", "/v1/topics/t?dry_run=true", &change);
     assert_eq!(site.get("/v1/topics/t"), before);
     assert_eq!(planned["config"], site.call("PATCH", "/v1/topics/t", &change)["config"]);
-    let (before, change) = (site.get("/v1/cluster/config"), json!({"config": {"log.retention.hours": "2"}}));
+    let before = site.get("/v1/cluster/config");
+    let change = json!({"config": {"log.retention.hours": "2"}});
     let planned = site.call("PATCH", "/v1/cluster/config?dry_run=true", &change);
     assert_eq!(site.get("/v1/cluster/config"), before);
     assert_eq!(planned, site.call("PATCH", "/v1/cluster/config", &change));

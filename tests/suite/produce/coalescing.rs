@@ -13,7 +13,8 @@ const REQUESTS: usize = 60;
 
 /// The number of records in each batch of partition 0.
 async fn batch_sizes(client: &Client, topic: &str) -> Vec<usize> {
-    let (mut sizes, mut next) = (Vec::new(), 0);
+    let mut sizes = Vec::new();
+    let mut next = 0;
     loop {
         let fetched = client.fetch_batches(topic, 0, &Fetch::from_offset(next)).await.unwrap();
         if fetched.bytes.is_empty() {

@@ -200,7 +200,8 @@ fn write_and_read_all_frames() -> TempDir {
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
     assert_eq!(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(address).unwrap().status, 201);
-    let (mut batches, mut records) = (Vec::new(), Vec::new());
+    let mut batches = Vec::new();
+    let mut records = Vec::new();
     for frame in frames() {
         let name = format!("{} {}", frame.client, frame.settings);
         if let Some((code, detail)) = frame.refusal() {

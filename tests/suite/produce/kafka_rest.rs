@@ -141,7 +141,8 @@ fn retries_are_written_once() {
     let (_data, node) = start();
     let send = |content_type, body| post("/topics/t", content_type, body).header("Idempotency-Key", "k1").send(node.address()).unwrap();
     let body = r#"{"records":[{"value":"AAE="}]}"#;
-    let (first, again) = (send(JSON, body), send(JSON, body));
+    let first = send(JSON, body);
+    let again = send(JSON, body);
     assert_eq!((first.status, again.header("idempotency-replayed"), again.json()), (200, Some("true"), first.json()));
     assert_eq!(send(BINARY, body).status, 422);
     assert_eq!(records(&node), [json!({"value": "AAE="})]);

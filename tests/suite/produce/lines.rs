@@ -67,7 +67,8 @@ fn account(answer: &Answer) -> (u16, String, Option<u64>, Option<u64>) {
 
 /// Whether the operating system sends keep-alive probes on the node's side of the connection.
 fn is_kept_alive(stream: &TcpStream) -> bool {
-    let (client, node) = (stream.local_addr().unwrap().port(), stream.peer_addr().unwrap().port());
+    let client = stream.local_addr().unwrap().port();
+    let node = stream.peer_addr().unwrap().port();
     let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
     let of_node = |line: &&str| {
         let mut addresses = line.split_whitespace().skip(1);

@@ -46,8 +46,8 @@ fn default_requests_of_senders() {
     const FORM: &str = "application/x-www-form-urlencoded";
     let (_data, node) = start();
     let time = 1_766_473_200_123_i64;
-    let (fluent_bit, vector) =
-        (r#"{"date":1766473200.123456,"log":"a"}"#, r#"{"message":"a","timestamp":"2025-12-23T07:00:00.123456789Z"}"#);
+    let fluent_bit = r#"{"date":1766473200.123456,"log":"a"}"#;
+    let vector = r#"{"message":"a","timestamp":"2025-12-23T07:00:00.123456789Z"}"#;
     let logstash = r#"{"@timestamp":"2025-12-23T07:00:00.123Z","message":"a"}"#;
     let syslog = "Dec 23 07:00:00 web-1 sshd[7]: Accepted publickey";
     let event = |event: &str| json!({"value": serde_json::from_str::<Value>(event).unwrap(), "timestamp": time});

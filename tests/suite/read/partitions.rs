@@ -53,7 +53,9 @@ fn all_partitions_are_read_in_turn() {
     make(&node, "small", &[2]);
     let start = |topic: &str, partition: u32| json!({"topic": topic, "partition": partition});
     let mut partitions = json!([start("big", 0), start("big", 1), start("big", 2), start("small", 0)]);
-    let (mut next, mut pages, mut first_small) = (BTreeMap::new(), 0, None);
+    let mut next = BTreeMap::new();
+    let mut pages = 0;
+    let mut first_small = None;
     loop {
         let answer = fetch(&node, &json!({"partitions": partitions, "max_records": 50}));
         for (topic, partition, offset) in places(&answer) {

@@ -8,7 +8,8 @@ use crate::live::{Site, merged, records};
 
 /// The records of all pages of a search, and the number of scanned ones.
 fn search(site: &Site, mut request: Value) -> (Vec<Value>, u64) {
-    let (mut found, mut scanned) = (Vec::new(), 0);
+    let mut found = Vec::new();
+    let mut scanned = 0;
     loop {
         let page = site.call("POST", "/v1/topics/t/search", &request);
         found.extend_from_slice(records(&page));
@@ -34,7 +35,9 @@ fn export(site: &Site, target: &str) -> String {
 /// In both directions, over batches of any size and over segments, pages and exports have exactly the matching records, by timestamp.
 #[test]
 fn searches_find_what_was_written() {
-    let (site, mut random, mut total) = (Site::new(3), Random::new(1), 0);
+    let site = Site::new(3);
+    let mut random = Random::new(1);
+    let mut total = 0;
     for round in 0..60 {
         let compression = ["producer", "zstd", "lz4"][round % 3];
         site.call("PATCH", "/v1/topics/t", &json!({"config": {"segment.bytes": "1048576", "compression.type": compression}}));

@@ -151,7 +151,8 @@ fn batches_are_sent_by_sendfile() {
     let cold_reads = node.metric("tidegate_cold_reads_total ") - cold_before;
     assert!(cold_reads > 2, "one to find the batches, the others for what is sent: each is read on another thread first");
     Node::evict(&node.logs());
-    let (mut next, mut all) = ("0".to_owned(), Vec::new());
+    let mut next = "0".to_owned();
+    let mut all = Vec::new();
     while next != "40" {
         let answer = node.get(&format!("offset={next}&max_bytes=6000000"));
         assert!(answer.status == 200 && !answer.body.is_empty() && answer.body.len() <= 6_000_000);
@@ -166,7 +167,8 @@ fn batches_are_sent_by_sendfile() {
 #[tokio::test]
 async fn placeholders_are_never_sent() {
     let node = Node::filled();
-    let (address, stored) = (node.process.address(), node.stored());
+    let address = node.process.address();
+    let stored = node.stored();
     let all = format!("{BATCHES}?offset=0&max_bytes=67108864");
 
     let head = Request::new("HEAD", &all).send(address).unwrap();
@@ -234,7 +236,8 @@ fn responses_survive_a_trim() {
 #[test]
 fn cold_segments_are_read_during_a_trim() {
     let node = Node::with_segments(1 << 20);
-    let (stored, logs) = (node.stored(), node.logs());
+    let stored = node.stored();
+    let logs = node.logs();
     assert!(logs.len() >= 30);
     let (mut slow, length, mut slow_got) = node.begin("offset=0&max_bytes=67108864");
     Node::evict(logs.iter().step_by(2));

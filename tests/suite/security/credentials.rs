@@ -155,7 +155,8 @@ fn ambient_credentials_need_a_known_origin() {
     let session = node.admin.call("POST", "/v1/security/session", &NULL).unwrap();
     let (cookie, attributes) = session.header("set-cookie").unwrap().split_once("; ").unwrap();
     assert!(attributes.contains("HttpOnly; SameSite=Strict") && session.json().get("token").is_none());
-    let (own, key) = (node.process.url(), format!("Basic {}", STANDARD.encode(format!("x:{}", node.admin.token))));
+    let own = node.process.url();
+    let key = format!("Basic {}", STANDARD.encode(format!("x:{}", node.admin.token)));
     for (name, value, expected) in [
         ("origin", own.as_str(), 200),
         ("origin", "https://app.example", 200),
@@ -183,7 +184,8 @@ fn ambient_credentials_need_a_known_origin() {
 #[test]
 fn a_connection_is_no_credential() {
     let node = node_with(&["t"], &[]);
-    let (token, mut connection) = (node.admin.mint(&json!({})).unwrap(), tidegate_tests::http::connect(node.admin.address).unwrap());
+    let token = node.admin.mint(&json!({})).unwrap();
+    let mut connection = tidegate_tests::http::connect(node.admin.address).unwrap();
     let mut produce = |header: &str| {
         let request = format!("POST /v1/topics/t/raw HTTP/1.1\r\nhost: localhost\r\n{header}content-length: 0\r\n\r\n");
         std::io::Write::write_all(&mut connection, request.as_bytes()).unwrap();

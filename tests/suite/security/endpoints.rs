@@ -42,9 +42,11 @@ impl Table {
             node.admin.with(&issuer.sign(&claims, algorithm))
         };
         jwt("name", json!("valid"), ALLOWED).must("GET", "/v1/cluster", &NULL).unwrap();
-        let (expired, revoked) = (node.admin.mint(&json!({"expires_in_ms": 1})).unwrap(), node.admin.mint(&json!({})).unwrap());
+        let expired = node.admin.mint(&json!({"expires_in_ms": 1})).unwrap();
+        let revoked = node.admin.mint(&json!({})).unwrap();
         node.admin.must("DELETE", &revoked.token_path().unwrap(), &NULL).unwrap();
-        let (old, foreign) = (jwt("exp", json!(seconds_from_now(-3_600)), ALLOWED), jwt("aud", json!("another"), ALLOWED));
+        let old = jwt("exp", json!(seconds_from_now(-3_600)), ALLOWED);
+        let foreign = jwt("aud", json!("another"), ALLOWED);
         let strangers = [node.admin.with(""), old, expired, foreign, jwt("name", json!("valid"), NOT_ALLOWED), revoked];
         Self { node, strangers, _issuer: issuer }
     }
@@ -56,7 +58,8 @@ impl Table {
             Some((operation, "group")) => format!("{operation} group {GROUP}"),
             _ => access.replace("administrator", "alter cluster"),
         };
-        let (mut others, mut own) = (EVERYTHING.map(str::to_owned).to_vec(), Vec::new());
+        let mut others = EVERYTHING.map(str::to_owned).to_vec();
+        let mut own = Vec::new();
         if right.contains(' ') {
             others.push(format!("deny {right}"));
             own.push(format!("allow {right}"));
@@ -149,11 +152,14 @@ impl Table {
     fn row(&self, route: (&str, &str, &Value)) -> Vec<u16> {
         let [id, description] = ["operationId", "description"].map(|field| route.2[field].as_str().unwrap());
         let access = description.rsplit_once("Access: ").unwrap().1.trim_matches('`');
-        let ((without, with), cursor) = (self.users(id, access), self.prepare(id, route.1));
+        let (without, with) = self.users(id, access);
+        let cursor = self.prepare(id, route.1);
         let [existing, missing] = [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
         super::until_audit_is_written(&self.node.admin);
         let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();
-        let (before, is_public, has_right) = (version(), PUBLIC.contains(&id), access.contains(' ') || access == "administrator");
+        let before = version();
+        let is_public = PUBLIC.contains(&id);
+        let has_right = access.contains(' ') || access == "administrator";
         assert_eq!(has_right, !is_public && !FOR_EVERY_USER.split(' ').any(|known| known == id), "{id}: {access}");
         let mut statuses = Vec::new();
         for (caller, expected) in self.strangers.iter().map(|it| (it, 401)).chain(has_right.then_some((&without, 403))) {
@@ -180,8 +186,10 @@ impl Table {
 
 /// A response without what differs between two requests anyway.
 fn comparable(answer: &Answer) -> String {
-    let (mut body, names) = (answer.json(), Vec::from_iter(answer.headers.iter().map(|(name, _)| name)));
-    (body["request_id"], body["instance"]) = (NULL, NULL);
+    let mut body = answer.json();
+    let names = Vec::from_iter(answer.headers.iter().map(|(name, _)| name));
+    body["request_id"] = NULL;
+    body["instance"] = NULL;
     format!("{} {names:?} {body}", answer.status).replace("-none", "")
 }
 
@@ -243,12 +251,14 @@ fn every_frame_needs_its_right() {
     let frames = document["paths"]["/v1/ws"]["get"]["x-tidegate-stream"]["requestBody"].as_array().unwrap().iter();
     let schemas = frames.map(|frame| document.pointer(&frame["$ref"].as_str().unwrap()[1..]).unwrap());
     for op in schemas.flat_map(|schema| schema["properties"]["op"]["enum"].as_array().unwrap()).map(|op| op.as_str().unwrap()) {
-        let ((frame, access), mut outcomes) = (frame(op, &table.node.admin.token), Vec::new());
+        let (frame, access) = frame(op, &table.node.admin.token);
+        let mut outcomes = Vec::new();
         let hellos = table.strangers.iter().map(|it| Some(json!({"op": "hello", "token": Some(&it.token).filter(|it| !it.is_empty())})));
         for hello in hellos.chain([None]) {
             let mut socket = Socket::open(table.node.admin.address, false).unwrap();
             hello.iter().chain([&frame]).for_each(|frame| socket.send(frame).unwrap());
-            let (error, close) = (socket.frame().unwrap(), socket.frame().unwrap());
+            let error = socket.frame().unwrap();
+            let close = socket.frame().unwrap();
             let expected = if hello.is_some() || op == "hello" { 4401 } else { 4400 };
             assert!(error["op"] == "error" && close["code"] == expected, "{op}: {error} {close}");
             outcomes.push(expected);

@@ -96,7 +96,8 @@ fn tokens_are_checked() {
 /// Many requests with a new key cause one fetch, and so do many with a key that does not exist.
 #[test]
 fn an_unknown_key_causes_one_fetch() {
-    let (issuer, forger) = (Issuer::start().unwrap(), Issuer::start().unwrap());
+    let issuer = Issuer::start().unwrap();
+    let forger = Issuer::start().unwrap();
     for (signer, expected) in [(&issuer, ALICE), (&forger, "401 invalid")] {
         let node = Node::start(&issuer, &[]);
         let old = issuer.token("alice");
@@ -149,7 +150,8 @@ fn the_provider_is_down() {
 /// The provider's certificate must be one that the node trusts.
 #[test]
 fn the_provider_has_tls() {
-    let ((issuer, own), (_, other)) = (Issuer::start_with_tls().unwrap(), Issuer::start_with_tls().unwrap());
+    let (issuer, own) = Issuer::start_with_tls().unwrap();
+    let (_, other) = Issuer::start_with_tls().unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
     for (certificate, expected, logged) in [(own, ALICE, "fetched the issuer's keys"), (other, "503 issuer-unavailable", "certificate")] {
         std::fs::write(&file, certificate).unwrap();
@@ -181,7 +183,8 @@ fn a_socket_ends_with_its_token() {
     let issuer = Issuer::start().unwrap();
     let node = Node::start(&issuer, &["clock.skew.ms=0"]);
     assert_eq!(node.who(&issuer.token("alice")), ALICE);
-    let (mut socket, end) = (Socket::open(node.process.address(), false).unwrap(), seconds_from_now(4));
+    let mut socket = Socket::open(node.process.address(), false).unwrap();
+    let end = seconds_from_now(4);
     socket.send(&json!({"op": "hello", "token": token_with(&issuer, "exp", end)})).unwrap();
     let mut frames = vec![socket.frame().unwrap()];
     while frames.last().unwrap()["op"] != "close" {

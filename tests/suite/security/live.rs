@@ -35,7 +35,8 @@ fn revocation_closes_only_the_sockets_of_its_token() {
     revoked.iter_mut().chain(&mut kept).for_each(|socket| follow(socket, 0, "t"));
     write(&node.admin, "t", "before");
     revoked.iter_mut().chain(&mut kept).for_each(|socket| _ = until(socket, &["records"]));
-    let (path, begun) = (tokens[0].token_path().unwrap(), Instant::now());
+    let path = tokens[0].token_path().unwrap();
+    let begun = Instant::now();
     node.admin.must("DELETE", &path, &NULL).unwrap();
     write(&node.admin, "t", "after");
     revoked.iter_mut().for_each(|socket| assert_eq!(closes(socket, "unauthenticated"), 4401));
@@ -48,7 +49,9 @@ fn revocation_closes_only_the_sockets_of_its_token() {
 fn readers_end_with_their_right() {
     let node = node_with(&["a", "b"], &[]);
     let alice = node.admin.user("alice", &["allow read topic a", "allow read topic b", "allow read group g"]).unwrap();
-    let (mut socket, mut member, mut events) = (alice.socket().unwrap(), alice.socket().unwrap(), stream(&alice, "a"));
+    let mut socket = alice.socket().unwrap();
+    let mut member = alice.socket().unwrap();
+    let mut events = stream(&alice, "a");
     follow(&mut socket, 0, "a");
     follow(&mut socket, 1, "b");
     member.send(&json!({"op": "join", "sub": 0, "group": "g", "member_id": "m", "topics": ["a"]})).unwrap();
@@ -77,10 +80,13 @@ fn readers_end_with_their_right() {
 #[test]
 fn sockets_renew_their_tokens() {
     let node = node_with(&["a", "b"], &[]);
-    let (other, wide) = (node.admin.user("other", &["allow all topic *"]).unwrap(), node.admin.mint(&json!({})).unwrap());
+    let other = node.admin.user("other", &["allow all topic *"]).unwrap();
+    let wide = node.admin.mint(&json!({})).unwrap();
     let narrow = node.admin.mint(&json!({"scope": {"actions": ["read"], "topics": [{"name": "a"}]}})).unwrap();
     let short = node.admin.mint(&json!({"expires_in_ms": 8_000})).unwrap();
-    let (mut renewed, mut left, mut events) = (short.socket().unwrap(), short.socket().unwrap(), stream(&short, "a"));
+    let mut renewed = short.socket().unwrap();
+    let mut left = short.socket().unwrap();
+    let mut events = stream(&short, "a");
     for (id, (token, answer)) in [("wrong", "error"), (&other.token, "error"), (&wide.token, "ok")].into_iter().enumerate() {
         renewed.send(&json!({"op": "auth", "id": id, "token": token})).unwrap();
         assert_eq!(until(&mut renewed, &[answer])["id"], id);
@@ -100,7 +106,8 @@ fn sockets_renew_their_tokens() {
 #[test]
 fn handshakes_take_subprotocols_and_tickets() {
     let node = node_with(&["t"], &[]);
-    let (admin, address) = (&node.admin, node.admin.address);
+    let admin = &node.admin;
+    let address = node.admin.address;
     let open = |query: &str, token: Option<&str>| {
         let request = ClientRequestBuilder::new(format!("ws://{address}/v1/ws{query}").parse().unwrap());
         let request = token.into_iter().fold(request, |it, token| it.with_sub_protocol(format!("bearer.{token}")));

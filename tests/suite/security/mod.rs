@@ -78,7 +78,8 @@ fn follow(socket: &mut Socket, sub: u32, topic: &str) {
 
 /// Waits until a partition of the audit topic has an event with these fields. Returns all its events.
 fn audited(admin: &Caller, partition: u32, fields: &Value) -> Vec<Value> {
-    let (begun, mut events) = (Instant::now(), Vec::<Value>::new());
+    let begun = Instant::now();
+    let mut events = Vec::<Value>::new();
     while !events.iter().any(|event| fields.as_object().unwrap().iter().all(|(name, value)| event[name] == *value)) {
         assert!(begun.elapsed() < Duration::from_secs(60), "no event {fields} in {events:?}");
         let target = format!("/v1/topics/__audit/partitions/{partition}/records?offset={}&max_wait_ms=1000", events.len());

@@ -11,7 +11,8 @@ const ACLS: &str = "/v1/security/acls";
 #[test]
 fn acls_decide_and_explain() {
     let node = node_with(&["pay.in", "pay.out"], &[]);
-    let (admin, alice) = (&node.admin, node.admin.user("alice", &[]).unwrap());
+    let admin = &node.admin;
+    let alice = node.admin.user("alice", &[]).unwrap();
     let check = |operation: &str, name: &str| {
         let question =
             json!({"principal": "User:alice", "host": "127.0.0.1", "operation": operation, "resource_type": "topic", "name": name});
@@ -36,7 +37,8 @@ fn acls_decide_and_explain() {
         (&json!("denied"), &json!("127.0.0.1"))
     );
 
-    let (mut listed, mut token) = (Vec::new(), String::new());
+    let mut listed = Vec::new();
+    let mut token = String::new();
     while listed.is_empty() || !token.is_empty() {
         let page = admin.must("GET", &format!("{ACLS}?limit=1&name=pay.out{token}"), &NULL).unwrap();
         listed.push(page["items"][0]["host"].clone());
@@ -63,8 +65,8 @@ fn other_names_appear_nowhere() {
     let lists = "/topics /v1/topics /v1/stats/topics?internal=true /v1/groups /v1/stats/groups /v1/groups/shared /v1/groups/shared/lag \
                  /v1/groups/shared/offsets";
     for target in lists.split(' ') {
-        let (all, own) =
-            (node.admin.must("GET", target, &NULL).unwrap().to_string(), alice.must("GET", target, &NULL).unwrap().to_string());
+        let all = node.admin.must("GET", target, &NULL).unwrap().to_string();
+        let own = alice.must("GET", target, &NULL).unwrap().to_string();
         assert!(all.contains("hidden") && !own.contains("hidden") && !own.contains("__"), "{target}: {own}");
         assert!(own.contains("own") || own.contains("shared"), "{target}: {own}");
     }

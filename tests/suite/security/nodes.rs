@@ -21,7 +21,8 @@ fn accounts_belong_to_the_cluster() {
     let cluster = || admin.must("GET", "/v1/cluster", &NULL).ok().filter(|it| it["voters"].as_array().unwrap().len() == 3);
     let controller = u8::try_from(nodes.until("three nodes vote", || cluster()?["controller"].as_u64()).unwrap()).unwrap();
     create(admin, "t");
-    let (alice, follower) = (on(admin, controller).user("alice", &["allow all topic t"]).unwrap(), controller % 3 + 1);
+    let alice = on(admin, controller).user("alice", &["allow all topic t"]).unwrap();
+    let follower = controller % 3 + 1;
     for _ in 0..20 {
         assert_eq!(status(&on(&alice.mint(&json!({})).unwrap(), follower), "/v1/security/whoami"), 200, "a new token counts at once");
     }
@@ -50,7 +51,8 @@ fn accounts_belong_to_the_cluster() {
         audited(admin, 1, &json!({"operation": "fetchRecords", "node_id": node}));
     }
 
-    let (path, mut socket) = (alice.token_path().unwrap(), on(&alice, follower % 3 + 1).socket().unwrap());
+    let path = alice.token_path().unwrap();
+    let mut socket = on(&alice, follower % 3 + 1).socket().unwrap();
     nodes.kill(controller).unwrap();
     nodes
         .until("the key is revoked", || on(admin, follower).call("DELETE", &path, &NULL).ok().filter(|it| matches!(it.status, 204 | 404)))

@@ -75,7 +75,9 @@ fn sockets_count_in_the_rates_of_tokens() {
 fn subscriptions_are_slowed_down() {
     let node = node_with(&["t"], &[]);
     let slow = node.admin.mint(&json!({"rate": {"bytes_out_per_second": 1_000}})).unwrap();
-    let (path, mut slow, mut free) = (slow.token_path().unwrap(), slow.socket().unwrap(), node.admin.socket().unwrap());
+    let path = slow.token_path().unwrap();
+    let mut slow = slow.socket().unwrap();
+    let mut free = node.admin.socket().unwrap();
     follow(&mut slow, 0, "t");
     follow(&mut free, 0, "t");
     write(&node.admin, "t", &"x".repeat(30_000));
@@ -94,7 +96,8 @@ fn subscriptions_are_slowed_down() {
 fn waiting_streams_end_with_their_token() {
     let node = node_with(&["t"], &[]);
     let slow = node.admin.mint(&json!({"rate": {"bytes_out_per_second": 1_000, "bytes_in_per_second": 1_000}})).unwrap();
-    let (path, header) = (slow.token_path().unwrap(), format!("authorization: Bearer {}\r\n", slow.token));
+    let path = slow.token_path().unwrap();
+    let header = format!("authorization: Bearer {}\r\n", slow.token);
     let mut upload = http::connect(slow.address).unwrap();
     let head =
         "POST /v1/topics/t/records/stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\ncontent-length: 9000000";

@@ -60,7 +60,8 @@ fn ticket(caller: &Caller, path: &str) -> String {
 fn tickets_are_the_only_credential_in_a_url() {
     let node = node_with(&["a", "b"], &[]);
     let reader = node.admin.mint(&json!({"scope": {"actions": ["read", "write"], "topics": [{"name": "a"}]}})).unwrap();
-    let (nobody, path) = (reader.with(""), "/v1/topics/a/partitions/0/records");
+    let nobody = reader.with("");
+    let path = "/v1/topics/a/partitions/0/records";
     let own = ticket(&reader, path);
     let post = Request::json(&format!("{path}?ticket={own}"), r#"{"records":[{"value":1}]}"#);
     assert_eq!((nobody.send(post).unwrap().status, read(&reader.with(&own), "a")), (401, 401));

@@ -141,7 +141,8 @@ impl Modules {
     fn circles(&self) -> Vec<Circle> {
         let uses = self.uses();
         let reachable = |from: usize| {
-            let (mut reached, mut open) = (BTreeSet::new(), vec![from]);
+            let mut reached = BTreeSet::new();
+            let mut open = vec![from];
             while let Some(at) = open.pop() {
                 let next = uses.keys().filter(|(user, _)| *user == at).map(|(_, used)| *used);
                 open.extend(next.filter(|used| reached.insert(*used)));

@@ -158,7 +158,8 @@ fn is_test(path: &str) -> bool {
 fn name_complaints(path: &str, text: &str) -> Vec<String> {
     // The system calls of `rustix::fs` need a file that is already open. The crates' dependencies decide who may use them.
     let text = text.replace("rustix::fs", "rustix");
-    let (whole, product) = (Code::of(&text), Code::of(&text).without_tests());
+    let whole = Code::of(&text);
+    let product = Code::of(&text).without_tests();
     let in_place = |allowed: &[&str]| allowed.iter().any(|prefix| path.starts_with(prefix));
     let found = |word: &str| if word.ends_with('!') { whole.mentions(word) } else { !is_test(path) && product.mentions(word) };
     let bad = RESTRICTED_NAMES.iter().filter(|(word, allowed, _)| !in_place(allowed) && found(word));
@@ -283,7 +284,8 @@ fn idempotence_stays_in_its_places() {
 /// Comments and code are at most as wide as formatted code.
 #[test]
 fn lines_have_a_width() {
-    let (wide, text) = (format!("// {}", "x".repeat(LINE_COLUMNS)), "y".repeat(LINE_COLUMNS));
+    let wide = format!("// {}", "x".repeat(LINE_COLUMNS));
+    let text = "y".repeat(LINE_COLUMNS);
     let made_up = format!("{wide}\n    {wide}\nf(\"{text}\");\nlet {text};\nlet a = \"\n {text}\n\";\n// {}", "é".repeat(LINE_COLUMNS - 3));
     let found = width_complaints("x.rs", &made_up);
     let at = |line| format!("x.rs:{line} is wider than {LINE_COLUMNS} columns");

@@ -87,7 +87,8 @@ impl Code {
     /// What its `use` declarations import, and all paths that stand elsewhere.
     pub(super) fn imports_and_paths(&self) -> (Vec<Import>, BTreeSet<Vec<String>>) {
         let tokens = self.tokens();
-        let (mut imports, mut paths) = (Vec::new(), BTreeSet::new());
+        let mut imports = Vec::new();
+        let mut paths = BTreeSet::new();
         let mut at = 0;
         while at < tokens.len() {
             // `use<'a>` in a type is no import.

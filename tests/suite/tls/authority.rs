@@ -32,7 +32,8 @@ fn name(parts: &[(DnType, &str)]) -> DistinguishedName {
 impl Authority {
     pub(super) fn new(common_name: &str) -> Self {
         let mut params = CertificateParams::default();
-        (params.is_ca, params.distinguished_name) = (IsCa::Ca(BasicConstraints::Unconstrained), name(&[(DnType::CommonName, common_name)]));
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name = name(&[(DnType::CommonName, common_name)]);
         Self(CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap())
     }
 
@@ -42,7 +43,8 @@ impl Authority {
 
     /// Signs a certificate for `host` that `change` has changed.
     pub(super) fn sign(&self, host: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
-        let (mut params, key) = (CertificateParams::new([host.to_owned()]).unwrap(), KeyPair::generate().unwrap());
+        let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+        let key = KeyPair::generate().unwrap();
         change(&mut params);
         Identity { certificate: params.signed_by(&key, &self.0).unwrap().pem(), key: key.serialize_pem() }
     }

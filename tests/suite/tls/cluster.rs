@@ -35,11 +35,13 @@ fn running(mut nodes: Nodes, count: u8, folder: &Path, authority: &Authority) ->
 /// Three nodes replicate by copying and forward both ways. After all files are replaced, a node that knows only the new authority is back.
 #[test]
 fn nodes_replicate_and_forward() {
-    let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new("nodes"));
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::new("nodes");
     let mut nodes = running(Nodes::new(3).unwrap(), 3, folder.path(), &authority);
     assert_eq!(nodes.at.call(1, "PUT", "/v1/topics/t", &json!({"partitions": 1})).unwrap().status, 201);
     let leader = load::leader(nodes.at, 1, "t", 0).unwrap();
-    let (other, value) = (leader % 3 + 1, "x".repeat(900_000));
+    let other = leader % 3 + 1;
+    let value = "x".repeat(900_000);
     let written = nodes.at.call(other, "POST", "/v1/topics/t/records", &json!({"records": [{"value": value}]})).unwrap();
     assert_eq!(written.status, 200, "{}", written.text());
     let read = nodes.at.call(other, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null).unwrap();
@@ -62,7 +64,9 @@ fn nodes_replicate_and_forward() {
 /// A node ends, and says why, if it has no TLS, a foreign authority or another secret, or if the other side has another name or no TLS.
 #[test]
 fn strangers_are_refused() {
-    let (folder, authority, foreign) = (tempfile::tempdir().unwrap(), Authority::new("nodes"), Authority::new("foreign"));
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::new("nodes");
+    let foreign = Authority::new("foreign");
     let mut nodes = running(Nodes::new(1).unwrap(), 1, folder.path(), &authority);
     let is_refused = |nodes: &mut Nodes, node, words: &str| {
         nodes.set(node, "log.level", "info").start(node).unwrap();
@@ -92,13 +96,16 @@ fn strangers_are_refused() {
 /// Nodes with TLS give their addresses with `https://`, so the client calls each leader itself.
 #[test]
 fn the_client_calls_leaders_with_https() {
-    let (folder, authority, mut nodes) = (tempfile::tempdir().unwrap(), Authority::new("servers"), Nodes::new(2).unwrap());
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::new("servers");
+    let mut nodes = Nodes::new(2).unwrap();
     for node in [1, 2] {
         let own = authority.server(&host(&nodes, node));
         nodes.set(node, "tls.certificate.file", &put(folder.path(), &format!("{node}.pem"), &own.certificate));
         nodes.set(node, "tls.key.file", &put(folder.path(), &format!("{node}.key"), &own.key)).start(node).unwrap();
     }
-    let (at, caller) = (nodes.at, authority.caller(None));
+    let at = nodes.at;
+    let caller = authority.caller(None);
     let is_ready = |node| caller.send(at.client(node), &Request::get("/readyz")).is_ok_and(|answer| answer.status == 200);
     until("both nodes are ready", || is_ready(1) && is_ready(2));
     let topic = caller.must(at.client(1), &Request::json("/v1/topics", r#"{"name":"t","partitions":2,"replication_factor":1}"#)).json();

@@ -180,8 +180,10 @@ fn unfinished_handshakes_end() {
 /// Half a pair is refused with one warning. The whole pair is used for new connections, and the old ones go on.
 #[test]
 fn certificates_are_reloaded() {
-    let (site, next) = (Site::new(&[]), Authority::new("next"));
-    let (at, renewed) = (site.at, next.sign(HOST, |params| params.not_after = date_time_ymd(2100, 1, 1)));
+    let site = Site::new(&[]);
+    let next = Authority::new("next");
+    let at = site.at;
+    let renewed = next.sign(HOST, |params| params.not_after = date_time_ymd(2100, 1, 1));
     let mut old = site.caller.connect(at).unwrap();
     assert_eq!(get(&mut old, "/livez").status, 200);
     assert!(site.caller.metric(at, EXPIRY) > 4_102_444_800);
@@ -205,11 +207,15 @@ fn certificates_are_reloaded() {
 /// A certificate that is sent must be valid. Only `required` refuses clients without one. A new authority replaces the old one.
 #[test]
 fn certificates_of_clients() {
-    let (clients, foreign, subject) = (Authority::new("clients"), Authority::new("foreign"), [(DnType::CommonName, "app")]);
+    let clients = Authority::new("clients");
+    let foreign = Authority::new("foreign");
+    let subject = [(DnType::CommonName, "app")];
     for auth in ["requested", "required"] {
         let site = Site::asking(auth, &clients, &[]);
-        let (at, with) = (site.at, |identity| site.authority.caller(Some(&identity)));
-        let (known, stranger) = (with(clients.client(&subject)), with(foreign.client(&subject)));
+        let at = site.at;
+        let with = |identity| site.authority.caller(Some(&identity));
+        let known = with(clients.client(&subject));
+        let stranger = with(foreign.client(&subject));
         assert!(known.is_accepted(at));
         assert_eq!(site.caller.is_accepted(at), auth == "requested");
         assert!(stranger.refusal(at).contains("UnknownCA"));
@@ -227,7 +233,8 @@ fn certificates_of_clients() {
 fn subjects_are_principals() {
     let clients = Authority::new("clients");
     let site = Site::asking("requested", &clients, &["auth.required=true"]);
-    let (at, with) = (site.at, |subject: &[_]| site.authority.caller(Some(&clients.client(subject))));
+    let at = site.at;
+    let with = |subject: &[_]| site.authority.caller(Some(&clients.client(subject)));
     let app = with(&[(DnType::OrganizationName, "Example"), (DnType::CommonName, "app")]);
     let lookalike = with(&[(DnType::CommonName, "app,O=Example")]);
     let whoami = Request::get("/v1/security/whoami");
@@ -256,10 +263,12 @@ fn subjects_are_principals() {
 /// A node does not start with wrong files. The error names the key and the reason, and no line of a private key.
 #[test]
 fn wrong_files_are_start_errors() {
-    let (folder, authority) = (tempfile::tempdir().unwrap(), Authority::new("a"));
+    let folder = tempfile::tempdir().unwrap();
+    let authority = Authority::new("a");
     let only = |usage| authority.sign(HOST, |params| params.extended_key_usages = vec![usage]);
-    let (good, server, client) =
-        (authority.server(HOST), only(ExtendedKeyUsagePurpose::ServerAuth), only(ExtendedKeyUsagePurpose::ClientAuth));
+    let good = authority.server(HOST);
+    let server = only(ExtendedKeyUsagePurpose::ServerAuth);
+    let client = only(ExtendedKeyUsagePurpose::ClientAuth);
     for (name, identity) in [("good", &good), ("server", &server), ("client", &client)] {
         put(folder.path(), &format!("{name}.pem"), &identity.certificate);
         put(folder.path(), &format!("{name}.key"), &identity.key);

@@ -59,7 +59,8 @@ impl RecordBatch {
         if header.record_count == 0 && batch.bytes.len() > BATCH_HEADER_BYTES {
             return Err(BatchError::Header("bytes follow although it has no records"));
         }
-        let (mut before, mut max_timestamp) = (None, i64::MIN);
+        let mut before = None;
+        let mut max_timestamp = i64::MIN;
         if header.record_count > 0 {
             let records = batch.records()?;
             each_record(&header, &records.data, |index, raw| {
@@ -107,7 +108,8 @@ fn check_timestamp(record: &Record<'_>) -> Result<(), &'static str> {
 pub fn chain_copies(expected: Offset, copies: Vec<RecordBatch>) -> Result<Vec<RecordBatch>, BatchError> {
     let mut chain = Vec::with_capacity(copies.len());
     // Copies without records are dropped and only move `end`. One filler then covers the whole gap.
-    let (mut covered, mut end) = (expected, expected);
+    let mut covered = expected;
+    let mut end = expected;
     for copy in copies {
         let first = copy.header.first_offset();
         if first < end {

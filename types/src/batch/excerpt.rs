@@ -34,7 +34,8 @@ impl Excerpt {
 
     /// Appends an uncompressed batch to `out`. `encoded` comes from [`Excerpt::put_record`], and `records` describes each record in it.
     pub fn put_batch(self, out: &mut Vec<u8>, encoded: &[u8], records: impl Iterator<Item = (Offset, Timestamp)>) {
-        let (base_offset, base_timestamp) = (self.base_offset.to_i64(), self.base_timestamp.millis());
+        let base_offset = self.base_offset.to_i64();
+        let base_timestamp = self.base_timestamp.millis();
         let mut header = BatchHeader { base_offset, base_timestamp, max_timestamp: i64::MIN, record_count: 0, ..BatchHeader::EMPTY };
         for (offset, timestamp) in records {
             header.record_count += 1;

@@ -195,7 +195,8 @@ mod tests {
                 let (time, encoding, key, value, headers) = records[n].clone();
                 (1000 + n as u64, (append_time.unwrap_or(time), encoding, key, value, headers))
             }).collect::<Vec<_>>();
-            let (mut batch, mut mask) = (before.clone(), u16::MAX);
+            let mut batch = before.clone();
+            let mut mask = u16::MAX;
             for (round, (stay, horizon)) in [(stay, HORIZON), (again, Timestamp::from_millis(1))].into_iter().enumerate() {
                 mask &= stay;
                 let left = batch.retain(horizon, |record| stay & 1 << (record.offset.get() - 1000) != 0).unwrap();

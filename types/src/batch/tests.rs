@@ -76,7 +76,10 @@ fn golden_batches_read_back() {
     let records = batch.records().unwrap();
     let records: Vec<_> = records.iter().map(Result::unwrap).collect();
     let brief: Vec<_> = records.iter().map(|r| (r.offset.get(), r.timestamp.millis() - T0, r.key, r.value)).collect();
-    let (k1, v1, v2, k3) = (b"k1".as_slice(), b"v1".as_slice(), b"v2".as_slice(), b"k3".as_slice());
+    let k1 = b"k1".as_slice();
+    let v1 = b"v1".as_slice();
+    let v2 = b"v2".as_slice();
+    let k3 = b"k3".as_slice();
     assert_eq!(brief, [(100, 0, Some(k1), Some(v1)), (101, 5, None, Some(v2)), (102, 7, Some(k3), None)]);
     let headers: Vec<_> = records[1].headers.iter().collect();
     assert_eq!(headers, [Header { name: "h", value: Some(b"x".as_slice()) }]);
@@ -107,7 +110,8 @@ pub(super) fn set_of(records: &[OwnedRecord]) -> RecordSet {
 
 pub(super) fn owned(record: &Record<'_>) -> OwnedRecord {
     let headers = record.headers.iter().map(|h| (h.name.to_owned(), h.value.map(<[u8]>::to_vec))).collect();
-    let (key, value) = (record.key.map(<[u8]>::to_vec), record.value.map(<[u8]>::to_vec));
+    let key = record.key.map(<[u8]>::to_vec);
+    let value = record.value.map(<[u8]>::to_vec);
     (record.timestamp.millis(), record.encoding.attributes(), key, value, headers)
 }
 
@@ -220,7 +224,8 @@ fn batches_of_other_clients_are_accepted() {
     // 3 ms before the first record. The timestamp deltas are at the third byte of each record, in zigzag encoding.
     bytes[27..35].copy_from_slice(&(T0 - 3).to_be_bytes());
     let second = BATCH_HEADER_BYTES + 1 + usize::from(bytes[BATCH_HEADER_BYTES] / 2);
-    (bytes[BATCH_HEADER_BYTES + 2], bytes[second + 2]) = (3 * 2, 8 * 2);
+    bytes[BATCH_HEADER_BYTES + 2] = 3 * 2;
+    bytes[second + 2] = 8 * 2;
     let batch = resealed(bytes.clone());
     RecordBatch::validate(&batch, true, |_| Ok(())).unwrap();
     let timestamps: Vec<_> = batch.records().unwrap().iter().map(|record| record.unwrap().timestamp.millis()).collect();

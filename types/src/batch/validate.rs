@@ -34,7 +34,9 @@ impl RecordBatch {
         header.codec().check_framing(&batch.bytes[BATCH_HEADER_BYTES..])?;
         let records = batch.records()?;
         let mut rest = records.data.as_ref();
-        let (mut index, mut max_timestamp, mut refused) = (0, i64::MIN, Vec::new());
+        let mut index = 0;
+        let mut max_timestamp = i64::MIN;
+        let mut refused = Vec::new();
         while !rest.is_empty() && refused.len() < REFUSED_MAX {
             let malformed = |reason| BatchError::Record { index, reason };
             let raw = RawRecord::take(&mut rest).map_err(malformed)?;

@@ -60,7 +60,8 @@ impl Key {
             None => None,
         };
         let algorithms: Vec<_> = fitting.into_iter().filter(|algorithm| named.is_none_or(|named| named == *algorithm)).collect();
-        let (digest, id) = (digest(jwk.to_string().as_bytes()), jwk["kid"].as_str().map(str::to_owned));
+        let digest = digest(jwk.to_string().as_bytes());
+        let id = jwk["kid"].as_str().map(str::to_owned);
         (is_for_signatures && !algorithms.is_empty()).then_some(Self { digest, id, algorithms, public })
     }
 }

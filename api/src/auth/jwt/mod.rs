@@ -79,7 +79,8 @@ impl Issuers {
         };
         let issuers = configs.into_iter().map(start).collect::<Result<_, String>>()?;
         let cores = std::thread::available_parallelism().map_or(1, NonZero::get);
-        let (queued_checks, running_checks) = (Semaphore::new(QUEUED_CHECKS_MAX), Arc::new(Semaphore::new(cores.div_ceil(2))));
+        let queued_checks = Semaphore::new(QUEUED_CHECKS_MAX);
+        let running_checks = Arc::new(Semaphore::new(cores.div_ceil(2)));
         Ok(Self { issuers, clock, cache: Mutex::default(), queued_checks, running_checks })
     }
 
@@ -138,7 +139,8 @@ impl Issuers {
         }
         let _queued = self.queued_checks.try_acquire().map_err(|_| JwtError::Unavailable)?;
         let running = Arc::clone(&self.running_checks).acquire_owned().await.map_err(|_| JwtError::Unavailable)?;
-        let (keys, signed) = (Arc::clone(keys), Arc::clone(signed));
+        let keys = Arc::clone(keys);
+        let signed = Arc::clone(signed);
         metrics::counter!("tidegate_jwt_signature_checks_total").increment(1);
         let check = move || {
             // The check goes on if the request is dropped, so it owns the permit.

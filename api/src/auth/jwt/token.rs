@@ -42,7 +42,8 @@ pub(super) fn parse(token: &str) -> Result<(Signed, Value), JwtError> {
     }
     let (message, signature) = token.rsplit_once('.').ok_or(MALFORMED)?;
     let (header, payload) = message.split_once('.').ok_or(MALFORMED)?;
-    let (header, payload) = (object(header).ok_or(MALFORMED)?, object(payload).ok_or(MALFORMED)?);
+    let header = object(header).ok_or(MALFORMED)?;
+    let payload = object(payload).ok_or(MALFORMED)?;
     if header.get("crit").is_some() {
         return Err(JwtError::Invalid("the token needs extensions (crit) that the node does not have"));
     }

@@ -181,7 +181,9 @@ impl<'a> RawRecord<'a> {
     pub(crate) fn as_new<'p>(&'p self, value: &'p RawValue<'_>, headers: &'p [Header<'p>]) -> NewRecord<'p> {
         let of_attribute = || event_headers::find(&self.attributes, PARTITION_KEY).filter(|key| !key.is_empty());
         let of_event = || value.key.as_deref().or_else(of_attribute).map(str::as_bytes);
-        let (partition, key, timestamp) = (self.partition, self.key.as_deref().or_else(of_event), self.timestamp);
+        let partition = self.partition;
+        let key = self.key.as_deref().or_else(of_event);
+        let timestamp = self.timestamp;
         NewRecord { partition, key, encoding: value.encoding, value: Some(value.value), headers, timestamp }
     }
 }

@@ -46,7 +46,8 @@ async fn alter_cluster_config(
     Query(query): Query<AlterQuery>,
     body: Json<AlterClusterConfig>,
 ) -> Result<Response, ApiError> {
-    let (gateway, change) = (state.gateway()?, config_change(body.value.config, body.value.reset)?);
+    let gateway = state.gateway()?;
+    let change = config_change(body.value.config, body.value.reset)?;
     if query.dry_run {
         let planned = gateway.plan_cluster_config(&change)?;
         return Ok((body.ignored, JsonBody(ClusterConfig::new(Some(&planned), &gateway.metadata().image))).into_response());

@@ -162,7 +162,8 @@ impl From<&MetadataImage> for UpgradePlan {
             min_version: node.versions().min.into(),
             max_version: node.versions().max.into(),
         };
-        let (cluster_version, target_version) = (image.cluster_version.into(), image.highest_common_version().into());
+        let cluster_version = image.cluster_version.into();
+        let target_version = image.highest_common_version().into();
         Self { cluster_version, target_version, nodes: image.nodes.values().map(node).collect() }
     }
 }

@@ -109,7 +109,8 @@ struct LeaveGroup {
 async fn join_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<JoinGroup>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let cursor = body.value.cursor.as_deref().map(|cursor| path.read_cursor(cursor)).transpose()?;
-    let (start, takes_over) = (body.value.start(), body.value.takes_over());
+    let start = body.value.start();
+    let takes_over = body.value.takes_over();
     let subscription = body.value.into_subscription()?;
     let member = gateway.join_group(&path.group, &path.member, subscription, start, cursor.as_ref(), takes_over).await?;
     Ok((body.ignored, JsonBody(member_state(&member, &path))).into_response())
@@ -199,7 +200,8 @@ impl LeaveGroup {
 
 impl PollGroup {
     fn what(&self, limits: FetchLimits) -> Result<GroupPoll, ApiError> {
-        let (seek, paused) = (self.seek.as_deref().unwrap_or_default(), self.paused.as_deref().unwrap_or_default());
+        let seek = self.seek.as_deref().unwrap_or_default();
+        let paused = self.paused.as_deref().unwrap_or_default();
         require_range("/seek", seek.len(), 0, PARTITIONS_MAX)?;
         require_range("/paused", paused.len(), 0, PARTITIONS_MAX)?;
         let seek = seek.iter().enumerate().map(|(index, at)| at.parse(&format!("/seek/{index}")));

@@ -31,7 +31,8 @@ pub(crate) fn router() -> Router<ApiState> {
 
 /// Every path outside `assets/` is a view, and gets the one page.
 async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response, ApiError> {
-    let (files, path) = (state.config().console, uri.path().strip_prefix("/console/").unwrap_or_default());
+    let files = state.config().console;
+    let path = uri.path().strip_prefix("/console/").unwrap_or_default();
     let name = if path.starts_with("assets/") { path } else { "index.html" };
     let Some(&(_, packed)) = files.iter().find(|file| file.0 == name) else {
         let detail = if files.is_empty() { "this binary was built without the console: run `make run`" } else { "there is no such file" };

@@ -59,7 +59,8 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
         let check = if error.code() == ErrorCode::Starting { "started" } else { "not-draining" };
         error.with("checks", vec![check])
     })?;
-    let (cluster, standing) = (gateway.describe_cluster(), gateway.standing());
+    let cluster = gateway.describe_cluster();
+    let standing = gateway.standing();
     let has_standing_rule = cluster.published.image.has_evidence();
     if has_standing_rule && !standing.is_online {
         return Err(ApiError::from(Error::Unconfirmed).with("checks", vec!["confirmed"]));

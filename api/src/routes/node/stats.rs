@@ -129,7 +129,8 @@ async fn list_topic_stats(state: ApiState, Query(query): Query<TopicStatsQuery>)
         TopicSort::Rate => it.rates.records_in.into(),
         TopicSort::Lag => it.readers.lag as f64,
     };
-    let (total, page) = (all.len(), page(&mut all, size, query.reverse, query.skip, query.limit)?);
+    let total = all.len();
+    let page = page(&mut all, size, query.reverse, query.skip, query.limit)?;
     Ok(JsonBody(TopicStatsPage { items: page.iter().map(TopicStatsItem::new).collect(), total }))
 }
 
@@ -151,7 +152,8 @@ async fn get_topic_stats(state: ApiState, path: TopicPath, _: Query<NoParameters
     responses((status = 200, description = "A page of groups", body = GroupStatsPage))
 )]
 async fn list_group_stats(state: ApiState, Query(query): Query<GroupStatsQuery>) -> Result<JsonBody<GroupStatsPage>, ApiError> {
-    let (gateway, is_wanted) = (state.gateway()?, name_matcher(query.contains));
+    let gateway = state.gateway()?;
+    let is_wanted = name_matcher(query.contains);
     let mut all = gateway.group_overviews().await?;
     let has_topic = |it: &GroupOverview| query.topic.as_ref().is_none_or(|wanted| it.topics().any(|topic| topic.as_str() == wanted));
     all.retain(|it| is_wanted(it.summary.group.as_str()) && has_topic(it));
@@ -160,7 +162,8 @@ async fn list_group_stats(state: ApiState, Query(query): Query<GroupStatsQuery>)
         GroupSort::Members => it.summary.members as f64,
         GroupSort::Lag => it.pace.lag as f64,
     };
-    let (total, page) = (all.len(), page(&mut all, size, query.reverse, query.skip, query.limit)?);
+    let total = all.len();
+    let page = page(&mut all, size, query.reverse, query.skip, query.limit)?;
     let ages = gateway.lag_ages(page).await;
     Ok(JsonBody(GroupStatsPage { items: page.iter().zip(ages).map(GroupStatsItem::new).collect(), total }))
 }

@@ -107,7 +107,9 @@ async fn produce_batches(
     let pending = {
         let options =
             ProduceOptions { identity, partition: Some(path.partition), acks, timeout: Some(timeout), ..ProduceOptions::default() };
-        let (work, own_gateway, json_depth) = (Work::on_batches(&body), gateway.clone(), state.limits().json_depth);
+        let work = Work::on_batches(&body);
+        let own_gateway = gateway.clone();
+        let json_depth = state.limits().json_depth;
         gateway.compute(work, move || submit(&own_gateway, &topic, options, &body, kind, json_depth)).await??
     };
     let retry_by = pending.retry_by();

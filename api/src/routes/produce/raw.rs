@@ -97,15 +97,19 @@ pub(super) async fn produce_body(
 ) -> Result<Response, ApiError> {
     let waiting = AckOptions::new(query.acks, query.timeout_ms, state.limits())?;
     let identity = read_identity(&headers, RequestTarget::Topic, waiting.acks)?;
-    let (partition, kept) = (query.partition, KeptHeaders::parse(query.keep_headers.as_deref())?);
+    let partition = query.partition;
+    let kept = KeptHeaders::parse(query.keep_headers.as_deref())?;
     let record = RawRecord::read(&headers, partition, &kept)?;
-    let (form, reads_events) = (form_of(record.is_batch()), record.is_event() && prefers_reply(&headers));
+    let form = form_of(record.is_batch());
+    let reads_events = record.is_event() && prefers_reply(&headers);
     let topic = state.gateway()?.topic(topic)?;
     if let Some(partition) = record.partition {
         require_partition(&topic, partition)?;
     }
     let (body, _permit) = read_body(state, &headers, body).await?;
-    let (gateway, json_depth, work) = (state.gateway()?, state.limits().json_depth, Work::Bytes(body.len()));
+    let gateway = state.gateway()?;
+    let json_depth = state.limits().json_depth;
+    let work = Work::Bytes(body.len());
     let options = gateway.route(&topic, ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() }).await?;
     let pending = if work.is_inline() {
         let pending = submit(gateway, &topic, options, &record, &body, json_depth)?;
@@ -114,7 +118,8 @@ pub(super) async fn produce_body(
         pending
     } else {
         drop(record);
-        let (own_gateway, topic) = (gateway.clone(), Arc::clone(&topic));
+        let own_gateway = gateway.clone();
+        let topic = Arc::clone(&topic);
         // The record borrows the headers, so it is read again on the other thread.
         let submit = move || submit(&own_gateway, &topic, options, &RawRecord::read(&headers, partition, &kept)?, &body, json_depth);
         Box::pin(gateway.compute(work, submit)).await??

@@ -150,10 +150,13 @@ async fn produce_json(
     require_json(&parts.headers)?;
     let handling = Handling::of(&parts.headers);
     let (body, _permit) = read_body(state, &parts.headers, body).await?;
-    let (gateway, request_bytes) = (state.gateway()?, body.len());
+    let gateway = state.gateway()?;
+    let request_bytes = body.len();
     let (pending, ignored) = {
         let options = gateway.route(&topic, ProduceOptions { identity, partition, request_bytes, ..waiting.options() }).await?;
-        let (own_gateway, topic, json_depth) = (gateway.clone(), Arc::clone(&topic), state.limits().json_depth);
+        let own_gateway = gateway.clone();
+        let topic = Arc::clone(&topic);
+        let json_depth = state.limits().json_depth;
         let submit = move || submit_json(&own_gateway, &topic, options, &body, handling, json_depth);
         gateway.compute(Work::Bytes(request_bytes), submit).await??
     };

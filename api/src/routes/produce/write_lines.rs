@@ -130,7 +130,9 @@ impl Stream {
 
     /// Writes the lines of a piece up to the first one that cannot be written.
     async fn write_piece(&mut self, gateway: &Gateway, piece: &Lines) -> Result<(), Stopped> {
-        let (mut end, mut failure, begun) = (piece.lines.len(), None, Instant::now());
+        let mut end = piece.lines.len();
+        let mut failure = None;
+        let begun = Instant::now();
         while end > 0 {
             match self.write_lines(gateway, &piece.lines[..end], piece.first_line).await {
                 Ok(()) => break,

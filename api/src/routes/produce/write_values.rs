@@ -53,9 +53,12 @@ pub(crate) async fn write_values(
     waiting: AckOptions,
     body: ValueBody,
 ) -> Result<Response, ApiError> {
-    let (gateway, json_depth, work) = (state.gateway()?, state.limits().json_depth, Work::Bytes(body.text.len()));
+    let gateway = state.gateway()?;
+    let json_depth = state.limits().json_depth;
+    let work = Work::Bytes(body.text.len());
     let options = gateway.route(topic, options).await?;
-    let (own_gateway, topic) = (gateway.clone(), Arc::clone(topic));
+    let own_gateway = gateway.clone();
+    let topic = Arc::clone(topic);
     let submitted = gateway.compute(work, move || body.submit(&own_gateway, &topic, options, json_depth)).await??;
     let mut tally = Tally::default();
     if let Some(Submitted { pending, refused }) = submitted {
@@ -79,14 +82,16 @@ impl ValueBody {
             Layout::Text => Values::of_text(&self.text),
             layout => Values::of_json(utf8(&self.text)?, &self.fields, layout == Layout::Json, json_depth),
         };
-        let (can_be_retry, partition) = (!options.identity.is_none(), options.partition);
+        let can_be_retry = !options.identity.is_none();
+        let partition = options.partition;
         let options = ProduceOptions { divisible_records: Some(RECORDS_MAX), request_bytes: self.text.len(), ..options };
         let mut produce = gateway.produce(topic, options)?;
         // The same values in another layout, or with another key, timestamp or partition are other records.
         produce.add_content(&self.text);
         produce.add_content(format!("{:?} {partition:?}", self.layout).as_bytes());
         self.fields.content().into_iter().for_each(|field| produce.add_content(field));
-        let (headers, mut refused) = (self.fields.headers(), None);
+        let headers = self.fields.headers();
+        let mut refused = None;
         while let Some((start, event)) = values.next().map_err(|error| self.unreadable(error, json_depth))? {
             let index = produce.record_count();
             match event {

@@ -139,8 +139,10 @@ struct UnsearchedRange {
     responses((status = 200, description = "The records, possibly none", body = SearchPage))
 )]
 async fn search_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, body: Json<SearchTopic>) -> Result<Response, ApiError> {
-    let (request, gateway) = (body.value, state.gateway()?);
-    let (topic, limit) = (gateway.topic(path.topic.as_str())?, request.max_records.unwrap_or(100));
+    let request = body.value;
+    let gateway = state.gateway()?;
+    let topic = gateway.topic(path.topic.as_str())?;
+    let limit = request.max_records.unwrap_or(100);
     require_range("/max_records", limit, 1, 10_000)?;
     let key_partition = key_partition(&topic, request.key_partition_only, request.key.as_deref(), '/')?;
     let ranges = choose_ranges(&topic, request.ranges, key_partition)?;
@@ -203,7 +205,8 @@ pub(super) fn choose_ranges(
     only: Option<PartitionIndex>,
 ) -> Result<Vec<(PartitionIndex, Range<Offset>)>, ApiError> {
     let whole = |partition| SearchRange { partition, from_offset: None, to_offset: None };
-    let (given, mut seen) = (given.unwrap_or_else(|| (0..topic.partition_count()).map(whole).collect()), BTreeSet::new());
+    let given = given.unwrap_or_else(|| (0..topic.partition_count()).map(whole).collect());
+    let mut seen = BTreeSet::new();
     if let Some(index) = given.iter().position(|range| !seen.insert(range.partition)) {
         return Err(ApiError::invalid(format!("/ranges/{index}"), "duplicate", "ranges has each partition once"));
     }

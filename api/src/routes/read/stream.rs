@@ -138,10 +138,13 @@ async fn follow_topic(
 ) -> Result<Response, ApiError> {
     let header = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default();
     let accepts_lines = header(ACCEPT.as_str()).split([',', ';']).any(|accepted| is_json_lines(accepted.trim()));
-    let (is_event, follows) = (query.format.map_or(!accepts_lines, |syntax| syntax == Syntax::Sse), query.follow != Some(false));
+    let is_event = query.format.map_or(!accepts_lines, |syntax| syntax == Syntax::Sse);
+    let follows = query.follow != Some(false);
     let head = head(is_event);
     let mut feed = query.open(&state, &path, header("last-event-id"), is_event).await?;
-    let (gateway, request_id, cursor) = (state.gateway_of_admitted()?.clone(), header(REQUEST_ID.as_str()), feed.cursor(false));
+    let gateway = state.gateway_of_admitted()?.clone();
+    let request_id = header(REQUEST_ID.as_str());
+    let cursor = feed.cursor(false);
     let follower = Follower {
         feed: Some(feed),
         rights: RightsWatch::default(),
@@ -251,7 +254,9 @@ struct Follower {
 
 impl Follower {
     async fn next(&mut self) -> Option<Bytes> {
-        let (feed, rights, gateway) = (self.feed.as_mut()?, &mut self.rights, &self.gateway);
+        let feed = self.feed.as_mut()?;
+        let rights = &mut self.rights;
+        let gateway = &self.gateway;
         let next = poll_fn(|context| {
             if rights.is_due(gateway, context) {
                 feed.check_rights()?;

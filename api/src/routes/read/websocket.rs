@@ -79,7 +79,9 @@ fn upgrade<F: Future<Output = ()> + Send>(
     let key = request.headers().get(SEC_WEBSOCKET_KEY).filter(|key| key.len() == 24);
     let key = key.ok_or_else(|| ApiError::malformed_header(SEC_WEBSOCKET_KEY.as_str(), "it is 16 bytes as base64"))?;
     let accept = derive_accept_key(key.as_bytes());
-    let (upgrade, gateway, limits) = (hyper::upgrade::on(&mut request), state.node()?.clone(), state.limits().clone());
+    let upgrade = hyper::upgrade::on(&mut request);
+    let gateway = state.node()?.clone();
+    let limits = state.limits().clone();
     tokio::spawn(async move {
         // An error means that the client has disconnected.
         if let Ok(connection) = upgrade.await {

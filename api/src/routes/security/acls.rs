@@ -77,13 +77,13 @@ fn read_name(operation: Operation, resource_type: ResourceType, name: Option<Str
 impl Acl {
     fn read(self, pointer: &str) -> Result<security::Acl, ApiError> {
         let Self { operation, resource_type, .. } = self;
-        let (name, pattern_type) =
-            (read_name(operation, resource_type, self.name, pointer)?, self.pattern_type.unwrap_or(PatternType::Literal));
+        let name = read_name(operation, resource_type, self.name, pointer)?;
+        let pattern_type = self.pattern_type.unwrap_or(PatternType::Literal);
         if name == ANY_NAME && pattern_type == PatternType::Prefixed {
             return Err(ApiError::invalid(format!("{pointer}/pattern_type"), "pattern", "'*' means all names only as a literal"));
         }
-        let (principal, host) =
-            (read_principal(&self.principal, &format!("{pointer}/principal"))?, read_host(self.host.as_deref(), pointer)?);
+        let principal = read_principal(&self.principal, &format!("{pointer}/principal"))?;
+        let host = read_host(self.host.as_deref(), pointer)?;
         let permission = self.permission.unwrap_or(Permission::Allow);
         Ok(security::Acl { principal, resource_type, pattern_type, name, operation, permission, host })
     }
@@ -145,11 +145,13 @@ struct Grant {
 
 impl Grant {
     fn read(self, pointer: &str) -> Result<Vec<security::Acl>, ApiError> {
-        let (principal, host) =
-            (read_principal(&self.principal, &format!("{pointer}/principal"))?, read_host(self.host.as_deref(), pointer)?);
-        let (rights, all) = (self.template.rights(), (PatternType::Literal, ANY_NAME.to_owned()));
+        let principal = read_principal(&self.principal, &format!("{pointer}/principal"))?;
+        let host = read_host(self.host.as_deref(), pointer)?;
+        let rights = self.template.rights();
+        let all = (PatternType::Literal, ANY_NAME.to_owned());
         let read = |given: Option<NameOrPrefix>, resource_type: ResourceType| {
-            let (pointer, field) = (format!("{pointer}/{}", resource_type.as_str()), resource_type.as_str());
+            let pointer = format!("{pointer}/{}", resource_type.as_str());
+            let field = resource_type.as_str();
             let is_needed = self.template != Template::Operator && rights.iter().any(|(own, _)| *own == resource_type);
             match (given.map(|it| it.read(&pointer, resource_type == ResourceType::Topic)).transpose()?, is_needed) {
                 (None, true) => Err(ApiError::invalid(pointer, "required", format!("this template needs a {field}"))),
@@ -160,7 +162,8 @@ impl Grant {
                 _ => Ok(all.clone()),
             }
         };
-        let (topic, group) = (read(self.topic, ResourceType::Topic)?, read(self.group, ResourceType::Group)?);
+        let topic = read(self.topic, ResourceType::Topic)?;
+        let group = read(self.group, ResourceType::Group)?;
         let acl = |&(resource_type, operation): &(ResourceType, Operation)| {
             let (pattern_type, name) = match resource_type {
                 ResourceType::Topic => topic.clone(),
@@ -219,7 +222,8 @@ struct AclPage {
     responses((status = 200, description = "A page of ACLs", body = AclPage))
 )]
 async fn list_acls(state: ApiState, Query(query): Query<ListAclsQuery>) -> Result<JsonBody<AclPage>, ApiError> {
-    let (accounts, limit) = (state.gateway()?.describe_accounts()?, read_limit(query.limit)?);
+    let accounts = state.gateway()?.describe_accounts()?;
+    let limit = read_limit(query.limit)?;
     let principal = query.principal.map(|text| read_principal(&text, "?principal")).transpose()?;
     let read_token = |token: String| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token).ok()?).ok();
     let after: Option<security::Acl> = query.page_token.map(|token| read_token(token).ok_or_else(wrong_page_token)).transpose()?;
@@ -288,7 +292,8 @@ async fn alter_acls(state: ApiState, _: Query<NoParameters>, body: Json<AlterAcl
         }
         Ok::<_, ApiError>(all)
     };
-    let (add, remove) = (read(("add", add), ("grant", grant))?, read(("remove", remove), ("revoke", revoke))?);
+    let add = read(("add", add), ("grant", grant))?;
+    let remove = read(("remove", remove), ("revoke", revoke))?;
     let (added, removed) = state.gateway()?.alter_acls(add, remove).await?;
     let changes = AclChanges { added: added.iter().map(AclDetail::from).collect(), removed: removed.iter().map(AclDetail::from).collect() };
     Ok((body.ignored, JsonBody(changes)).into_response())

@@ -100,7 +100,8 @@ impl TokenScope {
             require_range(pointer, all.len(), 0, PATTERNS_MAX)?;
             all.into_iter().enumerate().map(|(n, it)| it.read(&format!("{pointer}/{n}"), is_topic)).collect::<Result<Vec<_>, _>>()
         };
-        let (topics, groups) = (read("/scope/topics", self.topics, true)?, read("/scope/groups", self.groups, false)?);
+        let topics = read("/scope/topics", self.topics, true)?;
+        let groups = read("/scope/groups", self.groups, false)?;
         Ok(security::Scope { actions: self.actions, topics, groups, cluster: self.cluster })
     }
 }
@@ -163,7 +164,8 @@ impl CreateToken {
         if self.name.as_ref().is_some_and(|name| name.chars().count() > LABEL_CHARACTERS_MAX || name.chars().any(char::is_control)) {
             return Err(ApiError::invalid("/name", "label", "a name has at most 128 characters, and no control character"));
         }
-        let (scope, rate) = (self.scope.map(TokenScope::read).transpose()?, self.rate.unwrap_or_default().read()?);
+        let scope = self.scope.map(TokenScope::read).transpose()?;
+        let rate = self.rate.unwrap_or_default().read()?;
         let lifetime = self.expires_in_ms.or(default_ms).map(Duration::from_millis);
         Ok(NewToken { name: self.name, lifetime, scope, rate, can_mint: self.can_mint })
     }

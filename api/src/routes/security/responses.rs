@@ -52,7 +52,8 @@ pub(super) struct ScopeDetail {
 
 impl From<&security::Scope> for ScopeDetail {
     fn from(scope: &security::Scope) -> Self {
-        let (topics, groups) = (scope.topics.iter().map(Into::into).collect(), scope.groups.iter().map(Into::into).collect());
+        let topics = scope.topics.iter().map(Into::into).collect();
+        let groups = scope.groups.iter().map(Into::into).collect();
         Self { actions: scope.actions.clone(), topics, groups, cluster: scope.cluster }
     }
 }

@@ -134,7 +134,8 @@ struct TokenPage {
     responses((status = 200, description = "A page of tokens", body = TokenPage))
 )]
 async fn list_tokens(state: ApiState, Query(query): Query<ListTokensQuery>) -> Result<JsonBody<TokenPage>, ApiError> {
-    let (limit, principal) = (read_limit(query.limit)?, query.principal.map(|text| read_principal(&text, "?principal")).transpose()?);
+    let limit = read_limit(query.limit)?;
+    let principal = query.principal.map(|text| read_principal(&text, "?principal")).transpose()?;
     let after = query.page_token.map(|text| TokenId::parse(&text).ok_or_else(wrong_page_token)).transpose()?;
     let mut tokens = state.gateway()?.list_tokens(principal.as_ref(), after, limit + 1)?;
     let next_page_token = end_page(&mut tokens, limit, |last| last.id().to_string());
@@ -239,7 +240,8 @@ fn set_cookie(
 ) -> Option<[(axum::http::HeaderName, String); 1]> {
     // Behind a proxy, only the page's origin says that the browser uses TLS.
     let is_secure = client.is_tls || headers.get(ORIGIN).is_some_and(|origin| origin.as_bytes().starts_with(b"https:"));
-    let (name, secure) = (&state.config().auth.as_ref()?.cookie_name, if is_secure { "; Secure" } else { "" });
+    let name = &state.config().auth.as_ref()?.cookie_name;
+    let secure = if is_secure { "; Secure" } else { "" };
     Some([(SET_COOKIE, format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Strict{secure}"))])
 }
 

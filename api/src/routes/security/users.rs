@@ -89,7 +89,8 @@ struct UserPage {
     responses((status = 200, description = "A page of users", body = UserPage))
 )]
 async fn list_users(state: ApiState, Query(query): Query<ListUsersQuery>) -> Result<JsonBody<UserPage>, ApiError> {
-    let (accounts, limit) = (state.gateway()?.describe_accounts()?, read_limit(query.limit)?);
+    let accounts = state.gateway()?.describe_accounts()?;
+    let limit = read_limit(query.limit)?;
     let after = query.page_token.map(|name| Principal::local_user(&name).ok_or_else(wrong_page_token)).transpose()?;
     let mut items: Vec<_> = accounts.users(after).take(limit + 1).map(UserDetail::from).collect();
     let next_page_token = end_page(&mut items, limit, |last| last.name.clone());

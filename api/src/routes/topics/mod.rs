@@ -196,7 +196,9 @@ mod tests {
             [("b", &["b", "ba", "bb", "bbb"][..]), ("", &["a", "b", "ba", "bb", "bbb", "c", "z"]), ("bb", &["bb", "bbb"]), ("x", &[])]
         {
             for limit in 1..9 {
-                let (mut after, mut listed, mut pages) = (None, Vec::new(), 0);
+                let mut after = None;
+                let mut listed = Vec::new();
+                let mut pages = 0;
                 loop {
                     let page = page(&image, prefix, after.as_deref(), limit, |name| name != "bc");
                     listed.extend(page.items.into_iter().map(|item| item.name));

@@ -279,7 +279,8 @@ mod tests {
     /// A manifest is the same after writing and reading. Any changed character is found.
     #[test]
     fn damage_is_noticed() {
-        let (backup, text) = (backup(), backup().to_text().unwrap());
+        let text = backup().to_text().unwrap();
+        let backup = backup();
         assert_eq!(Backup::read(&text), Ok(backup));
         for (at, letter) in text.char_indices().filter(|(_, letter)| letter.is_ascii_alphanumeric()) {
             let other = if letter == '7' { "8" } else { "7" };

@@ -115,21 +115,27 @@ pub(super) fn damage(folder: &Folder, partition: &str, found: &PartitionBackup) 
 /// Returns the number of valid bytes and the error of a damaged file.
 fn check_file(folder: &Folder, partition: &str, file: &BatchFile) -> Result<(), (u64, String)> {
     let mut reader = folder.open(partition, &file.name).map_err(|reason| (0, reason))?;
-    let (mut next, mut batches, mut records) = (file.base_offset, 0, 0);
+    let mut next = file.base_offset;
+    let mut batches = 0;
+    let mut records = 0;
     loop {
         let position = reader.bytes();
         let Some(batch) = reader.next() else { break };
         let at = |reason: String| (position, reason);
         let batch = batch.map_err(at)?;
         batch.verify().map_err(|error| at(error.to_string()))?;
-        let (first, last) = (batch.header.first_offset().get(), batch.header.last_offset().get());
+        let first = batch.header.first_offset().get();
+        let last = batch.header.last_offset().get();
         if first < next || batches == 0 && first != next {
             return Err(at(format!("the batch begins at offset {first}, and {next} comes next")));
         }
-        (next, batches, records) = (last + 1, batches + 1, records + u64::from(batch.header.record_count.unsigned_abs()));
+        next = last + 1;
+        batches = batches + 1;
+        records = records + u64::from(batch.header.record_count.unsigned_abs());
     }
     if (next, batches, records, reader.bytes()) != (file.end_offset, file.batches, file.records, file.bytes) {
-        let (bytes, wanted) = (reader.bytes(), file.bytes);
+        let bytes = reader.bytes();
+        let wanted = file.bytes;
         return Err((
             bytes,
             format!("it ends with {bytes} bytes before offset {next}, and had {wanted} bytes up to offset {}", file.end_offset),

@@ -119,7 +119,8 @@ impl Consuming {
 
     async fn read(&self, mut connection: Connection, partition: usize) {
         let start = self.starts.get(partition).copied().unwrap_or_default();
-        let (index, mut offset) = (number(partition), start);
+        let index = number(partition);
+        let mut offset = start;
         let wait_ms = if matches!(self.way, ConsumeMode::Around) { 0 } else { WAIT_MS };
         while let Some(due) = self.schedule.next().await {
             match self.pages.fetch(&mut connection, index, offset, wait_ms).await {

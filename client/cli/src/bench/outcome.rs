@@ -126,7 +126,8 @@ impl Integrity {
     }
 
     fn new(acknowledged: &Digests, verdict: Verdict, reasons: Vec<String>) -> Self {
-        let (records, partitions) = (acknowledged.records(), acknowledged.list());
+        let records = acknowledged.records();
+        let partitions = acknowledged.list();
         Self { verdict, reasons, algorithm: ALGORITHM, records, partitions }
     }
 }

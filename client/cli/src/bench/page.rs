@@ -51,7 +51,8 @@ impl Pages {
         let wait = if wait_ms == 0 { String::new() } else { format!("&max_wait_ms={wait_ms}") };
         let target = format!("/v1/topics/{topic}/partitions/{partition}/{what}?offset={offset}&max_bytes={bytes}{most}{wait}");
         let answer: Answer = connection.exchange(&self.node.call(Method::GET, &target, None)?, Bytes::new()).await?;
-        let (next_offset, high_watermark) = (answer.number("next-offset")?, answer.number("high-watermark")?);
+        let next_offset = answer.number("next-offset")?;
+        let high_watermark = answer.number("high-watermark")?;
         if next_offset < offset {
             return Err(unexpected("it leads backwards"));
         }

@@ -196,7 +196,8 @@ impl Producing {
             ValueShape::Json | ValueShape::Raw => {
                 let Results { results } = serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
                 let first = results.first().ok_or_else(not_sent)?;
-                let (partition, base) = (first.partition, first.offset);
+                let partition = first.partition;
+                let base = first.offset;
                 let follow = results.iter().zip(base..).all(|(result, offset)| (result.partition, result.offset) == (partition, offset));
                 if follow && results.len() == records { Ok(Some((partition, base))) } else { Err(not_sent()) }
             }

@@ -283,7 +283,8 @@ impl Bench<'_> {
         self.progress.phase("end to end");
         let starts = interruptible(self.offsets(|partition| partition.latest_offset)).await?;
         let schedule = self.schedule(self.load.records, self.load.duration())?;
-        let (epoch, (tell, ends)) = (schedule.counts_from - self.load.warmup, watch::channel(None));
+        let epoch = schedule.counts_from - self.load.warmup;
+        let (tell, ends) = watch::channel(None);
         let producing = self.producing(self.shape(), Source::Stamped(epoch), self.load.acks, &schedule)?;
         let consuming = self.consuming(starts, ConsumeMode::Stamps { epoch, ends }, &schedule)?;
         let readers = (0..self.partitions).flat_map(|_| self.node.senders(1)).collect();

@@ -92,7 +92,8 @@ async fn copy(
 ) -> Result<(), Failure> {
     // A group can wait for a topic that does not exist yet, but here the name is probably wrong.
     session.watched(client.describe_topic(reading.topic)).await?;
-    let (mut has_joined, mut failing_since) = (false, None);
+    let mut has_joined = false;
+    let mut failing_since = None;
     loop {
         show.flush()?;
         let left = reading.limit.map(|limit| limit.saturating_sub(show.written()));

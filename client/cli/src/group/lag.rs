@@ -55,7 +55,8 @@ impl Lag {
         for at in group.partitions {
             *topics.entry(at.topic).or_default() += at.lag_records.unwrap_or(0);
         }
-        let (member_count, lag_records) = (group.members.len(), group.lag_records);
+        let member_count = group.members.len();
+        let lag_records = group.lag_records;
         Self { group_id: group.group_id, state: group.state, member_count, lag_records, unavailable_partitions, topics }
     }
 
@@ -68,7 +69,8 @@ impl Lag {
 
 /// Shows the lag once, or until Ctrl-C. Temporary errors do not end the watch.
 pub(super) async fn run(arguments: &LagArguments, session: &Session) -> Result<(), Failure> {
-    let (client, output) = (session.read_client()?, &session.output);
+    let client = session.read_client()?;
+    let output = &session.output;
     if !arguments.watch {
         let lag = Lag::of(session.watched(client.describe_group(&arguments.group)).await?);
         return output.named(&lag.group_id, &lag, |_| lag.text());

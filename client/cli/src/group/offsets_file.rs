@@ -53,7 +53,9 @@ fn parse(text: &str) -> Result<Vec<FileOffset>, usize> {
 
 fn parse_line(line: &str) -> Option<FileOffset> {
     let mut fields = line.split(',').map(|field| field.trim().trim_matches('"'));
-    let (topic, partition, offset) = (fields.next()?, fields.next()?, fields.next()?);
+    let topic = fields.next()?;
+    let partition = fields.next()?;
+    let offset = fields.next()?;
     let is_complete = !topic.is_empty() && fields.next().is_none();
     is_complete.then_some(FileOffset { topic: topic.to_owned(), partition: partition.parse().ok()?, offset: offset.parse().ok()? })
 }

@@ -109,7 +109,8 @@ struct Listed {
 }
 
 pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), Failure> {
-    let (output, client) = (&session.output, session.client()?);
+    let output = &session.output;
+    let client = session.client()?;
     session.block_on(async {
         match command {
             PartitionCommand::List { topics, node } => {
@@ -197,7 +198,8 @@ async fn apply(client: &Client, file: &Path, throttle: Option<u64>, waits: bool,
         return show_moves(&[], &session.output);
     }
     plan.throttle_bytes_per_second = throttle.or(plan.throttle_bytes_per_second);
-    let (mut moved, begun) = (client.reassign(&plan).await?, tokio::time::Instant::now());
+    let mut moved = client.reassign(&plan).await?;
+    let begun = tokio::time::Instant::now();
     while waits && moved.state == "running" {
         if session.timeout().is_some_and(|timeout| begun.elapsed() >= timeout) {
             return Err(Failure::TooLate(format!(

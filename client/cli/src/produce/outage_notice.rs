@@ -29,7 +29,9 @@ impl OutageNotice {
     pub(super) fn check(&mut self, now: Duration, metrics: &ProducerMetrics) -> Option<Notice> {
         let is_answered = metrics.batches != self.batches;
         if is_answered || metrics.requests == self.requests {
-            (self.batches, self.requests, self.last_answer) = (metrics.batches, metrics.requests, now);
+            self.batches = metrics.batches;
+            self.requests = metrics.requests;
+            self.last_answer = now;
             // Requests in flight have no answer yet.
             self.requests -= u64::try_from(metrics.requests_in_flight).unwrap_or(u64::MAX).min(self.requests);
             return (is_answered && std::mem::take(&mut self.is_reported)).then_some(Notice::Ended);

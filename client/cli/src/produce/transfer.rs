@@ -139,7 +139,8 @@ impl<'s> Transfer<'s> {
     }
 
     async fn send(&mut self, records: Vec<Numbered>, signals: &mut Signals) -> Result<(), End> {
-        let (producer, topic) = (self.sender.producer.clone(), self.sender.topic.clone());
+        let producer = self.sender.producer.clone();
+        let topic = self.sender.topic.clone();
         let partition_count = self.sender.partition_count;
         for (line, record) in records {
             self.unsent_line = Some(line);

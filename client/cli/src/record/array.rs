@@ -140,7 +140,8 @@ impl<R: BufRead> Elements<R> {
 
     /// Reads an element, and consumes the comma or bracket behind it. A value that `is_alone` ends with its last byte, or before a space.
     fn element(&mut self, element: &mut Vec<u8>, is_alone: bool) -> Result<(), InputError> {
-        let (line, mut nesting) = (self.line, Nesting::default());
+        let line = self.line;
+        let mut nesting = Nesting::default();
         loop {
             let buffer = fill(&mut self.input, self.line)?;
             if buffer.is_empty() {
@@ -195,7 +196,8 @@ mod tests {
 
     fn elements(input: &str, buffer: usize, bytes_max: usize) -> Result<Vec<(u64, String)>, InputError> {
         let mut array = Elements::new(BufReader::with_capacity(buffer, input.as_bytes()), bytes_max);
-        let (mut all, mut element) = (Vec::new(), Vec::new());
+        let mut all = Vec::new();
+        let mut element = Vec::new();
         while let Some(line) = array.next(&mut element)? {
             all.push((line, String::from_utf8(element.clone()).unwrap()));
         }

@@ -156,7 +156,8 @@ fn read_records(
             Ok(take(line, row::from_json(value, mapping).map_err(|reason| InputError::new(line, reason))?))
         }),
         InputFormat::Template(scan) => {
-            let (mut splitter, mut piece) = (Splitter::new(input, bound.escaped), Vec::new());
+            let mut splitter = Splitter::new(input, bound.escaped);
+            let mut piece = Vec::new();
             loop {
                 let line = splitter.line();
                 let Some(record) = scan.next(&mut splitter, &mut piece)? else { return Ok(()) };
@@ -166,7 +167,8 @@ fn read_records(
             }
         }
         InputFormat::Array => {
-            let (mut elements, mut element) = (Elements::new(input, bound.escaped), Vec::new());
+            let mut elements = Elements::new(input, bound.escaped);
+            let mut element = Vec::new();
             while let Some(line) = elements.next(&mut element)? {
                 if line < from_line {
                     continue;

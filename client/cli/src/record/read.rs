@@ -203,7 +203,8 @@ pub(crate) async fn spans(client: &Client, topic: &str, known: &[Known], range: 
     if let Some((span, end)) =
         spans.iter().find_map(|span| Some((span, span.end.filter(|end| *end < span.next)?))).filter(|_| range.is_backwards(&spans))
     {
-        let (until, from) = (range.until.unwrap_or(range.from), range.from);
+        let until = range.until.unwrap_or(range.from);
+        let from = range.from;
         return Err(Failure::Usage(format!(
             "--until {until} is before --from {from}: in partition {} that is offset {end} before offset {}",
             span.partition, span.next

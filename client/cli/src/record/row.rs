@@ -121,7 +121,8 @@ impl<R: BufRead> Rows<R> {
             Err(error) => return Err(reader.get_ref().unclosed().unwrap_or_else(|| refuse(&error, 1))),
         };
         let at_head = |reason: String| InputError::new(1, reason);
-        let (mut columns, mut indexes) = (Vec::with_capacity(head.len()), HashMap::with_capacity(head.len()));
+        let mut columns = Vec::with_capacity(head.len());
+        let mut indexes = HashMap::with_capacity(head.len());
         for (place, name) in head.iter().enumerate() {
             if indexes.insert(name.to_owned(), place).is_some() {
                 return Err(at_head(format!("the column '{}' exists twice", visible(name.as_bytes()))));
@@ -170,7 +171,8 @@ impl<R: BufRead> Rows<R> {
                 break line;
             }
         };
-        let (length, columns) = (self.row.len(), self.columns.len());
+        let length = self.row.len();
+        let columns = self.columns.len();
         if length < columns || self.row.iter().skip(columns).any(|field| !field.is_empty()) {
             let fields = if length == 1 { "field" } else { "fields" };
             return Err(InputError::new(line, format!("this row has {length} {fields}, but the header row has {columns}")));

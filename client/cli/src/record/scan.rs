@@ -44,7 +44,8 @@ impl Scan {
 
     /// Checks that `template` can be used for reading.
     pub(crate) fn new(template: &Template) -> Result<Self, String> {
-        let (mut before, mut parts) = (Vec::new(), Vec::<Part>::new());
+        let mut before = Vec::new();
+        let mut parts = Vec::<Part>::new();
         for piece in template.pieces() {
             match (piece, parts.last_mut()) {
                 (Piece::Literal(bytes), None) => before.clone_from(bytes),
@@ -191,7 +192,8 @@ mod tests {
     fn read(format: &str, input: &str) -> Result<Vec<NewRecord>, InputError> {
         let scan = Scan::new(&format.parse().unwrap()).unwrap();
         let mut splitter = Splitter::new(input.as_bytes(), 1000);
-        let (mut records, mut piece) = (Vec::new(), Vec::new());
+        let mut records = Vec::new();
+        let mut piece = Vec::new();
         while let Some(record) = scan.next(&mut splitter, &mut piece)? {
             records.push(record);
         }

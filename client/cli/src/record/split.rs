@@ -145,7 +145,8 @@ pub(crate) fn each_line(
     from_line: u64,
     mut each: impl FnMut(u64, &[u8]) -> Result<ControlFlow<()>, InputError>,
 ) -> Result<(), InputError> {
-    let (mut splitter, mut piece) = (Splitter::new(input, line_bytes_max), Vec::new());
+    let mut splitter = Splitter::new(input, line_bytes_max);
+    let mut piece = Vec::new();
     loop {
         let line = splitter.line();
         let ended = splitter.piece(b"\n", None, &mut piece)?;
@@ -190,7 +191,8 @@ mod tests {
 
     fn pieces(input: &[u8], buffer: usize, delimiter: &[u8], bytes_max: usize) -> Result<Vec<(u64, Vec<u8>, Ended)>, InputError> {
         let mut splitter = Splitter::new(BufReader::with_capacity(buffer, input), bytes_max);
-        let (mut pieces, mut piece) = (Vec::new(), Vec::new());
+        let mut pieces = Vec::new();
+        let mut piece = Vec::new();
         loop {
             let line = splitter.line();
             let ended = splitter.piece(delimiter, None, &mut piece)?;

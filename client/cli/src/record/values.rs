@@ -18,7 +18,8 @@ pub(super) fn each_value(
     from_line: u64,
     mut each: impl FnMut(u64, &[u8]) -> Result<ControlFlow<()>, InputError>,
 ) -> Result<(), InputError> {
-    let (mut values, mut value) = (Elements::of_values(input, value_bytes_max), Vec::new());
+    let mut values = Elements::of_values(input, value_bytes_max);
+    let mut value = Vec::new();
     while let Some(line) = values.next(&mut value).map_err(|error| cause(&value, error))? {
         if line >= from_line && each(line, &value)?.is_break() {
             break;

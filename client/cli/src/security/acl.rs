@@ -142,7 +142,8 @@ impl GrantArguments {
         let pattern = |name: &Option<String>, prefix: &Option<String>| {
             name.clone().map(NamePattern::Name).or(prefix.clone().map(NamePattern::Prefix))
         };
-        let (topic, group) = (pattern(&self.topic, &self.topic_prefix), pattern(&self.group, &self.group_prefix));
+        let topic = pattern(&self.topic, &self.topic_prefix);
+        let group = pattern(&self.group, &self.group_prefix);
         let (needed, rule) = match self.template {
             AclTemplate::Producer | AclTemplate::BrowserTail => ((true, false), "needs --topic or --topic-prefix, and takes no group"),
             AclTemplate::Consumer => ((true, true), "needs --topic or --topic-prefix, and --group or --group-prefix"),

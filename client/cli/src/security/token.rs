@@ -77,7 +77,8 @@ impl TokenArguments {
         let patterns = |names: &[String], prefixes: &[String]| {
             names.iter().cloned().map(NamePattern::Name).chain(prefixes.iter().cloned().map(NamePattern::Prefix)).collect::<Vec<_>>()
         };
-        let (topics, groups) = (patterns(&self.topics, &self.topic_prefixes), patterns(&self.groups, &self.group_prefixes));
+        let topics = patterns(&self.topics, &self.topic_prefixes);
+        let groups = patterns(&self.groups, &self.group_prefixes);
         let scope = match (self.actions.is_empty(), topics.is_empty() && groups.is_empty() && !self.cluster) {
             (true, true) => None,
             (false, false) => Some(Scope { actions: self.actions.clone(), topics, groups, cluster: self.cluster }),

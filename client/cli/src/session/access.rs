@@ -109,7 +109,8 @@ impl Access {
         self.headers.extend(other.headers.iter().map(|(name, value)| (name.clone(), value.clone())));
         self.ca = other.ca.clone().or(self.ca);
         if other.cert.is_some() {
-            (self.cert, self.cert_key) = (other.cert.clone(), other.cert_key.clone());
+            self.cert = other.cert.clone();
+            self.cert_key = other.cert_key.clone();
         }
         if other.has_authorization() {
             self.token_file.clone_from(&other.token_file);

@@ -314,7 +314,8 @@ mod tests {
             );
         }
         let good = format!("{head}headers = {{ authorization = \"Bearer SECRET\" }}\n");
-        let (mut cut, mut mistakes) = (good.clone(), 0);
+        let mut cut = good.clone();
+        let mut mistakes = 0;
         for at in 0..good.len() {
             cut.replace_range(.., &good);
             cut.remove(at);

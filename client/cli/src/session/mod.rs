@@ -68,7 +68,8 @@ pub(crate) enum Target {
 impl Target {
     /// Whether a flag names another server than the environment does. Then the environment's token and certificates are not meant for it.
     pub(crate) fn is_foreign_to_environment(&self) -> bool {
-        let (server, context) = (variable("TIDEGATE_SERVER"), variable("TIDEGATE_CONTEXT"));
+        let server = variable("TIDEGATE_SERVER");
+        let context = variable("TIDEGATE_CONTEXT");
         match self {
             Self::Server(named) if named.is_flag() => server.or(context).is_some_and(|own| own != named.value),
             Self::Context(named) if named.is_flag() => server.is_some() || context.is_some_and(|own| own != named.value),

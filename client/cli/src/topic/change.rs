@@ -144,7 +144,8 @@ impl PartitionsAddArguments {
 }
 
 pub(super) async fn create(client: &Client, arguments: &CreateArguments, output: &Output) -> Result<(), Failure> {
-    let (name, new) = (&arguments.topic, arguments.wanted());
+    let name = &arguments.topic;
+    let new = arguments.wanted();
     let created = if arguments.if_not_exists {
         client.ensure_topic(name, &new).await
     } else {

@@ -168,7 +168,8 @@ pub(crate) fn cluster(live: &BTreeMap<String, ConfigEntry>, wanted: &BTreeMap<St
     let named: BTreeSet<_> = wanted.keys().filter_map(|name| cluster_config::definition(name)).map(|definition| definition.name).collect();
     let mut changes = Vec::new();
     for definition in cluster_config::DEFINITIONS.iter().filter(|definition| named.contains(definition.name)) {
-        let (before, value) = (live.get(definition.name), set.get(definition.name));
+        let before = live.get(definition.name);
+        let value = set.get(definition.name);
         let after = value.cloned().unwrap_or_else(|| definition.default().to_owned());
         let after_source = if value.is_some() { "cluster" } else { "default" };
         if before.is_some_and(|before| before.source == after_source && before.value == after) {

@@ -172,7 +172,8 @@ impl<'c> World<'c> {
     fn append(&mut self, partition: u32) {
         let value = self.deliveries.len();
         let record = NewRecord::text(value.to_string());
-        let (bytes, now) = (record_bytes(&record), self.now);
+        let bytes = record_bytes(&record);
+        let now = self.now;
         let key = self.accumulator.key_of(&self.topic, partition);
         match self.accumulator.append(|| now, key, &record, 1, bytes, 1 << 20) {
             Ok(appended) => {

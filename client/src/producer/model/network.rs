@@ -33,12 +33,14 @@ impl World<'_> {
         self.in_flight.insert(request, Sending { partition: u32::try_from(partition).unwrap(), timeout, batch, key, topic });
         let responds = |result| Event::Responds(request, result);
         self.later(timeout, responds(BatchResult::Retry(Arc::new(Error::Timeout(timeout)), SideEffects::Possible)));
-        let (out, back) = (millis(self.rng.u64(..40)), millis(self.rng.u64(..40)));
+        let out = millis(self.rng.u64(..40));
+        let back = millis(self.rng.u64(..40));
         let message = Message { request, partition, stamp, values, response_delay: Some(back), is_garbled: false };
         if !self.has_fault() {
             return self.later(out, Event::Arrives(message));
         }
-        let (soon, late) = (millis(self.rng.u64(..300)), millis(self.rng.u64(..4_000)));
+        let soon = millis(self.rng.u64(..300));
+        let late = millis(self.rng.u64(..4_000));
         let ghost = Message { response_delay: None, ..message.clone() };
         let lost = || BatchResult::Retry(Arc::new(broken()), SideEffects::Possible);
         match self.rng.u8(..16) {
@@ -97,7 +99,8 @@ impl World<'_> {
                 }
             }
             Event::Arrives(message) => {
-                let (now, place) = (self.now, message.partition);
+                let now = self.now;
+                let place = message.partition;
                 if self.refused.contains(&message.request) {
                     return;
                 }

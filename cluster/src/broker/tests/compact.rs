@@ -15,7 +15,8 @@ async fn compacted(node: &Node, name: &str) -> Arc<Topic> {
 
 /// Appends record `n` with one of a few keys and a value of 20,000 bytes that contains `n`.
 async fn put(node: &Node, topic: &Topic, n: u64) -> Result<u64, ProduceError> {
-    let (key, value) = ((n % KEYS).to_string(), format!("{n:020000}"));
+    let key = (n % KEYS).to_string();
+    let value = format!("{n:020000}");
     let record = NewRecord { key: Some(key.as_bytes()), ..text(&value) };
     Ok(node.append(topic, FIRST, &[record], Acks::All)?.wait(LONG).await?.base_offset.get())
 }
@@ -28,7 +29,8 @@ async fn fill(node: &Node, topic: &Topic, records: std::ops::Range<u64>) {
 
 /// The numbers of all readable records. Each must be at its offset.
 async fn numbers(node: &Node, topic: &Arc<Topic>) -> Vec<u64> {
-    let (mut all, mut position) = (Vec::new(), StartPosition::Earliest);
+    let mut all = Vec::new();
+    let mut position = StartPosition::Earliest;
     loop {
         let (_, fetched) = node.fetch(topic, position, Duration::ZERO).await.unwrap();
         all.extend(checked(&fetched));
@@ -40,7 +42,8 @@ async fn numbers(node: &Node, topic: &Arc<Topic>) -> Vec<u64> {
 }
 
 fn checked(fetched: &Fetched) -> Vec<u64> {
-    let (mut found, mut end) = (Vec::new(), fetched.start);
+    let mut found = Vec::new();
+    let mut end = fetched.start;
     for batch in StoredBatches::new(fetched.batches.clone()) {
         let batch = batch.unwrap();
         end = batch.header.last_offset().next();
@@ -72,15 +75,18 @@ async fn a_log_is_compacted_while_it_is_used() {
     let node = Arc::new(Node::start(Faulty::new()).await);
     let topic = compacted(&node, "t").await;
     let writer = {
-        let (node, topic) = (Arc::clone(&node), Arc::clone(&topic));
+        let node = Arc::clone(&node);
+        let topic = Arc::clone(&topic);
         tokio::spawn(async move { fill(&node, &topic, 0..RECORDS).await })
     };
     let readers: Vec<_> = [(30_000, None), (200_000, None), (1 << 20, None), (1 << 20, Some(3))]
         .into_iter()
         .map(|(max_bytes, max_offsets)| {
-            let (node, topic) = (Arc::clone(&node), Arc::clone(&topic));
+            let node = Arc::clone(&node);
+            let topic = Arc::clone(&topic);
             tokio::spawn(async move {
-                let (mut next, mut seen) = (0, BTreeMap::new());
+                let mut next = 0;
+                let mut seen = BTreeMap::new();
                 while next < RECORDS {
                     let request = FetchRequest {
                         position: StartPosition::Offset(next),
@@ -125,7 +131,8 @@ async fn a_log_is_compacted_while_it_is_used() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_log_is_not_compacted() {
     let node = Node::start(Faulty::new()).await;
-    let (bad, good) = (compacted(&node, "bad").await, compacted(&node, "good").await);
+    let bad = compacted(&node, "bad").await;
+    let good = compacted(&node, "good").await;
     let _kept = node.topic("kept", &[("segment.bytes", "1048576")]).await;
     for topic in [&bad, &good] {
         fill(&node, topic, 0..120).await;

@@ -14,7 +14,8 @@ async fn acks_leader_answers_before_the_sync() {
     let node = Node::start(Faulty::new()).await;
     let topic = node.topic("t", &[]).await;
     node.disk.set_plan(FaultPlan { sync_delay: Duration::from_millis(300), ..FaultPlan::default() });
-    let (syncs, ticket) = (node.disk.syncs(), node.send(&topic, &["v"], Acks::Leader).unwrap());
+    let syncs = node.disk.syncs();
+    let ticket = node.send(&topic, &["v"], Acks::Leader).unwrap();
     ticket.wait(LONG).await.unwrap();
     assert_eq!(node.gateway.offsets(&topic, PartitionIndex::new(0), None).await.unwrap().latest, Offset::ZERO);
     let (values, _) = node.fetch(&topic, StartPosition::Earliest, LONG).await.unwrap();

@@ -18,7 +18,8 @@ fn availability(node: &Node, topic: &str) -> Vec<Availability> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_sync_is_reported() {
     let node = Node::start(Faulty::new()).await;
-    let (bad, good) = (node.topic("bad", &[]).await, node.topic("good", &[]).await);
+    let bad = node.topic("bad", &[]).await;
+    let good = node.topic("good", &[]).await;
     assert!(node.broker.health().is_healthy());
     node.disk.set_plan(FaultPlan { fail_at: Some((node.disk.steps() + 1, std::io::ErrorKind::Other)), ..FaultPlan::default() });
     assert_eq!(node.produce(&bad, &["lost"]).await.unwrap_err().code(), ErrorCode::WriteTimeout);
@@ -41,7 +42,8 @@ async fn a_damaged_log_is_reported() {
     for topic in &topics {
         node.produce(topic, &["a", "b"]).await.unwrap();
     }
-    let (metadata, aside) = (Path::new("/data/bad-0/partition.metadata"), Path::new("/data/bad-0/aside"));
+    let metadata = Path::new("/data/bad-0/partition.metadata");
+    let aside = Path::new("/data/bad-0/aside");
     node.disk.rename(metadata, aside).unwrap();
     let node = node.crash(Crash::KeepAll).await;
     assert_eq!(found(&node), [(FaultKind::PartitionOffline, Some("bad-0".to_owned()))]);

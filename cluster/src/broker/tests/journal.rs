@@ -8,7 +8,8 @@ const PARTITIONS: u32 = 24;
 /// A node whose journal has four files of 64 KiB, and a topic.
 async fn start() -> (Node, Arc<Topic>) {
     let node = Node::start_as(Faulty::new(), tempfile::tempdir().unwrap(), |config| {
-        (config.journal_bytes, config.mending_backoff) = (256 << 10, Duration::from_millis(30));
+        config.journal_bytes = 256 << 10;
+        config.mending_backoff = Duration::from_millis(30);
     })
     .await;
     let new = NewTopic { name: TopicName::new("t").unwrap(), partitions: Some(PARTITIONS), replication_factor: None, config: [].into() };
@@ -102,13 +103,15 @@ async fn a_deleted_topic_leaves_nothing_in_the_journal() {
 async fn large_appends_are_written_during_a_sync() {
     for fails in [false, true] {
         let node = Node::start(Faulty::new()).await;
-        let (topic, value) = (node.topic("t", &[]).await, "x".repeat(200_000));
+        let topic = node.topic("t", &[]).await;
+        let value = "x".repeat(200_000);
         let partition = node.broker.partition(&topic, PartitionIndex::new(0)).unwrap();
         // The first sync of a log also writes its manifest, so no append runs beside it.
         acknowledged(vec![node.send(&topic, &[&value], Acks::All).unwrap()]).await;
 
         node.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
-        let (mut sent, before) = (Vec::new(), node.disk.syncs());
+        let mut sent = Vec::new();
+        let before = node.disk.syncs();
         for end in 2..=6 {
             sent.push(node.send(&topic, &[&value], Acks::All).unwrap());
             until("the append is written", partition.watch().wait_for(|now| now.log_end.get() == end)).await.unwrap();

@@ -185,7 +185,8 @@ impl Node {
     }
 
     async fn read_all(&self, topic: &Arc<Topic>) -> Vec<String> {
-        let (mut all, mut position) = (Vec::new(), StartPosition::Earliest);
+        let mut all = Vec::new();
+        let mut position = StartPosition::Earliest;
         loop {
             let (values, fetched) = self.fetch(topic, position, Duration::ZERO).await.unwrap();
             if fetched.batches.is_empty() {
@@ -246,7 +247,8 @@ async fn appends_that_wait_share_a_sync() {
     let node = Arc::new(node);
     let clients: Vec<_> = (0..64)
         .map(|_| {
-            let (node, topic) = (Arc::clone(&node), Arc::clone(&topic));
+            let node = Arc::clone(&node);
+            let topic = Arc::clone(&topic);
             tokio::spawn(async move {
                 for _ in 0..20 {
                     node.produce(&topic, &["v"]).await.unwrap();
@@ -293,7 +295,8 @@ async fn a_waiting_fetch_is_answered_by_the_append() {
     let node = Arc::new(Node::start(Faulty::new()).await);
     let topic = node.topic("t", &[]).await;
     let waiting = {
-        let (node, topic) = (Arc::clone(&node), Arc::clone(&topic));
+        let node = Arc::clone(&node);
+        let topic = Arc::clone(&topic);
         tokio::spawn(async move { node.fetch(&topic, StartPosition::Offset(0), LONG).await })
     };
     node.produce(&topic, &["a"]).await.unwrap();
@@ -343,7 +346,8 @@ async fn a_stop_answers_all_calls() {
     let topic = node.topic("t", &[]).await;
     node.disk.set_plan(FaultPlan { sync_delay: Duration::from_millis(50), ..FaultPlan::default() });
     let fetching = {
-        let (node, topic) = (Arc::clone(&node), Arc::clone(&topic));
+        let node = Arc::clone(&node);
+        let topic = Arc::clone(&topic);
         tokio::spawn(async move { node.fetch(&topic, StartPosition::Latest, LONG).await })
     };
     let tickets: Vec<_> = (0..10).map(|_| node.send(&topic, &["v"], Acks::All).unwrap()).collect();

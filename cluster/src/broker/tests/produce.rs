@@ -204,7 +204,8 @@ async fn divided_requests_are_completed_after_a_crash() {
 #[tokio::test(flavor = "multi_thread")]
 async fn internal_topics_belong_to_the_node() {
     let node = Node::start(Faulty::new()).await;
-    let (client, own) = (&node.gateway, Gateway::new(&node.broker, Principal::NODE));
+    let client = &node.gateway;
+    let own = Gateway::new(&node.broker, Principal::NODE);
     let new = || NewTopic { name: TopicName::new("__t").unwrap(), partitions: None, replication_factor: None, config: BTreeMap::new() };
     assert_eq!(client.create_topic(new()).await.unwrap_err().code(), ErrorCode::ValidationFailed);
     let topic = own.create_topic(new()).await.unwrap();

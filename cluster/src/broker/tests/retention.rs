@@ -72,7 +72,8 @@ async fn a_topic_with_only_old_records_becomes_empty() {
         limits: FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None },
     };
     let waiting = tokio::spawn({
-        let (gateway, topic) = (node.gateway.clone(), Arc::clone(&topic));
+        let gateway = node.gateway.clone();
+        let topic = Arc::clone(&topic);
         async move { gateway.fetch(&topic, FIRST, request).await }
     });
     node.broker.inner.partitions.apply_retention().await;
@@ -131,7 +132,8 @@ async fn a_stop_waits_for_no_delay() {
     node.broker.inner.partitions.apply_retention().await;
     produce_large(&node, &topic).await;
     assert_eq!(earliest(&node, &topic).await, 4);
-    let (disk, metadata) = (node.disk.clone(), node.metadata);
+    let disk = node.disk.clone();
+    let metadata = node.metadata;
     tokio::time::timeout(LONG, node.broker.stop()).await.unwrap();
     node.quorum.shutdown().await;
     assert_eq!(logs(&disk), log_names(&[0, 3, 4]));

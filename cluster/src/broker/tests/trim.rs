@@ -152,7 +152,9 @@ async fn trims_and_appends_run_concurrently() {
     let workers: Vec<_> = (0..4)
         .map(PartitionIndex::new)
         .map(|partition| {
-            let (node, topic, value) = (Arc::clone(&node), Arc::clone(&topic), value.clone());
+            let node = Arc::clone(&node);
+            let topic = Arc::clone(&topic);
+            let value = value.clone();
             tokio::spawn(async move {
                 for n in 0..12 {
                     let appended = node.append(&topic, partition, &[text(&value)], Acks::All).unwrap().wait(LONG).await.unwrap();

@@ -34,7 +34,8 @@ impl Gateway {
     /// [`Error::UnknownClusterConfig`], [`Error::Invalid`].
     pub fn plan_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<BTreeMap<String, String>, Error> {
         self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
-        let ((set, unset), mut config) = (split(change)?, self.metadata().image.config.clone().unwrap_or_default());
+        let (set, unset) = split(change)?;
+        let mut config = self.metadata().image.config.clone().unwrap_or_default();
         config.retain(|name, _| !unset.contains(name));
         config.extend(set);
         Ok(config)
@@ -43,7 +44,8 @@ impl Gateway {
 
 /// The configs to set, and those to reset.
 fn split(change: &BTreeMap<String, Option<String>>) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
-    let (mut given, mut unset) = (Vec::new(), BTreeSet::new());
+    let mut given = Vec::new();
+    let mut unset = BTreeSet::new();
     for (name, value) in change {
         match value {
             Some(value) => given.push(cluster_config::resolve(name, value).map_err(|error| refused(name, error))?),

@@ -34,8 +34,10 @@ impl Gateway {
     /// [`Error::Internal`] if the node is stopping.
     pub async fn describe_quorum(&self) -> Result<QuorumDescription, Error> {
         self.authorize(Operation::Describe, Resource::CLUSTER)?;
-        let (published, quorum) = (self.metadata(), self.broker.quorum());
-        let (metrics, membership) = (quorum.metrics(), quorum.membership());
+        let published = self.metadata();
+        let quorum = self.broker.quorum();
+        let metrics = quorum.metrics();
+        let membership = quorum.membership();
         let hash = move || {
             let snapshot = MetadataState::snapshot_of(&published.image);
             (published.image.secret.map(|secret| secret.hash_of_snapshot(&snapshot)).unwrap_or_default(), snapshot.len())

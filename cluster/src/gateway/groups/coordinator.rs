@@ -21,7 +21,9 @@ impl Gateway {
 
     /// Calls a coordinator. While its partition has no leader, the call waits for one.
     pub(super) async fn ask(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
-        let (leaders, mut retry, mut may_be_done) = (self.broker.leaders(), Retry::new(), false);
+        let leaders = self.broker.leaders();
+        let mut retry = Retry::new();
+        let mut may_be_done = false;
         if leaders.is_alone() {
             return self.ask_once(coordinator, call).await;
         }
@@ -38,7 +40,8 @@ impl Gateway {
     }
 
     pub(super) async fn ask_once(&self, coordinator: &PartitionRef, call: GroupCall) -> Result<GroupReply, Error> {
-        let (leaders, leader) = (self.broker.leaders(), self.broker.leaders().of(coordinator)?);
+        let leaders = self.broker.leaders();
+        let leader = self.broker.leaders().of(coordinator)?;
         if leaders.is_me(leader.0) {
             return self.broker.coordinate(coordinator, call).await;
         }
@@ -50,7 +53,8 @@ impl Gateway {
         if self.coordinates(coordinator) {
             return self.broker.groups().notify(coordinator.partition, call);
         }
-        let (gateway, coordinator) = (self.clone(), coordinator.clone());
+        let gateway = self.clone();
+        let coordinator = coordinator.clone();
         tokio::spawn(async move {
             match call {
                 // If the coordinator has just moved, the next one must learn that the member needs more than its session timeout.

@@ -88,7 +88,10 @@ impl Gateway {
             self.authorize_pattern(pattern).await?;
         }
         let coordinator = self.coordinator(group).await?;
-        let (id, group, member, presented) = (group, group.clone(), member.clone(), cursor.map(|cursor| cursor.presented));
+        let id = group;
+        let group = group.clone();
+        let member = member.clone();
+        let presented = cursor.map(|cursor| cursor.presented);
         let prepare = GroupCall::Prepare { group: group.clone(), member: member.clone() };
         let GroupReply::Prepared(known) = self.ask(&coordinator, prepare).await? else { return Err(unexpected()) };
         let starts = self.starts(&subscription, start, &known).await?;
@@ -192,9 +195,11 @@ impl Gateway {
         let mut known = cursor.positions.clone();
         let logs = self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), Patience::Wait).await;
         for (at, next_offset) in &poll.seek {
-            let (topic, log) = (self.topic(at.topic.as_str())?, logs.get(at)?);
+            let topic = self.topic(at.topic.as_str())?;
+            let log = logs.get(at)?;
             if *next_offset > log.log_end {
-                let (requested, reason) = (next_offset.get(), RangeReason::Future);
+                let requested = next_offset.get();
+                let reason = RangeReason::Future;
                 return Err(Error::OffsetOutOfRange { requested, earliest: log.log_start, latest: log.log_end, reason });
             }
             let tombstone_floor = topic.history.tombstone_floor(at.partition);
@@ -215,7 +220,9 @@ impl Gateway {
         let limits = poll.limits;
         let deadline = Instant::now() + limits.max_wait;
         let coordinator = self.coordinator(group).await?;
-        let (mut known, mut before, mut rejected) = (self.sought(cursor, poll).await?, None, Vec::new());
+        let mut known = self.sought(cursor, poll).await?;
+        let mut before = None;
+        let mut rejected = Vec::new();
         let mut guard = DisconnectGuard { gateway: self, coordinator: &coordinator, ids: (group, member), call: None };
         loop {
             let progress = self.progress(cursor, poll.acknowledges && before.is_none()).await;
@@ -232,7 +239,8 @@ impl Gateway {
             let idle_at = state.idle_in.and_then(|time| called_at.checked_add(time));
             self.authorize_member(group, state.owned.iter().map(|owned| owned.topic.as_str()))?;
             rejected.extend(state.rejected.iter().copied());
-            let (news, logs) = (state.news.take(), self.logs_of(&state, &known).await);
+            let news = state.news.take();
+            let logs = self.logs_of(&state, &known).await;
             let mut now = self.member(state, &known, &logs);
             now.rejected = self.names(&rejected);
             now.reject_foreign(poll.seek.iter().map(|(at, _)| at));
@@ -315,7 +323,8 @@ impl Gateway {
             self.broker.partitions().wait_for_version(self.metadata().version).await;
             readable = positions.iter().filter_map(open).collect();
         }
-        let (context, is_whole) = (Arc::clone(self.broker.fetch_context()), readable.len() == positions.len());
+        let context = Arc::clone(self.broker.fetch_context());
+        let is_whole = readable.len() == positions.len();
         Ok((Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark).await?.begin_by_offsets(), is_whole))
     }
 }

@@ -126,7 +126,8 @@ impl<'g> Produce<'g> {
     /// [`ProduceError::TooMany`], [`ProduceError::PartitionNotFound`], [`ProduceError::TooLarge`], [`ProduceError::RecordsTooLarge`]. The
     /// rest of the request need not be read.
     pub fn push(&mut self, record: &NewRecord<'_>) -> Result<(), ProduceError> {
-        let (index, limit) = (self.record_count, self.divisible_records().unwrap_or(self.rules.limits.records_per_request));
+        let index = self.record_count;
+        let limit = self.divisible_records().unwrap_or(self.rules.limits.records_per_request);
         if index >= limit {
             return Err(ProduceError::TooMany { what: "records", limit });
         }
@@ -203,7 +204,9 @@ impl<'g> Produce<'g> {
         if let Some(refusal) = self.refusal() {
             return self.search(refusal, stamp, stamps);
         }
-        let (next_sequence, is_keyed, now) = (self.next_sequence(stamp), self.options.identity.is_key(), broker.now());
+        let next_sequence = self.next_sequence(stamp);
+        let is_keyed = self.options.identity.is_key();
+        let now = broker.now();
         // With `acks=none` the request ends before its records are written, and the client may send the next one.
         let is_awaited = self.options.acks != Acks::None;
         let timeout = self.options.timeout.filter(|_| is_awaited);
@@ -257,7 +260,9 @@ impl<'g> Produce<'g> {
         if self.is_final || !has_identity {
             return Err(refusal);
         }
-        let (next_sequence, is_keyed, broker) = (self.next_sequence(stamp), self.options.identity.is_key(), &self.gateway.broker);
+        let next_sequence = self.next_sequence(stamp);
+        let is_keyed = self.options.identity.is_key();
+        let broker = &self.gateway.broker;
         let records = self.parts.iter().map(|part| part.partition).zip(stamps);
         let stored = self.options.partition.filter(|_| self.batches.count > 0).map(|partition| (partition, self.batches.stamps));
         let mut partitions = Vec::with_capacity(self.parts.len().max(1));
@@ -289,7 +294,8 @@ impl<'g> Produce<'g> {
                 return Ok(unchecked);
             }
         };
-        let (headers, before) = (record.headers.iter().copied(), self.parts[place].set.bytes());
+        let headers = record.headers.iter().copied();
+        let before = self.parts[place].set.bytes();
         if let Err(exceeded) = self.parts[place].set.push(timestamp, record.encoding, record.key, record.value, headers) {
             self.note(limit_error(&exceeded));
         }
@@ -308,7 +314,8 @@ impl<'g> Produce<'g> {
         if self.encoded_bytes > limit {
             return Err(ProduceError::RecordsTooLarge { limit });
         }
-        let (actual, limit) = (BATCH_HEADER_BYTES + bytes, self.rules.batch_bytes_max);
+        let actual = BATCH_HEADER_BYTES + bytes;
+        let limit = self.rules.batch_bytes_max;
         if actual > limit {
             // The record has a batch of its own.
             self.refusal.get_or_insert(ProduceError::TooLarge { index: Some(self.record_count), actual, limit });

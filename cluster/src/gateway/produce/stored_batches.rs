@@ -68,7 +68,9 @@ impl Produce<'_> {
         keeps_producer: bool,
         check_value: impl Fn(&Record<'_>) -> Result<(), &'static str>,
     ) -> Result<RecordBatch, ProduceError> {
-        let (batch, actual, limit) = (reader.count - 1, stored.bytes().len(), self.rules.batch_bytes_max);
+        let batch = reader.count - 1;
+        let actual = stored.bytes().len();
+        let limit = self.rules.batch_bytes_max;
         if actual > limit {
             let error = stored.verify().err().unwrap_or(BatchError::TooLarge { actual, limit });
             return Err(ProduceError::Batch { batch, error });
@@ -87,7 +89,8 @@ impl Produce<'_> {
         match (&self.options.identity, &self.stamp) {
             (RequestIdentity::Key(_), _) if own.is_some() => Err(ProduceError::TwoIdentities),
             (RequestIdentity::Key(key), Some(stamp)) => {
-                let (image, content) = (self.gateway.metadata().image, stamp.finish().sequence);
+                let image = self.gateway.metadata().image;
+                let content = stamp.finish().sequence;
                 Ok(Some(stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, index as u64, content)?))
             }
             _ => Ok(None),
@@ -156,7 +159,8 @@ impl<'l> BatchReader<'l> {
         if self.rest.is_empty() {
             return Ok(None);
         }
-        let (batch, limit) = (self.count, self.limits.records_per_request);
+        let batch = self.count;
+        let limit = self.limits.records_per_request;
         if batch >= limit {
             return Err(ProduceError::TooMany { what: "batches", limit });
         }

@@ -201,7 +201,8 @@ impl<'l> TopicRules<'l> {
     pub(super) fn check(&self, has_key: bool, timestamp: Option<i64>) -> Result<Timestamp, RecordError> {
         let timestamp = timestamp.unwrap_or(self.now.millis());
         if !self.timestamps.contains(&timestamp) {
-            let (earliest, latest) = (self.timestamps.start(), self.timestamps.end());
+            let earliest = self.timestamps.start();
+            let latest = self.timestamps.end();
             let detail = format!("the topic accepts timestamps from {earliest} to {latest} ms now");
             let is_possible = (0..=Offset::MAX.to_i64()).contains(&timestamp);
             let rule = if is_possible { RecordRule::TimestampOutOfRange } else { RecordRule::TimestampInvalid };
@@ -223,7 +224,9 @@ impl<'l> TopicRules<'l> {
 
 /// Checks the node's limits for a stored record.
 pub(super) fn check_limits(record: &Record<'_>, limits: &Limits) -> Result<(), RecordError> {
-    let (key_bytes, headers, header_bytes) = (record.key.map_or(0, <[u8]>::len), record.headers.len(), record.headers.encoded_len());
+    let key_bytes = record.key.map_or(0, <[u8]>::len);
+    let headers = record.headers.len();
+    let header_bytes = record.headers.encoded_len();
     let exceeded = if key_bytes > limits.key_bytes {
         LimitExceeded::KeyTooLong { actual: key_bytes, limit: limits.key_bytes }
     } else if headers > limits.headers_per_record {
@@ -256,7 +259,8 @@ mod tests {
 
     fn check(config: &[(&str, &str)], has_key: bool, timestamp: Option<i64>) -> Result<i64, RecordRule> {
         let overrides: BTreeMap<_, _> = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
-        let (config, limits) = (TopicConfig::from_overrides(&overrides).unwrap(), Limits::default());
+        let config = TopicConfig::from_overrides(&overrides).unwrap();
+        let limits = Limits::default();
         let rules = TopicRules::new(&config, &limits, Timestamp::from_millis(NOW));
         rules.check(has_key, timestamp).map(Timestamp::millis).map_err(|error| error.rule)
     }
@@ -265,7 +269,8 @@ mod tests {
     /// replaces it.
     #[test]
     fn timestamps_are_bounded() {
-        let (outside, invalid) = (Err(RecordRule::TimestampOutOfRange), Err(RecordRule::TimestampInvalid));
+        let outside = Err(RecordRule::TimestampOutOfRange);
+        let invalid = Err(RecordRule::TimestampInvalid);
         let narrow = [("message.timestamp.before.max.ms", "1"), ("message.timestamp.after.max.ms", "2")];
         assert_eq!([-2, -1, 2, 3].map(|shift| check(&narrow, false, Some(NOW + shift))), [outside, Ok(NOW - 1), Ok(NOW + 2), outside]);
         assert_eq!(check(&narrow, false, None), Ok(NOW));

@@ -39,12 +39,14 @@ async fn read_timestamps(
     partition: PartitionIndex,
     receipt: &AppendReceipt,
 ) -> Result<BTreeMap<u64, i64>, Error> {
-    let (first, last) = (receipt.base_offset.get(), receipt.last_offset.get());
+    let first = receipt.base_offset.get();
+    let last = receipt.last_offset.get();
     // The first records may have been trimmed.
     let mut reader = gateway.subscribe_to(topic, partition, StartPosition::Offset(first), OffsetReset::Earliest).await?;
     let mut found = BTreeMap::new();
     while let Some(fetched) = reader.next(LIMITS).await?.pop() {
-        let (work, next) = (Work::on_batches(&fetched.batches), fetched.next_offset.get());
+        let work = Work::on_batches(&fetched.batches);
+        let next = fetched.next_offset.get();
         found.extend(gateway.compute(work, move || timestamps(&fetched.batches, first, last)).await??);
         if next > last {
             break;

@@ -128,7 +128,8 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::subscribe`], and [`Error::Overloaded`].
     pub async fn fetch(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched, Error> {
-        let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
+        let FetchRequest { position, reset, limits } = request;
+        let name = [topic.name.as_str()];
         self.authorize_reading(name)?;
         request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;
@@ -148,7 +149,8 @@ impl Gateway {
         reset: OffsetReset,
         limits: FetchLimits,
     ) -> Result<Vec<Fetched>, FetchError> {
-        let (from, context) = (self.open_all(from).await?, Arc::clone(self.broker.fetch_context()));
+        let from = self.open_all(from).await?;
+        let context = Arc::clone(self.broker.fetch_context());
         let fetched =
             Subscription::new(context, from, reset, ReadBound::HighWatermark).await?.begin_by_offsets().fetch_each(limits).await?;
         let allowed = self.confirm().await.and_then(|()| self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str())));
@@ -161,7 +163,8 @@ impl Gateway {
     /// # Errors
     /// As [`Gateway::subscribe`].
     pub async fn fetch_files(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched<FileRanges>, Error> {
-        let (FetchRequest { position, reset, limits }, name) = (request, [topic.name.as_str()]);
+        let FetchRequest { position, reset, limits } = request;
+        let name = [topic.name.as_str()];
         self.authorize_reading(name)?;
         request.check_restored(topic)?;
         let fetched = self.subscribe_to(topic, partition, position, reset).await?.fetch_one(limits).await;

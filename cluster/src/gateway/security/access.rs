@@ -300,7 +300,8 @@ impl Gateway {
     /// The current revision of the accounts, and a future that completes soon after it changes, or when the caller's credential may have
     /// expired.
     pub fn until_rights_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
-        let (mut changes, left) = (self.broker.changes().rights.subscribe(), self.time_left());
+        let mut changes = self.broker.changes().rights.subscribe();
+        let left = self.time_left();
         let changed = async move {
             tokio::select! {
                 Ok(()) = changes.changed() => {}

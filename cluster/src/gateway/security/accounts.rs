@@ -145,7 +145,8 @@ impl Gateway {
         password: Option<String>,
     ) -> Result<(User, bool), Error> {
         self.authorize_administrator()?;
-        let (salt, is_new) = (random()?, self.accounts().user(&principal).is_none());
+        let salt = random()?;
+        let is_new = self.accounts().user(&principal).is_none();
         let password = match password {
             Some(text) => {
                 let hashed = self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, salt));
@@ -212,7 +213,8 @@ impl Gateway {
     /// [`AccessError`], also for a wider scope than the caller's; [`Error::Invalid`] for too many tokens; the error of the quorum.
     pub async fn create_token(&self, new: NewToken) -> Result<(Token, TokenSecret), Error> {
         self.check_credential()?;
-        let (origin, secret) = (self.identity(), self.new_secret()?);
+        let origin = self.identity();
+        let secret = self.new_secret()?;
         if !origin.can_mint {
             return Err(AccessError::forbidden("this token cannot mint tokens: it was made without can_mint").into());
         }
@@ -228,7 +230,8 @@ impl Gateway {
     /// [`AccessError`], [`Error::Invalid`] for too many tickets, or the error of the quorum.
     pub async fn create_ticket(&self, path: String) -> Result<(Timestamp, TokenSecret), Error> {
         self.check_credential()?;
-        let (secret, now) = (self.new_secret()?, self.now());
+        let secret = self.new_secret()?;
+        let now = self.now();
         let token = NewToken { can_mint: Some(false), ..NewToken::default() }.minted_by(&self.identity(), &secret, now);
         let redeem_by = token.expires_at.into_iter().fold(later(now, TICKET_LIFETIME), Timestamp::min);
 
@@ -300,7 +303,9 @@ impl Gateway {
     /// [`AccessError::Unauthenticated`].
     pub fn list_tokens(&self, principal: Option<&Principal>, after: Option<TokenId>, limit: usize) -> Result<Vec<Token>, Error> {
         self.check_credential()?;
-        let (accounts, identity, now) = (self.accounts(), self.identity(), self.now());
+        let accounts = self.accounts();
+        let identity = self.identity();
+        let now = self.now();
         let sees_all = self.may(Operation::Describe, Resource::CLUSTER);
         if !sees_all && principal.is_some_and(|principal| principal != self.caller()) {
             return Ok(Vec::new());

@@ -121,7 +121,8 @@ impl Gateway {
         events: &[impl AsRef<[u8]>],
         key: &str,
     ) -> Result<PendingProduce, ProduceError> {
-        let (identity, partition) = (RequestIdentity::Key(key.to_owned()), Some(PartitionIndex::new(kind as u32)));
+        let identity = RequestIdentity::Key(key.to_owned());
+        let partition = Some(PartitionIndex::new(kind as u32));
         let request_bytes = events.iter().map(|event| event.as_ref().len()).sum();
         let divisible_records = Some(events.len());
         let mut produce =

@@ -77,7 +77,8 @@ impl Gateway {
 
     /// The numbers of the topics whose names `is_wanted` accepts, by name.
     pub async fn topic_overviews(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<TopicOverview> {
-        let (image, readers) = (self.metadata().image, self.broker.rates().readers());
+        let image = self.metadata().image;
+        let readers = self.broker.rates().readers();
         let topics: Vec<_> = image.topics.values().filter(|topic| is_wanted(&topic.name) && self.sees_topic(topic.name.as_str())).collect();
         let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
         let overview = |topic: &Arc<Topic>| {
@@ -122,8 +123,9 @@ impl Gateway {
             by_group.entry(group).or_default().insert(topic, positions);
         }
         let overview = |summary: GroupSummary| {
-            let (mut positions, mut sums, mut partitions) =
-                (by_group.remove(&summary.group).unwrap_or_default(), GroupReading::default(), 0);
+            let mut positions = by_group.remove(&summary.group).unwrap_or_default();
+            let mut sums = GroupReading::default();
+            let mut partitions = 0;
             for (topic, positions) in positions.iter_mut().filter(|(name, _)| self.topic(name.as_str()).is_ok()) {
                 add_positions(&mut sums, topic, positions, &logs);
                 partitions += positions.len();

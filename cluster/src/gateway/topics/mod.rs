@@ -224,7 +224,8 @@ impl Gateway {
         let topic = self.topic(name)?;
         let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::None).await;
         let partitions = (0..topic.partition_count()).map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
-        let (partitions, health) = (partitions.collect(), self.broker.topic_health(&topic));
+        let partitions = partitions.collect();
+        let health = self.broker.topic_health(&topic);
         let owner = topic.owner.clone().filter(|_| self.sees_cluster());
         Ok(TopicDescription { topic, owner, defaults: self.metadata().image.topic_defaults.clone(), partitions, health })
     }
@@ -279,7 +280,8 @@ fn added_partitions(current: u32, wanted: Option<u32>) -> Result<Range<u32>, Err
 
 /// The configs to set, and those to reset.
 fn split_configs(change: BTreeMap<String, Option<String>>) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
-    let (mut set, mut unset) = (BTreeMap::new(), BTreeSet::new());
+    let mut set = BTreeMap::new();
+    let mut unset = BTreeSet::new();
     for (config, value) in change {
         match value {
             Some(value) => {

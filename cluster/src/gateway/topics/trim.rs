@@ -32,7 +32,8 @@ impl Gateway {
         // The request may have taken long to arrive: the topic's current configuration applies.
         let topic = &self.topic_for(Operation::Delete, topic.name.as_str())?;
         self.check_not_internal(&topic.name)?;
-        let (of, partition) = (PartitionRef::new(topic, partition), self.led_here(topic, partition)?);
+        let of = PartitionRef::new(topic, partition);
+        let partition = self.led_here(topic, partition)?;
         // A compacted topic in a backup may have had another policy before.
         if !topic.config.cleanup_policy.delete && !topic.history.is_restoring {
             let detail = "the topic is compacted: its records are deleted by their keys, unless cleanup.policy has 'delete' as well";

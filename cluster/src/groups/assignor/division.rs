@@ -5,7 +5,8 @@ use super::group::{Group, Owners};
 /// Cuts each topic into one range for each subscriber. The first subscribers get one partition more if the topic cannot be divided evenly.
 pub(super) fn range(group: &Group<'_>) -> Owners {
     let cut = |partitions: usize, subscribers: &[usize]| {
-        let (share, longer) = (partitions / subscribers.len(), partitions % subscribers.len());
+        let share = partitions / subscribers.len();
+        let longer = partitions % subscribers.len();
         let sizes = (0..subscribers.len()).map(|position| share + usize::from(position < longer));
         subscribers.iter().zip(sizes).flat_map(|(member, size)| std::iter::repeat_n(*member, size)).collect()
     };

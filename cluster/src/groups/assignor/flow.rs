@@ -62,7 +62,8 @@ impl<'a> Network<'a> {
 
     /// Looks at each possible change once. Returns whether it made a node cheaper.
     fn search(&mut self) -> bool {
-        let (hub, mut cheaper) = (self.hub(), false);
+        let hub = self.hub();
+        let mut cheaper = false;
         for member in 0..self.loads.len() {
             let load = self.loads[member].cast_signed();
             if load > 0 {
@@ -120,7 +121,8 @@ impl<'a> Network<'a> {
 
     /// Makes the last change that leads to a node.
     fn apply(&mut self, node: Node) {
-        let (members, hub) = (self.loads.len(), self.hub());
+        let members = self.loads.len();
+        let hub = self.hub();
         let Some((from, subscriber)) = self.last[node] else { return };
         if node == hub {
             self.loads[from] += 1;

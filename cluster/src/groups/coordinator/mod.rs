@@ -217,7 +217,8 @@ impl Coordinator {
         let Some(state) = self.groups.get(group) else { return Err(MemberError::Unknown(member.clone())) };
         // A partition that the member gives up with this call can still be committed.
         let before = state.ownerships.get(member).cloned().unwrap_or_default();
-        let (mut accepted, mut rejected) = (Vec::new(), Vec::new());
+        let mut accepted = Vec::new();
+        let mut rejected = Vec::new();
         for position in acknowledged {
             let is_owned = [&before.assigned, &before.revoking].iter().any(|owned| has(owned, position.topic, position.partition));
             match self.names.get(&position.topic).filter(|_| is_owned) {

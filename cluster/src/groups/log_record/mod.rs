@@ -248,11 +248,13 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError>
     let rebalance_timeout_ms = value.i32()?;
     let assignor = value.compact_string()?.map_or(Some(Assignor::default()), Assignor::from_name).ok_or(WireError::OutOfRange)?;
     // The values of Kafka's members, which have no own ones.
-    let (mut session_timeout_ms, mut max_poll_interval_ms) = (45_000, 300_000);
+    let mut session_timeout_ms = 45_000;
+    let mut max_poll_interval_ms = 300_000;
     let mut join_id = None;
     value.tags(|tag, mut field| {
         if tag == OWN_TAG {
-            (session_timeout_ms, max_poll_interval_ms) = (field.i32()?, field.i32()?);
+            session_timeout_ms = field.i32()?;
+            max_poll_interval_ms = field.i32()?;
         } else if tag == JOIN_ID_TAG && field.i16()? == VERSION {
             join_id = text(field.compact_string()?);
         }
@@ -318,8 +320,11 @@ fn encode_ownership(ownership: &Ownership) -> Vec<u8> {
 }
 
 fn decode_ownership(mut value: Reader<'_>) -> Result<Ownership, WireError> {
-    let (epoch, previous_epoch, _state) = (value.i32()?, value.i32()?, value.i8()?);
-    let (assigned, revoking) = (assignment(&mut value)?, assignment(&mut value)?);
+    let epoch = value.i32()?;
+    let previous_epoch = value.i32()?;
+    let _state = value.i8()?;
+    let assigned = assignment(&mut value)?;
+    let revoking = assignment(&mut value)?;
     let mut revocation = 0;
     let mut is_idle = false;
     value.tags(|tag, mut field| {

@@ -148,7 +148,8 @@ impl<'a> Reader<'a> {
     /// Calls `field` with each tagged field.
     pub(super) fn tags(&mut self, mut field: impl FnMut(usize, Reader<'a>) -> Result<(), WireError>) -> Result<(), WireError> {
         for _ in 0..self.unsigned()? {
-            let (tag, length) = (self.unsigned()?, self.unsigned()?);
+            let tag = self.unsigned()?;
+            let length = self.unsigned()?;
             field(tag, Reader(self.take(length)?))?;
         }
         Ok(())

@@ -206,7 +206,8 @@ impl Simulation {
     }
 
     fn call(&mut self, index: usize, presented: Presented, positions: &[Position]) -> Result<MemberState, MemberError> {
-        let (group, member) = (self.group.clone(), member(index));
+        let group = self.group.clone();
+        let member = member(index);
         self.step(|coordinator, step| {
             coordinator.call(step, (&group, &member), presented, (positions, &|_, _, at| at.next_offset), Duration::ZERO)
         })
@@ -215,7 +216,8 @@ impl Simulation {
     fn act(&mut self, act: Act) {
         match act {
             Act::Join { member: index, is_lost } => {
-                let (group, member) = (self.group.clone(), member(index));
+                let group = self.group.clone();
+                let member = member(index);
                 self.restart(index);
                 let answer = self.step(|coordinator, step| coordinator.join(step, (&group, &member), None, &subscription(index), &[]));
                 if !is_lost {
@@ -245,7 +247,8 @@ impl Simulation {
                 assert_eq!(self.call(index, presented, &positions).is_ok(), is_current, "{presented:?} {owned:?}");
             }
             Act::Leave { member: index, is_held } => {
-                let (group, member) = (self.group.clone(), member(index));
+                let group = self.group.clone();
+                let member = member(index);
                 self.restart(index);
                 self.step(|coordinator, step| match is_held {
                     true => coordinator.hold(step, &group, &member),

@@ -20,7 +20,8 @@ struct Instances(Simulation);
 
 impl Instances {
     fn join(&mut self, name: &str, instance: &str, takes_over: bool) -> Result<BTreeSet<u32>, MemberError> {
-        let (group, member) = (self.0.group.clone(), MemberId::new(name).unwrap());
+        let group = self.0.group.clone();
+        let member = MemberId::new(name).unwrap();
         let subscription = Subscription { instance_id: Some(instance.to_owned()), ..subscription(0) };
         let state = self.0.step(|coordinator, step| {
             if takes_over {
@@ -33,7 +34,8 @@ impl Instances {
 
     /// The partitions of a member after a call.
     fn call(&mut self, name: &str) -> Result<BTreeSet<u32>, MemberError> {
-        let (group, member) = (self.0.group.clone(), MemberId::new(name).unwrap());
+        let group = self.0.group.clone();
+        let member = MemberId::new(name).unwrap();
         let ownership = &self.0.coordinator.groups[&group].ownerships.get(&member).cloned().unwrap_or_default();
         let presented = Presented { epoch: ownership.epoch.max(1), revocation: ownership.revocation };
         let state = self.0.step(|coordinator, step| {
@@ -43,7 +45,8 @@ impl Instances {
     }
 
     fn hold(&mut self, name: &str) {
-        let (group, member) = (self.0.group.clone(), MemberId::new(name).unwrap());
+        let group = self.0.group.clone();
+        let member = MemberId::new(name).unwrap();
         assert!(self.0.step(|coordinator, step| coordinator.hold(step, &group, &member)));
     }
 
@@ -99,7 +102,8 @@ fn members_commit_their_partitions() {
     let presented = simulation.clients[0].presented.unwrap();
     let commit = |simulation: &mut Simulation, by: Option<(MemberId, Presented)>, partition: u32, offset: u64, expected: Option<u64>| {
         let at = TopicPartition { topic: TopicName::new("orders").unwrap(), partition: PartitionIndex::new(partition) };
-        let (next_offset, expected) = (Offset::new(offset).unwrap(), expected.map(|offset| Offset::new(offset).unwrap()));
+        let next_offset = Offset::new(offset).unwrap();
+        let expected = expected.map(|offset| Offset::new(offset).unwrap());
         let commits = [(id(), OffsetCommit { partition: at, next_offset, leader_epoch: None, metadata: String::new(), expected })];
         let group = simulation.group.clone();
         simulation.step(|coordinator, step| coordinator.commit_offsets(step, (&group, by.as_ref()), &commits))
@@ -122,7 +126,8 @@ fn unused_groups_expire() {
     const MINUTE: i64 = 60_000;
     let config = BTreeMap::from([("offsets.retention.minutes".to_owned(), "5".to_owned())]);
     let image = Arc::new(MetadataImage { config: Some(config), ..MetadataImage::clone(&image(1)) });
-    let (group, begin) = (GroupId::new("g").unwrap(), Instant::now());
+    let group = GroupId::new("g").unwrap();
+    let begin = Instant::now();
     let at = |minute: u32| Step {
         now: begin + Duration::from_mins(minute.into()),
         wall: Timestamp::from_millis(i64::from(minute) * MINUTE),
@@ -173,7 +178,8 @@ fn only_the_last_call_counts() {
     simulation.act(Act::Join { member: 0, is_lost: false });
     let presented = simulation.clients[0].presented.unwrap();
     let calls = [simulation.call(0, presented, &[]).unwrap().call, simulation.call(0, presented, &[]).unwrap().call];
-    let (group, id) = (simulation.group.clone(), member(0));
+    let group = simulation.group.clone();
+    let id = member(0);
     let silences = [(calls[1], Silence::Processing), (calls[0], Silence::Session { wait: Duration::ZERO })];
     for (call, silence) in silences {
         simulation.step(|coordinator, step| coordinator.end_call(step, &group, &id, call, silence)).unwrap();

@@ -117,7 +117,8 @@ impl Elections {
         let now = Instant::now();
         let mut timers =
             Timers { next_heartbeat: now, waits_since: now, draw: draw(), attempts: 0, trial_until: now + self.timings.demotion() };
-        let (mut all_changes, mut role_changes) = (self.raft.metrics(), self.raft.server_metrics());
+        let mut all_changes = self.raft.metrics();
+        let mut role_changes = self.raft.server_metrics();
         loop {
             role_changes.mark_unchanged();
             let metrics = all_changes.borrow_and_update().clone();
@@ -153,7 +154,8 @@ impl Elections {
 
     /// Returns when to look again.
     async fn lead(&self, metrics: &Metrics, timers: &mut Timers) -> Instant {
-        let (now, membership) = (Instant::now(), metrics.membership_config.membership());
+        let now = Instant::now();
+        let membership = metrics.membership_config.membership();
         let contacts = &self.network.contacts;
         let writes = contacts.writes();
         let is_stalled = writes.running_since.is_some_and(|start| now > start + self.timings.stall(writes.last));

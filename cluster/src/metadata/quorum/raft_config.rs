@@ -136,7 +136,8 @@ impl RaftConfig {
     /// The same configuration for openraft.
     pub(super) fn to_openraft(&self) -> Result<Config, QuorumError> {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
-        let (lease, heartbeat) = (self.timings.lease(), self.timings.heartbeat);
+        let lease = self.timings.lease();
+        let heartbeat = self.timings.heartbeat;
         let config = Config {
             cluster_name: "tidegate".to_owned(),
             // The module `elections` sends heartbeats and calls elections. openraft 0.9.25 still uses these three values: the first as the

@@ -151,7 +151,9 @@ impl MetadataState {
             return Err(CommandRejection::ClusterExists);
         }
         let image = self.image_mut();
-        (image.cluster_id, image.secret, image.cluster_version) = (Some(cluster_id), Some(secret), version);
+        image.cluster_id = Some(cluster_id);
+        image.secret = Some(secret);
+        image.cluster_version = version;
         Ok(MetadataKey::Cluster)
     }
 

@@ -20,7 +20,8 @@ impl MetadataState {
     /// Registers a process of a node, and fences the previous one. The node stays eligible for its partitions unless it can have lost
     /// acknowledged records of them.
     pub(super) fn register_node(&mut self, node: Node, changes: &mut Changes) -> Result<(), CommandRejection> {
-        let (node_id, version) = (node.node_id, self.image.cluster_version);
+        let node_id = node.node_id;
+        let version = self.image.cluster_version;
         let Some(process) = node.process.clone().filter(|_| version >= version::NODES) else {
             self.put_node(node);
             changes.keys.insert(MetadataKey::Node(node_id));
@@ -62,8 +63,10 @@ impl MetadataState {
         changes: &mut Changes,
     ) -> Result<(), CommandRejection> {
         let node = self.node_if(node_id, |node| node.state == NodeState::Fenced && node.since == since, changes)?;
-        (node.state, node.since) = (NodeState::Online, index);
-        let (lost, failed) = (BTreeSet::from_iter(lost), BTreeSet::from_iter(failed));
+        node.state = NodeState::Online;
+        node.since = index;
+        let lost = BTreeSet::from_iter(lost);
+        let failed = BTreeSet::from_iter(failed);
         self.settle_all(changes, |rules, id, partition| {
             let may_have_lost_power = !rules.has_evidence || partition.evidence.doubts.get(&node_id) == Some(&Doubt::Unsure);
             let doubt = match rules.config.durability {
@@ -82,7 +85,8 @@ impl MetadataState {
 
     pub(super) fn fence_node(&mut self, index: u64, node_id: NodeId, since: u64, changes: &mut Changes) -> Result<(), CommandRejection> {
         let node = self.node_if(node_id, |node| node.state != NodeState::Fenced && node.since == since, changes)?;
-        (node.state, node.since) = (NodeState::Fenced, index);
+        node.state = NodeState::Fenced;
+        node.since = index;
         changes.effects.push(Effect::Fenced);
         self.settle_all(changes, |_, _, _| {});
         Ok(())

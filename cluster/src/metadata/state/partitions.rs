@@ -141,7 +141,8 @@ impl MetadataState {
         for (id, targets) in by_topic(moves.iter().map(|(partition, target)| (*partition, target))) {
             partition_count += targets.len();
             self.settle_topic(id, changes, |_, index, partition| {
-                let (origin, target) = (partition.replicas.clone(), Vec::clone(targets.get(&index)?));
+                let origin = partition.replicas.clone();
+                let target = Vec::clone(targets.get(&index)?);
                 partition.replicas.extend(target.iter().filter(|node| !origin.contains(node)));
                 partition.moving = Some(Box::new(PartitionMove { reassignment, origin, target }));
                 None

@@ -31,7 +31,8 @@ impl MetadataState {
         let cluster = self.image.cluster_id.map(|_| MetadataKey::Cluster);
         let nodes = self.image.nodes.keys().copied().map(MetadataKey::Node);
         let producers = self.image.producers.iter().map(|(name, _)| MetadataKey::Producer(name.clone()));
-        let (topics, accounts) = (self.names.keys().copied().map(MetadataKey::Topic), self.image.accounts.keys().map(MetadataKey::Account));
+        let topics = self.names.keys().copied().map(MetadataKey::Topic);
+        let accounts = self.image.accounts.keys().map(MetadataKey::Account);
         let events = self.image.audit_outbox.all().map(|waiting| MetadataKey::Account(waiting.key()));
         cluster.into_iter().chain(nodes).chain(topics).chain(producers).chain(accounts).chain(events).collect()
     }

@@ -75,12 +75,15 @@ impl Partition {
         }
         let follower = match assignment.role {
             RoleChange::Following { leader: Some(leader), epoch } => {
-                let (partition, link) = (Arc::downgrade(self), self.context.links.to(leader));
+                let partition = Arc::downgrade(self);
+                let link = self.context.links.to(leader);
                 Some(Follower { partition, topic: assignment.topic, leader, epoch, link })
             }
             _ => None,
         };
-        let (earlier, role, mut offsets) = (current.take().and_then(|(_, task)| task), assignment.role, self.watch());
+        let earlier = current.take().and_then(|(_, task)| task);
+        let role = assignment.role;
+        let mut offsets = self.watch();
         let task = (earlier.is_some() || follower.is_some()).then(|| {
             AbortOnDropHandle::new(tokio::spawn(async move {
                 // An error means that the partition is closed.
@@ -359,7 +362,8 @@ impl Follower {
         job: impl FnOnce(&mut PartitionLog) -> Result<T, tidegate_storage::Error> + Send + 'static,
     ) -> Result<T, FollowError> {
         let partition = self.partition()?;
-        let (offsets, epoch) = (partition.watch(), self.epoch);
+        let offsets = partition.watch();
+        let epoch = self.epoch;
         let guarded = move |log: &mut PartitionLog| {
             // The role does not change while a job uses the log.
             let is_current = offsets.borrow().role.epoch() == Some(epoch);

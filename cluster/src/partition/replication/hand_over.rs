@@ -95,7 +95,10 @@ mod tests {
             (follows(1, Some(2)), 9, leads(2), false, true, false),
             (follows(1, None), 9, leads(2), false, false, false),
         ] {
-            let (high_watermark, log_end, role_start, now) = (offset(high_watermark), offset(9), offset(5), Instant::now());
+            let high_watermark = offset(high_watermark);
+            let log_end = offset(9);
+            let role_start = offset(5);
+            let now = Instant::now();
             let offsets = PartitionOffsets {
                 high_watermark,
                 log_end,

@@ -106,12 +106,14 @@ impl Links {
 
     /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new replica.
     pub(crate) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
-        let (image, me) = (&self.shared.metadata.borrow().image, self.shared.node.node_id);
+        let image = &self.shared.metadata.borrow().image;
+        let me = self.shared.node.node_id;
         let state = image.topic(id.topic.as_str()).and_then(|topic| topic.partition(id.partition));
         let moving = state.filter(|state| !state.in_sync.contains(&me)).and_then(|state| state.moving.as_ref());
         let until = moving.filter(|moving| bytes > 0 && !moving.origin.contains(&me)).and_then(|moving| {
             let rate = image.reassignments.get(&moving.reassignment)?.throttle?.max(1);
-            let (mut throttled, now) = (self.throttled_until.lock(), Instant::now());
+            let mut throttled = self.throttled_until.lock();
+            let now = Instant::now();
             throttled.retain(|_, until| *until > now);
             let until = throttled.entry(moving.reassignment).or_insert(now);
             *until += Duration::from_secs_f64(bytes as f64 / rate as f64);
@@ -142,7 +144,9 @@ impl Shared {
 
     /// Returns `Ok` if there will be no more calls.
     async fn session(&self, leader: NodeId, session: SessionId, inbox: &mut mpsc::Receiver<Call>) -> Result<(), CallError> {
-        let (mut waiting, mut exchanges, mut numbers) = (HashMap::<u64, oneshot::Sender<Received>>::new(), FuturesUnordered::new(), 0..);
+        let mut waiting = HashMap::<u64, oneshot::Sender<Received>>::new();
+        let mut exchanges = FuturesUnordered::new();
+        let mut numbers = 0..;
         loop {
             let mut new = Vec::new();
             tokio::select! {
@@ -157,7 +161,8 @@ impl Shared {
             };
             let calls: Vec<_> = new.into_iter().filter(|(_, reply)| !reply.is_closed()).zip(&mut numbers).map(number).collect();
             if !calls.is_empty() || (exchanges.is_empty() && !waiting.is_empty()) {
-                let (client, body) = (self.client(leader)?, json(&Exchange { session, calls }));
+                let client = self.client(leader)?;
+                let body = json(&Exchange { session, calls });
                 exchanges.push(async move { client.call(Kind::Replicate, body, EXCHANGE_TIMEOUT).await });
             }
         }

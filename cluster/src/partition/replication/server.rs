@@ -99,7 +99,8 @@ impl Partition {
     ) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
         let found = self.batches_for_follower(from, trouble).await.inspect_err(|error| self.note_damage(error))?;
         // Read after the batches: what a node reads that has become a follower meanwhile comes from another leader.
-        let (now, log_start) = (self.marks(), self.reader.log_start());
+        let now = self.marks();
+        let log_start = self.reader.log_start();
         Ok(match found {
             _ if !now.is_source(epoch) => (ReplicaResponse::NotLeading, None),
             Some((batches, next)) => {

@@ -346,7 +346,8 @@ impl Changing {
     fn create_token(&mut self, token: &Token) -> Result<(), AccountRejection> {
         let expired = self.accounts.tokens_by_removal.iter().take_while(|(time, _)| *time <= token.created_at);
         self.revoke(expired.take(REMOVALS_MAX).map(|(_, id)| *id).collect());
-        let (accounts, is_key) = (&self.accounts, token.kind == TokenKind::Key);
+        let accounts = &self.accounts;
+        let is_key = token.kind == TokenKind::Key;
         let is_heavy = accounts.weight_of(&token.principal) >= accounts.token_bytes_max(&token.principal);
         let parent = accounts.lineage(token.parent).next().filter(|parent| !parent.can_mint);
         let has_many_tickets = parent.is_some_and(|parent| accounts.children(parent.id()).nth(TICKETS_MAX - 1).is_some());

@@ -31,7 +31,9 @@ fn read(text: &str) -> Acl {
 /// The decisions are Kafka's, but for two differences about `describe`: every operation implies it, and denying it denies all.
 #[test]
 fn decisions_are_kafkas() {
-    let (mut same, mut implied, mut denied) = (0, 0, 0);
+    let mut same = 0;
+    let mut implied = 0;
+    let mut denied = 0;
     for line in include_str!("kafka-4.4.0.ndjson").lines() {
         let sample: Sample = serde_json::from_str(line).unwrap();
         let accounts = with_acls(sample.acls.iter().map(|text| read(text)).collect());

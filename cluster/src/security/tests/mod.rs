@@ -75,7 +75,8 @@ fn names() -> Vec<String> {
 }
 
 fn token(number: u8, name: &str, parent: Option<u8>, now: i64) -> Token {
-    let (created_at, expires_at) = (Timestamp::from_millis(now), Some(Timestamp::from_millis(now + 1_000)));
+    let created_at = Timestamp::from_millis(now);
+    let expires_at = Some(Timestamp::from_millis(now + 1_000));
     Token {
         hash: [number; 32],
         kind: TokenKind::Token,
@@ -113,7 +114,8 @@ proptest! {
     #[test]
     fn the_index_follows_the_model(acls in prop::collection::vec(any_acl(), 0..24)) {
         let accounts = with_acls(acls.clone());
-        let (subject, names) = (subject(&accounts, None), names());
+        let subject = subject(&accounts, None);
+        let names = names();
         for (name, operation) in names.iter().flat_map(|name| OPERATIONS[..4].iter().map(move |operation| (name, *operation))) {
             let expected = model(&acls, operation, name);
             prop_assert_eq!(subject.operations(&accounts, Resource::topic(name)).has(operation), expected, "{} {:?}", name, operation);
@@ -141,7 +143,8 @@ proptest! {
     /// The changed records restore the same accounts, and no token outlives its parent.
     #[test]
     fn records_restore_the_accounts(changes in prop::collection::vec(any_change(), 0..40)) {
-        let (mut accounts, mut stored) = (Accounts::default(), BTreeMap::new());
+        let mut accounts = Accounts::default();
+        let mut stored = BTreeMap::new();
         for change in &changes {
             let Ok((next, keys)) = accounts.apply(change) else { continue };
             accounts = next;
@@ -210,7 +213,8 @@ fn accounts_keep_their_bytes() {
         r#"{"principal":"User:a","resource_type":"topic","pattern_type":"prefixed","name":"t","#,
         r#""operation":"alter_configs","permission":"deny","host":"::1"}"#
     );
-    let (hash, salt) = (format!("{:?}", [1; 32]).replace(' ', ""), format!("{:?}", [2; 16]).replace(' ', ""));
+    let hash = format!("{:?}", [1; 32]).replace(' ', "");
+    let salt = format!("{:?}", [2; 16]).replace(' ', "");
     let password = format!(r#"{{"salt":{salt},"iterations":4096,"stored_key":{hash},"server_key":{hash}}}"#);
     let token = [
         &format!(r#"{{"hash":{hash},"kind":{{"ticket":{{"path":"/","redeem_by":3}}}},"principal":"User:a","groups":["Group:g"],"#),
@@ -258,7 +262,8 @@ fn passwords_are_stored_as_in_scram() {
 /// Over time a rate admits its number of requests and one burst. A refusal by one meter uses up nothing in another.
 #[test]
 fn meters_keep_their_rates() {
-    let (all, ms) = (Meters::default(), Duration::from_millis);
+    let all = Meters::default();
+    let ms = Duration::from_millis;
     let meter = |owner: &str, rate| all.of(owner.to_owned(), rate, Duration::ZERO);
     let requests = |max| Rate { requests_per_second: NonZeroU64::new(max), ..Rate::default() };
     let chain = quota::Chain::from([meter("user", requests(100)), meter("token", requests(10))]);

@@ -52,7 +52,8 @@ fn show(checks: &[Check], output: &Output) -> Result<(), Failure> {
 fn summary(checks: &[Check]) -> String {
     let with = |verdict| checks.iter().filter(|check| check.verdict == verdict).count();
     let some = |count: usize, word: &str| if count == 0 { String::new() } else { format!(", {count} {word}") };
-    let (warnings, skipped) = (with(Verdict::Warning), with(Verdict::Skipped));
+    let warnings = with(Verdict::Warning);
+    let skipped = with(Verdict::Skipped);
     let head = if warnings + skipped == 0 { "no problems" } else { "no check failed" };
     format!(
         "{head}: {} ok{}{}",

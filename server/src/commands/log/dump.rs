@@ -157,14 +157,19 @@ fn shown_line(shown: &DumpEntry) -> String {
             format!("  producer {producer_id}, epoch {epoch}: sequence {last_sequence} at offset {last_offset}\n")
         }
         DumpEntry::Key(key) => {
-            let (id, hash, offset, came) = (key.id, key.sequence, key.offset, time::shown(key.arrival));
+            let id = key.id;
+            let hash = key.sequence;
+            let offset = key.offset;
+            let came = time::shown(key.arrival);
             format!("  key {id:#018x}, content {hash:#010x}: from offset {offset} on, came {came}\n")
         }
         DumpEntry::Partition { topic } => format!("  topic id {topic}\n"),
         DumpEntry::Offset { tp, offset } => format!("  {tp}: {offset}\n"),
         DumpEntry::JournalGroup { frame, entry: Entry { log, segment, position, first, end, bytes }, is_whole } => {
-            let (topic, partition, bytes, state) =
-                (log.topic, log.partition, count((*bytes).into()), if *is_whole { "" } else { ", damaged" });
+            let topic = log.topic;
+            let partition = log.partition;
+            let bytes = count((*bytes).into());
+            let state = if *is_whole { "" } else { ", damaged" };
             format!(
                 "  frame {frame}: topic {topic}, partition {partition}, offsets {first} up to {end}, {bytes} bytes at {position} of segment {segment}{state}\n"
             )

@@ -70,7 +70,8 @@ impl Model {
         let base = self.written.len() as u64;
         let mut set = RecordSetBuilder::with_capacity(&LIMITS, 0, 0);
         for (n, (key, has_value)) in (base..).zip(records) {
-            let (timestamp, value) = (timestamp_of(n), has_value.then(|| format!("{n:030}")));
+            let timestamp = timestamp_of(n);
+            let value = has_value.then(|| format!("{n:030}"));
             let bytes = value.as_ref().map(String::as_bytes);
             set.push(Timestamp::from_millis(timestamp), Encoding::Text, Some(&[*key]), bytes, [].into_iter()).unwrap();
             self.written.push((n, timestamp, *key, value));
@@ -100,7 +101,8 @@ impl Model {
 
 /// All records from `start` to `end`. Checks their order and the returned next offsets.
 fn read_from(reader: &LogReader, start: Offset, end: Offset, max_bytes: usize) -> Vec<Entry> {
-    let (mut next, mut all) = (start, Vec::new());
+    let mut next = start;
+    let mut all = Vec::new();
     while next < end {
         let ReadResult::Batches { bytes, next_offset } = reader.read(next, end, max_bytes, ReadMode::Blocking).unwrap() else {
             panic!("nothing is trimmed");
@@ -114,7 +116,8 @@ fn read_from(reader: &LogReader, start: Offset, end: Offset, max_bytes: usize) -
 }
 
 fn entries(bytes: bytes::Bytes, start: Offset, next_offset: Option<Offset>) -> Vec<Entry> {
-    let (mut all, mut end) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut end = None;
     for batch in StoredBatches::new(bytes) {
         let batch = batch.unwrap();
         batch.verify().unwrap();
@@ -167,7 +170,9 @@ fn run(log: &mut PartitionLog, now: i64, retention_ms: i64, map_bytes: usize) ->
 
 /// Checks everything that must hold for a log with the first records of `model`, at any time.
 fn assert_whole(log: &PartitionLog, model: &Model, now: i64) {
-    let (start, end, reader) = (log.log_start(), log.log_end(), log.reader());
+    let start = log.log_start();
+    let end = log.log_end();
+    let reader = log.reader();
     let written = &model.written[..usize::try_from(end.get()).unwrap()];
     let found = read_from(&reader, start, end, 300);
     for entry in &found {
@@ -183,7 +188,8 @@ fn assert_whole(log: &PartitionLog, model: &Model, now: i64) {
         let ReadResult::Batches { bytes, next_offset } = reader.read(offset(from), end, 1, ReadMode::Cached).unwrap() else { panic!() };
         assert!(next_offset > offset(from), "a read below the end goes on");
         entries(bytes, offset(from), Some(next_offset));
-        let (max_bytes, upper) = (from * 37 % 500, offset(end.get().min(from + 1 + from * 13 % 40)));
+        let max_bytes = from * 37 % 500;
+        let upper = offset(end.get().min(from + 1 + from * 13 % 40));
         let found = reader.locate(offset(from), upper, usize::try_from(max_bytes).unwrap(), ReadMode::Cached).unwrap();
         // The segment is not open.
         let found = match found {
@@ -238,7 +244,8 @@ fn a_log_shrinks_to_the_latest_records() {
     let io: Arc<dyn Io> = Arc::new(disk.clone());
     let mut model = Model { retention_ms: LONG, ..Model::default() };
     let mut log = filled(&io, &mut model, 100, 4);
-    let (bytes, segments) = (log.reader().size_bytes(), log.compactor().segments());
+    let bytes = log.reader().size_bytes();
+    let segments = log.compactor().segments();
     let looked = log.compactor().look(&round(log.log_end(), 0, 0, 0).policy, log.log_end(), moment(10_000));
     assert_eq!(looked, Some(DirtyRatio { ratio: 1.0, is_overdue: false }));
     let CompactionResult::Done(report) = run(&mut log, 10_000, LONG, 1 << 20).unwrap() else { panic!() };
@@ -292,7 +299,8 @@ fn small_memory_needs_several_runs() {
     let io: Arc<dyn Io> = Arc::new(Faulty::new());
     let mut model = Model { retention_ms: LONG, ..Model::default() };
     let mut log = filled(&io, &mut model, 60, 40);
-    let (mut ends, active) = (vec![0], log.compactor().active_base());
+    let mut ends = vec![0];
+    let active = log.compactor().active_base();
     while *ends.last().unwrap() < active.get() {
         // Memory for 16 keys.
         let CompactionResult::Done(report) = run(&mut log, 10_000, LONG, 480).unwrap() else { panic!() };
@@ -325,7 +333,8 @@ fn a_reader_never_gets_another_file() {
     let closed = |log: &PartitionLog| log.compactor().list().iter().for_each(|segment| segment.close());
     let old = log.compactor().list();
     let before: Vec<_> = old.iter().map(|segment| (segment.bytes(), segment.open().unwrap().file.len().unwrap())).collect();
-    let (compactor, whole) = (log.compactor(), round(log.log_end(), 10_000, LONG, 1 << 20));
+    let compactor = log.compactor();
+    let whole = round(log.log_end(), 10_000, LONG, 1 << 20);
     closed(&log);
     let mut installed = 0;
     let outcome = compactor.round(&whole, &mut |compacted| {

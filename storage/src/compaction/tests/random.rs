@@ -54,7 +54,9 @@ proptest! {
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let mut log = open(&io).unwrap();
         let mut model = Model { retention_ms, ..Model::default() };
-        let (mut now, mut follower, mut trimmed) = (100_000, Follower::default(), false);
+        let mut now = 100_000;
+        let mut follower = Follower::default();
+        let mut trimmed = false;
         for step in steps {
             match step {
                 Step::Append(records, codec) => log.append(&[model.batch(&records, Codec::ALL[codec])]).unwrap(),

@@ -72,7 +72,8 @@ fn missing_offsets_are_compaction_or_damage() {
     let mut model = Model { retention_ms: LONG, ..Model::default() };
     let mut log = filled(&io, &mut model, 30, 4);
     run(&mut log, 10_000, LONG, 1 << 20).unwrap();
-    let (active, bases) = (log.compactor().active_base(), log.compactor().bases());
+    let active = log.compactor().active_base();
+    let bases = log.compactor().bases();
     drop(log);
     let whole = disk.after_crash(Crash::KeepAll);
     open(&(Arc::new(whole.clone()) as Arc<dyn Io>)).unwrap();

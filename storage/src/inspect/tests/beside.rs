@@ -109,7 +109,8 @@ fn files_removed_during_a_check_are_no_damage() {
 fn a_batch_written_during_a_check_is_no_damage() {
     let disk = stopped();
     let file = disk.open(&log_file(30)).unwrap();
-    let (end, batch) = (file.len().unwrap(), batch(at(34), 2).parts().concat());
+    let end = file.len().unwrap();
+    let batch = batch(at(34), 2).parts().concat();
     file.write_all_at(&[&batch[..70]], end).unwrap();
     let mut looks = Vec::new();
     let report = verify_all(&disk, Path::new(ROOT), &mut |look| {

@@ -20,7 +20,9 @@ fn whole() -> Vec<u64> {
 fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
     let disk = stopped();
     let normal = start(&disk.after_crash(Crash::KeepAll)).unwrap();
-    let (mut damaged, mut noted, mut harmless) = (0, 0, 0);
+    let mut damaged = 0;
+    let mut noted = 0;
+    let mut harmless = 0;
     for path in files(&disk, Path::new(ROOT)) {
         let is_log = path.extension().is_some_and(|extension| extension == "log");
         let name = path.file_name().unwrap().to_str().unwrap();
@@ -252,7 +254,8 @@ fn damage_that_a_start_corrects_is_a_note() {
     // An incomplete write after the synced part.
     let disk = stopped();
     let file = disk.open(&log_file(30)).unwrap();
-    let (end, torn) = (file.len().unwrap(), batch(at(34), 2));
+    let end = file.len().unwrap();
+    let torn = batch(at(34), 2);
     let bytes: Vec<u8> = torn.parts().concat();
     file.write_all_at(&[&bytes[..bytes.len() - 9]], end).unwrap();
     let (findings, notes) = find_all(&disk);

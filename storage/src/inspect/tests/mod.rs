@@ -92,7 +92,8 @@ fn stopped() -> Faulty {
         append(&mut log, 7, 0);
         append(&mut log, 10, 2);
         log.trim_to(at(3)).unwrap().remove().unwrap();
-        let (end, _) = (log.close().unwrap(), other.close().unwrap());
+        let end = log.close().unwrap();
+        other.close().unwrap();
         store.write_recovery_points(&[(tp(0), end)].into()).unwrap();
         store.write_high_watermarks(&[(tp(0), end)].into()).unwrap();
         store.note_clean_stop(1).unwrap();
@@ -105,7 +106,10 @@ fn stopped() -> Faulty {
 
 /// All records up to the first error.
 fn read_all(log: &PartitionLog) -> Vec<u64> {
-    let (reader, end, mut next, mut all) = (log.reader(), log.log_end(), log.log_start(), Vec::new());
+    let reader = log.reader();
+    let end = log.log_end();
+    let mut next = log.log_start();
+    let mut all = Vec::new();
     while next < end {
         let Ok(ReadResult::Batches { bytes, next_offset }) = reader.read(next, end, 300, ReadMode::Blocking) else { return all };
         for batch in tidegate_types::batch::StoredBatches::new(bytes) {

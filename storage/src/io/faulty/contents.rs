@@ -149,7 +149,8 @@ impl Contents {
 fn sectors(position: usize, length: usize, sector: usize) -> impl Iterator<Item = (usize, Range<usize>)> {
     let end = position + length;
     (position / sector..end.div_ceil(sector)).filter(move |_| length > 0).map(move |n| {
-        let (from, to) = ((n * sector).max(position), ((n + 1) * sector).min(end));
+        let from = (n * sector).max(position);
+        let to = ((n + 1) * sector).min(end);
         (n, from - position..to - position)
     })
 }
@@ -167,7 +168,8 @@ mod tests {
         let mut file = Contents::default();
         file.change(Change::Write { position: 0, bytes: vec![1; 700] });
         file.change(Change::Write { position: 700, bytes: vec![2; 500] });
-        let (mut seen, mut random) = (BTreeSet::new(), SplitMix(1));
+        let mut seen = BTreeSet::new();
+        let mut random = SplitMix(1);
         for _ in 0..2_000 {
             let rates = FaultRates { sector: 512, has_journal: true };
             let after = file.after(rates, &mut random);

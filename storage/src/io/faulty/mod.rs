@@ -239,7 +239,8 @@ impl Faulty {
             (*inode, after)
         });
         let boot = if crash == Crash::Kill { state.boot } else { state.boot + 1 };
-        let (modified, time) = (state.modified.clone(), state.time);
+        let modified = state.modified.clone();
+        let time = state.time;
         let next = State { files: files.collect(), modified, time, last_inode: state.last_inode, tree, boot, ..State::default() };
         Self { state: Arc::new(Mutex::new(next)), replanned: Arc::default() }
     }

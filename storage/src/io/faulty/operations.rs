@@ -100,7 +100,8 @@ impl Io for Faulty {
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
         let mut state = self.state();
-        let (from, to) = (state.entry(from)?, state.entry(to)?);
+        let from = state.entry(from)?;
+        let to = state.entry(to)?;
         let node = *state.tree.now.get(&from).ok_or(io::ErrorKind::NotFound)?;
         state.change_tree(Operation::Rename, tree::Change::Rename(from, to, node))
     }

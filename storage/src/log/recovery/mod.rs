@@ -82,7 +82,8 @@ pub(crate) fn open(
         now: now.wall.millis(),
     };
     let mut recovery = SegmentRecovery::new(scope, bases[0]);
-    let (mut sealed, mut entries) = (Vec::with_capacity(bases.len()), Vec::with_capacity(bases.len()));
+    let mut sealed = Vec::with_capacity(bases.len());
+    let mut entries = Vec::with_capacity(bases.len());
     for (base, next) in bases.iter().zip(&bases[1..]) {
         let (segment, known) = recovery.sealed(*base, *next)?;
         sealed.push(segment);
@@ -91,7 +92,8 @@ pub(crate) fn open(
     let (mut active, active_entry) = recovery.active(bases[bases.len() - 1])?;
     let log_end = recovery.log_end;
     check_log_end(log_end, synced).map_err(|reason| {
-        let (path, position) = (active.shared().path.clone(), active.bytes());
+        let path = active.shared().path.clone();
+        let position = active.bytes();
         Error::Corrupt { path, position, reason }
     })?;
     make_durable(disk, directory, &mut active)?;
@@ -119,7 +121,8 @@ fn create(
     now: Moment,
 ) -> Result<(PartitionLog, RecoveryReport), Error> {
     let active = ActiveSegment::create(disk.io.as_ref(), directory, Offset::ZERO, config.index_interval_bytes)?;
-    let (log_start, log_end) = (Offset::ZERO, Offset::ZERO);
+    let log_start = Offset::ZERO;
+    let log_end = Offset::ZERO;
     let epochs = LeaderEpochs::default();
     let recovered = Recovered { sealed: Vec::new(), active, manifest: Vec::new(), active_entry: None, epochs, log_start, log_end };
     let log = PartitionLog::new(disk.clone(), directory.to_owned(), config, recovered, checkpoints, now);

@@ -137,7 +137,8 @@ impl<'a> SegmentRecovery<'a> {
     fn with_arrivals(&mut self, known: ManifestEntry, path: &Path) -> ManifestEntry {
         let mut arrivals = known.arrivals;
         if !arrivals.is_known() && known.bytes > 0 {
-            let (modified, max_timestamp) = (self.scope.disk.io.modified(path).ok(), known.max_timestamp);
+            let modified = self.scope.disk.io.modified(path).ok();
+            let max_timestamp = known.max_timestamp;
             let traces = Traces { known: arrivals, modified, first_timestamp: None, max_timestamp, before: self.last_arrival };
             arrivals = traces.arrivals(self.scope.now);
         }
@@ -183,7 +184,8 @@ impl<'a> SegmentRecovery<'a> {
 
     /// Reads the batches after those that `segment` has. Returns the damage after the last good one.
     fn scan(&mut self, segment: &mut ActiveSegment, file: &dyn File, may_have_gaps: bool) -> Result<Option<Damage>, Error> {
-        let (path, begin) = (segment.shared().path.clone(), segment.bytes());
+        let path = segment.shared().path.clone();
+        let begin = segment.bytes();
         let reason = scan(file, begin, &mut |_, batch| {
             check_next(&batch.header, self.log_end, may_have_gaps)?;
             self.log_end = batch.header.last_offset().next();
@@ -228,7 +230,8 @@ impl<'a> SegmentRecovery<'a> {
         // Bytes that the manifest covers were synced, whatever the recovery point is.
         let recovery_point = known.map_or(Offset::ZERO, |known| known.end).max(self.scope.bounds.recovery_point);
         let bounds = RecoveryBounds { recovery_point, ..self.scope.bounds };
-        let (path, position) = (segment.shared().path.clone(), segment.bytes());
+        let path = segment.shared().path.clone();
+        let position = segment.bytes();
         let why = why_refused(segment.file(), position, &damage, is_last, self.log_end, bounds).map_err(Error::io("read", &path))?;
         if let Some(why) = why {
             return Err(Error::Corrupt { path, position, reason: format!("{}; {why}", damage.reason) });

@@ -33,7 +33,8 @@ pub(crate) fn rewrite_suspect(disk: &Disk, directory: &Path, bases: &[Offset]) -
 
 /// Syncs the active segment. After a kill, the page cache may have bytes that are not on the disk, and from now on they count as synced.
 pub(crate) fn make_durable(disk: &Disk, directory: &Path, active: &mut ActiveSegment) -> Result<(), Error> {
-    let (io, path) = (disk.io.as_ref(), active.shared().path.clone());
+    let io = disk.io.as_ref();
+    let path = active.shared().path.clone();
     // Zeros after the batches.
     if io.length(&path).map_err(Error::io("read the length of", &path))? > active.bytes() {
         active.cut_to_end().map_err(Error::io("truncate", &path))?;

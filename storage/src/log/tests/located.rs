@@ -68,7 +68,8 @@ proptest! {
         let found = bytes_of(&ranges);
         prop_assert_eq!(&found[..], &expected(&log, start, upper, max_bytes)[..]);
         prop_assert_eq!(values(found).last().map(|(offset, _)| offset + 1), Some(next_offset.get()));
-        let (mut next, mut all) = (start, Vec::new());
+        let mut next = start;
+        let mut all = Vec::new();
         while next < upper {
             let (ranges, after) = located(&log, next, upper, max_bytes);
             prop_assert!(after > next);

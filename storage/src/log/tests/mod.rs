@@ -95,7 +95,9 @@ fn values(bytes: Bytes) -> Vec<(u64, u64)> {
 
 /// Reads all records below `upper`, at most `max_bytes` at a time.
 fn read_all(log: &PartitionLog, upper: Offset, max_bytes: usize) -> Vec<(u64, u64)> {
-    let (reader, mut next, mut all) = (log.reader(), log.log_start(), Vec::new());
+    let reader = log.reader();
+    let mut next = log.log_start();
+    let mut all = Vec::new();
     while next < upper {
         match reader.read(next, upper, max_bytes, ReadMode::Blocking).unwrap() {
             ReadResult::Batches { bytes, next_offset } => {

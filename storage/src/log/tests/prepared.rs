@@ -33,7 +33,9 @@ fn prepared_zeros_are_cut() {
         assert!(sealed.iter().all(|segment| length(segment.base.get()) == segment.bytes()), "what is rolled is cut");
     }
     assert!(ahead > 2, "{ahead}");
-    let (base, bytes, end) = (log.shared.segments.load()[2].base.get(), log.reader().size_bytes(), log.log_end());
+    let base = log.shared.segments.load()[2].base.get();
+    let bytes = log.reader().size_bytes();
+    let end = log.log_end();
     log.append(&[batch(end, 1, 30)]).unwrap();
     log.sync().unwrap();
     drop(log);

@@ -118,12 +118,14 @@ fn a_temporary_error_keeps_the_producers() {
 #[test]
 fn small_segments_cost_no_more() {
     let disk = Faulty::new();
-    let (mut log, mut seen) = (of_keys(&disk, 0), BTreeMap::new());
+    let mut log = of_keys(&disk, 0);
+    let mut seen = BTreeMap::new();
     for n in 0..600 {
         log.append(&[sent(key(n), n, "k")]).unwrap();
         seen.extend(kept(&disk));
     }
-    let (kept, written) = (seen.values().sum::<u64>(), log.reader().size_bytes());
+    let kept = seen.values().sum::<u64>();
+    let written = log.reader().size_bytes();
     assert!(
         log.shared.segments.load().len() > 50 && seen.len() > 5 && kept <= written,
         "{kept} bytes in {} files, of {written}",
@@ -158,7 +160,8 @@ fn requests_in_headers_arrive_at_the_start() {
 fn producers_of_cut_records_are_forgotten() {
     let longer = Faulty::new();
     of_keys(&longer, 4).close().unwrap();
-    let (directory, name) = (Path::new(ROOT).join("t-0"), crate::files::segment_files::file_name(Offset::new(4).unwrap(), "idempotency"));
+    let directory = Path::new(ROOT).join("t-0");
+    let name = crate::files::segment_files::file_name(Offset::new(4).unwrap(), "idempotency");
     let stale = crate::io::read_small(&longer, &directory.join(&name)).unwrap().unwrap();
     let disk = Faulty::new();
     drop(filled(&disk, 1));

@@ -22,7 +22,8 @@ fn a_crash_leaves_the_old_or_the_truncated_log() {
         for step in 0.. {
             let disk = Faulty::new();
             let mut log = trimmed_log(&disk);
-            let (start, end) = (log.log_start(), log.log_end());
+            let start = log.log_start();
+            let end = log.log_end();
             let to = Offset::new(end.get() * thousandths / 1000).unwrap();
             disk.set_plan(FaultPlan { cut_at: Some(disk.steps() + step), ..FaultPlan::default() });
             let done = if is_all { log.begin_at(to) } else { log.truncate_to(to) };
@@ -53,11 +54,13 @@ fn a_crash_leaves_the_old_or_the_truncated_log() {
 /// If a truncation fails half way, the log takes no records until it is repaired. The repair finishes the truncation.
 #[test]
 fn a_failed_truncation_is_finished_by_the_repair() {
-    let (mut refused, mut poisoned) = (0, 0);
+    let mut refused = 0;
+    let mut poisoned = 0;
     for (step, is_all) in (0..40).flat_map(|step| [(step, false), (step, true)]) {
         let disk = Faulty::new();
         let mut log = trimmed_log(&disk);
-        let (end, to) = (log.log_end(), Offset::new(log.log_end().get() * 2 / 3).unwrap());
+        let end = log.log_end();
+        let to = Offset::new(log.log_end().get() * 2 / 3).unwrap();
         disk.set_plan(FaultPlan { fail_at: Some((disk.steps() + step, std::io::ErrorKind::Other)), seed: 1, ..FaultPlan::default() });
         let done = if is_all { log.begin_at(to) } else { log.truncate_to(to) };
         disk.set_plan(FaultPlan::default());
@@ -89,18 +92,21 @@ fn a_failed_truncation_is_finished_by_the_repair() {
 fn readers_continue_beside_truncations() {
     let disk = Faulty::new();
     let mut log = filled(&disk, 20);
-    let (reader, is_done) = (log.reader(), AtomicBool::new(false));
+    let reader = log.reader();
+    let is_done = AtomicBool::new(false);
     std::thread::scope(|scope| {
         let read = || {
             let mut records = 0;
             loop {
-                let (mut next, is_last) = (Offset::ZERO, is_done.load(Ordering::Relaxed));
+                let mut next = Offset::ZERO;
+                let is_last = is_done.load(Ordering::Relaxed);
                 while let ReadResult::Batches { bytes, next_offset } = reader.read(next, Offset::MAX, 400, ReadMode::Blocking).unwrap()
                     && next_offset > next
                 {
                     let found = values(bytes);
                     assert!(found.iter().all(|(offset, value)| offset == value), "{found:?}");
-                    (next, records) = (next_offset, records + found.len());
+                    next = next_offset;
+                    records = records + found.len();
                 }
                 if is_last {
                     return records;

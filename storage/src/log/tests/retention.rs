@@ -7,7 +7,8 @@ fn now(log: &PartitionLog) -> Moment {
 }
 
 fn expire(log: &mut PartitionLog, policy: RetentionPolicy) -> Option<ExpiredSegments> {
-    let (end, now) = (log.log_end(), now(log));
+    let end = log.log_end();
+    let now = now(log);
     let (expired, trimmed) = log.expire(end, &policy, now).unwrap()?;
     trimmed.remove().unwrap();
     Some(expired)
@@ -26,7 +27,8 @@ fn names(disk: &Faulty) -> Vec<String> {
 fn a_log_that_is_too_old_goes_on_empty() {
     let disk = Faulty::new();
     let mut log = filled(&disk, 10);
-    let (reader, end) = (log.reader(), log.log_end());
+    let reader = log.reader();
+    let end = log.log_end();
     assert!(!reader.has_expired(end, end, &RetentionPolicy { ms: Some(20), bytes: None }, now(&log)));
     let expired = expire(&mut log, RetentionPolicy { ms: Some(10), bytes: None }).unwrap();
     // A batch has two records, a segment three batches. The last append to the first segment came at 4, to the second at 10.
@@ -88,7 +90,8 @@ fn after_a_full_disk_the_next_run_succeeds() {
         let disk = Faulty::new();
         let mut log = filled(&disk, 5);
         disk.set_plan(FaultPlan { fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)), ..FaultPlan::default() });
-        let (end, time) = (log.log_end(), now(&log));
+        let end = log.log_end();
+        let time = now(&log);
         match log.expire(end, &all, time) {
             Ok(done) => drop(done),
             Err(error) => {

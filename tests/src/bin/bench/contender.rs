@@ -53,7 +53,11 @@ impl Contender {
                 Ok(self.cell(&measured, Some(used / measured.elapsed.as_secs_f64())))
             }
             Work::Appends { folder, files, bytes, in_flight, is_synced } => {
-                let (folder, files, bytes, in_flight, is_synced) = (folder.clone(), *files, *bytes, *in_flight / *files, *is_synced);
+                let folder = folder.clone();
+                let bytes = *bytes;
+                let in_flight = *in_flight / *files;
+                let files = *files;
+                let is_synced = *is_synced;
                 let append = move |file| disk::append(&folder, file, bytes, in_flight, is_synced, duration);
                 let measured = tokio::task::spawn_blocking(move || disk::beside_one_another(files, append)).await??;
                 Ok(self.cell(&measured, None))

@@ -19,7 +19,8 @@ pub(crate) fn beside_one_another(files: usize, append: impl Fn(usize) -> anyhow:
         let threads: Vec<_> = (0..files).map(|file| scope.spawn(move || append(file))).collect();
         threads.into_iter().map(|thread| thread.join().unwrap_or_else(|_| bail!("an appending thread died"))).collect()
     });
-    let (mut latencies, mut elapsed) = (histogram()?, Duration::ZERO);
+    let mut latencies = histogram()?;
+    let mut elapsed = Duration::ZERO;
     for measured in each? {
         latencies.add(&measured.latencies)?;
         elapsed = elapsed.max(measured.elapsed);
@@ -38,8 +39,10 @@ pub(crate) fn append(
 ) -> anyhow::Result<Measured> {
     let group: Vec<u8> = (0..bytes * in_flight).map(|n| u8::try_from(n * 31 % 251).unwrap_or_default()).collect();
     let mut latencies = histogram()?;
-    let (start, mut files) = (Instant::now(), vec![File::create(folder.join(format!("plain-{file}-0")))?]);
-    let (mut written, mut sent) = (0_u64, start);
+    let start = Instant::now();
+    let mut files = vec![File::create(folder.join(format!("plain-{file}-0")))?];
+    let mut written = 0_u64;
+    let mut sent = start;
     while sent.duration_since(start) < duration {
         if written >= FILE_BYTES {
             files.push(File::create(folder.join(format!("plain-{file}-{}", files.len())))?);

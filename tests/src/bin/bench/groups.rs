@@ -72,7 +72,8 @@ async fn rebalance(client: &Client, run: &str) -> anyhow::Result<()> {
     let group = format!("{run}-rebalance");
     let shares = watch::Sender::new(vec![0; PARTITIONS as usize]);
     let start = |number: usize| {
-        let (mut member, shares) = (client.group_consumer(&group).topic(TOPIC).from_earliest().build(), shares.clone());
+        let mut member = client.group_consumer(&group).topic(TOPIC).from_earliest().build();
+        let shares = shares.clone();
         let (stop, mut stopped) = oneshot::channel::<()>();
         tokio::spawn(async move {
             while tokio::select! { polled = member.poll(Duration::from_secs(25)) => polled.is_ok(), _ = &mut stopped => false } {
@@ -84,7 +85,8 @@ async fn rebalance(client: &Client, run: &str) -> anyhow::Result<()> {
         stop
     };
     let is_even = |shares: &Vec<usize>| shares.iter().all(|share| *share == 1);
-    let (begun, mut seen) = (Instant::now(), shares.subscribe());
+    let begun = Instant::now();
+    let mut seen = shares.subscribe();
     let mut members: Vec<_> = (0..PARTITIONS as usize).map(start).collect();
     seen.wait_for(is_even).await?;
     println!("100 members join at once, until each has a partition: {} ms", begun.elapsed().as_millis());
@@ -111,7 +113,9 @@ async fn poll(client: &Client) -> anyhow::Result<()> {
     }
     let mut member = client.group_consumer("poll").topic("polled").from_earliest().build();
     member.limit_records(Some(500));
-    let (begun, mut times, mut read) = (Instant::now(), Histogram::new(3)?, 0);
+    let begun = Instant::now();
+    let mut times = Histogram::new(3)?;
+    let mut read = 0;
     for _ in 0..POLLS {
         let sent = Instant::now();
         read += member.poll(Duration::ZERO).await?.records.len();
@@ -127,9 +131,11 @@ async fn commit(client: &Client, connections: usize) -> anyhow::Result<()> {
     const SPAN: Duration = Duration::from_secs(3);
     let mut tasks = tokio::task::JoinSet::new();
     for number in 0..connections {
-        let (client, group) = (client.clone(), format!("commit-{number}"));
+        let client = client.clone();
+        let group = format!("commit-{number}");
         tasks.spawn(async move {
-            let (begun, mut times) = (Instant::now(), Histogram::<u64>::new(3)?);
+            let begun = Instant::now();
+            let mut times = Histogram::<u64>::new(3)?;
             while begun.elapsed() < SPAN {
                 let offset =
                     GroupOffset { topic: TOPIC.to_owned(), partition: 0, next_offset: times.len() % 2, expected_next_offset: None };

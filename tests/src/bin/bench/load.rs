@@ -89,7 +89,8 @@ impl Load {
         let looping = async {
             let mut tasks = JoinSet::new();
             for (n, connection) in connections.into_iter().enumerate() {
-                let (requests, latencies) = (Arc::clone(&self.requests), Rc::clone(&latencies));
+                let requests = Arc::clone(&self.requests);
+                let latencies = Rc::clone(&latencies);
                 let first = n * requests.len() / self.connections;
                 let place = Place { first, connection: n };
                 tasks.spawn_local(closed_loop(connection, requests, place, latencies, start, duration));
@@ -120,7 +121,8 @@ async fn closed_loop(
     start: Instant,
     duration: Duration,
 ) -> anyhow::Result<()> {
-    let (mut next, mut sent) = (place.first, Instant::now());
+    let mut next = place.first;
+    let mut sent = Instant::now();
     let mut fresh = Fresh::new(&requests, place.connection);
     while sent.duration_since(start) < duration {
         match &mut fresh {

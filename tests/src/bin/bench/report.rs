@@ -54,7 +54,9 @@ impl Report {
                     write!(cpu, ", {:.3} s a GB", cpu_per_gigabyte(&result.median))?;
                 }
                 let unsteady = if result.is_steady { "" } else { " (**unsteady**: no two rounds agreed)" };
-                let (rate, least, most) = (thousands(records_per_second), thousands(least), thousands(most));
+                let rate = thousands(records_per_second);
+                let least = thousands(least);
+                let most = thousands(most);
                 writeln!(
                     text,
                     "| {title} | {}{unsteady} | {rate} ({least} to {most}) | {megabytes_per_second:.0} | {} | {} | {cpu} | {ratio} | {goal} |",

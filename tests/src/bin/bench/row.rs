@@ -140,7 +140,8 @@ mod tests {
     /// A goal is met exactly from its limit on.
     #[test]
     fn goals_are_met_from_their_limit() {
-        let (node, limit) = (cell(600.0, 120.0), cell(1000.0, 20.0));
+        let node = cell(600.0, 120.0);
+        let limit = cell(1000.0, 20.0);
         assert!(Goal::Ratio { least: 0.6 }.is_met(&node, &limit, 0.6) && !Goal::Ratio { least: 0.61 }.is_met(&node, &limit, 0.6));
         assert!(Goal::Rate { least: 600.0 }.is_met(&node, &limit, 0.6) && !Goal::Rate { least: 601.0 }.is_met(&node, &limit, 0.6));
         let latency = |fdatasync_us| Goal::Latency { times: 3.0, fdatasync_us };

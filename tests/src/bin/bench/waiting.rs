@@ -52,7 +52,8 @@ async fn long_polls(duration: Duration) -> anyhow::Result<Vec<Other>> {
     }
     // Connections that are not accepted yet, or whose head is not read yet, do not count as waiting.
     tidegate_tests::http::await_metric(node.address(), "tidegate_waiting_requests{api=\"fetch\"}", WAITING)?;
-    let (before, start) = (cpu_seconds(node.id())?, Instant::now());
+    let before = cpu_seconds(node.id())?;
+    let start = Instant::now();
     tokio::time::sleep(duration).await;
     let share = (cpu_seconds(node.id())? - before) / start.elapsed().as_secs_f64();
     let figure = format!("{:.2} % of a core, {} MiB resident", share * 100.0, resident_mib(node.id())?);
@@ -62,9 +63,11 @@ async fn long_polls(duration: Duration) -> anyhow::Result<Vec<Other>> {
 /// The time between the response to an append and the response to the fetch that waited for it. If the fetch was first, the time is 0.
 async fn wake_ups(address: SocketAddr) -> anyhow::Result<Measured> {
     const TIMES: usize = 2_000;
-    let (mut waiter, mut producer) = (Connection::open(address, Protocol::Http).await?, Connection::open(address, Protocol::Http).await?);
+    let mut waiter = Connection::open(address, Protocol::Http).await?;
+    let mut producer = Connection::open(address, Protocol::Http).await?;
     let append = post("/v1/topics/live/partitions/0/records", "application/json", br#"{"records":[{"text":"x"}]}"#);
-    let (mut latencies, begin) = (histogram()?, Instant::now());
+    let mut latencies = histogram()?;
+    let begin = Instant::now();
     for offset in 0..TIMES {
         let poll = get(&format!("/v1/topics/live/partitions/0/records?offset={offset}&max_wait_ms=10000"));
         let waiting = async {

@@ -87,7 +87,8 @@ impl Processes {
         let Batch { ref body, records, record_bytes } = *batch;
         let requests = (0..partitions).map(|partition| post(&path(partition, "batches"), batch::MEDIA_TYPE, body)).collect();
         let node = Work::Requests { load: Self::load(self.node.address(), requests, connections), process: self.node.id() };
-        let (folder, bytes) = (self.data.path().to_owned(), body.len());
+        let folder = self.data.path().to_owned();
+        let bytes = body.len();
         let plain = Work::Appends { folder, files: partitions, bytes, in_flight: connections, is_synced };
         let name = if is_synced { "plain append and `fdatasync`" } else { "plain append" };
         vec![Contender { name: "tidegate", work: node, records, record_bytes }, Contender { name, work: plain, records, record_bytes }]
@@ -247,7 +248,8 @@ async fn fetch_batches(id: &'static str, processes: &mut Processes) -> anyhow::R
     let batches = range.len() / batch.body.len();
     ensure!(batches > 0 && range.len() == batches * batch.body.len(), "a range of {} bytes is no whole batches", range.len());
     let Some(peer) = Peer::nginx(&range).await? else { return Ok(None) };
-    let (records, record_bytes) = (batches * batch.records, batch.record_bytes);
+    let records = batches * batch.records;
+    let record_bytes = batch.record_bytes;
     let node = Work::Requests { load: Processes::load(address, vec![get(&target)], 1), process: processes.node.id() };
     let nginx = Work::Requests { load: Processes::load(peer.address(), vec![get("/page")], 1), process: peer.id() };
     processes.peers.push(peer);

@@ -64,7 +64,8 @@ async fn deletion(duration: Duration) -> anyhow::Result<Other> {
     rustix::fs::sync();
     let load = single(node.address(), "live", 16);
     load.run(duration / 4).await?;
-    let (mut quiet, mut deleting) = (Vec::new(), Vec::new());
+    let mut quiet = Vec::new();
+    let mut deleting = Vec::new();
     for end in ends {
         quiet.push(load.run(duration).await?.percentile(99.0));
         let address = node.address();
@@ -87,7 +88,8 @@ fn fill(address: SocketAddr, segments: usize, segment_bytes: usize) -> anyhow::R
     const BATCHES: usize = 30;
     let batch = Batch::of(KIB)?;
     let body = batch.body.repeat(BATCHES);
-    let (records, requests) = ((batch.records * BATCHES) as u64, segment_bytes / body.len());
+    let records = (batch.records * BATCHES) as u64;
+    let requests = segment_bytes / body.len();
     let mut ends = Vec::new();
     for n in 0..=segments * requests {
         let request = http::Request::new("POST", "/v1/topics/old/partitions/0/batches").header("Content-Type", batch::MEDIA_TYPE);

@@ -16,7 +16,8 @@ use crate::settings::setting;
 /// Returns whether there was no contradiction.
 #[tokio::main]
 pub(crate) async fn run() -> anyhow::Result<bool> {
-    let (requests, records) = (setting("REQUESTS", 100_000)?, setting("RECORDS", 1_000_000)?);
+    let requests = setting("REQUESTS", 100_000)?;
+    let records = setting("RECORDS", 1_000_000)?;
     let config = RunConfig {
         faults: Faults::every(setting("RATE", 15)?, RunConfig::LATE),
         kills: KillSchedule::Every(Duration::try_from_secs_f64(setting("KILL_EVERY", 3.0)?)?),

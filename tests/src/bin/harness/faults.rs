@@ -80,7 +80,8 @@ fn scale(topics: usize) -> anyhow::Result<()> {
     let mut nodes = Nodes::new(3)?;
     // Each partition keeps a file open.
     nodes.set_all("limit.connections", "1000").start_all()?;
-    let (at, begun) = (nodes.at, Instant::now());
+    let at = nodes.at;
+    let begun = Instant::now();
     for topic in 0..topics {
         let answer = at.call(2, "PUT", &format!("/v1/topics/t{topic}"), &json!({"partitions": 10}))?;
         ensure!(answer.status == 201, "{}", answer.text());
@@ -93,7 +94,8 @@ fn scale(topics: usize) -> anyhow::Result<()> {
     let before = cpu(&nodes)?;
     std::thread::sleep(IDLE);
     let memory = [1, 2, 3].into_iter().map(|node| resident_mib(nodes.pid(node))).collect::<anyhow::Result<Vec<_>>>()?;
-    let (load, quorum) = ((cpu(&nodes)? - before) / 3.0 / IDLE.as_secs_f64(), at.look(1, "/v1/cluster/quorum").context("no quorum")?);
+    let load = (cpu(&nodes)? - before) / 3.0 / IDLE.as_secs_f64();
+    let quorum = at.look(1, "/v1/cluster/quorum").context("no quorum")?;
     println!(
         "memory {memory:?} MiB; idle {:.1} % of a core for each node; snapshot {} bytes; term {}",
         100.0 * load,
@@ -102,7 +104,8 @@ fn scale(topics: usize) -> anyhow::Result<()> {
     );
     for _ in 0..3 {
         let victim = nodes.healthy()?;
-        let (other, begun) = (victim % 3 + 1, Instant::now());
+        let other = victim % 3 + 1;
+        let begun = Instant::now();
         nodes.kill(victim)?;
         nodes.shows(other, "/v1/cluster", |cluster| cluster["controller"].as_u64().is_some_and(|node| node != u64::from(victim)))?;
         let controller = begun.elapsed();
@@ -110,9 +113,11 @@ fn scale(topics: usize) -> anyhow::Result<()> {
         let leaders = begun.elapsed();
         ensure!(cluster["offline_partitions"] == 0, "{cluster}");
         write_to_all(&nodes, other, &last)?;
-        let (written, begun) = (begun.elapsed(), Instant::now());
+        let written = begun.elapsed();
+        let begun = Instant::now();
         nodes.start_all()?;
-        let (back, term) = (begun.elapsed(), at.look(other, "/v1/cluster/quorum").unwrap_or_default()["term"].clone());
+        let back = begun.elapsed();
+        let term = at.look(other, "/v1/cluster/quorum").unwrap_or_default()["term"].clone();
         println!(
             "controller killed: new controller {controller:.2?}, new leaders {leaders:.2?}, last topic written {written:.2?}; back in sync after {back:.2?}; term {term}"
         );

@@ -111,7 +111,8 @@ impl Work {
                 }
                 tokio::task::spawn_blocking(move || {
                     let output = command.output()?;
-                    let (said, complaint) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+                    let said = String::from_utf8_lossy(&output.stdout);
+                    let complaint = String::from_utf8_lossy(&output.stderr);
                     ensure!(matches!(output.status.code(), Some(0 | 1)), "{}: {said}\n{complaint}", output.status);
                     let report: Report = serde_json::from_slice(&std::fs::read(&report).with_context(|| complaint.into_owned())?)?;
                     drop(folder);

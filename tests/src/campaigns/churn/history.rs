@@ -131,7 +131,8 @@ impl History {
             })
             .collect();
         described.sort_by_key(|(sent, _)| *sent);
-        let (mut floor, mut least) = (BTreeMap::<u32, u64>::new(), least.into_iter().peekable());
+        let mut floor = BTreeMap::<u32, u64>::new();
+        let mut least = least.into_iter().peekable();
         for (sent, offsets) in described {
             while let Some((_, partition, offset)) = least.next_if(|(received, ..)| *received < sent) {
                 let known = floor.entry(partition).or_default();

@@ -237,7 +237,8 @@ impl State {
         let received = reply.received;
         shared.note(|history| {
             history.commits.extend(committed.map(|(partition, next_offset)| {
-                let (partition, next_offset) = (*partition, *next_offset);
+                let partition = *partition;
+                let next_offset = *next_offset;
                 Commit::Acknowledged { received, partition, next_offset }
             }));
         });

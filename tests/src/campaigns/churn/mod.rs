@@ -153,7 +153,8 @@ pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
             history.check_owners(config.session_timeout).and_then(|()| history.check_commits()).and_then(|()| history.check_delivery(&ends))
         }
     };
-    let (network, deaths) = (scene.proxy().counts(), scene.deaths());
+    let network = scene.proxy().counts();
+    let deaths = scene.deaths();
     scene.finish().await?;
     Ok(ChurnAccount {
         config,

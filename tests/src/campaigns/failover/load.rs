@@ -53,7 +53,8 @@ pub struct Load {
 impl Load {
     /// Creates the topic, and starts the clients of these nodes.
     pub fn start(nodes: &Nodes, ids: &[u8]) -> anyhow::Result<Self> {
-        let (at, create) = (nodes.at, json!({"partitions": PARTITIONS}));
+        let at = nodes.at;
+        let create = json!({"partitions": PARTITIONS});
         nodes.until("the topic exists", || {
             at.call(ids[0], "PUT", &format!("/v1/topics/{TOPIC}"), &create).ok().filter(|answer| answer.status < 300)
         })?;
@@ -66,7 +67,8 @@ impl Load {
 
     /// Calls the nodes in turn.
     fn repeat(&mut self, at: Addresses, ids: Vec<u8>, step: fn(Addresses, u8, u64, &Mutex<Told>) -> Option<()>) {
-        let (told, stopped) = (Arc::clone(&self.told), Arc::clone(&self.stopped));
+        let told = Arc::clone(&self.told);
+        let stopped = Arc::clone(&self.stopped);
         self.threads.push(std::thread::spawn(move || {
             for (number, node) in (0..).zip(ids.iter().cycle()).take_while(|_| !stopped.load(Ordering::Relaxed)) {
                 step(at, *node, number, &told);
@@ -120,7 +122,8 @@ pub fn leader(at: Addresses, node: u8, topic: &str, partition: u64) -> Option<u8
 
 /// The offsets and values of a partition, from its leader.
 pub fn read(nodes: &Nodes, node: u8, topic: &str, partition: u64) -> anyhow::Result<Vec<(u64, Value)>> {
-    let (mut all, mut next) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut next = 0;
     loop {
         let target = format!("/v1/topics/{topic}/partitions/{partition}/records?offset={next}");
         let has_news = |page: &Value| page["caught_up"] == true || page["next_offset"] != next;
@@ -142,10 +145,12 @@ fn bind(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
 
 fn write(at: Addresses, node: u8, number: u64, told: &Mutex<Told>) -> Option<()> {
     let partition = number / 2 % PARTITIONS;
-    let (target, body) = (format!("/v1/topics/{TOPIC}/partitions/{partition}/records"), json!({"records": [{"value": number}]}));
+    let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records");
+    let body = json!({"records": [{"value": number}]});
     let answer =
         at.call_within(TIMEOUT, leader(at, node, TOPIC, partition)?, "POST", &target, &body).ok().filter(|answer| answer.status == 200)?;
-    let (place, mut told) = ((partition, answer.json()["results"][0]["offset"].as_u64()?), told.lock());
+    let place = (partition, answer.json()["results"][0]["offset"].as_u64()?);
+    let mut told = told.lock();
     if let Some(other) = told.records.insert(place, number) {
         told.contradictions.push(format!("the records {other} and {number} were both acknowledged at {place:?}"));
     }
@@ -154,7 +159,9 @@ fn write(at: Addresses, node: u8, number: u64, told: &Mutex<Told>) -> Option<()>
 
 fn watch(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
     let seen = at.look(node, "/v1/cluster/quorum")?;
-    let (term, version, mut told) = (seen["term"].as_u64()?, seen["metadata_version"].as_u64()?, told.lock());
+    let term = seen["term"].as_u64()?;
+    let version = seen["metadata_version"].as_u64()?;
+    let mut told = told.lock();
     if seen["role"] == "leader" && seen["controller"] == node && *told.controllers.entry(term).or_insert(node) != node {
         told.contradictions.push(format!("term {term} has two active controllers"));
     }

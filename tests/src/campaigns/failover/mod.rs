@@ -53,7 +53,9 @@ pub struct Account {
 pub fn run(fault: Fault, rounds: usize) -> anyhow::Result<Account> {
     let mut nodes = if fault == Fault::Partition { Nodes::new(3)?.with_links()? } else { Nodes::new(3)? };
     nodes.start_all()?;
-    let (load, mut of_controller, mut of_follower) = (Load::start(&nodes, &[1, 2, 3])?, Rounds::default(), Rounds::default());
+    let load = Load::start(&nodes, &[1, 2, 3])?;
+    let mut of_controller = Rounds::default();
+    let mut of_follower = Rounds::default();
     for step in [1, 2].into_iter().cycle().take(rounds) {
         load.progresses(&nodes)?;
         round(&mut nodes, fault, 0, &mut of_controller)?;
@@ -72,7 +74,9 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
     let others = [victim % 3 + 1, (victim + 1) % 3 + 1];
     let votes = || others.iter().map(|node| http::metric(at.client(*node), "tidegate_raft_votes_granted_total")).sum::<Result<f64, _>>();
     let term = || at.look(others[0], "/v1/cluster/quorum").and_then(|quorum| quorum["term"].as_u64()).context("no term");
-    let (votes_before, term_before, begun) = (votes()?, term()?, Instant::now());
+    let votes_before = votes()?;
+    let term_before = term()?;
+    let begun = Instant::now();
     match fault {
         Fault::Kill => nodes.kill(victim)?,
         Fault::Pause => nodes.signal(victim, Signal::STOP)?,
@@ -116,8 +120,11 @@ impl Account {
 impl fmt::Display for Account {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (node, rounds) in [("controller", &self.of_controller), ("follower", &self.of_follower)] {
-            let (controller, leaders, votes) = (percentiles(&rounds.controller), percentiles(&rounds.leaders), rounds.votes);
-            let (elections, most) = (rounds.terms.iter().sum::<u64>(), rounds.terms.iter().max().unwrap_or(&0));
+            let controller = percentiles(&rounds.controller);
+            let leaders = percentiles(&rounds.leaders);
+            let votes = rounds.votes;
+            let elections = rounds.terms.iter().sum::<u64>();
+            let most = rounds.terms.iter().max().unwrap_or(&0);
             writeln!(
                 f,
                 "| {:?} | {node} | {} | {controller} | {leaders} | {elections} ({most}) | {votes} |",

@@ -51,8 +51,8 @@ impl Account {
         writeln!(f, "\n| writer | records | acknowledged | refused | unknown |\n|---|---|---|---|---|")?;
         for writer in WRITERS {
             let outcomes = || self.history.writes.values().filter(|write| write.writer == writer).map(|write| write.outcome);
-            let (all, [refused, unknown]) =
-                (outcomes().count(), [Outcome::Refused, Outcome::Unknown].map(|told| outcomes().filter(|it| *it == told).count()));
+            let all = outcomes().count();
+            let [refused, unknown] = [Outcome::Refused, Outcome::Unknown].map(|told| outcomes().filter(|it| *it == told).count());
             writeln!(f, "| {writer} | {all} | {} | {refused} | {unknown} |", all - refused - unknown)?;
         }
         writeln!(f, "\n| reader | records | read again | connections or joins |\n|---|---|---|---|")?;

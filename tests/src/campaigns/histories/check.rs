@@ -65,7 +65,8 @@ pub(super) type Anomaly = (&'static str, String);
 impl History {
     /// `logs` has the values of each partition from offset 0.
     pub(super) fn anomalies(&self, logs: &[Vec<u64>]) -> Vec<Anomaly> {
-        let (mut found, mut places) = (Vec::from_iter(self.wrong_answers.iter().map(|it| ("wrong-answer", it.clone()))), BTreeMap::new());
+        let mut found = Vec::from_iter(self.wrong_answers.iter().map(|it| ("wrong-answer", it.clone())));
+        let mut places = BTreeMap::new();
         found.extend(self.stale_answers.iter().map(|details| ("stale-answer", details.clone())));
         for (partition, log) in logs.iter().enumerate() {
             for (offset, value) in log.iter().enumerate() {
@@ -136,7 +137,9 @@ impl Reads {
     }
 
     fn anomalies(&self, end: u64) -> Vec<Anomaly> {
-        let (mut found, mut next, mut furthest) = (Vec::new(), 0, 0);
+        let mut found = Vec::new();
+        let mut next = 0;
+        let mut furthest = 0;
         for (index, (offset, _)) in self.records.iter().enumerate() {
             if *offset != next && !(self.joins.contains(&index) && *offset <= furthest) {
                 found.push((if *offset > next { "poll-skip" } else { "nonmonotonic-poll" }, format!("got {offset} in place of {next}")));

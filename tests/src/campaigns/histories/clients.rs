@@ -56,7 +56,8 @@ impl Clients {
         let mut number = 0;
         let mut start = |client: fn(&Self, &mut Random, usize), partition: usize| {
             number += 1;
-            let (clients, mut random) = (Arc::clone(self), Random::stream(seed, number));
+            let clients = Arc::clone(self);
+            let mut random = Random::stream(seed, number);
             spawn(move || client(&clients, &mut random, partition))
         };
         let mut writers = Vec::new();
@@ -239,7 +240,8 @@ impl Clients {
 
     /// Reads as the only member of a group, and joins again if it is refused.
     fn poll(&self, random: &mut Random, _: usize) {
-        let (member, mut cursor) = ("/v1/groups/history/members/only", Value::Null);
+        let member = "/v1/groups/history/members/only";
+        let mut cursor = Value::Null;
         while self.is_reading.load(Ordering::Relaxed) {
             let request = if cursor.is_null() {
                 Request::new("PUT", member).body(json!({"topics": [TOPIC], "offset_reset": "earliest"}).to_string())

@@ -216,7 +216,8 @@ impl Scene {
 
     fn combine(&mut self, victim: u8) -> anyhow::Result<()> {
         let seconds = Vec::from_iter(Event::SECOND.into_iter().filter(|event| !event.needs_images() || !self.disks.is_empty()));
-        let (first, second) = (Event::FIRST[self.random.within(0..Event::FIRST.len())], seconds[self.random.within(0..seconds.len())]);
+        let first = Event::FIRST[self.random.within(0..Event::FIRST.len())];
+        let second = seconds[self.random.within(0..seconds.len())];
         let other = self.clients.any_node(&mut self.random);
         self.begin(first, victim)?;
         // A move of small partitions is over soon.

@@ -194,9 +194,11 @@ fn finish(scene: &Scene, proxied: &Proxied, account: &mut Account) -> anyhow::Re
     let mut logs = read();
     let ended = loop {
         let ended = logs.iter().flatten().enumerate().try_for_each(|(partition, log)| has_read(scene, partition, log.len() as u64));
-        (account.history, account.starts) = (scene.clients.history().clone(), scene.clients.starts().clone());
+        account.history = scene.clients.history().clone();
+        account.starts = scene.clients.starts().clone();
         // A request with an unknown outcome can be written late.
-        let (before, now) = (logs?, read()?);
+        let before = logs?;
+        let now = read()?;
         let is_final = before == now || ended.is_err() || delivered.is_err();
         logs = Ok(now);
         if is_final {

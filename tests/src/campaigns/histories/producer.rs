@@ -32,7 +32,8 @@ pub(super) struct Proxied {
 impl Proxied {
     /// Starts the proxies. The nodes advertise them from their next start on, so the producer learns no other address.
     pub(super) fn new(nodes: &mut Nodes, seed: u64) -> anyhow::Result<Self> {
-        let (runtime, mut proxies) = (tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?, Vec::new());
+        let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let mut proxies = Vec::new();
         for node in nodes.ids() {
             let proxy = runtime.block_on(Proxy::start(nodes.at.client(node), seed.wrapping_add(node.into())))?;
             proxy.set_faults(Faults { late_answers: 2, ..Faults::every(10, LATE) });
@@ -81,7 +82,8 @@ async fn send(producer: Producer, clients: Arc<Clients>) {
     let mut open = tokio::task::JoinSet::new();
     while clients.is_writing.load(Ordering::Relaxed) {
         for (number, partition) in (0..).zip(0..PARTITIONS) {
-            let (value, clients) = (clients.new_value(PRODUCER, partition), Arc::clone(&clients));
+            let value = clients.new_value(PRODUCER, partition);
+            let clients = Arc::clone(&clients);
             let record = NewRecord::json(&value).expect("a number is JSON");
             let queued = producer.send_to(TOPIC, number, record).await;
             open.spawn(async move {

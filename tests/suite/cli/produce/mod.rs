@@ -188,7 +188,8 @@ async fn an_unreachable_node() {
     let start = |flags: &[&str]| {
         let mut child =
             site.command_at(&proxy.url(), &[&["produce", "t", "-o", "ndjson", "--linger", "0ms"][..], flags].concat()).spawn().unwrap();
-        let (stdin, out) = (child.stdin.take().unwrap(), BufReader::new(child.stdout.take().unwrap()));
+        let stdin = child.stdin.take().unwrap();
+        let out = BufReader::new(child.stdout.take().unwrap());
         let err = BufReader::new(child.stderr.take().unwrap());
         (child, stdin, out, err)
     };
@@ -276,11 +277,14 @@ async fn a_bad_network_without_sequences() {
         let child = site.command_at(&proxy.url(), &words).spawn().unwrap();
         end(child)
     };
-    let (mut failures, mut doubts) = (0, 0);
+    let mut failures = 0;
+    let mut doubts = 0;
     for partitions in [1, 4] {
         let topic = format!("t{partitions}");
         site.topic(&topic, partitions).await;
-        let (mut from_line, mut acknowledged, mut doubtful) = (1, 0, 0);
+        let mut from_line = 1;
+        let mut acknowledged = 0;
+        let mut doubtful = 0;
         for turn in 0.. {
             assert!(turn < 1_000, "it gets no further than line {from_line}");
             // The last rounds have no faults, so that the test ends.

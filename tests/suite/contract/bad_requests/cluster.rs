@@ -7,7 +7,8 @@ use super::{Row, row};
 pub(super) fn rows() -> Vec<Row> {
     let moves = |partitions: &str| Request::json("/v1/reassignments", format!(r#"{{"partitions":[{partitions}]}}"#));
     let to = |replicas: &str| moves(&format!(r#"{{"topic":"t","partition":0,"replicas":[{replicas}]}}"#));
-    let (elect, first) = (|body: &str| Request::json("/v1/leader-elections", body), r#"{"topic":"t","partition":0,"replicas":[1]}"#);
+    let elect = |body: &str| Request::json("/v1/leader-elections", body);
+    let first = r#"{"topic":"t","partition":0,"replicas":[1]}"#;
     let throttled = Request::json("/v1/reassignments", format!(r#"{{"partitions":[{first}],"throttle_bytes_per_second":0}}"#));
     vec![
         row("a move of nothing", moves(""), 422, "validation-failed"),

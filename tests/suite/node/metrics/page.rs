@@ -21,7 +21,8 @@ impl Page {
     /// The first invalid line.
     pub(super) fn read(text: &str) -> Result<Self, String> {
         let mut page = Self::default();
-        let (mut help, mut current) = (None, String::new());
+        let mut help = None;
+        let mut current = String::new();
         for line in text.lines().filter(|line| !line.is_empty()) {
             if let Some(rest) = line.strip_prefix("# HELP ") {
                 help = rest.split_once(' ');

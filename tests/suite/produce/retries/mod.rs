@@ -258,7 +258,8 @@ fn full_windows_are_reported() {
     let windows: Vec<_> = (0..5).map(|n| write(n).header("idempotency-window").unwrap().parse::<u64>().unwrap()).collect();
     assert_eq!(windows[..3], [600, 600, 600]);
     assert!(windows[3] < 60 && windows[4] < 60, "the first key went with the fourth request: {windows:?}");
-    let (kept, gone) = (write(4), write(0));
+    let kept = write(4);
+    let gone = write(0);
     assert_eq!((is_repeated(&kept), is_repeated(&gone)), (true, false));
     assert_eq!((kept.json()["results"][0]["offset"].as_u64(), gone.json()["results"][0]["offset"].as_u64()), (Some(4), Some(5)));
     node.kill().unwrap();

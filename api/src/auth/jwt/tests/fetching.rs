@@ -23,7 +23,9 @@ impl Provider {
 /// All requests with an unknown key share one fetch, and the next one comes after the pause. Known keys do not wait for it.
 #[tokio::test]
 async fn an_unknown_key_causes_one_fetch() {
-    let (old, new, newest) = (Signer::new("old"), Signer::new("new"), Signer::new("newest"));
+    let old = Signer::new("old");
+    let new = Signer::new("new");
+    let newest = Signer::new("newest");
     let provider = Provider::start(&[old.jwk()]).await;
     let issuers = provider.issuers(provider.config());
     assert_outcome(issuers.verify(&old.token()).await, "corp/alice");
@@ -52,7 +54,8 @@ async fn an_unknown_key_causes_one_fetch() {
 /// A regular fetch that began before a rotation does not decide about the new key.
 #[tokio::test]
 async fn a_fetch_in_progress_may_be_too_old() {
-    let (old, new) = (Signer::new("old"), Signer::new("new"));
+    let old = Signer::new("old");
+    let new = Signer::new("new");
     let provider = Provider::start(&[old.jwk()]).await;
     let issuers = provider.issuers(IssuerConfig { refresh: Duration::from_millis(50), ..provider.config() });
     assert_outcome(issuers.verify(&old.token()).await, "corp/alice");
@@ -69,7 +72,8 @@ async fn a_fetch_in_progress_may_be_too_old() {
 /// A bad answer removes no key. Unknown keys cannot be judged until a good answer arrives.
 #[tokio::test]
 async fn known_keys_outlast_a_bad_provider() {
-    let (known, unknown) = (Signer::new("known"), Signer::new("unknown"));
+    let known = Signer::new("known");
+    let unknown = Signer::new("unknown");
     let provider = Provider::start(&[known.jwk()]).await;
     let issuers = provider.issuers(provider.config());
     assert_outcome(issuers.verify(&known.token()).await, "corp/alice");
@@ -109,7 +113,8 @@ async fn a_silent_provider() {
 #[tokio::test]
 async fn discovery() {
     let provider = Provider::start(&[Signer::new("a").jwk()]).await;
-    let (issuer, keys) = (format!("{}/realm/", provider.url), format!("{}/keys", provider.url));
+    let issuer = format!("{}/realm/", provider.url);
+    let keys = format!("{}/keys", provider.url);
     let fetcher = Fetcher::new(&IssuerConfig { issuer: issuer.clone(), ..config() }).unwrap();
     for (document, expected) in [
         (json!({"issuer": issuer, "jwks_uri": keys}), "Ok(1)"),

@@ -66,7 +66,8 @@ fn claims_are_found() {
         ("email", None, &json!({"email": "a@b", "email_verified": true}), "a@b []"),
         ("email", None, &json!({"email": "a@b", "email_verified": false}), r#"Invalid("the token's email address is not verified")"#),
     ] {
-        let (principal_claim, groups_claim) = (principal.to_owned(), groups.map(str::to_owned));
+        let principal_claim = principal.to_owned();
+        let groups_claim = groups.map(str::to_owned);
         let config = IssuerConfig { principal_claim, groups_claim, prefix: String::new(), ..config() };
         assert_eq!(words(Claims::of(&claims(changes), &config).map(|claims| claims.caller)), expected);
     }
@@ -75,7 +76,9 @@ fn claims_are_found() {
 /// Only a published key with an allowed algorithm counts.
 #[tokio::test]
 async fn headers_and_signatures_decide() {
-    let (first, key, forger) = (Signer::new("first"), Signer::new("a"), Signer::new("a"));
+    let first = Signer::new("first");
+    let key = Signer::new("a");
+    let forger = Signer::new("a");
     let provider = Provider::start(&[first.jwk(), key.jwk()]).await;
     provider.answer("/forged", 200, &json!({"keys": [forger.jwk()]}).to_string());
     let issuers = provider.issuers(provider.config());
@@ -137,8 +140,10 @@ fn keys_must_fit() {
 /// One issuer's key does not sign for another issuer.
 #[tokio::test]
 async fn issuers_are_separate() {
-    let (ours, theirs) = (Signer::new("a"), Signer::new("a"));
-    let (provider, other) = (Provider::start(&[ours.jwk()]).await, Provider::start(&[theirs.jwk()]).await);
+    let ours = Signer::new("a");
+    let theirs = Signer::new("a");
+    let provider = Provider::start(&[ours.jwk()]).await;
+    let other = Provider::start(&[theirs.jwk()]).await;
     let second = IssuerConfig { issuer: "jobs".to_owned(), prefix: "ci/".to_owned(), ..other.config() };
     let issuers = Issuers::new(vec![provider.config(), second], provider.clock.clone()).unwrap();
     assert_outcome(issuers.verify(&ours.token()).await, "corp/alice");
@@ -151,7 +156,8 @@ async fn issuers_are_separate() {
 async fn cached_tokens_pass_a_full_queue_and_expire() {
     let key = Signer::new("a");
     let provider = Provider::start(&[key.jwk()]).await;
-    let (issuers, token) = (provider.issuers(provider.config()), key.token());
+    let issuers = provider.issuers(provider.config());
+    let token = key.token();
     assert_eq!(issuers.verify(&token).await.unwrap().expires_at.millis(), (NOW + 660) * 1000);
     let _all = issuers.queued_checks.try_acquire_many(QUEUED_CHECKS_MAX.try_into().unwrap()).unwrap();
     assert_outcome(issuers.verify(&key.sign(&json!({}), &json!({"sub": "bob"}))).await, "Unavailable");

@@ -204,14 +204,17 @@ async fn produce_records(
     let (parts, body) = request.into_parts();
     let target = if partition.is_some() { RequestTarget::Partition } else { RequestTarget::Topic };
     let identity = read_identity(&parts.headers, target, acks)?;
-    let (form, handling) = (embedded_form(&parts.headers)?, Handling::of(&parts.headers));
+    let form = embedded_form(&parts.headers)?;
+    let handling = Handling::of(&parts.headers);
     let (body, _permit) = read_body(state, &parts.headers, body).await?;
-    let (gateway, request_bytes) = (state.gateway()?, body.len());
+    let gateway = state.gateway()?;
+    let request_bytes = body.len();
     let (pending, ignored) = {
         let options = ProduceOptions { identity, partition, acks, timeout: Some(timeout), request_bytes, ..ProduceOptions::default() };
         let options = gateway.route(topic, options).await?;
         let arrived = Arrived { body, form, handling, json_depth: state.limits().json_depth };
-        let (own_gateway, topic) = (gateway.clone(), Arc::clone(topic));
+        let own_gateway = gateway.clone();
+        let topic = Arc::clone(topic);
         gateway.compute(Work::Bytes(request_bytes), move || arrived.submit(&own_gateway, &topic, options)).await??
     };
     Ok((ignored, finish(pending, timeout).await?).into_response())

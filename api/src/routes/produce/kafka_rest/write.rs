@@ -48,7 +48,8 @@ impl Arrived {
         topic: &Topic,
         options: ProduceOptions,
     ) -> Result<(PendingProduce, IgnoredFields), ApiError> {
-        let (text, partition) = (utf8(&self.body)?, options.partition);
+        let text = utf8(&self.body)?;
+        let partition = options.partition;
         let mut produce = gateway.produce(topic, ProduceOptions { divisible_records: Some(RECORDS_MAX), ..options })?;
         // The same records in another form, or for another partition, are another request.
         produce.add_content(if self.form == EmbeddedForm::Binary { b"binary" } else { b"json" });

@@ -71,7 +71,8 @@ async fn fetch_records(
     Query(query): Query<FetchQuery>,
     request: Request,
 ) -> Result<Response, ApiError> {
-    let (cursor, rack) = (query.cursor.clone(), query.rack.clone());
+    let cursor = query.cursor.clone();
+    let rack = query.rack.clone();
     let (mut fetch, page_limits) = query.into_request(state.limits())?;
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
@@ -90,7 +91,9 @@ async fn fetch_records(
     let fetched = gateway.fetch(&topic, path.partition, fetch).await?;
     let work = page_limits.work(Work::on_batches(&fetched.batches));
     let write = {
-        let (fetched, poll_after_ms, in_flight) = (fetched.clone(), poll_after_ms(gateway), gateway.in_flight().clone());
+        let fetched = fetched.clone();
+        let poll_after_ms = poll_after_ms(gateway);
+        let in_flight = gateway.in_flight().clone();
         move || page::write(&fetched, &page_limits, poll_after_ms, &in_flight)
     };
     let page = gateway.compute(work, write).await??;
@@ -143,7 +146,8 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
         let future = Error::OffsetOutOfRange { requested: path.offset, earliest, latest, reason: RangeReason::Future };
         return Err(if is_end_known { future } else { Error::LeaderUnavailable }.into());
     };
-    let (work, in_flight) = (Work::on_batches(&batches), gateway.in_flight().clone());
+    let work = Work::on_batches(&batches);
+    let in_flight = gateway.in_flight().clone();
     let found = gateway.compute(work, move || write_value::find(&batches, path.partition, offset, &in_flight)).await??;
     let (found, permit) =
         found.ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "no record stands at that offset").with("offset", offset.get()))?;
@@ -212,7 +216,8 @@ async fn fetch_batches(
 
 /// The header that names an in-sync replica in the client's rack.
 fn preferred_replica(gateway: &Gateway, topic: &Topic, partition: PartitionIndex, rack: Option<&str>) -> Option<(HeaderName, HeaderValue)> {
-    let (rack, image) = (rack?, gateway.metadata().image);
+    let rack = rack?;
+    let image = gateway.metadata().image;
     let node = image.replica_in(image.topic(topic.name.as_str())?.partition(partition)?, rack)?;
     Some((PREFERRED_REPLICA, node.get().into()))
 }
@@ -239,7 +244,8 @@ fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
     let bytes = fetched.batches.len() as u64;
     // A batch begins with its first offset.
     let Some(base) = fetched.batches.first_chunk().and_then(|base| Offset::new(u64::from_be_bytes(*base))) else { return 0 };
-    let (returned, read) = (next.since(base.max(fetched.start)), fetched.next_offset.since(base));
+    let returned = next.since(base.max(fetched.start));
+    let read = fetched.next_offset.since(base);
     bytes.saturating_mul(returned).checked_div(read).unwrap_or(bytes)
 }
 

@@ -38,7 +38,9 @@ impl Cluster {
 
     /// With a seed, the network is lossy and the in-sync replicas stay the same. A is in one rack, the others are in another one.
     pub(super) async fn start_with(nodes: usize, partitions: u32, config: &[(&str, &str)], seed: Option<u64>) -> Self {
-        let (shared, network, disks) = (SharedMetadata::new(), Network::new(seed), Vec::from_iter((0..nodes).map(|_| Faulty::new())));
+        let shared = SharedMetadata::new();
+        let network = Network::new(seed);
+        let disks = Vec::from_iter((0..nodes).map(|_| Faulty::new()));
         let mut brokers = Vec::new();
         for (node, disk) in disks.iter().enumerate() {
             brokers.push(start_broker(&shared, &network, node, disk, seed.is_none()).await);
@@ -78,7 +80,8 @@ impl Cluster {
 
     /// Waits until a node's metadata has these in-sync replicas, and its partition knows of them.
     pub(super) async fn until_in_sync(&self, node: usize, in_sync: &[usize]) {
-        let (mut metadata, in_sync) = (self.brokers[node].quorum().watch(), Vec::from_iter(in_sync.iter().copied().map(id)));
+        let mut metadata = self.brokers[node].quorum().watch();
+        let in_sync = Vec::from_iter(in_sync.iter().copied().map(id));
         let is_meant = |now: &VersionedImage| now.image.topic("t").unwrap().partitions[0].in_sync == in_sync;
         let version = until(&format!("{in_sync:?} are in sync"), metadata.wait_for(is_meant)).await.unwrap().version;
         until("the role has begun", self.brokers[node].partitions().wait_for_roles(version)).await;
@@ -92,7 +95,8 @@ impl Cluster {
 
     /// Waits until a node has begun `calls` more calls to another one.
     pub(super) async fn until_called(&self, from: usize, to: usize, calls: u64) {
-        let (before, mut way) = (self.way(from, to).borrow().begun, self.way(from, to).subscribe());
+        let before = self.way(from, to).borrow().begun;
+        let mut way = self.way(from, to).subscribe();
         until("the node calls", way.wait_for(|way| way.begun >= before + calls)).await.unwrap();
     }
 
@@ -148,7 +152,8 @@ impl Cluster {
 
     /// Writes to the log of a leader, which need not be ready, and does not wait for its followers.
     pub(super) async fn write_to_leader(&self, node: usize, value: &str, acks: Acks) -> PendingAppend {
-        let (partition, end) = (self.partition(node, FIRST), self.partition(node, FIRST).marks().log_end);
+        let partition = self.partition(node, FIRST);
+        let end = self.partition(node, FIRST).marks().log_end;
         let pending = send_to(&self.brokers[node], &partition, value, None, acks).unwrap();
         self.until(node, "the leader has written", |now| now.log_end > end).await;
         pending
@@ -165,8 +170,10 @@ impl Cluster {
 
     /// The batches of a log that have records: leader epoch, first offset and values.
     pub(super) fn read(&self, node: usize, index: PartitionIndex) -> Vec<(i32, u64, Vec<String>)> {
-        let (reader, end) = (self.partition(node, index).reader().clone(), self.partition(node, index).marks().log_end);
-        let (mut batches, mut next) = (Vec::new(), reader.log_start());
+        let reader = self.partition(node, index).reader().clone();
+        let end = self.partition(node, index).marks().log_end;
+        let mut batches = Vec::new();
+        let mut next = reader.log_start();
         while next < end {
             let read = reader.read(next, end, 1 << 20, tidegate_storage::ReadMode::Blocking).unwrap();
             let tidegate_storage::ReadResult::Batches { bytes, next_offset } = read else { panic!("{read:?}") };
@@ -189,7 +196,8 @@ impl Cluster {
         self.shared.isolate(&[]);
         let nodes = Vec::from_iter(0..self.brokers.len());
         self.until_in_sync(A, &nodes).await;
-        let (state, is_complete) = (self.state(), |now: &PartitionOffsets| now.is_serving() && now.high_watermark == now.log_end);
+        let state = self.state();
+        let is_complete = |now: &PartitionOffsets| now.is_serving() && now.high_watermark == now.log_end;
         let leader = nodes.iter().copied().find(|node| state.leader == Some(id(*node))).unwrap();
         let end = self.until(leader, "the leader is ready", is_complete).await.log_end;
         for node in nodes {
@@ -213,7 +221,8 @@ pub(super) async fn offset_of(sent: Sent) -> Result<u64, ErrorCode> {
 
 async fn start_broker(shared: &Arc<SharedMetadata>, network: &Arc<Network>, node: usize, disk: &Faulty, is_active: bool) -> Broker {
     let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), id(node), Uuid::new_v4()).unwrap();
-    let (peer_address, rack) = (is_active.then(|| "in memory".to_owned()), Some(node.min(1).to_string()));
+    let peer_address = is_active.then(|| "in memory".to_owned());
+    let rack = Some(node.min(1).to_string());
     let parts = BrokerParts {
         config: BrokerConfig { node_id: id(node), peer_address, rack, journal_bytes: 1 << 20, ..config() },
         store: Arc::new(store),

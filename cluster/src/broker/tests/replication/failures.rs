@@ -157,7 +157,9 @@ async fn a_follower_that_stands_still_leaves() {
         } else {
             cluster.cut(&[(C, A)]);
         }
-        let (written, in_sync, standing) = (cluster.write(A, "m2").await, cluster.state().in_sync, cluster.gateway(C).standing());
+        let written = cluster.write(A, "m2").await;
+        let in_sync = cluster.state().in_sync;
+        let standing = cluster.gateway(C).standing();
         cluster.disks[C].set_plan(FaultPlan::default());
         assert_eq!((written, in_sync, standing.lagging_replicas), (Ok(1), vec![id(A), id(B)], 1));
         assert_eq!(cluster.converged().await, ["m1", "m2"]);

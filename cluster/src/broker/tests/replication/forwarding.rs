@@ -41,7 +41,8 @@ async fn an_append_waits_for_a_leader_until_its_timeout() {
     let cluster = Cluster::start(2, &[]).await;
     cluster.cut(&[(B, A)]);
     let within = |timeout| ProduceOptions { timeout: Some(timeout), ..ProduceOptions::default() };
-    let (late, patient) = (cluster.submit(B, "late", within(Duration::from_millis(50))), cluster.submit(B, "patient", within(LONG)));
+    let late = cluster.submit(B, "late", within(Duration::from_millis(50)));
+    let patient = cluster.submit(B, "patient", within(LONG));
     assert_eq!(late.wait(Duration::from_secs(5)).await.unwrap_err().code(), ErrorCode::LeaderUnavailable);
     cluster.cut(&[]);
     assert_eq!((offset_of(patient).await, cluster.converged().await), (Ok(0), vec!["patient".to_owned()]));
@@ -68,7 +69,8 @@ async fn sequences_that_were_overtaken_are_forwarded_at_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_appends_follow_the_leadership() {
     let cluster = Cluster::start(2, &[]).await;
-    let ((release, released), (begin, begun)) = (std::sync::mpsc::channel::<()>(), tokio::sync::oneshot::channel());
+    let (release, released) = std::sync::mpsc::channel::<()>();
+    let (begin, begun) = tokio::sync::oneshot::channel();
     let partition = cluster.partition(A, FIRST);
     let busy = tokio::spawn(async move { partition.with_log(move |_| (begin.send(()), released.recv())).await.map(|_| ()) });
     begun.await.unwrap();

@@ -60,7 +60,9 @@ async fn leadership_moves_under_load() {
         let stop = Arc::new(AtomicBool::new(false));
         let progress: Arc<[AtomicU64; WRITERS]> = Arc::default();
         let writers = (0..WRITERS).map(|writer| {
-            let (cluster, stop, progress) = (Arc::clone(&cluster), Arc::clone(&stop), Arc::clone(&progress));
+            let cluster = Arc::clone(&cluster);
+            let stop = Arc::clone(&stop);
+            let progress = Arc::clone(&progress);
             tokio::spawn(async move {
                 let mut acknowledged = 0;
                 while !stop.load(Ordering::Relaxed) {
@@ -77,7 +79,8 @@ async fn leadership_moves_under_load() {
             })
         });
         let writers: Vec<_> = writers.collect();
-        let (mut turn, start) = (0, std::time::Instant::now());
+        let mut turn = 0;
+        let start = std::time::Instant::now();
         while turn < MOVES || progress.iter().any(|records| records.load(Ordering::Relaxed) < RECORDS) {
             assert!(start.elapsed() < LONG, "a writer is never acknowledged: {progress:?}");
             let index = PartitionIndex::new(turn % PARTITIONS);
@@ -99,7 +102,8 @@ async fn leadership_moves_under_load() {
             }
             let leader = partitions.iter().position(|partition| matches!(partition.marks().role, RoleChange::Leading { .. })).unwrap();
             // All records are then on both brokers, and the follower has no others.
-            let (mut led, mut copied) = (partitions[leader].watch(), partitions[1 - leader].watch());
+            let mut led = partitions[leader].watch();
+            let mut copied = partitions[1 - leader].watch();
             let is_copied = async {
                 let end = led.wait_for(|now| now.high_watermark == now.log_end).await.unwrap().log_end;
                 copied.wait_for(|now| now.log_end == end).await.is_ok()

@@ -142,7 +142,8 @@ async fn a_trim_waits_for_the_followers() {
     assert_eq!(cluster.gateway(A).trim(&cluster.topic, FIRST, 1).await.unwrap().get(), 1);
     assert_eq!(cluster.partition(B, FIRST).reader().log_start().get(), 1);
     cluster.cut(&[(B, A)]);
-    let (gateway, reader) = (cluster.gateway(A), cluster.partition(A, FIRST).reader().clone());
+    let gateway = cluster.gateway(A);
+    let reader = cluster.partition(A, FIRST).reader().clone();
     let (trimmed, _) = tokio::join!(gateway.trim(&cluster.topic, FIRST, 2), async {
         cluster.until(A, "A has trimmed", |_| reader.log_start().get() == 2).await;
         cluster.elect(B).await

@@ -55,7 +55,8 @@ pub(super) struct SharedMetadata {
 impl SharedMetadata {
     pub(super) fn new() -> Arc<Self> {
         let shared = Self { state: Mutex::default(), published: Default::default(), isolated: watch::Sender::default() };
-        let (cluster_id, secret) = (ClusterId::new(Uuid::from_u128(3)), ClusterSecret::new([1; 32]));
+        let cluster_id = ClusterId::new(Uuid::from_u128(3));
+        let secret = ClusterSecret::new([1; 32]);
         shared.decide(Command::InitCluster { cluster_id, secret, version: Versions::SUPPORTED.max });
         Arc::new(shared)
     }

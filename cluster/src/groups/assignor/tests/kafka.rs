@@ -36,7 +36,9 @@ impl Sample {
     /// Checks that our assignment is as good: the same for `range`; otherwise as even, and if it is not more even, with as few moves.
     /// Returns the group with both assignments.
     fn check(&self) -> (Group, Group, Costs) {
-        let (mut ours, mut kafkas, previous) = (self.group.clone(), self.group.clone(), self.group.owners());
+        let mut ours = self.group.clone();
+        let mut kafkas = self.group.clone();
+        let previous = self.group.owners();
         ours.assign(Assignor::from_name(&self.assignor).unwrap());
         for (name, member) in &mut kafkas.members {
             member.current = self.kafka[name].clone();
@@ -72,7 +74,8 @@ fn as_good_as_kafka_is() {
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();
-    let (mut questions, mut answers) = (java.stdin.take().unwrap(), BufReader::new(java.stdout.take().unwrap()).lines());
+    let mut questions = java.stdin.take().unwrap();
+    let mut answers = BufReader::new(java.stdout.take().unwrap()).lines();
     let mut ask = |assignor: &str, group: &Group| {
         let mut sample = Sample { assignor: assignor.to_owned(), group: group.clone(), kafka: BTreeMap::new() };
         writeln!(questions, "{}", serde_json::to_string(&sample).unwrap()).unwrap();
@@ -80,10 +83,13 @@ fn as_good_as_kafka_is() {
         sample
     };
 
-    let (mut runner, mut kept, mut figures) = (TestRunner::deterministic(), Vec::new(), BTreeMap::<&str, usize>::new());
+    let mut runner = TestRunner::deterministic();
+    let mut kept = Vec::new();
+    let mut figures = BTreeMap::<&str, usize>::new();
     let histories = model::changes(&["A", "B", "C", "D", "E", "F", "G", "H", "I", "J"], 30, 20);
     for history in 0..1_000 {
-        let (mut group, mut last) = (Group::new("a:12 b:3 c:20"), None);
+        let mut group = Group::new("a:12 b:3 c:20");
+        let mut last = None;
         for change in histories.new_tree(&mut runner).unwrap().current() {
             group.change(&change);
             let range = ask("range", &group);

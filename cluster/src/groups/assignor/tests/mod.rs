@@ -118,7 +118,8 @@ proptest! {
             group.change(&change);
             let previous = group.owners();
             group.assign(Assignor::CooperativeSticky);
-            let (candidates, owners) = (group.candidates(), group.owners());
+            let candidates = group.candidates();
+            let owners = group.owners();
             prop_assert!(owners.keys().eq(candidates.iter().map(|(slot, _)| slot)));
             prop_assert!(candidates.iter().all(|(slot, members)| members.contains(&owners[slot].as_str())));
             let mut best = (usize::MAX, 0);

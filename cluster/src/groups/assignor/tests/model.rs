@@ -91,7 +91,8 @@ impl Group {
         let input = |member: &Member| (member.topics.iter().map(|topic| id(topic)).collect::<BTreeSet<_>>(), ids(&member.current));
         let inputs: Vec<_> = self.members.values().map(input).collect();
         let members = self.members.iter().zip(&inputs).map(|((name, member), (topics, current))| {
-            let (rack, instance_id) = (member.rack.as_deref(), member.instance_id.as_deref());
+            let rack = member.rack.as_deref();
+            let instance_id = member.instance_id.as_deref();
             (name.as_str(), MemberInput { rack, instance_id, topics, current })
         });
         let racks = |topic| self.racks.get(topic).into_iter().flatten().map(|racks| racks.iter().map(String::as_str).collect()).collect();

@@ -145,7 +145,8 @@ pub(super) struct MemberClient {
 impl MemberClient {
     /// Sends a snapshot in parts. Returns the member's vote.
     async fn send_snapshot(&self, vote: Vote<u64>, snapshot: Snapshot<TypeConfig>, timeout: Duration) -> Result<Vote<u64>, CallError> {
-        let (data, mut position) = (snapshot.snapshot.get_ref(), 0);
+        let data = snapshot.snapshot.get_ref();
+        let mut position = 0;
         loop {
             let end = data.len().min(position + SNAPSHOT_PART_BYTES);
             let head = SnapshotCall { vote: vote.into(), snapshot: (&snapshot.meta).into(), position, is_last: end == data.len() };

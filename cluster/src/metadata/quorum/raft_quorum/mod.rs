@@ -85,7 +85,9 @@ impl RaftQuorum {
         let raft = raft.await.map_err(|error| QuorumError::Start(error.to_string()))?;
         let elections = Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone(), published.clone(), stamps));
         let _timers = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&elections).run()));
-        let (kv, config, snapshot_inbox) = (Arc::clone(kv), config.clone(), SnapshotInbox::default());
+        let kv = Arc::clone(kv);
+        let config = config.clone();
+        let snapshot_inbox = SnapshotInbox::default();
         let quorum = Self { me, raft, kv, network, published, image_at_start, config, elections, snapshot_inbox, _timers };
         match quorum.resume().await {
             Ok(()) => Ok(quorum),
@@ -220,7 +222,8 @@ impl RaftQuorum {
     }
 
     async fn lead_alone(&self) -> Result<(), QuorumError> {
-        let (mut leaders, patience) = (self.leaders(), self.config.timings.start);
+        let mut leaders = self.leaders();
+        let patience = self.config.timings.start;
         let leads = async { leaders.wait_for(|leader| *leader == Some(self.me.node_id)).await.is_ok() };
         let has_stopped = async { self.raft.wait(None).state(ServerState::Shutdown, "the store has failed").await };
         tokio::select! {

@@ -63,7 +63,8 @@ impl RaftQuorum {
     where
         F: Future<Output = Result<T, QuorumError>>,
     {
-        let (mut leaders, deadline) = (self.leaders(), Instant::now() + self.config.timings.propose / 2);
+        let mut leaders = self.leaders();
+        let deadline = Instant::now() + self.config.timings.propose / 2;
         loop {
             self.raft.metrics().borrow().running_state.clone().map_err(stopped)?;
             let leader = *leaders.borrow_and_update();

@@ -81,7 +81,8 @@ impl Cluster {
     }
 
     pub(super) fn registration(&self, id: u64, start: Start) -> Command {
-        let (known, fresh) = (self.state.image.nodes.get(&node(id)), Uuid::from_u128(self.index.into()));
+        let known = self.state.image.nodes.get(&node(id));
+        let fresh = Uuid::from_u128(self.index.into());
         let boot_id = known.and_then(|known| known.process.as_ref()?.boot_id.clone()).filter(|_| start == Start::AfterKill);
         let process = NodeProcess {
             id: fresh,
@@ -108,7 +109,8 @@ impl Cluster {
     }
 
     pub(super) fn in_sync_change(&self, leaving: &[u64], joining: &[u64]) -> Command {
-        let (leaving, joining) = (nodes(leaving), joining.iter().map(|id| (node(*id), self.node(*id).since)).collect());
+        let leaving = nodes(leaving);
+        let joining = joining.iter().map(|id| (node(*id), self.node(*id).since)).collect();
         Command::AlterInSync {
             changes: vec![InSyncChange {
                 partition: FIRST,
@@ -166,7 +168,8 @@ impl Cluster {
 
     /// The leader, the in-sync and the eligible replicas, and the election of the last command.
     pub(super) fn shows(&self) -> String {
-        let (partition, ids) = (self.partition(), |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<String>());
+        let partition = self.partition();
+        let ids = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<String>();
         let kind =
             self.effects.iter().find_map(|effect| if let Effect::Elected { kind, .. } = effect { Some(kind.as_str()) } else { None });
         let leader = partition.leader.map_or("-".to_owned(), |leader| leader.to_string());
@@ -299,8 +302,8 @@ fn restarts_and_lost_records() {
 #[test]
 fn late_commands_change_nothing() {
     let mut cluster = Cluster::with(&[1, 2, 3]);
-    let (fence, register) =
-        (Command::FenceNode { node_id: node(3), since: cluster.node(3).since }, cluster.registration(3, Start::AfterKill));
+    let fence = Command::FenceNode { node_id: node(3), since: cluster.node(3).since };
+    let register = cluster.registration(3, Start::AfterKill);
     cluster.must(&register).unfence(3);
     assert_eq!(cluster.apply(&fence), Err(CommandRejection::NodeChanged));
     assert_eq!(cluster.must(&register).node(3).state, NodeState::Online);
@@ -323,7 +326,8 @@ fn the_cluster_version_gates_the_formats() {
         Cluster { state: after(&[init(), register(1), register(2), create(1, "t", &[&[1, 2]])]), index: 4, effects: Vec::new() };
     let format =
         |cluster: &Cluster| (cluster.state.record(&MetadataKey::Cluster).unwrap()[0], MetadataState::snapshot_of(&cluster.state.image)[0]);
-    let (finalize, topic) = (Command::FinalizeVersion { version: 2 }, cluster.state.record(&MetadataKey::Topic(topic_id(1))));
+    let finalize = Command::FinalizeVersion { version: 2 };
+    let topic = cluster.state.record(&MetadataKey::Topic(topic_id(1)));
     cluster.must(&cluster.registration(1, Start::AfterKill));
     assert_eq!(cluster.apply(&finalize), Err(CommandRejection::VersionNotSupported { node_id: node(2), version: 2 }));
     assert_eq!((format(&cluster), cluster.state.record(&MetadataKey::Topic(topic_id(1)))), ((1, 1), topic));

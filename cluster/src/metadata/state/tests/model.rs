@@ -56,7 +56,8 @@ struct World {
 
 impl World {
     fn command(&mut self, event: &Event) -> Option<Command> {
-        let (cluster, partition) = (&self.cluster, self.cluster.partition());
+        let cluster = &self.cluster;
+        let partition = self.cluster.partition();
         Some(match event {
             Event::Write => {
                 if partition.leader.is_some() && partition.in_sync.len() >= partition.in_sync_min(&cluster.state.image.topics["t"].config) {
@@ -91,7 +92,8 @@ impl World {
     }
 
     fn check(&mut self, before: &PartitionState) -> Result<(), TestCaseError> {
-        let (now, image) = (self.cluster.partition(), self.cluster.state.image());
+        let now = self.cluster.partition();
+        let image = self.cluster.state.image();
         let is_unclean = self.cluster.effects.iter().any(|effect| matches!(effect, Effect::Elected { kind: ElectionKind::Unclean, .. }));
         self.has.retain(|node, _| now.replicas.contains(node));
         let has = |node: &NodeId| self.has.get(node).copied().unwrap_or(0);

@@ -8,8 +8,10 @@ use crate::metadata::placement::Placement;
 
 fn add_topic(cluster: &mut Cluster, number: u128, partitions: usize, replication_factor: u16) -> Vec<Vec<NodeId>> {
     let assignments = Placement::new(cluster.state.image(), None).partitions(partitions, replication_factor);
-    let (id, name) = (TopicId::new(Uuid::from_u128(number)), TopicName::new(&format!("t{number}")).unwrap());
-    let (created_at, overrides) = (Timestamp::from_millis(0), BTreeMap::new());
+    let id = TopicId::new(Uuid::from_u128(number));
+    let name = TopicName::new(&format!("t{number}")).unwrap();
+    let created_at = Timestamp::from_millis(0);
+    let overrides = BTreeMap::new();
     cluster.must(&Command::CreateTopic {
         id,
         name,
@@ -38,7 +40,8 @@ proptest! {
         racks in proptest::collection::vec(0..4_u8, 1..10), has_racks: bool, partitions in 1..60_usize, factor in 1..5_usize,
     ) {
         let racks: Vec<_> = racks.iter().map(|rack| has_racks.then(|| rack.to_string())).collect();
-        let (mut cluster, factor) = (Cluster::in_racks(&racks), factor.min(racks.len()));
+        let mut cluster = Cluster::in_racks(&racks);
+        let factor = factor.min(racks.len());
         let assignments = add_topic(&mut cluster, 1, partitions, u16::try_from(factor).unwrap());
         for replicas in &assignments {
             prop_assert_eq!(BTreeSet::from_iter(replicas).len(), factor);
@@ -67,9 +70,11 @@ fn small_topics_and_absent_nodes() {
 #[test]
 fn a_hundred_brokers() {
     let racks: Vec<_> = (0..100).map(|id| Some(format!("rack{}", id % 5))).collect();
-    let (mut cluster, start) = (Cluster::in_racks(&racks), Instant::now());
+    let mut cluster = Cluster::in_racks(&racks);
+    let start = Instant::now();
     let all: Vec<_> = (0..1_000).flat_map(|number| add_topic(&mut cluster, number, 10, 3)).collect();
-    let (placed, snapshot) = (start.elapsed(), MetadataState::snapshot_of(cluster.state.image()).len());
+    let placed = start.elapsed();
+    let snapshot = MetadataState::snapshot_of(cluster.state.image()).len();
     let spreads = (spread(&cluster, all.iter().map(|replicas| replicas[0])), spread(&cluster, all.concat()));
     assert!(spreads.0 <= 1 && spreads.1 <= 6, "{spreads:?} around 100 leaders and 300 replicas");
     let start = Instant::now();

@@ -114,7 +114,8 @@ impl InSync {
             (*node, Follower { is_in_sync: assignment.in_sync.contains(node), is_joining: known.is_joining && self.has_proposed, ..known })
         };
         self.followers = assignment.followers.iter().map(follower).collect();
-        (self.in_sync_min, self.partition_epoch) = (assignment.in_sync_min, assignment.partition_epoch);
+        self.in_sync_min = assignment.in_sync_min;
+        self.partition_epoch = assignment.partition_epoch;
         self.is_unconfirmed = assignment.is_unconfirmed;
     }
 
@@ -122,7 +123,8 @@ impl InSync {
     pub(crate) fn report(&mut self, (node, online_since): OnlineNode, FollowerReport { ends, log_start, is_full }: FollowerReport) {
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.is_stuck &= follower.reported == Some((ends, online_since)) && log_start <= follower.log_start;
-            (follower.reported, follower.log_start) = (Some((ends, online_since)), log_start);
+            follower.reported = Some((ends, online_since));
+            follower.log_start = log_start;
             follower.is_full = is_full;
         }
     }

@@ -24,7 +24,8 @@ fn outcome(disk: &Faulty) -> Result<Vec<Option<u64>>, Error> {
 /// passes for an incomplete write. No log has a wrong record, and after a repair all are opened.
 #[test]
 fn a_changed_bit_in_the_journal_is_refused() {
-    let (whole, group) = (after_power_cut(), batch(Offset::ZERO, 1, 0).len() as u64);
+    let whole = after_power_cut();
+    let group = batch(Offset::ZERO, 1, 0).len() as u64;
     let data = 48 + 3 * 60;
     for (frame, byte) in (0..3).flat_map(|frame| (0..data + 3 * group).step_by(5).map(move |byte| (frame, byte))) {
         let disk = whole.after_crash(Crash::KeepAll);
@@ -92,7 +93,8 @@ fn foreign_frames_are_ignored() {
 #[test]
 fn the_only_copy_is_not_overwritten() {
     for restarts in [false, true] {
-        let (disk, metadata) = (after_power_cut(), path("t-2/partition.metadata"));
+        let disk = after_power_cut();
+        let metadata = path("t-2/partition.metadata");
         let good = read_small(&disk, &metadata).unwrap().unwrap();
         write_atomically(&disk, &metadata, b"damaged").unwrap();
         let store = open_store(&disk).unwrap();

@@ -166,9 +166,11 @@ fn a_failed_sync_of_the_journal_fails_no_append() {
         let mut node = Node::start(&Faulty::new());
         node.append_all();
         node.fail_next(Operation::Sync, 1, seed);
-        let (pool, (sender, returned)) = (DiskPool::new(2, ()).unwrap(), mpsc::channel());
+        let pool = DiskPool::new(2, ()).unwrap();
+        let (sender, returned) = mpsc::channel();
         for log in node.logs.drain(..) {
-            let (write, sender) = (|log: &mut PartitionLog| log.append(&[batch(log.log_end(), 1, 0)]), sender.clone());
+            let write = |log: &mut PartitionLog| log.append(&[batch(log.log_end(), 1, 0)]);
+            let sender = sender.clone();
             pool.write_and_sync(Box::new(log), WriteMode::Quick, write, move |log, written, synced| {
                 sender.send((log, written.and(synced))).unwrap()
             });
@@ -240,7 +242,8 @@ fn a_clean_stop_needs_no_journal() {
     assert!(format(&disk).contains("tidegate.format=2\n") && node.append_all() == 3);
     node.logs.drain(..).try_for_each(|log| log.close().map(drop)).unwrap();
     node.store.note_clean_stop(1).unwrap();
-    let (copy, off) = (disk.after_crash(Crash::LoseAll), disk.after_crash(Crash::LoseAll));
+    let copy = disk.after_crash(Crash::LoseAll);
+    let off = disk.after_crash(Crash::LoseAll);
     copy.remove_dir_all(&path("journal")).unwrap();
     assert_eq!(records_after(&copy, Crash::KeepAll), [1; 3]);
     open_store(&off).unwrap().maintain_journal(0).unwrap();

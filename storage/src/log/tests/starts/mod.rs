@@ -180,7 +180,8 @@ fn an_interrupted_roll_harms_nothing() {
             if let Some(start) = trim {
                 log.trim_to(Offset::new(start).unwrap()).unwrap().remove().unwrap();
             }
-            let (end, start) = (log.log_end(), log.log_start());
+            let end = log.log_end();
+            let start = log.log_start();
             assert!(refused || end.get() == 7);
             drop(log);
             let io: Arc<dyn Io> = Arc::new(disk.after_crash(crash));

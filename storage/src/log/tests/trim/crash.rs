@@ -55,7 +55,8 @@ fn play_trims(io: &Arc<dyn Io>, history: &[Act]) -> Played {
                 })
             }
             Act::Expire { ms, bytes, remove } => {
-                let (policy, now) = (RetentionPolicy { ms, bytes }, moment(log.log_end().get()));
+                let policy = RetentionPolicy { ms, bytes };
+                let now = moment(log.log_end().get());
                 let expired = log.shared.expired(log.log_end(), log.log_end(), &policy, now.wall);
                 played.tried_start = expired.map_or(played.start, |expired| expired.start);
                 log.expire(log.log_end(), &policy, now).and_then(|done| {
@@ -79,7 +80,8 @@ fn play_trims(io: &Arc<dyn Io>, history: &[Act]) -> Played {
 /// Checks a log after a crash: it starts at one of the two possible offsets, has all acknowledged records from there on, and no files
 /// before its first segment.
 fn assert_found(io: &Arc<dyn Io>, log: &PartitionLog, played: &Played, why: &str) {
-    let (start, end) = (log.log_start(), log.log_end());
+    let start = log.log_start();
+    let end = log.log_end();
     assert!(start == played.start || start == played.tried_start, "{why}: starts at {start}, not as in {played:?}");
     assert!(end >= played.end && end <= played.tried_end && start <= end, "{why}: ends at {end}, not as in {played:?}");
     assert_kept(log);
@@ -100,7 +102,8 @@ fn trim_crash_at(history: &[Act], cut: u64, crash: Crash) {
     let (mut log, report) = open(&io).unwrap_or_else(|error| panic!("{why}: {error}"));
     assert_eq!((report.log_start, report.log_end), (log.log_start(), log.log_end()));
     assert_found(&io, &log, &played, &why);
-    let (shown, next) = (log.log_start(), log.log_end());
+    let shown = log.log_start();
+    let next = log.log_end();
     log.append(&[batch(next, 2, 10)]).unwrap();
     log.sync().unwrap();
     drop(log);
@@ -114,7 +117,8 @@ fn trim_crash_at(history: &[Act], cut: u64, crash: Crash) {
 /// and twice to the same offset.
 fn scripted_trims() -> Vec<Act> {
     let append = |batches, records, padding| Act::Write(Step::Append { batches, records, padding });
-    let (sync, trim) = (Act::Write(Step::Sync), |thousandths, remove| Act::Trim { thousandths, remove });
+    let sync = Act::Write(Step::Sync);
+    let trim = |thousandths, remove| Act::Trim { thousandths, remove };
     vec![
         append(1, 3, 50),
         append(2, 2, 100),

@@ -53,7 +53,8 @@ fn first_segment(log: &PartitionLog) -> u64 {
 fn trimmed_records_cannot_be_read() {
     let disk = Faulty::new();
     let mut log = filled(&disk, 10);
-    let (reader, bytes) = (log.reader(), log.reader().size_bytes());
+    let reader = log.reader();
+    let bytes = log.reader().size_bytes();
     // A batch has two records, a segment three batches, so 13 is the second record of the third segment.
     log.trim_to(offset(13)).unwrap().remove().unwrap();
     assert_eq!((log.log_start(), reader.log_start(), first_segment(&log)), (offset(13), offset(13), 12));
@@ -118,7 +119,8 @@ proptest! {
         let disk = Faulty::new();
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let (mut log, _) = open(&io).unwrap();
-        let (mut model, mut start) = (Vec::<i64>::new(), 0_usize);
+        let mut model = Vec::<i64>::new();
+        let mut start = 0_usize;
         for turn in turns {
             match turn {
                 Turn::Append(timestamps) => {
@@ -135,7 +137,8 @@ proptest! {
                     log = open(&io).unwrap().0;
                 }
             }
-            let (reader, end) = (log.reader(), log.log_end());
+            let reader = log.reader();
+            let end = log.log_end();
             prop_assert_eq!((log.log_start().get(), end.get()), (start as u64, model.len() as u64));
             assert_kept(&log);
             let kept: Vec<_> = (start..model.len()).map(|n| (n as u64, model[n])).collect();
@@ -273,8 +276,10 @@ fn reads_beside_trims_are_right() {
     let store = Store::open(Arc::new(RealIo), directory.path(), NodeId::new(1), Uuid::nil()).unwrap();
     let (mut log, _) = store.open_log(&tp(), TopicId::new(Uuid::nil()), &config(), Moment::default()).unwrap();
     log.append(&[batch(log.log_end(), 2, 50)]).unwrap();
-    let (reader, done) = (log.reader(), std::sync::atomic::AtomicBool::new(false));
-    let (mut trimmed, mut finished) = (0, 0);
+    let reader = log.reader();
+    let done = std::sync::atomic::AtomicBool::new(false);
+    let mut trimmed = 0;
+    let mut finished = 0;
     std::thread::scope(|scope| {
         let reading = scope.spawn(|| {
             while !done.load(Ordering::Acquire) {

@@ -33,7 +33,9 @@ pub(crate) async fn producers() -> anyhow::Result<()> {
 async fn produce_beside(readers: u64) -> anyhow::Result<f64> {
     const SPAN: Duration = Duration::from_secs(3);
     const CREDIT: &[u8; 36] = br#"{"op":"credit","sub":1,"records":10}"#;
-    let (server, received, mut tasks) = (Server::start(Kind::Batched)?, Received::new(), JoinSet::new());
+    let server = Server::start(Kind::Batched)?;
+    let received = Received::new();
+    let mut tasks = JoinSet::new();
     let open = |_| anyhow::Ok(adopt(server.open(Some(json!({"records": 0, "bytes": 1 << 30})))?.into_inner())?);
     for (stream, number) in (0..readers).map(open).collect::<Result<Vec<_>, _>>()?.into_iter().zip(0..) {
         tasks.spawn(read(Arc::clone(&stream), Arc::clone(&received), false));
@@ -46,9 +48,11 @@ async fn produce_beside(readers: u64) -> anyhow::Result<f64> {
             }
         });
     }
-    let (client, begun) = (Client::new(&server.address.to_string())?, Instant::now());
+    let client = Client::new(&server.address.to_string())?;
+    let begun = Instant::now();
     let produce = |_| {
-        let (client, records) = (client.clone(), [NewRecord::text(received.record())]);
+        let client = client.clone();
+        let records = [NewRecord::text(received.record())];
         async move {
             let mut requests = 0.0;
             while begun.elapsed() < SPAN {
@@ -70,23 +74,29 @@ pub(crate) async fn idle() -> anyhow::Result<()> {
     let cpu = cpu_seconds(server.process)?;
     // The time between two pings.
     sleep(Duration::from_secs(20)).await;
-    let (percent, mib) = ((cpu_seconds(server.process)? - cpu) * 5.0, resident_mib(server.process)? - before);
+    let percent = (cpu_seconds(server.process)? - cpu) * 5.0;
+    let mib = resident_mib(server.process)? - before;
     println!("{} idle sockets with a subscription: {:.1} KiB each, {percent:.1} % of a core", sockets.len(), mib as f64 * 0.1024);
     Ok(())
 }
 
 /// 60 readers stop reading for a minute, while 10 MB/s are written and one reader follows.
 pub(crate) async fn stalled() -> anyhow::Result<()> {
-    let (server, received) = (Server::start(Kind::Batched)?, Received::new());
-    let (endless, mut stalled) = (json!({"records": 1_u64 << 50, "bytes": 1_u64 << 50}), Vec::new());
+    let server = Server::start(Kind::Batched)?;
+    let received = Received::new();
+    let endless = json!({"records": 1_u64 << 50, "bytes": 1_u64 << 50});
+    let mut stalled = Vec::new();
     for _ in 0..20 {
         let mut events = http::connect(server.address)?;
         events.write_all(&Request::get("/v1/topics/t/stream").bytes(server.address))?;
         stalled.push((events, server.open(Some(json!({})))?, server.open(Some(endless.clone()))?));
     }
     let reader = tokio::spawn(read(adopt(server.open(Some(endless))?.into_inner())?, Arc::clone(&received), false));
-    let (client, records) = (Client::new(&server.address.to_string())?, vec![NewRecord::text(received.record()); 100]);
-    let (mut ticks, mut mib, mut behind) = (interval(Duration::from_millis(10)), Vec::new(), 0);
+    let client = Client::new(&server.address.to_string())?;
+    let records = vec![NewRecord::text(received.record()); 100];
+    let mut ticks = interval(Duration::from_millis(10));
+    let mut mib = Vec::new();
+    let mut behind = 0;
     for round in 0..=6_000 {
         ticks.tick().await;
         behind = behind.max(round * 100 - received.records.load(Ordering::SeqCst));
@@ -99,14 +109,16 @@ pub(crate) async fn stalled() -> anyhow::Result<()> {
 }
 
 pub(crate) fn state() -> anyhow::Result<()> {
-    let (server, mut random) = (Server::start(Kind::Batched)?, tidegate_tests::proxy::Random::new(1));
+    let server = Server::start(Kind::Batched)?;
+    let mut random = tidegate_tests::proxy::Random::new(1);
     for _ in 0..1_000 {
         let records: Vec<_> = (0..10_000).map(|n| format!(r#"{{"key":"key-{}","text":"{n:050}"}}"#, random.below(10_000))).collect();
         let answer = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{}]}}"#, records.join(","))).send(server.address)?;
         ensure!(answer.status == 200, "{}", answer.text());
     }
     for reader in ["first", "second"] {
-        let (begun, mut stream) = (Instant::now(), Stream::open(server.address, "/v1/topics/t/stream?at=state&follow=false", "")?);
+        let begun = Instant::now();
+        let mut stream = Stream::open(server.address, "/v1/topics/t/stream?at=state&follow=false", "")?;
         let records: usize = std::iter::from_fn(|| stream.frame().ok()).filter_map(|frame| frame["records"].as_array().map(Vec::len)).sum();
         println!("10 M records over 10 k keys: the {reader} reader gets {records} records in {} ms", begun.elapsed().as_millis());
     }

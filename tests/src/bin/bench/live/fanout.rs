@@ -72,7 +72,8 @@ impl Deframer {
             if self.left > 0 {
                 let (payload, rest) = bytes.split_at(self.left.min(bytes.len()));
                 visit(payload);
-                (self.left, bytes) = (self.left - payload.len(), rest);
+                self.left = self.left - payload.len();
+                bytes = rest;
                 continue;
             }
             self.header.push(*first);
@@ -98,7 +99,9 @@ pub(crate) async fn read(stream: Arc<TcpStream>, received: Arc<Received>, is_tim
     thread_local!(static BUFFER: std::cell::RefCell<Vec<u8>> = vec![0; 128 << 10].into());
     let mut deframer = Deframer::default();
     let mut take = |buffer: &mut Vec<u8>| {
-        let (length, now, mut count) = (stream.try_read(buffer)?, received.micros(), 0);
+        let length = stream.try_read(buffer)?;
+        let now = received.micros();
+        let mut count = 0;
         let mut latencies = is_timed.then(|| received.latencies.lock());
         deframer.payloads(&buffer[..length], |payload| {
             for at in memchr::memchr_iter(MARK, payload) {
@@ -119,7 +122,9 @@ pub(crate) async fn read(stream: Arc<TcpStream>, received: Arc<Received>, is_tim
 
 /// Deliveries/s, seconds of the server's processor time for a million, and p50 and p99 in ms.
 async fn measure(kind: Kind, subscribers: u64, rate: Option<u32>) -> anyhow::Result<[f64; 4]> {
-    let (server, received, mut readers) = (Server::start(kind)?, Received::new(), JoinSet::new());
+    let server = Server::start(kind)?;
+    let received = Received::new();
+    let mut readers = JoinSet::new();
     for number in 0..subscribers {
         let socket = server.open(Some(json!({"records": 1_u64 << 50, "bytes": 1_u64 << 50})))?;
         readers.spawn(read(adopt(socket.into_inner())?, Arc::clone(&received), number % 10 == 0));
@@ -127,7 +132,9 @@ async fn measure(kind: Kind, subscribers: u64, rate: Option<u32>) -> anyhow::Res
     let mut publisher = server.open(None)?;
     let mut answers = publisher.get_ref().try_clone()?;
     std::thread::spawn(move || std::io::copy(&mut answers, &mut std::io::sink()));
-    let (begun, cpu, mut sent) = (Instant::now(), cpu_seconds(server.process)?, 0_u64);
+    let begun = Instant::now();
+    let cpu = cpu_seconds(server.process)?;
+    let mut sent = 0_u64;
     while begun.elapsed() < SPAN {
         // With a rate, the second bound keeps the requests in flight below the node's limit. A server that reaches it misses the rate.
         let (count, ahead) = if rate.is_some() { (1, 200) } else { (BURST, AHEAD) };
@@ -137,7 +144,9 @@ async fn measure(kind: Kind, subscribers: u64, rate: Option<u32>) -> anyhow::Res
         sent += count as u64;
     }
     received.wait_for(sent * subscribers)?;
-    let (seconds, cpu, deliveries) = (begun.elapsed().as_secs_f64(), cpu_seconds(server.process)? - cpu, (sent * subscribers) as f64);
+    let seconds = begun.elapsed().as_secs_f64();
+    let cpu = cpu_seconds(server.process)? - cpu;
+    let deliveries = (sent * subscribers) as f64;
     readers.shutdown().await;
     let mut latencies = received.latencies.lock();
     latencies.sort_unstable();

@@ -122,7 +122,9 @@ pub(crate) fn summary(flights: &[Flight], sent: &Sent, read: &Read, checks: &[Ch
 
 /// The most frequent airlines, aircraft and destinations in the records that were read.
 fn busiest(read: &Read) -> (Counts, Counts, Counts) {
-    let (mut aircraft, mut airlines, mut routes) = (Counts::default(), Counts::default(), Counts::default());
+    let mut aircraft = Counts::default();
+    let mut airlines = Counts::default();
+    let mut routes = Counts::default();
     let values = read.partitions.iter().flatten().filter_map(|r| r.value.as_bytes());
     for row in values.filter_map(|value| serde_json::from_slice::<Row<'_>>(value).ok()) {
         // `NA` stands for an unknown aircraft.

@@ -40,7 +40,8 @@ fn pages_join_without_a_gap() {
     log.extend(ones(15, 1));
     log.extend(ones(20, 4)); // Compaction removed the batch before it.
     for (max_records, max_bytes) in [(1, 1 << 20), (2, 1 << 20), (7, 1 << 20), (500, 1), (500, 150), (500, 1 << 20)] {
-        let (mut next, mut seen) = (12, Vec::new());
+        let mut next = 12;
+        let mut seen = Vec::new();
         while next < 30 {
             let page = write(&fetched(next, 30, log.clone()), &PageLimits { max_records, max_bytes, ..LIMITS }).unwrap();
             assert!(page.next_offset.get() > next, "{max_records} {max_bytes}");

@@ -238,7 +238,8 @@ async fn trap_snapshots_are_streamed_and_atomic() {
     }
     let leader = quorum.node(1);
     // Entries that arrive while a snapshot is built start no further one.
-    let (wait, start) = (leader.raft.wait(Some(Duration::from_millis(500))), std::time::Instant::now());
+    let wait = leader.raft.wait(Some(Duration::from_millis(500)));
+    let start = std::time::Instant::now();
     while wait.metrics(|metrics| metrics.purged.is_some_and(|id| id.index > 16), "purged").await.is_err() {
         assert!(start.elapsed() < PATIENCE, "the log is not purged");
         leader.raft.trigger().snapshot().await.unwrap();
@@ -281,7 +282,8 @@ async fn trap_a_voter_that_forgot_does_not_count() {
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
     let mut quorum = Quorum::of(1, founding(1)).await;
-    let (old, new) = (quorum.node(1).me, quorum.start(1, Bootstrap::WaitToBeAdded).await);
+    let old = quorum.node(1).me;
+    let new = quorum.start(1, Bootstrap::WaitToBeAdded).await;
     let membership = format!(r#"{{"voters":[[1]],"nodes":{{"1":{{"store_id":"{}"}}}}}}"#, old.store_id);
     let first = format!(r#"{{"id":{{"term":0,"leader":0,"index":0}},"payload":{{"membership":{membership}}}}}"#);
     let body = format!(r#"{{"vote":{{"term":5,"node":2,"committed":true}},"entries":[{first}]}}"#).into();
@@ -297,7 +299,8 @@ async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_calls_are_refused() {
     let quorum = Quorum::of(1, founding(1)).await;
-    let (node, malformed) = (quorum.node(1), PeerError::Malformed(String::new()));
+    let node = quorum.node(1);
+    let malformed = PeerError::Malformed(String::new());
     for (to, kind, body, expected) in [
         (NodeIdentity { store_id: Uuid::nil(), ..node.me }, Kind::RaftVote, "{}", PeerError::NotMe),
         (NodeIdentity { node_id: NodeId::new(3), ..node.me }, Kind::RaftVote, "{}", PeerError::NotMe),
