@@ -14,7 +14,8 @@ pub(crate) const PRODUCER_EXPECTED_SEQ: HeaderName = HeaderName::from_static("pr
 /// With `sequence-gap`: the sequence that was sent.
 pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("producer-received-seq");
 
-/// Whether `headers` has one of `names`. A lookup hashes its name, so one pass is cheaper for names that most requests do not have.
+/// Whether `headers` has one of `names`. A lookup hashes its name, so one pass is cheaper for names that most requests
+/// do not have.
 pub(crate) fn has_any(headers: &HeaderMap, names: &[HeaderName]) -> bool {
     headers.keys().any(|name| names.contains(name))
 }

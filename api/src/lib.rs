@@ -1,10 +1,10 @@
 //! The HTTP API.
 //!
-//! Handlers turn requests into calls of [`tidegate_cluster::Gateway`], and results into responses. This crate knows no files and no
-//! leaders.
+//! Handlers turn requests into calls of [`tidegate_cluster::Gateway`], and results into responses. This crate knows no
+//! files and no leaders.
 //!
-//! **The status is the outcome.** 2xx means that the request was carried out completely. Every other response is a problem that says
-//! whether repeating the request can help and whether it may have changed something.
+//! **The status is the outcome.** 2xx means that the request was carried out completely. Every other response is a
+//! problem that says whether repeating the request can help and whether it may have changed something.
 //!
 //! ```text
 //!   listener ── connection ── middleware ── routes ── tidegate_cluster::Gateway
@@ -92,7 +92,10 @@ fn http_server(state: &ApiState) -> HttpServer {
     let router: Router = routes
         .merge(routes::node::docs::router(openapi::page_document_json))
         .merge(routes::node::console::router())
-        .route("/asyncapi.json", axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], openapi::async_api_json())))
+        .route(
+            "/asyncapi.json",
+            axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], openapi::async_api_json())),
+        )
         .merge(routes::node::health::defaults_of_load_balancers())
         .fallback(async |state: ApiState, method: Method, uri: Uri| {
             if method == Method::OPTIONS && uri.path() == "*" {
@@ -117,7 +120,8 @@ fn http_server(state: &ApiState) -> HttpServer {
 /// Serves `listener` until `shutdown` completes. Returns when every request in progress has its response, or after
 /// [`ApiConfig::drain_linger`] and [`ApiConfig::drain_timeout`], when the other connections are cut off.
 ///
-/// The futures are boxed, so that the caller's crate does not compile the server again (docs/decisions/build-profiles.md).
+/// The futures are boxed, so that the caller's crate does not compile the server again
+/// (docs/decisions/build-profiles.md).
 pub fn serve(listener: TcpListener, state: ApiState, shutdown: BoxFuture<'static, ()>) -> BoxFuture<'static, ()> {
     Box::pin(serve_until(listener, state, shutdown))
 }

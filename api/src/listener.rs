@@ -20,8 +20,8 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, watch};
 use tokio_util::task::TaskTracker;
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
-/// Connections that the system accepts before the node does. If the queue is full, the system resets connections, and their clients cannot
-/// know whether a request was processed. The system may allow less (`net.core.somaxconn`).
+/// Connections that the system accepts before the node does. If the queue is full, the system resets connections, and
+/// their clients cannot know whether a request was processed. The system may allow less (`net.core.somaxconn`).
 const BACKLOG: u32 = 4_096;
 /// After this time without a byte, the system checks whether the client's machine still answers, …
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(60);
@@ -89,8 +89,8 @@ pub(crate) enum ShutdownStage {
     Aborting,
 }
 
-/// One connection's place within the limits. The connection counts as open until all clones are dropped, so whatever keeps the socket open
-/// must hold one.
+/// One connection's place within the limits. The connection counts as open until all clones are dropped, so whatever
+/// keeps the socket open must hold one.
 #[derive(Clone)]
 pub(crate) struct ConnectionGuard {
     _place: Arc<Place>,
@@ -123,7 +123,8 @@ impl Drop for Place {
     }
 }
 
-/// Accepts connections and spawns `serve` for each, until `shutdown` completes. Then returns as soon as no connection is open.
+/// Accepts connections and spawns `serve` for each, until `shutdown` completes. Then returns as soon as no connection
+/// is open.
 pub(crate) async fn run<F: Future<Output = ()> + Send + 'static>(
     listener: TcpListener,
     config: &ListenerConfig,
@@ -186,7 +187,9 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
     async fn take(&self, accepted: io::Result<(TcpStream, SocketAddr)>) {
         match accepted {
             Ok((stream, _)) => self.begin(stream),
-            Err(error) if is_of_one_connection(&error) => tracing::debug!(%error, "a connection was gone before it was taken"),
+            Err(error) if is_of_one_connection(&error) => {
+                tracing::debug!(%error, "a connection was gone before it was taken")
+            }
             Err(error) => {
                 // No handles or no memory: the next accept would fail at once.
                 tracing::warn!(%error, "cannot take connections");
@@ -203,19 +206,32 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
             }
             return;
         };
-        // Responses are small, and clients wait for them. If the socket refuses an option, its first read fails as well.
+        // Responses are small, and clients wait for them. If the socket refuses an option, its first read fails as
+        // well.
         let _ = stream.set_nodelay(true);
-        let keepalive = TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL).with_retries(KEEPALIVE_PROBES);
+        let keepalive = TcpKeepalive::new()
+            .with_time(KEEPALIVE_IDLE)
+            .with_interval(KEEPALIVE_INTERVAL)
+            .with_retries(KEEPALIVE_PROBES);
         let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
         self.open.increment(1.0);
-        let place = Place { _permit: permit, _token: self.tracker.token(), ended: Arc::clone(&self.ended), open: self.open.clone() };
-        let guard = ConnectionGuard { _place: Arc::new(place), stages: self.stages.clone(), seen: ShutdownStage::Serving };
+        let place = Place {
+            _permit: permit,
+            _token: self.tracker.token(),
+            ended: Arc::clone(&self.ended),
+            open: self.open.clone(),
+        };
+        let guard =
+            ConnectionGuard { _place: Arc::new(place), stages: self.stages.clone(), seen: ShutdownStage::Serving };
         tokio::spawn((self.serve)(stream, guard));
     }
 }
 
 fn is_of_one_connection(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionRefused)
+    matches!(
+        error.kind(),
+        io::ErrorKind::ConnectionAborted | io::ErrorKind::ConnectionReset | io::ErrorKind::ConnectionRefused
+    )
 }
 
 /// Writes as much of the refusal as the socket takes at once.

@@ -1,5 +1,5 @@
-//! Warnings about refused certificates, origins and host names. Browsers and TLS libraries hide the reason from their users, so the log has
-//! it. Anybody can cause these refusals, so their lines are limited.
+//! Warnings about refused certificates, origins and host names. Browsers and TLS libraries hide the reason from their
+//! users, so the log has it. Anybody can cause these refusals, so their lines are limited.
 
 use std::time::{Duration, Instant};
 
@@ -40,7 +40,11 @@ impl RefusalLog {
         }
 
         recent.push(Written { line: line.clone(), at: now });
-        Some(if recent.len() == LINES_MAX { format!("{line} (more refusals of this kind are not logged for now)") } else { line })
+        Some(if recent.len() == LINES_MAX {
+            format!("{line} (more refusals of this kind are not logged for now)")
+        } else {
+            line
+        })
     }
 }
 
@@ -56,7 +60,8 @@ mod tests {
         assert_eq!(log.admit("first", start).as_deref(), Some("first"));
         assert_eq!(log.admit("first", start + PERIOD / 2), None);
 
-        let flood: Vec<_> = (0..100).filter_map(|number| log.admit(&format!("{number:<9000}"), start + PERIOD / 2)).collect();
+        let flood: Vec<_> =
+            (0..100).filter_map(|number| log.admit(&format!("{number:<9000}"), start + PERIOD / 2)).collect();
         assert_eq!(flood.len(), LINES_MAX - 1);
         assert_eq!(flood[0].len(), LINE_CHARS_MAX);
         assert!(flood.last().unwrap().ends_with("not logged for now)"));

@@ -31,7 +31,8 @@ const LISTED_GROUPS_MAX: usize = 1_000;
 pub struct AuthConfig {
     /// The name of the cookie that holds a token.
     pub cookie_name: String,
-    /// Other sites whose pages may use the credentials that browsers add by themselves: the cookie, `Basic` and certificates.
+    /// Other sites whose pages may use the credentials that browsers add by themselves: the cookie, `Basic` and
+    /// certificates.
     pub cookie_origins: Vec<String>,
     /// The proxies that name the address of their client.
     pub trusted_proxies: TrustedProxies,
@@ -50,12 +51,13 @@ pub struct ApiConfig {
     pub cors_origins: Vec<String>,
     /// The addresses (`host:port`) that clients are told to use.
     pub own_hosts: Vec<String>,
-    /// Other names by which the node may be called: `log.example.com`, `*.example.com` for all names below it, `*` for every name.
+    /// Other names by which the node may be called: `log.example.com`, `*.example.com` for all names below it, `*` for
+    /// every name.
     pub allowed_hosts: Vec<String>,
     /// Whether the listener is on loopback. Then names of private networks are not accepted as `Host`.
     pub loopback: bool,
-    /// Whether clients reach the node on loopback although it listens elsewhere, as in a container whose port is published on 127.0.0.1.
-    /// Then names without a dot are accepted as well, because only private networks have them.
+    /// Whether clients reach the node on loopback although it listens elsewhere, as in a container whose port is
+    /// published on 127.0.0.1. Then names without a dot are accepted as well, because only private networks have them.
     pub published_on_loopback: bool,
     /// The TLS of the listener; if `None`, it speaks plain HTTP.
     pub tls: Option<Tls>,
@@ -65,7 +67,8 @@ pub struct ApiConfig {
     pub console: &'static [(&'static str, &'static [u8])],
     /// How long a shutdown waits for requests in progress.
     pub drain_timeout: Duration,
-    /// How long idle connections stay open after a shutdown has begun, so that a request that is already on its way gets a response.
+    /// How long idle connections stay open after a shutdown has begun, so that a request that is already on its way
+    /// gets a response.
     pub drain_linger: Duration,
     /// Wall and monotonic time.
     pub clock: Arc<dyn Clock>,
@@ -166,7 +169,8 @@ impl ApiState {
     /// The gateway of the request's caller.
     ///
     /// # Errors
-    /// 503 `starting` before [`ApiState::set_gateway`], 503 `draining` during a shutdown, 401 `unauthenticated` without a caller.
+    /// 503 `starting` before [`ApiState::set_gateway`], 503 `draining` during a shutdown, 401 `unauthenticated` without
+    /// a caller.
     pub fn gateway(&self) -> Result<&Gateway, ApiError> {
         self.node()?;
         self.gateway_of_admitted()

@@ -27,7 +27,10 @@ fn operations() -> Vec<(String, String)> {
     let mut all = Vec::new();
     for (path, item) in document["paths"].as_object().unwrap() {
         let values = "topic t,partition 0,offset 17,node_id 1,name p,group g,member m,reassignment_id 7,user u,token_id 0000000000000007";
-        let filled = values.split(',').flat_map(|it| it.split_once(' ')).fold(path.clone(), |p, (a, b)| p.replace(&format!("{{{a}}}"), b));
+        let filled = values
+            .split(',')
+            .flat_map(|it| it.split_once(' '))
+            .fold(path.clone(), |p, (a, b)| p.replace(&format!("{{{a}}}"), b));
         assert!(!filled.contains('{'), "{filled}");
         for method in ["get", "put", "post", "delete", "patch"] {
             if let Some(operation) = item.get(method) {
@@ -53,7 +56,8 @@ async fn json_ends_with_a_line_feed() {
     }
 }
 
-/// An unknown path and a wrong method are problems, and so is everything but health, metrics and documentation on a node that is starting.
+/// An unknown path and a wrong method are problems, and so is everything but health, metrics and documentation on a
+/// node that is starting.
 #[tokio::test]
 async fn errors_are_problems() {
     let node = Node::start(ApiConfig::default()).await;
@@ -94,11 +98,12 @@ async fn head_is_get_without_body() {
     assert!(missing.status == 404 && missing.body.is_empty());
 }
 
-/// With CORS, preflight requests of a configured origin succeed for every operation. Those of other origins do not, and without CORS none
-/// does.
+/// With CORS, preflight requests of a configured origin succeed for every operation. Those of other origins do not, and
+/// without CORS none does.
 #[tokio::test]
 async fn preflights_are_answered_for_every_route() {
-    let open = Node::start(ApiConfig { cors_origins: vec!["https://app.example".into()], ..ApiConfig::default() }).await;
+    let open =
+        Node::start(ApiConfig { cors_origins: vec!["https://app.example".into()], ..ApiConfig::default() }).await;
     let shut = Node::start(ApiConfig::default()).await;
     for (method, path) in operations() {
         let asked = format!(
@@ -107,7 +112,10 @@ async fn preflights_are_answered_for_every_route() {
         let answer = open.call("OPTIONS", &path, &asked).await;
         assert_eq!(answer.status, 204, "{method} {path}");
         assert_eq!(answer.header("access-control-allow-origin"), Some("https://app.example"));
-        assert!(answer.header("access-control-allow-methods").unwrap().split(", ").any(|allowed| allowed == method), "{method}");
+        assert!(
+            answer.header("access-control-allow-methods").unwrap().split(", ").any(|allowed| allowed == method),
+            "{method}"
+        );
         assert!(answer.header("access-control-allow-headers").unwrap().contains("record-header-unit"));
         assert_eq!(answer.header("access-control-max-age"), Some("7200"));
         assert_eq!(shut.call("OPTIONS", &path, &asked).await.header("access-control-allow-origin"), None);
@@ -115,9 +123,15 @@ async fn preflights_are_answered_for_every_route() {
         assert_eq!(open.call("OPTIONS", &path, &foreign).await.header("access-control-allow-origin"), None);
     }
     let read = open.call("GET", "/livez", "origin: https://app.example\r\n").await;
-    assert_eq!((read.header("access-control-allow-origin"), read.header("vary")), (Some("https://app.example"), Some("origin")));
+    assert_eq!(
+        (read.header("access-control-allow-origin"), read.header("vary")),
+        (Some("https://app.example"), Some("origin"))
+    );
     assert!(read.header("access-control-expose-headers").unwrap().contains("next-offset"));
-    assert_eq!(shut.call("GET", "/livez", "origin: https://app.example\r\n").await.header("access-control-allow-origin"), None);
+    assert_eq!(
+        shut.call("GET", "/livez", "origin: https://app.example\r\n").await.header("access-control-allow-origin"),
+        None
+    );
 }
 
 /// Requests of pages of other origins, and requests to other host names, are refused.
@@ -171,7 +185,10 @@ async fn responses_are_compressed_as_accepted() {
         assert!(tag.starts_with("W/"));
         assert_eq!(node.call("GET", "/openapi.json", &format!("if-none-match: {tag}\r\n")).await.status, 304);
     }
-    assert!(node.call("GET", "/livez", "accept-encoding: zstd\r\n").await.header("content-encoding").is_none(), "too short");
+    assert!(
+        node.call("GET", "/livez", "accept-encoding: zstd\r\n").await.header("content-encoding").is_none(),
+        "too short"
+    );
 }
 
 /// The documentation loads nothing from other servers and runs only its own scripts.
@@ -254,7 +271,10 @@ async fn large_heads_are_refused() {
     assert_eq!(node.call("GET", "/livez", &long(20_000)).await.status, 200);
     assert_eq!(node.call("GET", "/livez", &long(33_000)).await.problem(), (431, "head-too-large".to_owned()));
     assert_eq!(node.call("GET", "/livez", &long(200_000)).await.status, 431);
-    assert_eq!(node.call("GET", &format!("/livez?{}", "x".repeat(9000)), "").await.problem(), (414, "uri-too-long".to_owned()));
+    assert_eq!(
+        node.call("GET", &format!("/livez?{}", "x".repeat(9000)), "").await.problem(),
+        (414, "uri-too-long".to_owned())
+    );
     assert_eq!(node.ask("this is no http\r\n\r\n").await.status, 400);
     let many = |count: usize| (0..count).map(|place| format!("record-header-{place}: x\r\n")).collect::<String>();
     assert_eq!(node.call("GET", "/livez", &many(200)).await.status, 200, "a record's headers fit");
@@ -306,7 +326,10 @@ async fn http2_works_with_prior_knowledge() {
     let node = Node::start(ApiConfig::default()).await;
     drop(rustls::crypto::ring::default_provider().install_default()); // The library needs it even without TLS.
     let client = reqwest::Client::builder().http2_prior_knowledge().build().unwrap();
-    for answer in futures_util::future::join_all((0..20).map(|_| client.get(format!("http://{}/nowhere", node.address)).send())).await {
+    for answer in
+        futures_util::future::join_all((0..20).map(|_| client.get(format!("http://{}/nowhere", node.address)).send()))
+            .await
+    {
         let answer = answer.unwrap();
         assert_eq!((answer.version(), answer.status().as_u16()), (reqwest::Version::HTTP_2, 404));
         assert_eq!(answer.json::<Value>().await.unwrap()["code"], "route-not-found");
@@ -338,7 +361,8 @@ async fn connections_have_a_limit() {
     }
 }
 
-/// A shutdown closes idle connections, accepts no new ones, and waits for requests in progress, whose responses close their connections.
+/// A shutdown closes idle connections, accepts no new ones, and waits for requests in progress, whose responses close
+/// their connections.
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_shutdown_completes_requests() {
     let (entered, entering) = mpsc::channel();
@@ -370,7 +394,11 @@ async fn a_shutdown_completes_requests() {
 /// A shutdown ends after its timeout, even if a request does not.
 #[tokio::test(flavor = "multi_thread", worker_threads = 3)]
 async fn a_shutdown_has_a_timeout() {
-    let config = ApiConfig { drain_timeout: Duration::from_millis(50), drain_linger: Duration::from_millis(10), ..ApiConfig::default() };
+    let config = ApiConfig {
+        drain_timeout: Duration::from_millis(50),
+        drain_linger: Duration::from_millis(10),
+        ..ApiConfig::default()
+    };
     let mut node = Node::start(config).await;
     let mut stuck = node.connect().await;
     stuck.write_all(b"GET /livez HTTP/1.1\r\nhost: loc").await.unwrap();

@@ -19,10 +19,19 @@ pub fn encode(records: &[NewRecord], codec: Codec) -> Result<Bytes, Error> {
     let mut set = RecordSetBuilder::with_capacity(&limits, records.len(), 0);
     for (index, record) in records.iter().enumerate() {
         let refuse = |reason: &str| Error::Input(format!("record {index}: {reason}"));
-        let timestamp = record.timestamp.filter(|millis| *millis >= 0).ok_or_else(|| refuse("a record in a batch needs a timestamp"))?;
+        let timestamp = record
+            .timestamp
+            .filter(|millis| *millis >= 0)
+            .ok_or_else(|| refuse("a record in a batch needs a timestamp"))?;
         let headers = record.headers.iter().map(|h| BorrowedHeader { name: &h.name, value: h.value.as_deref() });
-        set.push(Timestamp::from_millis(timestamp), encoding(&record.value), record.key.as_deref(), record.value.as_bytes(), headers)
-            .map_err(|error| refuse(&error.to_string()))?;
+        set.push(
+            Timestamp::from_millis(timestamp),
+            encoding(&record.value),
+            record.key.as_deref(),
+            record.value.as_bytes(),
+            headers,
+        )
+        .map_err(|error| refuse(&error.to_string()))?;
     }
     let set = set.finish();
     if set.is_empty() {
@@ -46,12 +55,16 @@ pub(crate) fn encoding(value: &Value) -> Encoding {
     }
 }
 
-/// Validates a fetched batch and calls `each` for its records from offset `start` on. The first batch of a fetch may begin before it.
+/// Validates a fetched batch and calls `each` for its records from offset `start` on. The first batch of a fetch may
+/// begin before it.
 ///
 /// # Errors
 /// [`Error::Answer`] if the batch is damaged.
 pub fn read(batch: &StoredBatch, start: u64, mut each: impl FnMut(&tidegate_types::Record<'_>)) -> Result<(), Error> {
-    let damaged = |error: tidegate_types::BatchError| Error::Answer { call: "a fetch of batches".to_owned(), reason: error.to_string() };
+    let damaged = |error: tidegate_types::BatchError| Error::Answer {
+        call: "a fetch of batches".to_owned(),
+        reason: error.to_string(),
+    };
     batch.verify().map_err(damaged)?;
     if batch.header.is_control() {
         return Ok(());
@@ -82,8 +95,10 @@ mod tests {
             let bytes = encode(&records, codec).unwrap();
             let mut seen = Vec::new();
             for batch in StoredBatches::new(bytes) {
-                read(&batch.unwrap(), 1, |r| seen.push((r.timestamp.millis(), r.key.map(<[u8]>::to_vec), r.value.map(<[u8]>::to_vec))))
-                    .unwrap();
+                read(&batch.unwrap(), 1, |r| {
+                    seen.push((r.timestamp.millis(), r.key.map(<[u8]>::to_vec), r.value.map(<[u8]>::to_vec)))
+                })
+                .unwrap();
             }
             let want = [(3, Some(b"".to_vec()), None), (9, None, Some(br#"{"x":1}"#.to_vec()))];
             assert_eq!(seen, want, "{codec:?}");

@@ -1,4 +1,5 @@
-//! The client: its servers, the credentials and headers of its requests, and its time limit. Calls are in the modules of their subjects.
+//! The client: its servers, the credentials and headers of its requests, and its time limit. Calls are in the modules
+//! of their subjects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -76,8 +77,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the certificate authorities that `https://` servers are checked against, in PEM format, instead of the system's. A server's own
-    /// certificate is accepted, too.
+    /// Sets the certificate authorities that `https://` servers are checked against, in PEM format, instead of the
+    /// system's. A server's own certificate is accepted, too.
     #[must_use]
     pub fn authorities(mut self, pem: impl Into<Vec<u8>>) -> Self {
         self.certificates.authorities = Some(pem.into());
@@ -124,7 +125,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Sets the client's rack. Consumers then read each partition from an in-sync replica in this rack, if there is one.
+    /// Sets the client's rack. Consumers then read each partition from an in-sync replica in this rack, if there is
+    /// one.
     #[must_use]
     pub fn rack(mut self, rack: &str) -> Self {
         self.rack = Some(rack.to_owned());
@@ -134,14 +136,16 @@ impl ClientBuilder {
     /// Returns the client. No request is sent yet.
     ///
     /// # Errors
-    /// [`Error::Address`] if an address is not an `http://` or `https://` URL, [`Error::Input`] if a certificate, the key or the user's
-    /// name is invalid.
+    /// [`Error::Address`] if an address is not an `http://` or `https://` URL, [`Error::Input`] if a certificate, the
+    /// key or the user's name is invalid.
     pub fn build(self) -> Result<Client, Error> {
         let transport = Transport::new(&self.servers, &self.headers, &self.certificates, self.timeout)?;
         let tokens = match self.tokens {
             None => None,
             Some(Tokens::Source(source)) => Some(source),
-            Some(Tokens::Password { user, password }) => Some(password::source(transport.clone(), &user, &password, self.token_lifetime)?),
+            Some(Tokens::Password { user, password }) => {
+                Some(password::source(transport.clone(), &user, &password, self.token_lifetime)?)
+            }
         };
         Ok(Client { router: Arc::new(Router::new(transport.with_tokens(tokens), self.rack)) })
     }

@@ -62,8 +62,8 @@ impl Problem {
     /// The code for a response without a problem object.
     pub(crate) const FOREIGN: &str = "foreign-answer";
 
-    /// The problem for a response that is neither a success nor a problem object, and probably comes from a proxy. `location` is the
-    /// address of a redirect.
+    /// The problem for a response that is neither a success nor a problem object, and probably comes from a proxy.
+    /// `location` is the address of a redirect.
     pub(crate) fn foreign(status: u16, location: Option<&str>) -> Self {
         Self {
             status: Some(status),
@@ -178,27 +178,33 @@ impl Error {
 
     /// Whether the error is temporary. Other than [`Error::is_retryable`], this includes temporary errors of proxies.
     pub fn may_pass(&self) -> bool {
-        let is_gateways =
-            |problem: &Problem| problem.code == Problem::FOREIGN && matches!(problem.status, Some(408 | 429 | 502 | 503 | 504));
+        let is_gateways = |problem: &Problem| {
+            problem.code == Problem::FOREIGN && matches!(problem.status, Some(408 | 429 | 502 | 503 | 504))
+        };
         self.is_retryable() || self.problem().is_some_and(is_gateways)
     }
 
-    /// The least time before the call is repeated: the `Retry-After` of a response with status 429, at most 60 s. Zero for other errors.
+    /// The least time before the call is repeated: the `Retry-After` of a response with status 429, at most 60 s. Zero
+    /// for other errors.
     pub fn retry_after(&self) -> Duration {
         let seconds = self.problem().and_then(|problem| problem.extras.get(RETRY_AFTER_FIELD)?.as_u64());
         Duration::from_secs(seconds.unwrap_or(0)).min(RETRY_AFTER_MAX)
     }
 
-    /// Whether the credential was refused and nothing was done. A proxy that answers with 401 has not passed the request on.
+    /// Whether the credential was refused and nothing was done. A proxy that answers with 401 has not passed the
+    /// request on.
     pub(crate) fn is_unauthenticated(&self) -> bool {
-        let is_harmless = |problem: &Problem| problem.code == Problem::FOREIGN || self.side_effects() == SideEffects::None;
+        let is_harmless =
+            |problem: &Problem| problem.code == Problem::FOREIGN || self.side_effects() == SideEffects::None;
         self.problem().is_some_and(|problem| problem.status == Some(401) && is_harmless(problem))
     }
 
     /// Whether the call may have had side effects. `None` is certain: the server says so, or nothing was sent.
     pub fn side_effects(&self) -> SideEffects {
         match self {
-            Self::Address { .. } | Self::Input(_) | Self::Connect { .. } | Self::Certificate { .. } => SideEffects::None,
+            Self::Address { .. } | Self::Input(_) | Self::Connect { .. } | Self::Certificate { .. } => {
+                SideEffects::None
+            }
             Self::Problem(problem) if problem.side_effects == SideEffects::None.as_str() => SideEffects::None,
             Self::Problem(_) | Self::Timeout(_) | Self::Broken(_) | Self::Answer { .. } => SideEffects::Possible,
         }

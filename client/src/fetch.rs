@@ -153,8 +153,8 @@ impl FetchedRecords {
 }
 
 impl FetchedBatches {
-    /// Parses a response. It must consist of complete batches whose offsets increase from `start` on and end at `next-offset`. Otherwise
-    /// records could be skipped, or the same request repeated for ever.
+    /// Parses a response. It must consist of complete batches whose offsets increase from `start` on and end at
+    /// `next-offset`. Otherwise records could be skipped, or the same request repeated for ever.
     pub(crate) fn read(answer: &Answer, start: Option<u64>) -> Result<Self, Error> {
         let fetched = Self {
             next_offset: answer.header("next-offset")?,
@@ -213,7 +213,8 @@ pub struct StoredValue {
 pub enum OffsetQuery {
     /// The earliest offset.
     Earliest,
-    /// The offset after the last acknowledged record. The query fails with `leader-unavailable` while the leader does not know it.
+    /// The offset after the last acknowledged record. The query fails with `leader-unavailable` while the leader does
+    /// not know it.
     Latest,
     /// The record with the largest timestamp.
     MaxTimestamp,
@@ -245,7 +246,12 @@ pub struct Offsets {
 impl Offsets {
     pub(crate) fn read(answer: &Answer) -> Result<Self, Error> {
         let offsets: Self = answer.json()?;
-        let all = [Some(offsets.earliest_offset), Some(offsets.latest_offset), Some(offsets.last_stable_offset), offsets.offset];
+        let all = [
+            Some(offsets.earliest_offset),
+            Some(offsets.latest_offset),
+            Some(offsets.last_stable_offset),
+            offsets.offset,
+        ];
         if all.into_iter().flatten().any(|offset| Offset::new(offset).is_none()) {
             return Err(answer.unexpected("an offset beyond 2^53 - 1"));
         }
@@ -277,8 +283,8 @@ impl Client {
     /// Returns records of one partition. Waits for them if [`Fetch::max_wait`] is set.
     ///
     /// # Errors
-    /// A problem `topic-not-found`, `partition-not-found` or `offset-out-of-range`; [`Error::Answer`] for an inconsistent response; errors
-    /// of any call.
+    /// A problem `topic-not-found`, `partition-not-found` or `offset-out-of-range`; [`Error::Answer`] for an
+    /// inconsistent response; errors of any call.
     pub async fn fetch(&self, topic: &str, partition: u32, fetch: &Fetch) -> Result<FetchedRecords, Error> {
         let call = Call::new(Method::GET, in_partition(topic, &partition.to_string(), "records"));
         let bound = ResponseLimit::Bytes(fetch.bytes().max(JSON_RECORD_BYTES) + JSON_AROUND_BYTES);
@@ -301,7 +307,8 @@ impl Client {
     pub async fn fetch_value(&self, topic: &str, partition: u32, offset: u64) -> Result<StoredValue, Error> {
         let partition = partition.to_string();
         let offset = offset.to_string();
-        let call = Call::new(Method::GET, in_partition(topic, &partition, "records").into_iter().chain([offset.as_str()]));
+        let call =
+            Call::new(Method::GET, in_partition(topic, &partition, "records").into_iter().chain([offset.as_str()]));
         let answer = self.send(&call.bounded(ResponseLimit::Bytes(BATCH_DECOMPRESSED_BYTES_MAX))).await?;
         if answer.status == 204 {
             return Ok(StoredValue { bytes: None, content_type: None });

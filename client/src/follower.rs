@@ -19,8 +19,8 @@ const RECORDS: u64 = 1 << 20;
 pub enum Followed {
     /// Records of one partition, in order.
     Records(Vec<Record>),
-    /// The partition continues at another offset: a later one after a deletion, an earlier one if the log has lost its end. If both
-    /// offsets are equal, compaction has removed later tombstones.
+    /// The partition continues at another offset: a later one after a deletion, an earlier one if the log has lost its
+    /// end. If both offsets are equal, compaction has removed later tombstones.
     Gap {
         /// The partition.
         partition: u32,
@@ -54,22 +54,26 @@ impl Client {
     /// # Errors
     /// Errors of any call; a problem `malformed-header` if a proxy does not pass WebSockets on.
     pub async fn follow(&self, topic: &str, offsets: impl IntoIterator<Item = (u32, u64)>) -> Result<Follower, Error> {
-        let offsets: Vec<_> = offsets.into_iter().map(|(partition, offset)| json!({"partition": partition, "offset": offset})).collect();
-        let mut follower = Follower { client: self.clone(), topic: topic.to_owned(), from: json!({"offsets": offsets}), socket: None };
+        let offsets: Vec<_> =
+            offsets.into_iter().map(|(partition, offset)| json!({"partition": partition, "offset": offset})).collect();
+        let mut follower =
+            Follower { client: self.clone(), topic: topic.to_owned(), from: json!({"offsets": offsets}), socket: None };
         follower.socket = Some(follower.connect().await?);
         Ok(follower)
     }
 }
 
 impl Follower {
-    /// Waits for the next records. If the call fails or is cancelled, the next one opens a new socket and misses nothing.
+    /// Waits for the next records. If the call fails or is cancelled, the next one opens a new socket and misses
+    /// nothing.
     ///
-    /// With a token source, the follower replaces the socket's token before it ends. If the token has ended or was revoked, the follower
-    /// opens a socket with a new one.
+    /// With a token source, the follower replaces the socket's token before it ends. If the token has ended or was
+    /// revoked, the follower opens a socket with a new one.
     ///
     /// # Errors
-    /// Errors of any call; [`Error::may_pass`] says whether to call again. A problem `topic-not-found` after the topic's deletion,
-    /// `unauthenticated` if there is no valid token, and `forbidden` if the principal may read the topic no more.
+    /// Errors of any call; [`Error::may_pass`] says whether to call again. A problem `topic-not-found` after the
+    /// topic's deletion, `unauthenticated` if there is no valid token, and `forbidden` if the principal may read the
+    /// topic no more.
     pub async fn next(&mut self) -> Result<Followed, Error> {
         let mut socket = if let Some(socket) = self.socket.take() { socket } else { self.connect().await? };
         let mut is_reopened = false;
@@ -110,11 +114,27 @@ impl Follower {
 
     async fn records(&self, frame: &Frame) -> Result<Followed, Error> {
         // An omitted record is alone in its frame.
-        let Some(Ok(Omitted { offset, .. })) = frame.records.first().map(|first| serde_json::from_str(first.get())) else {
-            return frame.records.iter().map(|record| parse(record.get())).collect::<Result<_, _>>().map(Followed::Records);
+        let Some(Ok(Omitted { offset, .. })) = frame.records.first().map(|first| serde_json::from_str(first.get()))
+        else {
+            return frame
+                .records
+                .iter()
+                .map(|record| parse(record.get()))
+                .collect::<Result<_, _>>()
+                .map(Followed::Records);
         };
-        let fetch = Fetch { from: StartPosition::Offset(offset), reset: OffsetReset::Earliest, max_records: Some(1), ..Fetch::default() };
-        let found = self.client.fetch(&self.topic, frame.partition, &fetch).await?.records.pop_if(|record| record.offset == offset);
+        let fetch = Fetch {
+            from: StartPosition::Offset(offset),
+            reset: OffsetReset::Earliest,
+            max_records: Some(1),
+            ..Fetch::default()
+        };
+        let found = self
+            .client
+            .fetch(&self.topic, frame.partition, &fetch)
+            .await?
+            .records
+            .pop_if(|record| record.offset == offset);
         let deleted = Followed::Gap { partition: frame.partition, from: offset, to: offset.saturating_add(1) };
         Ok(found.map_or(deleted, |record| Followed::Records(vec![record])))
     }

@@ -35,7 +35,8 @@ impl Client {
     /// Returns a new producer id for [`tidegate_types::ProducerStamp`]. A [`crate::Producer`] requests its own id.
     ///
     /// # Errors
-    /// A problem with status 404 or 405 if the server does not support idempotent producers; errors of any call. The call can be repeated.
+    /// A problem with status 404 or 405 if the server does not support idempotent producers; errors of any call. The
+    /// call can be repeated.
     pub async fn init_producer(&self) -> Result<ProducerIdentity, Error> {
         self.init_producer_by(Call::new(Method::POST, ["producers"])).await
     }
@@ -45,18 +46,21 @@ impl Client {
     }
 
     async fn init_producer_by(&self, call: Call) -> Result<ProducerIdentity, Error> {
-        let answer = self.send(&call).await.map_err(|error| explain_unsupported(error, "; `idempotent(false)` produces without"))?;
+        let answer = self
+            .send(&call)
+            .await
+            .map_err(|error| explain_unsupported(error, "; `idempotent(false)` produces without"))?;
         let identity: ProducerIdentity = answer.json()?;
         check(&answer, identity.producer_id, identity.epoch.into())?;
         Ok(identity)
     }
 
-    /// Binds a name (1–128 visible ASCII characters) to a producer id and starts a new epoch. Requests with an earlier epoch are refused
-    /// from then on. The headers `Producer-Id`, `Producer-Epoch` and `Producer-Seq` use such names.
+    /// Binds a name (1–128 visible ASCII characters) to a producer id and starts a new epoch. Requests with an earlier
+    /// epoch are refused from then on. The headers `Producer-Id`, `Producer-Epoch` and `Producer-Seq` use such names.
     ///
     /// # Errors
-    /// [`Error::Input`] for an invalid name; a problem with status 404 or 405 if the server does not support names; errors of any call. A
-    /// repeated call starts another epoch.
+    /// [`Error::Input`] for an invalid name; a problem with status 404 or 405 if the server does not support names;
+    /// errors of any call. A repeated call starts another epoch.
     pub async fn bind_producer(&self, name: &str) -> Result<BoundProducer, Error> {
         if name.is_empty() || name.len() > NAME_BYTES || !name.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(Error::Input(format!("a producer's name has 1 to {NAME_BYTES} visible ASCII characters")));
@@ -74,7 +78,11 @@ impl Client {
 
 fn check(answer: &Answer, producer_id: i64, epoch: i64) -> Result<(), Error> {
     let is_possible = matches!(ProducerId::from_i64(producer_id), Some(ProducerId::Assigned(_))) && epoch >= 0;
-    if is_possible { Ok(()) } else { Err(answer.unexpected(&format!("no producer has id {producer_id} and epoch {epoch}"))) }
+    if is_possible {
+        Ok(())
+    } else {
+        Err(answer.unexpected(&format!("no producer has id {producer_id} and epoch {epoch}")))
+    }
 }
 
 /// Explains the error of a server that does not support idempotent producers.

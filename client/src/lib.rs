@@ -1,8 +1,8 @@
 //! The Rust client of Tidegate's HTTP API.
 //!
 //! Values keep their exact bytes. An error says whether the call may have had side effects. A
-//! [`Client`] tries the next server only if no connection could be made, and repeats a call only with a new token after a 401. A
-//! [`Producer`] repeats requests, and writes each record once.
+//! [`Client`] tries the next server only if no connection could be made, and repeats a call only with a new token after
+//! a 401. A [`Producer`] repeats requests, and writes each record once.
 //!
 //! ```no_run
 //! use tidegate_client::{Client, Fetch, NewRecord, NewTopic, ProduceOptions};
@@ -80,8 +80,8 @@ mod transport;
 
 pub use admin::cluster::Liveness;
 pub use admin::description::{
-    ClusterDescription, ConfigEntry, Fault, GroupTopicPartition, Health, NodeDescription, PartitionDescription, TopicDescription,
-    TopicSummary,
+    ClusterDescription, ConfigEntry, Fault, GroupTopicPartition, Health, NodeDescription, PartitionDescription,
+    TopicDescription, TopicSummary,
 };
 pub use admin::group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
 pub use admin::members::{NodeVersions, UpgradePlan};
@@ -97,7 +97,9 @@ pub use consumer::{ConsumedBatch, Consumer, ConsumerBuilder, ConsumerConfig, Con
 pub use error::{Error, Problem};
 pub use fetch::{Fetch, FetchedBatches, FetchedRecords, OffsetQuery, OffsetReset, Offsets, StartPosition, StoredValue};
 pub use follower::{Followed, Follower};
-pub use group_consumer::{GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener};
+pub use group_consumer::{
+    GroupConsumer, GroupConsumerBuilder, GroupGap, GroupPoll, GroupPosition, GroupRecord, RebalanceListener,
+};
 pub use identity::{BoundProducer, ProducerIdentity};
 pub use partitioner::Partitioner;
 pub use produce::{Acks, AppendedBatches, Lines, ProduceOptions, Produced, ProducedLines, RecordPosition};

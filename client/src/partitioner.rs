@@ -28,8 +28,8 @@ impl PartitionChoice<'_> {
 
 /// Chooses partitions. Any `Fn(&NewRecord, &PartitionChoice) -> u32` is a partitioner.
 ///
-/// It is called once for each record while other senders wait, so it should be fast, and it must not call the producer. If the partition
-/// does not exist, the send fails.
+/// It is called once for each record while other senders wait, so it should be fast, and it must not call the producer.
+/// If the partition does not exist, the send fails.
 pub trait Partitioner: Send + Sync {
     /// Returns the partition of `record`.
     fn partition(&self, record: &NewRecord, choice: &PartitionChoice<'_>) -> u32;
@@ -52,14 +52,17 @@ impl<F: Fn(&NewRecord, &PartitionChoice<'_>) -> u32 + Send + Sync> Partitioner f
     }
 }
 
-/// Uses the key's murmur2 hash, like the server and Kafka's clients. Records without a key go to one partition until its batch is full
-/// ([`Sticky`]).
+/// Uses the key's murmur2 hash, like the server and Kafka's clients. Records without a key go to one partition until
+/// its batch is full ([`Sticky`]).
 #[derive(Debug, Clone, Copy, Default)]
 pub struct KeyHash;
 
 impl Partitioner for KeyHash {
     fn partition(&self, record: &NewRecord, choice: &PartitionChoice<'_>) -> u32 {
-        record.key.as_ref().map_or(choice.sticky, |key| tidegate_types::partitioner::partition_for_key(key, choice.partitions).get())
+        record
+            .key
+            .as_ref()
+            .map_or(choice.sticky, |key| tidegate_types::partitioner::partition_for_key(key, choice.partitions).get())
     }
 
     fn name(&self) -> &'static str {
@@ -123,7 +126,10 @@ mod tests {
     fn partitions_of_keys() {
         let keyed = NewRecord::text("x").key("abc");
         assert_eq!(partition_of(&KeyHash, &keyed, 0), 479_470_107 % 4);
-        assert_eq!(partition_of(&KeyHash, &NewRecord::text("x").key(""), 0), tidegate_types::partitioner::partition_for_key(b"", 4).get());
+        assert_eq!(
+            partition_of(&KeyHash, &NewRecord::text("x").key(""), 0),
+            tidegate_types::partitioner::partition_for_key(b"", 4).get()
+        );
         assert_eq!(partition_of(&KeyHash, &NewRecord::text("x"), 0), 2);
         assert_eq!(partition_of(&Sticky, &keyed, 0), 2);
     }

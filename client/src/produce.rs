@@ -63,8 +63,8 @@ pub struct RecordPosition {
 }
 
 impl RecordPosition {
-    /// The offset if it is not known: with [`Acks::None`], and for a duplicate older than the five batches of a producer that a partition
-    /// remembers.
+    /// The offset if it is not known: with [`Acks::None`], and for a duplicate older than the five batches of a
+    /// producer that a partition remembers.
     pub const NO_OFFSET: u64 = u64::MAX;
 }
 
@@ -81,7 +81,8 @@ pub struct Produced {
 /// The result of writing batches.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AppendedBatches {
-    /// The offset of the first record. `None` with [`Acks::None`], and for a duplicate whose offset is not known any more.
+    /// The offset of the first record. `None` with [`Acks::None`], and for a duplicate whose offset is not known any
+    /// more.
     pub base_offset: Option<u64>,
     /// The offset of the last record. `None` as above.
     pub last_offset: Option<u64>,
@@ -96,7 +97,8 @@ pub struct AppendedBatches {
 const DUPLICATE: &str = "producer-duplicate";
 
 impl AppendedBatches {
-    /// Parses the response to a request with `records` records. An inconsistent response is an error, not an acknowledgement.
+    /// Parses the response to a request with `records` records. An inconsistent response is an error, not an
+    /// acknowledgement.
     pub(crate) fn read(answer: &Answer, acks: Acks, records: Option<u64>) -> Result<Self, Error> {
         let is_duplicate = answer.headers.get(DUPLICATE).is_some_and(|value| value.as_bytes() == b"true");
         let appended = Self { is_duplicate, ..answer.json()? };
@@ -138,7 +140,8 @@ impl Produced {
     }
 }
 
-/// The number of records according to the batches' headers. `None` if the bytes are invalid; the server will report that.
+/// The number of records according to the batches' headers. `None` if the bytes are invalid; the server will report
+/// that.
 fn record_count(batches: &Bytes) -> Option<u64> {
     let mut count = 0_u64;
     for batch in StoredBatches::new(batches.clone()) {
@@ -184,14 +187,17 @@ impl Lines {
     /// Appends a record.
     ///
     /// # Errors
-    /// [`Error::Input`] if the record cannot be written as JSON, or its JSON value has line breaks. The stream then stays as it was.
+    /// [`Error::Input`] if the record cannot be written as JSON, or its JSON value has line breaks. The stream then
+    /// stays as it was.
     pub fn push(&mut self, record: &NewRecord) -> Result<(), Error> {
         let start = self.bytes.len();
         let written = serde_json::to_writer(&mut self.bytes, record).map_err(|error| Error::Input(error.to_string()));
         // A JSON value keeps its bytes, so line breaks between its tokens cannot be removed.
         let is_one_line = !self.bytes[start..].iter().any(|byte| matches!(byte, b'\n' | b'\r'));
         let result = match written {
-            Ok(()) if !is_one_line => Err(Error::Input("a JSON value spread over lines cannot be sent as a line".to_owned())),
+            Ok(()) if !is_one_line => {
+                Err(Error::Input("a JSON value spread over lines cannot be sent as a line".to_owned()))
+            }
             other => other,
         };
         if result.is_err() {
@@ -219,14 +225,19 @@ struct Envelope<'a> {
 }
 
 impl Client {
-    /// Writes records to a topic. Each goes to the partition that it names, or to that of its key. If one record is invalid, none is
-    /// written.
+    /// Writes records to a topic. Each goes to the partition that it names, or to that of its key. If one record is
+    /// invalid, none is written.
     ///
     /// # Errors
-    /// Problems `record-rejected`, `record-too-large` and `topic-not-found`: nothing was written. Problems `partial-write` and
-    /// `write-timeout`: records may have been written. Errors of any call. After an error with possible [`Error::side_effects`], a repeated
-    /// call can write records twice.
-    pub async fn produce(&self, topic: &str, records: &[NewRecord], options: &ProduceOptions) -> Result<Produced, Error> {
+    /// Problems `record-rejected`, `record-too-large` and `topic-not-found`: nothing was written. Problems
+    /// `partial-write` and `write-timeout`: records may have been written. Errors of any call. After an error with
+    /// possible [`Error::side_effects`], a repeated call can write records twice.
+    pub async fn produce(
+        &self,
+        topic: &str,
+        records: &[NewRecord],
+        options: &ProduceOptions,
+    ) -> Result<Produced, Error> {
         let call = Call::new(Method::POST, ["topics", topic, "records"]).json(&Envelope { records })?;
         Produced::read(&self.send(&options.on(call)).await?, options.acks, records.len())
     }
@@ -250,18 +261,24 @@ impl Client {
     /// Writes a stream of records. The server writes it in parts as it arrives.
     ///
     /// # Errors
-    /// A problem whose extras have `committed_records`, the number of written records, and `line`, where the server stopped; errors of any
-    /// call.
-    pub async fn produce_lines(&self, topic: &str, lines: Lines, options: &ProduceOptions) -> Result<ProducedLines, Error> {
-        let call = Call::new(Method::POST, ["topics", topic, "records", "stream"]).body("application/x-ndjson", lines.bytes.into());
+    /// A problem whose extras have `committed_records`, the number of written records, and `line`, where the server
+    /// stopped; errors of any call.
+    pub async fn produce_lines(
+        &self,
+        topic: &str,
+        lines: Lines,
+        options: &ProduceOptions,
+    ) -> Result<ProducedLines, Error> {
+        let call = Call::new(Method::POST, ["topics", topic, "records", "stream"])
+            .body("application/x-ndjson", lines.bytes.into());
         self.send(&options.on(call)).await?.json()
     }
 
     /// Writes stored batches, as [`crate::batch::encode`] returns them, to one partition: all or none.
     ///
     /// # Errors
-    /// Problems `corrupt-batch`, `record-rejected` and `record-too-large`: nothing was written. [`Error::Answer`] if the offsets in the
-    /// response do not match the records. Otherwise as [`Client::produce_to`].
+    /// Problems `corrupt-batch`, `record-rejected` and `record-too-large`: nothing was written. [`Error::Answer`] if
+    /// the offsets in the response do not match the records. Otherwise as [`Client::produce_to`].
     pub async fn produce_batches(
         &self,
         topic: &str,
@@ -270,7 +287,8 @@ impl Client {
         options: &ProduceOptions,
     ) -> Result<AppendedBatches, Error> {
         let records = record_count(&batches);
-        let call = Call::new(Method::POST, ["topics", topic, "partitions", &partition.to_string(), "batches"]).body(MEDIA_TYPE, batches);
+        let call = Call::new(Method::POST, ["topics", topic, "partitions", &partition.to_string(), "batches"])
+            .body(MEDIA_TYPE, batches);
         AppendedBatches::read(&self.send(&options.on(call)).await?, options.acks, records)
     }
 }
@@ -290,9 +308,13 @@ mod tests {
                 .is_none()
         };
         let is_accepted = |base, last, acks, records| accepts(base, last, false, acks, records);
-        for (base, last, wanted) in
-            [(None, None, true), (Some(7), Some(8), true), (Some(7), Some(9), false), (Some(7), None, false), (None, Some(8), false)]
-        {
+        for (base, last, wanted) in [
+            (None, None, true),
+            (Some(7), Some(8), true),
+            (Some(7), Some(9), false),
+            (Some(7), None, false),
+            (None, Some(8), false),
+        ] {
             assert_eq!(accepts(base, last, true, Acks::All, Some(2)), wanted, "{base:?} to {last:?}, a duplicate");
         }
         let largest = Offset::MAX.get();
@@ -311,7 +333,11 @@ mod tests {
             (Some(largest), Some(largest + 1), Acks::All, Some(2), false),
             (Some(u64::MAX), Some(u64::MAX), Acks::None, Some(1), false),
         ] {
-            assert_eq!(is_accepted(base, last, acks, records), wanted, "{base:?} to {last:?} for {records:?} with {acks:?}");
+            assert_eq!(
+                is_accepted(base, last, acks, records),
+                wanted,
+                "{base:?} to {last:?} for {records:?} with {acks:?}"
+            );
         }
     }
 

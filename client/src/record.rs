@@ -83,7 +83,12 @@ impl Serialize for Header {
 }
 
 /// Writes bytes as text if they are UTF-8, otherwise as base64 under another name.
-fn serialize_bytes<M: SerializeMap>(map: &mut M, bytes: &[u8], text: &'static str, base64: &'static str) -> Result<(), M::Error> {
+fn serialize_bytes<M: SerializeMap>(
+    map: &mut M,
+    bytes: &[u8],
+    text: &'static str,
+    base64: &'static str,
+) -> Result<(), M::Error> {
     match std::str::from_utf8(bytes) {
         Ok(utf8) => map.serialize_entry(text, utf8),
         Err(_) => map.serialize_entry(base64, &BASE64.encode(bytes)),
@@ -190,9 +195,13 @@ pub struct Record {
 }
 
 impl Record {
-    /// Copies a record of a stored batch. Its encoding is only a hint: an invalid JSON value becomes text, and invalid text becomes bytes.
+    /// Copies a record of a stored batch. Its encoding is only a hint: an invalid JSON value becomes text, and invalid
+    /// text becomes bytes.
     pub fn from_stored(partition: u32, record: &tidegate_types::Record<'_>) -> Self {
-        let header = |h: tidegate_types::record::Header<'_>| Header { name: h.name.to_owned(), value: h.value.map(Bytes::copy_from_slice) };
+        let header = |h: tidegate_types::record::Header<'_>| Header {
+            name: h.name.to_owned(),
+            value: h.value.map(Bytes::copy_from_slice),
+        };
         Self {
             partition,
             offset: record.offset.get(),
@@ -283,7 +292,9 @@ mod tests {
     #[test]
     fn json_values_keep_their_bytes() {
         let deep = format!("{}1{}", "[".repeat(5_000), "]".repeat(5_000));
-        for json in ["null", "1e400", "-0", "1234567890123456789012345", "{ \"a\" : 1 , \"a\":2}", "\"\\ud800\\u0000\"", &deep] {
+        for json in
+            ["null", "1e400", "-0", "1234567890123456789012345", "{ \"a\" : 1 , \"a\":2}", "\"\\ud800\\u0000\"", &deep]
+        {
             let sent = serde_json::to_string(&NewRecord::new(raw(json)).key("k")).unwrap();
             assert_eq!(sent, format!(r#"{{"key":"k","value":{json}}}"#));
             let stored = format!(r#"{{"partition":0,"offset":7,"timestamp":1,"key":"k","value":{json}}}"#);

@@ -130,7 +130,12 @@ impl<K, V> TypedProducer<K, V> {
     ///
     /// # Errors
     /// [`ProducerError::Input`] if the key or the value cannot be converted; errors of [`Producer::send`].
-    pub async fn send<A: ?Sized, B: ?Sized>(&self, topic: &str, key: Option<&A>, value: &B) -> Result<Delivery, ProducerError>
+    pub async fn send<A: ?Sized, B: ?Sized>(
+        &self,
+        topic: &str,
+        key: Option<&A>,
+        value: &B,
+    ) -> Result<Delivery, ProducerError>
     where
         K: Serializer<A>,
         V: Serializer<B>,
@@ -183,8 +188,8 @@ impl<K, V> TypedConsumer<K, V> {
     /// Returns the next records, like [`Consumer::next`].
     ///
     /// # Errors
-    /// [`Error::Input`] with the offset of a record that cannot be converted. The position is then behind its batch; [`Consumer::seek`] can
-    /// go back. Errors of [`Consumer::next`].
+    /// [`Error::Input`] with the offset of a record that cannot be converted. The position is then behind its batch;
+    /// [`Consumer::seek`] can go back. Errors of [`Consumer::next`].
     pub async fn next<A, B>(&mut self) -> Result<Option<Vec<TypedRecord<A, B>>>, ConsumerError>
     where
         K: Deserializer<A>,
@@ -207,7 +212,10 @@ impl<K, V> TypedConsumer<K, V> {
         K: Deserializer<A>,
         V: Deserializer<B>,
     {
-        let header = |h: tidegate_types::record::Header<'_>| Header { name: h.name.to_owned(), value: h.value.map(Bytes::copy_from_slice) };
+        let header = |h: tidegate_types::record::Header<'_>| Header {
+            name: h.name.to_owned(),
+            value: h.value.map(Bytes::copy_from_slice),
+        };
         Ok(TypedRecord {
             topic: Arc::clone(topic),
             partition,

@@ -15,7 +15,8 @@ use tidegate_client::{Client, Error, Fetch, ProduceOptions, StartPosition, Until
 
 /// The resident memory of this process in bytes.
 fn resident_bytes() -> usize {
-    let pages = std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(1).unwrap().parse::<usize>().unwrap();
+    let pages =
+        std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(1).unwrap().parse::<usize>().unwrap();
     pages * 4_096
 }
 
@@ -60,7 +61,8 @@ async fn large_batch() {
     assert!(matches!(error, Error::Answer { .. }), "{error}");
 }
 
-/// A damaged, incomplete or inconsistent response is an error. None of its records is returned, and the request is not repeated for ever.
+/// A damaged, incomplete or inconsistent response is an error. None of its records is returned, and the request is not
+/// repeated for ever.
 #[tokio::test]
 async fn damaged_responses() {
     let whole = || batch(0, 3);
@@ -89,7 +91,8 @@ async fn damaged_responses() {
         let error = fake.client().fetch_batches("t", 0, &Fetch::from_offset(0)).await.unwrap_err();
         assert!(matches!(error, Error::Answer { .. }), "{number}: {error}");
         let mut consumer = fake.client().consumer().topic("t").until(Until::Latest).build().await.unwrap();
-        let told = tokio::time::timeout(Duration::from_secs(10), consumer.next()).await.expect("it does not ask for ever");
+        let told =
+            tokio::time::timeout(Duration::from_secs(10), consumer.next()).await.expect("it does not ask for ever");
         assert!(matches!(told.unwrap_err().error, Error::Answer { .. }), "{number}");
         assert_eq!((consumer.position("t", 0), *fetches.lock()), (Some(0), 2), "{number}");
         assert!(consumer.next().await.unwrap().is_none(), "{number}: told once");
@@ -100,7 +103,8 @@ async fn damaged_responses() {
 #[tokio::test]
 async fn inconsistent_pages() {
     let page = |offsets: &[u64], next: u64| {
-        let records: Vec<_> = offsets.iter().map(|n| json!({"partition": 0, "offset": n, "timestamp": 1, "text": "x"})).collect();
+        let records: Vec<_> =
+            offsets.iter().map(|n| json!({"partition": 0, "offset": n, "timestamp": 1, "text": "x"})).collect();
         json!({"records": records, "next_offset": next, "high_watermark": 9, "log_start_offset": 0, "caught_up": false})
     };
     for (page, is_good) in [
@@ -118,7 +122,10 @@ async fn inconsistent_pages() {
         let answer = page.clone();
         let fake = Fake::start(move |_: &str, _: &[u8]| Says::Json(200, answer.clone())).await;
         let fetched = fake.client().fetch("t", 0, &Fetch::from_offset(4)).await;
-        assert!(fetched.is_ok() == is_good && matches!(&fetched, Ok(_) | Err(Error::Answer { .. })), "{page}: {fetched:?}");
+        assert!(
+            fetched.is_ok() == is_good && matches!(&fetched, Ok(_) | Err(Error::Answer { .. })),
+            "{page}: {fetched:?}"
+        );
     }
 }
 
@@ -139,7 +146,9 @@ async fn errors_come_last() {
                 problem(404, "topic-not-found", false, "none")
             }
             line if line.contains("/partitions/1/batches?") => Says::Silence,
-            line if line.contains("/partitions/1/offsets") && !*failed => problem(503, "leader-unavailable", true, "none"),
+            line if line.contains("/partitions/1/offsets") && !*failed => {
+                problem(503, "leader-unavailable", true, "none")
+            }
             line if line.contains("/offsets") => offsets(0),
             line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
             _ => Says::Json(200, topic_of(2, 1)),
@@ -182,7 +191,8 @@ async fn shares_of_the_prefetch() {
         _ => Says::Json(200, topic_of(2, 1)),
     })
     .await;
-    let consumer = fake.client().consumer().topic("t").topic("u").topic("v").prefetch_bytes(1_200_000).build().await.unwrap();
+    let consumer =
+        fake.client().consumer().topic("t").topic("u").topic("v").prefetch_bytes(1_200_000).build().await.unwrap();
     while asked.lock().len() < 6 {
         tokio::task::yield_now().await;
     }
@@ -196,7 +206,9 @@ async fn a_snapshot_does_not_end_at_a_low_high_watermark() {
     let has_asked = AtomicBool::new(false);
     let fake = Fake::start(move |line: &str, _: &[u8]| match line {
         line if line.contains("/batches?") => Says::Batches(Vec::new(), 1000),
-        line if line.contains("/offsets") && has_asked.swap(true, Ordering::Relaxed) => problem(503, "leader-unavailable", true, "none"),
+        line if line.contains("/offsets") && has_asked.swap(true, Ordering::Relaxed) => {
+            problem(503, "leader-unavailable", true, "none")
+        }
         line if line.contains("/offsets") => offsets(1005),
         line if line.contains("/nodes") => Says::Json(200, cluster(&[])),
         _ => Says::Json(200, topic_of(1, 1)),
@@ -204,7 +216,8 @@ async fn a_snapshot_does_not_end_at_a_low_high_watermark() {
     .await;
 
     let builder = fake.client().consumer().snapshot(true).retry_timeout(Some(Duration::from_millis(100)));
-    let mut consumer = builder.partition_between("t", 0, StartPosition::Offset(1000), Until::Latest).build().await.unwrap();
+    let mut consumer =
+        builder.partition_between("t", 0, StartPosition::Offset(1000), Until::Latest).build().await.unwrap();
     let stopped = consumer.next().await.map(|batch| batch.is_some()).unwrap_err();
     assert_eq!(stopped.error.problem().unwrap().code, "leader-unavailable");
 }

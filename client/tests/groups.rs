@@ -31,7 +31,9 @@ impl Group {
             seen.lock().push((line.to_owned(), serde_json::from_slice(body).unwrap_or_default()));
             let error = if line.contains("/poll ") { next.lock().take() } else { None };
             let assignment = json!([{"topic": "t", "partition": 0, "next_offset": 7}]);
-            error.unwrap_or_else(|| Says::Json(200, json!({"records": [], "cursor": "c", "assignment": assignment, "skipped": []})))
+            error.unwrap_or_else(|| {
+                Says::Json(200, json!({"records": [], "cursor": "c", "assignment": assignment, "skipped": []}))
+            })
         };
         Self { fake: Fake::start(script).await, requests, error }
     }
@@ -56,7 +58,8 @@ impl Group {
     }
 }
 
-/// A removed member joins again without its seeks and pauses. Only its first join replaces another client with its instance id.
+/// A removed member joins again without its seeks and pauses. Only its first join replaces another client with its
+/// instance id.
 #[tokio::test]
 async fn removed_members_begin_anew() {
     let group = Group::start().await;
@@ -89,7 +92,10 @@ async fn polls_ask_for_many_records() {
     let group = Group::start().await;
     let mut member = group.member().await;
     let requests = group.poll(&mut member, problem(422, "validation-failed", false, "none")).await;
-    assert_eq!(requests.iter().map(|(_, body)| body["max_records"].as_u64().unwrap()).collect::<Vec<_>>(), [10_000, 500]);
+    assert_eq!(
+        requests.iter().map(|(_, body)| body["max_records"].as_u64().unwrap()).collect::<Vec<_>>(),
+        [10_000, 500]
+    );
 }
 
 /// Without a membership nothing can be committed, which is an error.
@@ -109,7 +115,11 @@ async fn commits_need_a_membership() {
 async fn members_leave() {
     let group = Group::start().await;
     group.member().await.leave().await.unwrap();
-    assert!(group.last_line().starts_with("delete ") && group.last_line().contains("cursor=c"), "{}", group.last_line());
+    assert!(
+        group.last_line().starts_with("delete ") && group.last_line().contains("cursor=c"),
+        "{}",
+        group.last_line()
+    );
     group.member().await.leave_without_commit().await.unwrap();
     assert!(group.last_line().starts_with("delete ") && !group.last_line().contains("cursor"), "{}", group.last_line());
 }

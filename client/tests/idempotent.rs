@@ -18,7 +18,10 @@ use tidegate_types::SideEffects;
 type World = Arc<Mutex<Partitions>>;
 
 /// A node with a topic `t`. `meddle` may replace its responses.
-async fn node(partitions: usize, meddle: impl Fn(&mut Partitions, &str, &[u8]) -> Option<Says> + Send + Sync + 'static) -> (Fake, World) {
+async fn node(
+    partitions: usize,
+    meddle: impl Fn(&mut Partitions, &str, &[u8]) -> Option<Says> + Send + Sync + 'static,
+) -> (Fake, World) {
     let world = Arc::new(Mutex::new(Partitions::new(partitions)));
     let shared = Arc::clone(&world);
     let fake = Fake::start(move |line: &str, body: &[u8]| {
@@ -33,8 +36,8 @@ async fn send(producer: &Producer, value: &str) -> Result<RecordPosition, Produc
     producer.send("t", NewRecord::text(value)).await.unwrap().await
 }
 
-/// With broken connections, an overloaded server and five requests in flight, each record is written once and in order, and each delivery
-/// has its position.
+/// With broken connections, an overloaded server and five requests in flight, each record is written once and in order,
+/// and each delivery has its position.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exactly_once() {
     const COUNT: usize = 6_000;
@@ -48,10 +51,13 @@ async fn exactly_once() {
         2 => Some(problem(503, "overloaded", true, "none")),
         _ => None,
     };
-    let meddle = move |world: &mut Partitions, line: &str, body: &[u8]| Partitions::place(line).and_then(|_| meddle(world, line, body));
+    let meddle = move |world: &mut Partitions, line: &str, body: &[u8]| {
+        Partitions::place(line).and_then(|_| meddle(world, line, body))
+    };
     let (fake, world) = node(PARTITIONS, meddle).await;
     let builder = fake.client().producer().batch_bytes(400).buffer_bytes(256 << 10);
-    let producer = builder.retry_backoff(Duration::from_millis(1)).retry_backoff_max(Duration::from_millis(5)).build().unwrap();
+    let producer =
+        builder.retry_backoff(Duration::from_millis(1)).retry_backoff_max(Duration::from_millis(5)).build().unwrap();
     let mut deliveries = Vec::new();
     for n in 0..COUNT {
         let partition = u32::try_from(n % PARTITIONS).unwrap();
@@ -76,17 +82,22 @@ async fn exactly_once() {
     assert_eq!(world.ids, 1, "one id does for all partitions");
 }
 
-/// The error of a server without producer ids explains it, and no batch is sent without an id. A producer that is not idempotent requests
-/// none.
+/// The error of a server without producer ids explains it, and no batch is sent without an id. A producer that is not
+/// idempotent requests none.
 #[tokio::test]
 async fn servers_without_producer_ids() {
     for (status, code) in [(404, "not-found"), (405, "method-not-allowed")] {
-        let says = move |_: &mut Partitions, line: &str, _: &[u8]| asks_for_identity(line).then(|| problem(status, code, false, "none"));
+        let says = move |_: &mut Partitions, line: &str, _: &[u8]| {
+            asks_for_identity(line).then(|| problem(status, code, false, "none"))
+        };
         let (fake, world) = node(1, says).await;
         let producer = fake.client().producer().build().unwrap();
         for _ in 0..2 {
             let error = send(&producer, "x").await.unwrap_err();
-            assert!(error.to_string().contains("older than idempotent producers; `idempotent(false)` produces without"), "{error}");
+            assert!(
+                error.to_string().contains("older than idempotent producers; `idempotent(false)` produces without"),
+                "{error}"
+            );
             assert_eq!((error.side_effects(), error.is_retryable()), (SideEffects::None, false));
             assert_eq!(error.cause().unwrap().problem().unwrap().status, Some(status));
         }
@@ -102,7 +113,11 @@ async fn servers_without_producer_ids() {
     };
     let (fake, _) = node(1, plain).await;
     let client = fake.client();
-    for builder in [client.producer().idempotent(false), client.producer().acks(Acks::Leader), client.producer().resend_in_doubt(false)] {
+    for builder in [
+        client.producer().idempotent(false),
+        client.producer().acks(Acks::Leader),
+        client.producer().resend_in_doubt(false),
+    ] {
         assert_eq!(send(&builder.build().unwrap(), "x").await.unwrap().offset, 7);
     }
 }
@@ -131,12 +146,17 @@ async fn waiting_for_an_id() {
     }
     assert_eq!(world.lock().ids, 1);
 
-    let never =
-        |_: &mut Partitions, line: &str, _: &[u8]| asks_for_identity(line).then(|| problem(503, "leader-unavailable", true, "none"));
+    let never = |_: &mut Partitions, line: &str, _: &[u8]| {
+        asks_for_identity(line).then(|| problem(503, "leader-unavailable", true, "none"))
+    };
     let (fake, world) = node(1, never).await;
-    let builder = fake.client().producer().retry_backoff(Duration::from_millis(1)).delivery_timeout(Duration::from_millis(100));
+    let builder =
+        fake.client().producer().retry_backoff(Duration::from_millis(1)).delivery_timeout(Duration::from_millis(100));
     let error = send(&builder.build().unwrap(), "x").await.unwrap_err();
-    assert!(matches!(&error, ProducerError::Expired { side_effects: SideEffects::None, last: Some(_), .. }), "{error:?}");
+    assert!(
+        matches!(&error, ProducerError::Expired { side_effects: SideEffects::None, last: Some(_), .. }),
+        "{error:?}"
+    );
     assert!(error.to_string().contains("leader-unavailable"), "{error}");
     assert_eq!(world.lock().parts[0].requests, 0);
 }
@@ -176,12 +196,20 @@ async fn refused_records_fail_alone() {
     let (fake, world) = node(1, lose_the_first).await;
     let is_good = |n: usize| n.is_multiple_of(7);
     world.lock().refused = (0..100).filter(|n| !is_good(*n)).map(|n| n.to_string()).collect();
-    let producer = fake.client().producer().linger(Duration::from_secs(60)).retry_backoff(Duration::from_millis(1)).build().unwrap();
+    let producer = fake
+        .client()
+        .producer()
+        .linger(Duration::from_secs(60))
+        .retry_backoff(Duration::from_millis(1))
+        .build()
+        .unwrap();
     let mut deliveries = Vec::new();
     for n in 0..100 {
         deliveries.push(producer.send("t", NewRecord::text(n.to_string())).await.unwrap());
     }
-    let first_failure = tokio::time::timeout(Duration::from_secs(30), producer.flush()).await.expect("nobody waits for what cannot come");
+    let first_failure = tokio::time::timeout(Duration::from_secs(30), producer.flush())
+        .await
+        .expect("nobody waits for what cannot come");
     first_failure.unwrap_err();
     for (n, delivery) in deliveries.into_iter().enumerate() {
         assert_eq!(delivery.await.is_ok(), is_good(n), "{n}");
@@ -271,7 +299,8 @@ async fn partition_without_its_end() {
     for value in ["c", "d"] {
         send(&producer, value).await.unwrap();
     }
-    let numbers: Vec<_> = world.lock().parts[0].stamps.iter().map(|stamp| (stamp.id, stamp.epoch, stamp.sequence)).collect();
+    let numbers: Vec<_> =
+        world.lock().parts[0].stamps.iter().map(|stamp| (stamp.id, stamp.epoch, stamp.sequence)).collect();
     assert_eq!(numbers, [(1, 0, 0), (1, 0, 1), (1, 1, 0), (1, 1, 1)]);
 }
 
@@ -283,10 +312,12 @@ async fn early_batches_keep_their_sequences() {
     let spoil = move |world: &mut Partitions, line: &str, body: &[u8]| {
         Partitions::place(line)?;
         let is_second = body.windows(5).any(|bytes| bytes == b"rec-1");
-        (is_second && !world.parts[0].log.is_empty() && !std::mem::replace(&mut *lost.lock(), true)).then_some(Says::Silence)
+        (is_second && !world.parts[0].log.is_empty() && !std::mem::replace(&mut *lost.lock(), true))
+            .then_some(Says::Silence)
     };
     let (fake, world) = node(1, spoil).await;
-    let builder = fake.client().producer().batch_bytes(1).linger(Duration::ZERO).request_timeout(Duration::from_millis(300));
+    let builder =
+        fake.client().producer().batch_bytes(1).linger(Duration::ZERO).request_timeout(Duration::from_millis(300));
     let producer = builder.retry_backoff(Duration::from_millis(1)).build().unwrap();
     let mut deliveries = Vec::new();
     for n in 0..5 {
@@ -301,7 +332,8 @@ async fn early_batches_keep_their_sequences() {
     assert!(producer.metrics().retries > 1, "others came too early");
 }
 
-/// A duplicate whose offset the partition has forgotten is a success without an offset. Otherwise a response without offsets is an error.
+/// A duplicate whose offset the partition has forgotten is a success without an offset. Otherwise a response without
+/// offsets is an error.
 #[tokio::test]
 async fn old_duplicates() {
     let spoil = |world: &mut Partitions, line: &str, body: &[u8]| {
@@ -320,7 +352,8 @@ async fn old_duplicates() {
     assert_eq!(world.lock().parts[0].log, ["a", "b"]);
 
     let nowhere = |_: &mut Partitions, line: &str, _: &[u8]| {
-        Partitions::place(line).map(|_| Says::With(("producer-duplicate", "perhaps".to_owned()), 200, json!({"durability": "fsync"})))
+        Partitions::place(line)
+            .map(|_| Says::With(("producer-duplicate", "perhaps".to_owned()), 200, json!({"durability": "fsync"})))
     };
     let (fake, _) = node(1, nowhere).await;
     let error = send(&fake.client().producer().build().unwrap(), "a").await.unwrap_err();
@@ -332,7 +365,8 @@ async fn old_duplicates() {
 #[tokio::test]
 async fn ids_and_names() {
     let says = |_: &mut Partitions, line: &str, _: &[u8]| {
-        line.starts_with("put /v1/producers/billing ").then(|| Says::Json(200, json!({"name": "billing", "producer_id": 12, "epoch": 3})))
+        line.starts_with("put /v1/producers/billing ")
+            .then(|| Says::Json(200, json!({"name": "billing", "producer_id": 12, "epoch": 3})))
     };
     let (fake, _) = node(1, says).await;
     let client = fake.client();
@@ -344,7 +378,9 @@ async fn ids_and_names() {
         assert!(matches!(client.bind_producer(name).await, Err(Error::Input(_))), "{name}");
     }
     for (id, epoch) in [(-1, 0), (1_i64 << 61, 0), (5, -1)] {
-        let says = move |_: &mut Partitions, _: &str, _: &[u8]| Some(Says::Json(201, json!({"producer_id": id, "epoch": epoch})));
+        let says = move |_: &mut Partitions, _: &str, _: &[u8]| {
+            Some(Says::Json(201, json!({"producer_id": id, "epoch": epoch})))
+        };
         let (fake, _) = node(1, says).await;
         assert!(matches!(fake.client().init_producer().await, Err(Error::Answer { .. })), "{id} {epoch}");
     }

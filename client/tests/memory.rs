@@ -16,7 +16,8 @@ const PARTITIONS: u32 = 10_000;
 
 /// The resident memory of this process in bytes.
 fn resident_bytes() -> usize {
-    let pages = std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(1).unwrap().parse::<usize>().unwrap();
+    let pages =
+        std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(1).unwrap().parse::<usize>().unwrap();
     pages * 4_096
 }
 
@@ -74,7 +75,10 @@ async fn memory_of_small_records() {
     let before = resident_bytes();
     let flush = || {
         let flushing = pin!(flushed.flush());
-        assert!(matches!(flushing.poll(&mut Context::from_waker(Waker::noop())), Poll::Pending), "nobody takes anything");
+        assert!(
+            matches!(flushing.poll(&mut Context::from_waker(Waker::noop())), Poll::Pending),
+            "nobody takes anything"
+        );
     };
     let taken = fill(&flushed, flush).await;
     let grown = resident_bytes().saturating_sub(before);

@@ -61,8 +61,8 @@ fn writers(world: &Mutex<World>) -> Vec<u64> {
     world.lock().writes.drain(..).map(|(id, _)| id).collect()
 }
 
-/// Records go to the leader, to the new one after a change, and to any configured server if the leader is not known. The route is not
-/// requested each time.
+/// Records go to the leader, to the new one after a change, and to any configured server if the leader is not known.
+/// The route is not requested each time.
 #[tokio::test]
 async fn leaders() {
     let world = Arc::new(Mutex::new(World { leader: 2, ..World::default() }));
@@ -177,7 +177,10 @@ async fn dropping_a_consumer_ends_its_requests() {
                         _ => topic_of(1, 1),
                     }
                     .to_string();
-                    let head = format!("HTTP/1.1 200 x\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n", answer.len());
+                    let head = format!(
+                        "HTTP/1.1 200 x\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n",
+                        answer.len()
+                    );
                     stream.write_all(format!("{head}{answer}").as_bytes()).await.unwrap();
                 }
             });
@@ -262,14 +265,18 @@ async fn inconsistent_acknowledgements() {
     let (fake, _) = writer(move |write| Says::Json(200, answers[(write - 1) % count].clone())).await;
     let client = fake.client();
     let producer = client.producer().build().unwrap();
-    let batch = tidegate_client::batch::encode(&[NewRecord::text("x").timestamp(1)], tidegate_types::Codec::None).unwrap();
+    let batch =
+        tidegate_client::batch::encode(&[NewRecord::text("x").timestamp(1)], tidegate_types::Codec::None).unwrap();
     for _ in 0..count {
         let error = producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap_err();
         assert!(matches!(error.cause(), Some(Error::Answer { .. })), "{error}");
         assert_eq!(error.side_effects(), SideEffects::Possible);
     }
     for _ in 0..count {
-        let error = client.produce_batches("t", 0, batch.clone(), &tidegate_client::ProduceOptions::default()).await.unwrap_err();
+        let error = client
+            .produce_batches("t", 0, batch.clone(), &tidegate_client::ProduceOptions::default())
+            .await
+            .unwrap_err();
         assert!(matches!(error, Error::Answer { .. }), "{error}");
     }
 }
@@ -289,20 +296,25 @@ async fn failing_server() {
     let good = node(1, &world).await;
     for (number, trouble) in troubles.into_iter().enumerate() {
         let bad = Fake::start(move |_: &str, _: &[u8]| trouble()).await;
-        let client = || Client::builder(&bad.url()).server(&good.url()).timeout(Duration::from_millis(300)).build().unwrap();
+        let client =
+            || Client::builder(&bad.url()).server(&good.url()).timeout(Duration::from_millis(300)).build().unwrap();
         let plain = client();
         plain.describe_topic("t").await.unwrap_err();
         plain.describe_topic("t").await.unwrap_or_else(|error| panic!("trouble {number}: {error}"));
         plain.describe_topic("t").await.unwrap();
         // Requests for the route are repeated on other servers, so already the first send finds the working one.
         let producer = client().producer().max_block(Duration::from_secs(5)).build().unwrap();
-        assert_eq!(producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset, 7, "trouble {number}");
+        assert_eq!(
+            producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset,
+            7,
+            "trouble {number}"
+        );
         assert_eq!(writers(&world), [1]);
     }
 }
 
-/// If the leader does not answer, the route is refreshed before the next attempt. A batch that may have been written is sent to the new
-/// leader only if `resend_in_doubt` is set.
+/// If the leader does not answer, the route is refreshed before the next attempt. A batch that may have been written is
+/// sent to the new leader only if `resend_in_doubt` is set.
 #[tokio::test]
 async fn frozen_leader() {
     for is_first in [false, true] {
@@ -311,7 +323,8 @@ async fn frozen_leader() {
         let two = node(2, &world).await;
         let (first, second) = if is_first { (&two, &one) } else { (&one, &two) };
         let client = Client::builder(&first.url()).server(&second.url()).build().unwrap();
-        let builder = || client.producer().request_timeout(Duration::from_millis(500)).retry_backoff(Duration::from_millis(1));
+        let builder =
+            || client.producer().request_timeout(Duration::from_millis(500)).retry_backoff(Duration::from_millis(1));
         let producer = builder().delivery_timeout(Duration::from_secs(8)).build().unwrap();
         let careful = builder().resend_in_doubt(false).build().unwrap();
         for producer in [&producer, &careful] {
@@ -385,7 +398,8 @@ async fn deleted_topic_blocks_no_other() {
         tokio::task::yield_now().await;
     }
     let third = producer.send("t", NewRecord::text("3"));
-    let third = tokio::time::timeout(Duration::from_secs(10), third).await.expect("it need not wait for the second").unwrap();
+    let third =
+        tokio::time::timeout(Duration::from_secs(10), third).await.expect("it need not wait for the second").unwrap();
     third.await.unwrap();
     assert!(first.await.is_err() && *gate.lock() == 2 && !second.is_finished());
     second.abort();

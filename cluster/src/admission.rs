@@ -33,7 +33,8 @@ impl Inner {
     }
 
     fn current_limit(&self) -> usize {
-        let of_pool = |whole: &Admission| share(self.used.load(Ordering::Relaxed), self.limit.saturating_sub(whole.used()));
+        let of_pool =
+            |whole: &Admission| share(self.used.load(Ordering::Relaxed), self.limit.saturating_sub(whole.used()));
         self.whole.as_ref().map_or(self.limit, of_pool)
     }
 }
@@ -46,7 +47,14 @@ impl Admission {
 
     /// A new share of this pool, for one owner. What it admits counts in both. `what` names it in errors.
     pub(crate) fn share(&self, what: &'static str) -> Self {
-        Self { inner: Arc::new(Inner { what, limit: self.inner.limit, used: AtomicUsize::new(0), whole: Some(self.clone()) }) }
+        Self {
+            inner: Arc::new(Inner {
+                what,
+                limit: self.inner.limit,
+                used: AtomicUsize::new(0),
+                whole: Some(self.clone()),
+            }),
+        }
     }
 
     /// The pool of a share; otherwise this bound itself.

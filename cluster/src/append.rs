@@ -18,7 +18,8 @@ pub enum Acks {
     None,
     /// After the leader's write, before any sync.
     Leader,
-    /// When the high watermark has passed the records. With `durability=fsync` they are then on the disk of every in-sync replica.
+    /// When the high watermark has passed the records. With `durability=fsync` they are then on the disk of every
+    /// in-sync replica.
     #[default]
     All,
 }
@@ -45,7 +46,9 @@ impl Payload {
             Self::Records { set, producer } => (producer.map(|stamp| (stamp, count(set.len() as u64))), &[][..]),
             Self::Batches(batches) => (None, batches.as_slice()),
         };
-        records.into_iter().chain(batches.iter().filter_map(move |batch| Some((batch.producer()?, count(batch.record_count())))))
+        records
+            .into_iter()
+            .chain(batches.iter().filter_map(move |batch| Some((batch.producer()?, count(batch.record_count())))))
     }
 
     /// The offset at which copied batches have to be written; `None` for other payloads.
@@ -112,7 +115,8 @@ pub enum DuplicateStatus {
     Written,
     /// An earlier copy of the request. The offsets are those of the copy.
     Replayed,
-    /// An earlier copy, whose offsets the partition no longer knows or which are not consecutive. The offsets of the receipt mean nothing.
+    /// An earlier copy, whose offsets the partition no longer knows or which are not consecutive. The offsets of the
+    /// receipt mean nothing.
     Forgotten,
 }
 
@@ -131,7 +135,8 @@ impl PendingAppend {
     /// Waits for the result, for at most `timeout`.
     ///
     /// # Errors
-    /// [`Error::WriteTimeout`] if there is no result by then: the records may still be written. Otherwise the error of the append.
+    /// [`Error::WriteTimeout`] if there is no result by then: the records may still be written. Otherwise the error of
+    /// the append.
     pub async fn wait(self, timeout: Duration) -> Result<AppendReceipt, Error> {
         match tokio::time::timeout(timeout, self.result).await {
             // Only a lookup has no receipt.
@@ -148,7 +153,8 @@ impl PendingAppend {
 /// `Ok(None)` only answers a lookup that has found nothing.
 pub(crate) type AppendResult = Result<Option<AppendReceipt>, Error>;
 
-/// The stamp of each batch that has one, with its number of records. Empty if a retry of the request cannot be recognised.
+/// The stamp of each batch that has one, with its number of records. Empty if a retry of the request cannot be
+/// recognised.
 pub(crate) type BatchStamps = Vec<(ProducerStamp, u32)>;
 
 /// An append in the queue of a partition.
@@ -198,7 +204,8 @@ impl Append {
     }
 }
 
-/// The way back to the caller of an append. Dropping it returns what the partition and the node have admitted for the append.
+/// The way back to the caller of an append. Dropping it returns what the partition and the node have admitted for the
+/// append.
 #[derive(Debug)]
 pub(crate) struct AppendReply {
     pub(crate) acks: Acks,

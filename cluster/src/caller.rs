@@ -1,6 +1,7 @@
 //! The caller of a gateway: an identity on a connection.
 //!
-//! Each check uses the current accounts and the current time. What was derived from the accounts is kept until their revision changes.
+//! Each check uses the current accounts and the current time. What was derived from the accounts is kept until their
+//! revision changes.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -70,7 +71,8 @@ impl Caller {
         metadata.mark_changed();
         let principal = identity.principal.clone();
         let is_trusted = identity.method == Method::None;
-        let state = Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
+        let state =
+            Mutex::new(State { identity: Arc::new(identity), metadata, revision: Revision::default(), standing: None });
         Self { principal, host: host.map(|host| host.to_canonical()), is_trusted, shares, state }
     }
 
@@ -90,7 +92,11 @@ impl Caller {
     ///
     /// # Errors
     /// The credential has expired or was revoked.
-    pub(crate) fn with_standing<T>(&self, context: Context<'_>, then: impl FnOnce(&mut Standing) -> T) -> Result<T, CredentialFault> {
+    pub(crate) fn with_standing<T>(
+        &self,
+        context: Context<'_>,
+        then: impl FnOnce(&mut Standing) -> T,
+    ) -> Result<T, CredentialFault> {
         let state = &mut *self.state.lock();
         if state.identity.expires_at.is_some_and(|end| end <= context.clock.wall()) {
             return Err(CredentialFault::Expired);
@@ -122,7 +128,9 @@ impl Standing {
         }
         let subject = Subject::new(identity, host, accounts, super_users);
         // The default does not apply to super users, so that it cannot lock them out.
-        let quota = accounts.quota(&identity.principal).or_else(|| accounts.quota(&Principal::ANY_USER).filter(|_| !subject.is_super));
+        let quota = accounts
+            .quota(&identity.principal)
+            .or_else(|| accounts.quota(&Principal::ANY_USER).filter(|_| !subject.is_super));
         let limited = accounts.lineage(identity.token).filter(|token| !token.rate.is_empty());
         let mut rates: Vec<_> = limited.map(|token| (token.id().to_string(), token.rate)).collect();
         rates.extend(quota.map(|rate| (identity.principal.to_string(), rate)));
@@ -166,6 +174,10 @@ impl Standing {
     }
 
     pub(crate) fn charge(&self, clock: &dyn Clock, direction: Direction, bytes: u64) -> Duration {
-        if self.meters.is_empty() { Duration::ZERO } else { quota::charge(&self.meters, clock.monotonic(), direction, bytes) }
+        if self.meters.is_empty() {
+            Duration::ZERO
+        } else {
+            quota::charge(&self.meters, clock.monotonic(), direction, bytes)
+        }
     }
 }

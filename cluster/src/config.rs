@@ -43,7 +43,8 @@ pub struct BrokerConfig {
     pub compaction_memory: usize,
     /// How long a producer that is silent is remembered (`producer.id.expiration.ms`).
     pub producer_expiration: Duration,
-    /// The pause between two attempts to open a closed partition, and about the pause between two attempts to mend a log.
+    /// The pause between two attempts to open a closed partition, and about the pause between two attempts to mend a
+    /// log.
     pub mending_backoff: Duration,
     /// Memory for what all partitions remember of producers and keys, in bytes (`idempotency.memory.bytes`).
     pub idempotency_memory: usize,

@@ -1,4 +1,5 @@
-//! Positions that clients keep as opaque bytes: the cursor of a topic's reader, and what it shares with that of a group's member.
+//! Positions that clients keep as opaque bytes: the cursor of a topic's reader, and what it shares with that of a
+//! group's member.
 //!
 //! ```text
 //!   kind (1 byte) │ flags (1 byte) │ for each partition: distance from the one before, next offset, leader epoch (LEB128) │ checksum (4)
@@ -34,7 +35,8 @@ pub struct LogPosition {
     pub next_offset: Offset,
     /// The leader epoch in which the reader was there.
     pub epoch: LeaderEpoch,
-    /// The reader needs no tombstone below this offset: it has not got the values that they delete, or it was told of their removal.
+    /// The reader needs no tombstone below this offset: it has not got the values that they delete, or it was told of
+    /// their removal.
     pub tombstone_floor: Offset,
 }
 
@@ -98,7 +100,9 @@ impl TopicCursor {
     pub fn encode(&self, topic: TopicId) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(32 + 8 * self.positions.len());
         let has_floors = self.positions.iter().any(|at| at.tombstone_floor > at.next_offset);
-        let flags = u8::from(self.is_whole) * IS_WHOLE + u8::from(self.is_in_state) * IS_IN_STATE + u8::from(has_floors) * HAS_FLOORS;
+        let flags = u8::from(self.is_whole) * IS_WHOLE
+            + u8::from(self.is_in_state) * IS_IN_STATE
+            + u8::from(has_floors) * HAS_FLOORS;
         bytes.extend([KIND, flags]);
 
         let mut expected = 0;
@@ -129,7 +133,8 @@ impl TopicCursor {
         let mut gaps = Vec::new();
         for at in &mut cursor.positions {
             let index = at.partition.get() as usize;
-            let kept = |offset| source.partitions.get(index).map_or(Offset::ZERO, |saved| saved.resume_at(offset, at.epoch));
+            let kept =
+                |offset| source.partitions.get(index).map_or(Offset::ZERO, |saved| saved.resume_at(offset, at.epoch));
             let next_offset = kept(at.next_offset);
             // The largest offset stands for the end of an epoch.
             if next_offset < at.next_offset && at.next_offset != Offset::MAX {
@@ -138,7 +143,13 @@ impl TopicCursor {
             }
 
             let epoch = history.restored_in.get(index).copied().unwrap_or(LeaderEpoch::ZERO);
-            *at = LogPosition { topic: topic.id, partition: at.partition, next_offset, epoch, tombstone_floor: kept(at.tombstone_floor) };
+            *at = LogPosition {
+                topic: topic.id,
+                partition: at.partition,
+                next_offset,
+                epoch,
+                tombstone_floor: kept(at.tombstone_floor),
+            };
         }
         Ok(ResumedCursor { cursor, gaps })
     }
@@ -154,15 +165,22 @@ impl TopicCursor {
             expected = index.checked_add(1).ok_or(InvalidCursor)?;
             let next_offset = Offset::new(take(&mut rest)?).ok_or(InvalidCursor)?;
             let epoch = LeaderEpoch::new(number(&mut rest)?);
-            let tombstone_floor = if flags & HAS_FLOORS == 0 { Offset::ZERO } else { take_floor(&mut rest, next_offset)? };
-            positions.push(LogPosition { topic, partition: PartitionIndex::new(index.into()), next_offset, epoch, tombstone_floor });
+            let tombstone_floor =
+                if flags & HAS_FLOORS == 0 { Offset::ZERO } else { take_floor(&mut rest, next_offset)? };
+            positions.push(LogPosition {
+                topic,
+                partition: PartitionIndex::new(index.into()),
+                next_offset,
+                epoch,
+                tombstone_floor,
+            });
         }
         Ok(Self { is_whole: flags & IS_WHOLE != 0, is_in_state: flags & IS_IN_STATE != 0, positions })
     }
 }
 
-/// Appends a checksum. It finds cursors that were cut short, changed by mistake, or mixed up. It is no protection: a client may read what
-/// it may ask for.
+/// Appends a checksum. It finds cursors that were cut short, changed by mistake, or mixed up. It is no protection: a
+/// client may read what it may ask for.
 pub(crate) fn seal(mut fields: Vec<u8>, owner: &[u8]) -> Vec<u8> {
     fields.extend(checksum(&fields, owner));
     fields
@@ -231,7 +249,13 @@ mod tests {
     fn position(partition: u32, offset: u64, epoch: i32) -> LogPosition {
         let partition = PartitionIndex::new(partition);
         let next_offset = Offset::new(offset).unwrap();
-        LogPosition { topic: TOPIC, partition, next_offset, epoch: LeaderEpoch::new(epoch), tombstone_floor: Offset::ZERO }
+        LogPosition {
+            topic: TOPIC,
+            partition,
+            next_offset,
+            epoch: LeaderEpoch::new(epoch),
+            tombstone_floor: Offset::ZERO,
+        }
     }
 
     /// Any 256 partitions fit into 4,000 characters of base64, with offsets below 2^49 and epochs below 2^21.

@@ -58,7 +58,9 @@ pub enum Error {
     #[error("topic '{0}' already exists")]
     TopicExists(TopicName),
     /// A restore of the topic has not finished; nothing was written.
-    #[error("topic '{0}' is being restored from a backup; if that was interrupted, run `tidegate backup restore` again")]
+    #[error(
+        "topic '{0}' is being restored from a backup; if that was interrupted, run `tidegate backup restore` again"
+    )]
     TopicRestoring(TopicName),
     /// `ensure` found another topic than it asked for.
     #[error("topic '{topic}' exists and differs in {} of the fields asked for", .differences.len())]
@@ -121,7 +123,9 @@ pub enum Error {
         end: Offset,
     },
     /// A batch names a producer id that was given to nobody, or with a name; nothing was written.
-    #[error("producer id {0} was not given out here: POST /v1/producers gives one, and producers=drop copies batches without")]
+    #[error(
+        "producer id {0} was not given out here: POST /v1/producers gives one, and producers=drop copies batches without"
+    )]
     UnknownProducerId(i64),
     /// No room for more; nothing was written.
     #[error("{what}: more is under way than there is room for")]
@@ -174,8 +178,8 @@ pub enum Error {
     /// The node has lost its standing, so its answers might be out of date; nothing was written.
     #[error("the voters of the cluster do not confirm this node, so it serves no requests")]
     Unconfirmed,
-    /// The partition was chosen for a request with an `Idempotency-Key` before partitions were added. It has written nothing, because a
-    /// retry may have gone to another partition.
+    /// The partition was chosen for a request with an `Idempotency-Key` before partitions were added. It has written
+    /// nothing, because a retry may have gone to another partition.
     #[error("partitions were added to the topic while the request was on its way")]
     PartitionsAdded,
     /// The node is stopping; nothing was written.

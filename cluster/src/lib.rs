@@ -1,4 +1,5 @@
-//! Topics and partitions: who leads them, how records are written and read, and what an acknowledgement means ([`Acks`]).
+//! Topics and partitions: who leads them, how records are written and read, and what an acknowledgement means
+//! ([`Acks`]).
 //!
 //! Protocols use the [`Gateway`] and nothing behind it.
 //!
@@ -55,27 +56,29 @@ pub use admission::{Admission, Permit};
 pub use append::{Acks, AppendReceipt, DuplicateStatus};
 pub use broker::{Broker, BrokerParts};
 pub use config::{
-    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, MENDING_BACKOFF, PRODUCER_EXPIRATION,
-    RETENTION_CHECK_INTERVAL,
+    BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, IDEMPOTENCY_MEMORY, MENDING_BACKOFF,
+    PRODUCER_EXPIRATION, RETENTION_CHECK_INTERVAL,
 };
 pub use cursor::{Gap, GapReason, InvalidCursor, LogPosition, ResumedCursor, TopicCursor};
 pub use error::Error;
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
 pub use gateway::{BoundName, Usage};
 pub use gateway::{
-    ClusterDescription, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll, GroupStart, GroupStats,
-    KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview, NodeStanding, OffsetChange, PartialWrite,
-    PartitionDescription, PartitionLag, PartitionResult, PartitionStats, PendingProduce, Produce, ProduceError, ProduceOptions,
-    ProduceResponse, RecordError, RecordErrors, RecordField, RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy,
-    TopicChange, TopicDescription, TopicOverview, TopicStats, Work,
+    ClusterDescription, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll,
+    GroupStart, GroupStats, KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview,
+    NodeStanding, OffsetChange, PartialWrite, PartitionDescription, PartitionLag, PartitionResult, PartitionStats,
+    PendingProduce, Produce, ProduceError, ProduceOptions, ProduceResponse, RecordError, RecordErrors, RecordField,
+    RecordPlacement, RecordRule, RequestIdentity, ResetTarget, RetryBy, TopicChange, TopicDescription, TopicOverview,
+    TopicStats, Work,
 };
 pub use gateway::{
-    ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription, ReusableTicket,
+    ElectionOutcome, NewMove, NewToken, PartitionElection, PartitionName, QuorumDescription, ReassignmentDescription,
+    ReusableTicket,
 };
 pub use groups::assignor::Assignor;
 pub use groups::{
-    CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary, MemberDescription,
-    MemberError, OffsetCommit,
+    CommitError, CommittedOffset, GroupCursor, GroupDescription, GroupState, GroupSubscription, GroupSummary,
+    MemberDescription, MemberError, OffsetCommit,
 };
 pub use idempotence::ProducerIdentity;
 pub use metadata::image::{Growth, MetadataImage, Node, NodeState, PartitionState, Roles, Topic, VersionedImage};
@@ -85,7 +88,7 @@ pub use rates::{GroupPace, Rates, SAMPLE_INTERVAL, TopicReaders};
 pub use replica_manager::RoleChanges;
 pub use security::principal::Principal;
 pub use subscription::{
-    FetchError, FetchLimits, Fetched, FileRanges, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer, OffsetQuery, OffsetReset,
-    ReadBound, StartPosition, Subscription,
+    FetchError, FetchLimits, Fetched, FileRanges, LatestOffsets, LogChanges, LogHandle, LogVersion, OffsetAnswer,
+    OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription,
 };
 pub use tidegate_storage::FileRange;

@@ -110,7 +110,9 @@ impl Shares {
 
     /// Whether new shares would be the same.
     fn is_unused(self: &Arc<Self>, now: Duration) -> bool {
-        Arc::strong_count(self) == 1 && self.memory.iter().all(Admission::is_unused) && *self.producer_ids_until.lock() <= now
+        Arc::strong_count(self) == 1
+            && self.memory.iter().all(Admission::is_unused)
+            && *self.producer_ids_until.lock() <= now
     }
 }
 
@@ -133,7 +135,11 @@ struct Owners {
 impl Pools {
     /// `requests` is the pool [`Pool::Requests`], which the node uses too.
     pub(crate) fn new(requests: &Admission, cores: usize) -> Self {
-        Self { whole: Shares::new(|pool| pool.whole(requests)), cores: Arc::new(Semaphore::new(cores)), owners: Mutex::default() }
+        Self {
+            whole: Shares::new(|pool| pool.whole(requests)),
+            cores: Arc::new(Semaphore::new(cores)),
+            owners: Mutex::default(),
+        }
     }
 
     /// The shares of an owner at the monotonic time `now`; without an owner, the whole pools.
@@ -190,7 +196,9 @@ mod tests {
         let pools = pools();
         for pool in Pool::ALL {
             let whole = pools.whole.of(pool);
-            let fill = |shares: Arc<Shares>| Vec::from_iter(std::iter::from_fn(|| shares.of(pool).admit(whole.limit() / 64).ok()));
+            let fill = |shares: Arc<Shares>| {
+                Vec::from_iter(std::iter::from_fn(|| shares.of(pool).admit(whole.limit() / 64).ok()))
+            };
             let held = [1, 1, 2, 3].map(|user| fill(shares(&pools, user)));
             assert_eq!(held.each_ref().map(Vec::len), [48, 0, 12, 3], "{pool:?}");
 

@@ -132,7 +132,11 @@ impl Sample {
         let Some(topics) = &view.topics else { return self.groups.get(&view.group) };
         topics.iter().try_fold(GroupPace::default(), |sum, topic| {
             let part = self.readers.get(&(*topic, view.group.clone()))?;
-            Some(GroupPace { lag: sum.lag.saturating_add(part.lag), read: sum.read + part.read, written: sum.written + part.written })
+            Some(GroupPace {
+                lag: sum.lag.saturating_add(part.lag),
+                read: sum.read + part.read,
+                written: sum.written + part.written,
+            })
         })
     }
 }
@@ -173,7 +177,10 @@ impl RateHistory {
 
     /// The rates of a topic or, with `None`, of the node. Samples in which they are unknown are left out.
     pub(crate) fn rates(&self, topic: Option<TopicId>) -> Vec<(Timestamp, Rates)> {
-        self.samples.iter().filter_map(|it| Some((it.at, topic.map_or(Some(it.node), |topic| it.topics.get(&topic))?))).collect()
+        self.samples
+            .iter()
+            .filter_map(|it| Some((it.at, topic.map_or(Some(it.node), |topic| it.topics.get(&topic))?)))
+            .collect()
     }
 
     /// The mean rates of a topic or of the node in the last 30 s.
@@ -192,7 +199,9 @@ impl RateHistory {
     /// The mean pace of a group in the last 30 s, with its lag of now.
     pub(crate) fn current_pace(&self, group: &GroupView, lag: u64) -> GroupPace {
         let recent: Vec<_> = self.samples.iter().rev().take(RECENT).filter_map(|it| it.pace(group)).collect();
-        let mean = |rate: fn(&GroupPace) -> f32| recent.iter().map(rate).fold(0.0, |sum, rate| sum + rate) / recent.len().max(1) as f32;
+        let mean = |rate: fn(&GroupPace) -> f32| {
+            recent.iter().map(rate).fold(0.0, |sum, rate| sum + rate) / recent.len().max(1) as f32
+        };
         GroupPace { lag, read: mean(|pace| pace.read), written: mean(|pace| pace.written) }
     }
 
@@ -214,18 +223,25 @@ fn sample(before: &Reading, now: &Reading) -> Sample {
     let rate = |before: u128, now: u128| now.saturating_sub(before) as f32 / seconds;
     let topics = now.topics.iter().map(|(id, totals)| {
         let earlier = before.topics.get(id).copied().unwrap_or_default();
-        let [records_in, bytes_in, records_out, bytes_out] = [0, 1, 2, 3].map(|index| rate(earlier[index].into(), totals[index].into()));
+        let [records_in, bytes_in, records_out, bytes_out] =
+            [0, 1, 2, 3].map(|index| rate(earlier[index].into(), totals[index].into()));
         (*id, Rates { records_in, bytes_in, records_out, bytes_out })
     });
     let pace = |earlier: Option<&GroupReading>, sums: &GroupReading| {
         // Sums over different partitions cannot be compared.
         let earlier = earlier.filter(|earlier| earlier.partitions == sums.partitions).unwrap_or(sums);
-        GroupPace { lag: sums.lag, read: rate(earlier.committed, sums.committed), written: rate(earlier.latest, sums.latest) }
+        GroupPace {
+            lag: sums.lag,
+            read: rate(earlier.committed, sums.committed),
+            written: rate(earlier.latest, sums.latest),
+        }
     };
     let groups = now.groups.iter().map(|(id, sums)| (id.clone(), pace(before.groups.get(id), sums)));
     let readers = now.readers.iter().flat_map(|(topic, groups)| {
         let earlier = before.readers.get(topic);
-        groups.iter().map(move |(id, sums)| ((*topic, id.clone()), pace(earlier.and_then(|groups| groups.get(id)), sums)))
+        groups
+            .iter()
+            .map(move |(id, sums)| ((*topic, id.clone()), pace(earlier.and_then(|groups| groups.get(id)), sums)))
     });
 
     let topics = Sparse::new(topics, true);
@@ -260,7 +276,10 @@ mod tests {
     fn the_history_is_bounded() {
         let mut history = RateHistory::default();
         (0..800).for_each(|round| history.add(reading(round, 1_100)));
-        assert_eq!([None, Some(topic(1_099)), Some(topic(1))].map(|topic| history.rates(topic).len()), [720, 720, RECENT]);
+        assert_eq!(
+            [None, Some(topic(1_099)), Some(topic(1))].map(|topic| history.rates(topic).len()),
+            [720, 720, RECENT]
+        );
         assert_eq!(
             history.rates(None)[0],
             (Timestamp::from_millis(80), Rates { records_in: 604_450.0, bytes_in: 604_450.0, ..Rates::default() })
@@ -273,14 +292,17 @@ mod tests {
     fn only_commits_count_as_reading() {
         let mut history = RateHistory::default();
         let group = GroupId::new("g").unwrap();
-        for (round, (partitions, committed, latest)) in (0..).zip([(1, 0, 100), (1, 50, 110), (1, 10, 110), (2, 900, 1_000)]) {
+        for (round, (partitions, committed, latest)) in
+            (0..).zip([(1, 0, 100), (1, 50, 110), (1, 10, 110), (2, 900, 1_000)])
+        {
             let sums = GroupReading { partitions, committed, latest, lag: u64::try_from(latest - committed).unwrap() };
             history.add(Reading { groups: [(group.clone(), sums)].into(), ..reading(round, 0) });
         }
         let group = GroupView { group, topics: None };
         assert_eq!(history.stalled(&group), SAMPLE_INTERVAL);
         history.add(Reading { has_all_groups: false, ..reading(4, 0) });
-        let paces: Vec<_> = history.paces(&group).into_iter().map(|(_, pace)| (pace.lag, pace.read, pace.written)).collect();
+        let paces: Vec<_> =
+            history.paces(&group).into_iter().map(|(_, pace)| (pace.lag, pace.read, pace.written)).collect();
         assert_eq!(paces, [(60, 10.0, 2.0), (100, 0.0, 0.0), (100, 0.0, 0.0)]);
     }
 }

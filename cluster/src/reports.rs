@@ -1,5 +1,5 @@
-//! What each node reports of itself with its heartbeat. The controller answers with the reports of all nodes, so each node knows the health
-//! of the cluster. This module has no clock and does no I/O.
+//! What each node reports of itself with its heartbeat. The controller answers with the reports of all nodes, so each
+//! node knows the health of the cluster. This module has no clock and does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,12 +33,22 @@ pub(crate) type Reports = BTreeMap<NodeId, NodeReport>;
 /// The online nodes that cannot call `node`, or that it cannot call, although both reach the controller.
 pub(crate) fn cut_from(reports: &Reports, node: NodeId, is_online: impl Fn(NodeId) -> bool) -> BTreeSet<NodeId> {
     let Some(own) = reports.get(&node) else { return BTreeSet::new() };
-    let is_cut = |other: NodeId, report: &NodeReport| own.unreachable.contains(&other) || report.unreachable.contains(&node);
-    reports.iter().filter(|(other, report)| is_online(**other) && is_cut(**other, report)).map(|(other, _)| *other).collect()
+    let is_cut =
+        |other: NodeId, report: &NodeReport| own.unreachable.contains(&other) || report.unreachable.contains(&node);
+    reports
+        .iter()
+        .filter(|(other, report)| is_online(**other) && is_cut(**other, report))
+        .map(|(other, _)| *other)
+        .collect()
 }
 
-/// The node that leaves the service because of cut links: the online one with the most, and then with the highest id. The controller stays.
-pub(crate) fn worst_linked(reports: &Reports, controller: NodeId, is_online: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+/// The node that leaves the service because of cut links: the online one with the most, and then with the highest id.
+/// The controller stays.
+pub(crate) fn worst_linked(
+    reports: &Reports,
+    controller: NodeId,
+    is_online: impl Fn(NodeId) -> bool,
+) -> Option<NodeId> {
     let candidates = reports.keys().copied().filter(|node| *node != controller && is_online(*node));
     let counted = candidates.map(|node| (cut_from(reports, node, &is_online).len(), node));
     counted.filter(|(cuts, _)| *cuts > 0).max().map(|(_, node)| node)
@@ -62,11 +72,16 @@ mod tests {
         ];
         for (cuts, expected) in cases {
             let report = |node| {
-                let unreachable = cuts.iter().filter(|(from, _)| *from == node).map(|(_, to)| NodeId::new(*to)).collect();
+                let unreachable =
+                    cuts.iter().filter(|(from, _)| *from == node).map(|(_, to)| NodeId::new(*to)).collect();
                 (NodeId::new(node), NodeReport { unreachable, ..NodeReport::default() })
             };
             let reports = (1..=5).map(report).collect();
-            assert_eq!(worst_linked(&reports, NodeId::new(1), |node| node.get() != 5), expected.map(NodeId::new), "{cuts:?}");
+            assert_eq!(
+                worst_linked(&reports, NodeId::new(1), |node| node.get() != 5),
+                expected.map(NodeId::new),
+                "{cuts:?}"
+            );
         }
     }
 }

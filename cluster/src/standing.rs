@@ -1,5 +1,5 @@
-//! Whether this node may answer clients. It may while a majority of the voters has recently confirmed that its metadata is not old, and
-//! that metadata does not fence it (`docs/decisions/standing.md`).
+//! Whether this node may answer clients. It may while a majority of the voters has recently confirmed that its metadata
+//! is not old, and that metadata does not fence it (`docs/decisions/standing.md`).
 //!
 //! ```text
 //!   confirmed ── the confirmation runs out ──> in doubt: requests wait
@@ -107,7 +107,9 @@ mod tests {
     /// A request that arrives after a pause of the node waits for the verdict.
     #[tokio::test]
     async fn requests_wait_while_the_node_is_in_doubt() {
-        for (lease, is_lost) in [(Lease::Until(Instant::now() + Duration::from_secs(3_600)), false), (Lease::None, true)] {
+        for (lease, is_lost) in
+            [(Lease::Until(Instant::now() + Duration::from_secs(3_600)), false), (Lease::None, true)]
+        {
             let standing = Standing::new();
             standing.set(Lease::Until(Instant::now()), false);
             let mut request = pin!(standing.confirm());

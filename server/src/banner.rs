@@ -8,7 +8,9 @@ const CURL: &str = "curl -H \"Authorization: Bearer $TIDEGATE_TOKEN\"";
 pub fn curl_lines(base_url: &str) -> [String; 3] {
     [
         format!("curl -X PUT {base_url}/v1/topics/hello -d '{{\"partitions\":1}}'"),
-        format!("curl {base_url}/v1/topics/hello/records -d '{{\"records\":[{{\"key\":\"k1\",\"value\":{{\"hello\":\"world\"}}}}]}}'"),
+        format!(
+            "curl {base_url}/v1/topics/hello/records -d '{{\"records\":[{{\"key\":\"k1\",\"value\":{{\"hello\":\"world\"}}}}]}}'"
+        ),
         format!("curl '{base_url}/v1/topics/hello/partitions/0/records?offset=0'"),
     ]
 }
@@ -30,9 +32,10 @@ pub enum Credentials<'k> {
 pub fn text(version: &str, data_dir: &Path, base_url: &str, credentials: Credentials<'_>) -> String {
     let (note, curl) = match credentials {
         Credentials::None => (String::new(), "curl"),
-        Credentials::Existing => {
-            ("Requests need a token in TIDEGATE_TOKEN; `tidegate login` keeps one for the commands.\n\n".to_owned(), CURL)
-        }
+        Credentials::Existing => (
+            "Requests need a token in TIDEGATE_TOKEN; `tidegate login` keeps one for the commands.\n\n".to_owned(),
+            CURL,
+        ),
         Credentials::NewInFile => {
             let file = crate::first_key::path(data_dir);
             (format!("The API key of the user admin is in {}. Put it into TIDEGATE_TOKEN.\n\n", file.display()), CURL)
@@ -40,7 +43,10 @@ pub fn text(version: &str, data_dir: &Path, base_url: &str, credentials: Credent
         Credentials::New(key) => {
             let file = crate::first_key::path(data_dir);
             (
-                format!("The API key of the user admin is shown once, and kept in {}:\n  export TIDEGATE_TOKEN={key}\n\n", file.display()),
+                format!(
+                    "The API key of the user admin is shown once, and kept in {}:\n  export TIDEGATE_TOKEN={key}\n\n",
+                    file.display()
+                ),
                 CURL,
             )
         }

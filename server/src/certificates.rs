@@ -1,6 +1,7 @@
 //! Loads the TLS files of a listener, and loads them again when their contents change.
 //!
-//! Contents are compared, and not times of modification. So it does not matter whether a file is overwritten, renamed, or behind a link.
+//! Contents are compared, and not times of modification. So it does not matter whether a file is overwritten, renamed,
+//! or behind a link.
 
 use tidegate_api::tls::{Pem, Tls, TlsPurpose, TlsReplacer, TlsSettings};
 
@@ -20,7 +21,8 @@ pub(crate) async fn watch(files: Option<&TlsFiles>) -> Result<Option<Tls>, Start
 }
 
 async fn reload(files: TlsFiles, mut loaded: Pem, replacer: TlsReplacer) {
-    // What the last warning was about. Refused files are checked again each time, because a certificate can become valid later.
+    // What the last warning was about. Refused files are checked again each time, because a certificate can become
+    // valid later.
     let mut refused = None;
     while replacer.is_used() {
         tokio::time::sleep(files.reload_interval).await;

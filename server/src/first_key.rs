@@ -1,7 +1,7 @@
 //! The first API key of a cluster whose clients need credentials.
 //!
-//! The key is synced to its file before the metadata gets its hash. So no crash leaves a cluster whose only key nobody has. If several
-//! nodes start together, the metadata accepts one key, and the other nodes remove their files.
+//! The key is synced to its file before the metadata gets its hash. So no crash leaves a cluster whose only key nobody
+//! has. If several nodes start together, the metadata accepts one key, and the other nodes remove their files.
 //!
 //! A key that the operator has supplied is neither written nor shown.
 
@@ -23,7 +23,8 @@ pub fn path(data_dir: &Path) -> PathBuf {
     data_dir.join(FILE)
 }
 
-/// Creates the user `admin` and its key, if that user is missing or if the start recovers it. Returns the key if this node has made it.
+/// Creates the user `admin` and its key, if that user is missing or if the start recovers it. Returns the key if this
+/// node has made it.
 pub(crate) async fn create(node: &Gateway, config: &Config) -> Result<Option<TokenSecret>, StartError> {
     let recovers = config.access.recovers_admin;
     let is_needed = recovers || node.describe_accounts()?.user(&Principal::ADMIN).is_none();
@@ -34,7 +35,9 @@ pub(crate) async fn create(node: &Gateway, config: &Config) -> Result<Option<Tok
     if is_needed && propose(node, supplied, recovers).await? {
         tracing::info!("the user admin has the API key of auth.admin.token.file");
     } else if node.describe_accounts()?.token(supplied.id()).is_none() {
-        tracing::warn!("the key of auth.admin.token.file is not valid, because the user admin exists already; auth.admin.recover adds it");
+        tracing::warn!(
+            "the key of auth.admin.token.file is not valid, because the user admin exists already; auth.admin.recover adds it"
+        );
     }
     Ok(None)
 }

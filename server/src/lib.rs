@@ -1,4 +1,5 @@
-//! The binary `tidegate`: reads a node's configuration, starts and stops the node, and adds the commands that need its code or files.
+//! The binary `tidegate`: reads a node's configuration, starts and stops the node, and adds the commands that need its
+//! code or files.
 //!
 //! ```text
 //!   tidegate serve     config ─> telemetry ─> node: bind ─> answer 503 ─> recover ─> serve requests     stops in reverse order

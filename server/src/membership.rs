@@ -1,4 +1,5 @@
-//! A node's part in its cluster: the metadata quorum and, if the node has peers, their listener and the controller's tasks.
+//! A node's part in its cluster: the metadata quorum and, if the node has peers, their listener and the controller's
+//! tasks.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,7 +11,9 @@ use tidegate_cluster::Broker;
 use tidegate_cluster::broker::peer_service::PeerService;
 use tidegate_cluster::controller::{Controller, MemberConfig, MemberStatus, WatchedTransport};
 use tidegate_cluster::metadata::image::{ClusterSecret, VersionedImage};
-use tidegate_cluster::metadata::quorum::{Bootstrap, MetadataQuorum, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
+use tidegate_cluster::metadata::quorum::{
+    Bootstrap, MetadataQuorum, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts,
+};
 use tidegate_cluster::peer::{NoPeers, Transport};
 use tidegate_storage::Store;
 use tidegate_storage::kv::KvStore;
@@ -46,11 +49,16 @@ struct Peers {
 }
 
 impl Membership {
-    /// Opens the metadata store. A node with an empty one founds a cluster at once unless its configuration names other nodes.
+    /// Opens the metadata store. A node with an empty one founds a cluster at once unless its configuration names other
+    /// nodes.
     pub(crate) async fn start(config: &Config, store: &Store) -> Result<Self, StartError> {
         let belongs_to = store.identity().cluster_id;
-        if let Some((configured, actual)) = config.cluster_id.zip(belongs_to).filter(|(configured, actual)| configured != actual) {
-            return Err(StartError::Refused(format!("cluster.id is {configured}, but the data directory belongs to cluster {actual}")));
+        if let Some((configured, actual)) =
+            config.cluster_id.zip(belongs_to).filter(|(configured, actual)| configured != actual)
+        {
+            return Err(StartError::Refused(format!(
+                "cluster.id is {configured}, but the data directory belongs to cluster {actual}"
+            )));
         }
         let new_cluster = (config.cluster_id.unwrap_or(ClusterId::new(random_uuid()?)), ClusterSecret::new(random()?));
         let Some(peers) = &config.peers else {
@@ -69,10 +77,13 @@ impl Membership {
     ) -> Result<Self, StartError> {
         let refuse = |source| StartError::Listen { address: peers.listener.clone(), source };
         let listener = listen(&peers.listener.host, peers.listener.port).await.map_err(refuse)?;
-        let address = advertised_address(peers.advertised.as_ref(), &peers.listener, listener.local_addr().map_err(refuse)?);
+        let address =
+            advertised_address(peers.advertised.as_ref(), &peers.listener, listener.local_addr().map_err(refuse)?);
         let secret = PeerSecret::new(peers.secret.as_ref().map_or("", |secret| &secret.0));
         let tls = certificates::watch(config.tls.peer.as_ref()).await?;
-        let transport = WatchedTransport::new(Arc::new(HttpTransport::new(secret.clone(), peers.routes.clone()).with_tls(tls.clone())));
+        let transport = WatchedTransport::new(Arc::new(
+            HttpTransport::new(secret.clone(), peers.routes.clone()).with_tls(tls.clone()),
+        ));
         let alone = Some(new_cluster).filter(|_| !peers.knows_others(config.node_id));
         let quorum = start_quorum(config, store, Some(address.clone()), alone, Arc::clone(&transport) as _).await?;
         let belongs_to = store.identity().cluster_id;
@@ -88,14 +99,21 @@ impl Membership {
         let controller = Controller::start(member, Arc::clone(&quorum), Arc::clone(&transport));
         let service = PeerService::new(Arc::clone(&controller));
         let (stop, stopped) = oneshot::channel();
-        let listener = tokio::spawn(peer::serve(listener, secret, tls, Arc::clone(&service), Box::pin(async { _ = stopped.await })));
+        let listener = tokio::spawn(peer::serve(
+            listener,
+            secret,
+            tls,
+            Arc::clone(&service),
+            Box::pin(async { _ = stopped.await }),
+        ));
         tracing::info!(%address, "listening for other nodes");
         let is_new_founder = belongs_to.is_none() && peers.founders.contains_key(&config.node_id);
         let awaited = peers.founders.keys().copied().filter(|_| is_new_founder).collect();
         Ok(Self { quorum, transport, peers: Some(Peers { address, awaited, controller, service, stop, listener }) })
     }
 
-    /// Waits until the node is a member of a cluster with a controller. `waiting` gets each new reason for the wait, and `None` at its end.
+    /// Waits until the node is a member of a cluster with a controller. `waiting` gets each new reason for the wait,
+    /// and `None` at its end.
     pub(crate) async fn join(&self, waiting: impl Fn(Option<String>)) -> Result<(), StartError> {
         let Some(peers) = &self.peers else { return Ok(()) };
         let mut statuses = peers.controller.status();
@@ -115,17 +133,19 @@ impl Membership {
         Ok(())
     }
 
-    /// Answers the followers of the broker's partitions from now on. In a new cluster it then waits for the other founders, because a topic
-    /// that is created before they have registered gets fewer replicas.
+    /// Answers the followers of the broker's partitions from now on. In a new cluster it then waits for the other
+    /// founders, because a topic that is created before they have registered gets fewer replicas.
     pub(crate) async fn serve_partitions(&self, broker: &Broker) {
         let Some(peers) = &self.peers else { return };
         peers.service.set_broker(broker);
-        let has_all = |published: &VersionedImage| peers.awaited.iter().all(|node| published.image.nodes.contains_key(node));
+        let has_all =
+            |published: &VersionedImage| peers.awaited.iter().all(|node| published.image.nodes.contains_key(node));
         let mut metadata = self.quorum.watch();
         let _ = tokio::time::timeout(FOUNDERS_TIMEOUT, metadata.wait_for(has_all)).await;
     }
 
-    /// Waits until the node has to end: the cluster no longer accepts it, or its metadata store has failed. Returns the reason.
+    /// Waits until the node has to end: the cluster no longer accepts it, or its metadata store has failed. Returns the
+    /// reason.
     pub(crate) async fn until_ended(&self) -> String {
         tokio::select! {
             reason = self.until_refused() => reason,
@@ -134,7 +154,10 @@ impl Membership {
     }
 
     async fn until_failed(&self) -> String {
-        format!("the metadata store has failed, so the node ends; check its disk, and start it again: {}", self.quorum.until_failed().await)
+        format!(
+            "the metadata store has failed, so the node ends; check its disk, and start it again: {}",
+            self.quorum.until_failed().await
+        )
     }
 
     async fn until_refused(&self) -> String {
@@ -191,7 +214,8 @@ async fn start_quorum(
     let kv = off_runtime(move || KvStore::open(&path, node_id, store_id)).await?;
     let raft = RaftConfig {
         peer_address,
-        first_start: new_cluster.map_or(Bootstrap::WaitToBeAdded, |(cluster_id, secret)| Bootstrap::Found { cluster_id, secret }),
+        first_start: new_cluster
+            .map_or(Bootstrap::WaitToBeAdded, |(cluster_id, secret)| Bootstrap::Found { cluster_id, secret }),
         timings: RaftTimeouts::with_election(config.election_timeout),
         compaction: RaftSnapshotPolicy::default(),
     };

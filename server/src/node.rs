@@ -93,8 +93,8 @@ impl Node {
     /// Locks the data directory and binds the address. From then on, requests are answered with 503 `starting`.
     ///
     /// # Errors
-    /// [`StartError::Storage`], [`StartError::Listen`], [`StartError::Random`], [`StartError::Issuer`], [`StartError::Tls`] or
-    /// [`StartError::Metrics`].
+    /// [`StartError::Storage`], [`StartError::Listen`], [`StartError::Random`], [`StartError::Issuer`],
+    /// [`StartError::Tls`] or [`StartError::Metrics`].
     pub async fn listen(config: &Config) -> Result<Listening, StartError> {
         let limits = open_files::share(&config.limits, open_files::raise());
         let config = &Config { limits, ..config.clone() };
@@ -105,7 +105,9 @@ impl Node {
         let listener = listen(&config.listener.host, config.listener.port).await.map_err(refuse)?;
         let address = listener.local_addr().map_err(refuse)?;
         if let Some(path) = config.pid_file.clone() {
-            let write = move || write_atomically(&RealIo, &std::path::absolute(path)?, format!("{}\n", std::process::id()).as_bytes());
+            let write = move || {
+                write_atomically(&RealIo, &std::path::absolute(path)?, format!("{}\n", std::process::id()).as_bytes())
+            };
             off_runtime(write).await.map_err(StartError::PidFile)?;
         }
         let clock: Arc<dyn Clock> = Arc::new(SystemClock::new());
@@ -156,13 +158,14 @@ impl Node {
         self.first_key.as_ref()
     }
 
-    /// Waits until the node has to end, because it was removed from the cluster or its metadata store has failed. Returns the reason.
+    /// Waits until the node has to end, because it was removed from the cluster or its metadata store has failed.
+    /// Returns the reason.
     pub async fn until_ended(&self) -> String {
         self.membership.until_ended().await
     }
 
-    /// Stops the node: has other nodes take over its partitions, refuses new requests, answers those in progress, and syncs and closes all
-    /// files.
+    /// Stops the node: has other nodes take over its partitions, refuses new requests, answers those in progress, and
+    /// syncs and closes all files.
     pub async fn stop(self) {
         self.broker.hand_over().await;
         // A draining broker takes no records, so the audit events are written before. The task is never cancelled.
@@ -217,7 +220,11 @@ impl Listening {
 }
 
 impl Parts {
-    async fn open(&self, store: Store, state: &ApiState) -> Result<(Broker, Membership, Option<TokenSecret>), StartError> {
+    async fn open(
+        &self,
+        store: Store,
+        state: &ApiState,
+    ) -> Result<(Broker, Membership, Option<TokenSecret>), StartError> {
         let membership = Membership::start(&self.config, &store).await?;
         match Box::pin(self.start_broker(store, &membership, state)).await {
             Ok((broker, first_key)) => Ok((broker, membership, first_key)),
@@ -252,7 +259,9 @@ impl Parts {
             return Ok((broker, None));
         }
         if self.config.tls.client.is_none() && !self.address.ip().is_loopback() {
-            tracing::warn!("credentials cross the network unencrypted; set tls.certificate.file, or use a proxy with TLS");
+            tracing::warn!(
+                "credentials cross the network unencrypted; set tls.certificate.file, or use a proxy with TLS"
+            );
         }
         match first_key::create(&node, &self.config).await {
             Ok(key) => Ok((broker, key)),
@@ -263,7 +272,8 @@ impl Parts {
         }
     }
 
-    /// Logs a warning for each config of the cluster that differs from what this node was given, which is only used for a new cluster.
+    /// Logs a warning for each config of the cluster that differs from what this node was given, which is only used for
+    /// a new cluster.
     fn warn_of_other_defaults(&self, broker: &Broker) {
         let agreed = broker.metadata().image.config.clone().unwrap_or_default();
         for setting in &self.config.cluster {
@@ -352,7 +362,8 @@ fn client_address(config: &Config, bound: SocketAddr) -> String {
     advertised_address(config.advertised.as_ref(), &config.listener, bound)
 }
 
-/// The address in the metadata. Without the scheme, clients with TLS would take the node for one behind a proxy, and not call it directly.
+/// The address in the metadata. Without the scheme, clients with TLS would take the node for one behind a proxy, and
+/// not call it directly.
 fn registered_address(config: &Config, bound: SocketAddr) -> String {
     let address = client_address(config, bound);
     if config.tls.client.is_some() { format!("https://{address}") } else { address }
@@ -362,7 +373,9 @@ fn base_url(scheme: &str, bound: SocketAddr) -> String {
     let ip = bound.ip();
     let reachable = match ip {
         std::net::IpAddr::V4(_) if ip.is_unspecified() => SocketAddr::from(([127, 0, 0, 1], bound.port())),
-        std::net::IpAddr::V6(_) if ip.is_unspecified() => SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, bound.port())),
+        std::net::IpAddr::V6(_) if ip.is_unspecified() => {
+            SocketAddr::from((std::net::Ipv6Addr::LOCALHOST, bound.port()))
+        }
         _ => bound,
     };
     format!("{scheme}://{reachable}")

@@ -1,5 +1,5 @@
-//! Notifies systemd when the node is ready and when it stops, for units with `Type=notify`. Each message is a datagram to the socket in
-//! `NOTIFY_SOCKET`.
+//! Notifies systemd when the node is ready and when it stops, for units with `Type=notify`. Each message is a datagram
+//! to the socket in `NOTIFY_SOCKET`.
 
 use std::ffi::OsStr;
 use std::io;

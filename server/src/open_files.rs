@@ -1,7 +1,7 @@
 //! Raises the limit of open files, and shares it between partitions and connections.
 //!
-//! A partition keeps its active segment open, a connection its socket. Each kind gets a share of the limit. Otherwise many partitions could
-//! leave no file for a connection, and many connections none for a new segment.
+//! A partition keeps its active segment open, a connection its socket. Each kind gets a share of the limit. Otherwise
+//! many partitions could leave no file for a connection, and many connections none for a new segment.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tidegate_types::Limits;
@@ -28,8 +28,8 @@ pub(crate) fn raise() -> Option<u64> {
     current
 }
 
-/// `limits` with `connections` and `partitions` reduced to what `open_files` allows. Connections get half, and what a low limit of
-/// partitions leaves of the other half.
+/// `limits` with `connections` and `partitions` reduced to what `open_files` allows. Connections get half, and what a
+/// low limit of partitions leaves of the other half.
 pub(crate) fn share(limits: &Limits, open_files: Option<u64>) -> Limits {
     let mut shared = limits.clone();
     if let Some(open_files) = open_files {
@@ -60,7 +60,10 @@ mod tests {
         assert_eq!(of(524_288, 20_000), (20_000, 504_032));
         for open_files in 4..3_000 {
             let (connections, partitions) = of(open_files, 20_000);
-            assert!(connections > 0 && partitions > 0 && (connections + partitions) as u64 <= open_files, "{open_files}");
+            assert!(
+                connections > 0 && partitions > 0 && (connections + partitions) as u64 <= open_files,
+                "{open_files}"
+            );
         }
         let limits = Limits::default();
         assert_eq!(share(&limits, None), limits);
@@ -70,7 +73,11 @@ mod tests {
     #[test]
     fn the_limit_is_raised() {
         let before = getrlimit(Resource::Nofile);
-        setrlimit(Resource::Nofile, Rlimit { current: before.maximum.map(|maximum| maximum - 1), maximum: before.maximum }).unwrap();
+        setrlimit(
+            Resource::Nofile,
+            Rlimit { current: before.maximum.map(|maximum| maximum - 1), maximum: before.maximum },
+        )
+        .unwrap();
         assert_eq!(raise(), before.maximum);
         assert_eq!(getrlimit(Resource::Nofile).current, before.maximum);
     }

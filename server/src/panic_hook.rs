@@ -1,6 +1,7 @@
 //! Ends the process after any panic.
 //!
-//! After a panic in one task, other tasks would wait for it, and shared state could be inconsistent. A restart recovers from that.
+//! After a panic in one task, other tasks would wait for it, and shared state could be inconsistent. A restart recovers
+//! from that.
 
 use std::backtrace::Backtrace;
 use std::io::Write;
@@ -24,6 +25,9 @@ fn report(info: &PanicHookInfo<'_>) {
         tracing::error!(thread = name, place, %backtrace, "panic: {message}; the process aborts");
     } else {
         // If standard error is closed, there is nowhere to report it.
-        drop(writeln!(std::io::stderr(), "panic in thread '{name}' at {place}: {message}; the process aborts\n{backtrace}"));
+        drop(writeln!(
+            std::io::stderr(),
+            "panic in thread '{name}' at {place}: {message}; the process aborts\n{backtrace}"
+        ));
     }
 }

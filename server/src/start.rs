@@ -47,7 +47,9 @@ pub enum StartError {
     #[error("cannot keep the first API key in admin.token: {0}")]
     FirstKey(io::Error),
     /// The cluster cannot store accounts, for this reason.
-    #[error("clients need credentials, but the cluster cannot store accounts yet: {0}. Until then, start the node as before")]
+    #[error(
+        "clients need credentials, but the cluster cannot store accounts yet: {0}. Until then, start the node as before"
+    )]
     NoAccounts(String),
     /// The broker could not be started.
     #[error(transparent)]
@@ -56,7 +58,9 @@ pub enum StartError {
 
 pub(crate) async fn off_runtime<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
     // A blocking task cannot be cancelled, and a panic would end the process.
-    tokio::task::spawn_blocking(work).await.unwrap_or_else(|error| unreachable!("the data directory could not be opened: {error}"))
+    tokio::task::spawn_blocking(work)
+        .await
+        .unwrap_or_else(|error| unreachable!("the data directory could not be opened: {error}"))
 }
 
 pub(crate) fn random<const N: usize>() -> Result<[u8; N], StartError> {
@@ -69,7 +73,8 @@ pub(crate) fn random_uuid() -> Result<Uuid, StartError> {
     Ok(uuid::Builder::from_random_bytes(random()?).into_uuid())
 }
 
-/// The address that others are told to use for a listener. If it listens on every interface, that is the machine's name.
+/// The address that others are told to use for a listener. If it listens on every interface, that is the machine's
+/// name.
 pub(crate) fn advertised_address(advertised: Option<&Address>, listener: &Address, bound: SocketAddr) -> String {
     match advertised {
         Some(advertised) => advertised.to_string(),

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use serde_json::value::RawValue;
 use tidegate_client::{
-    Acks, Client, Error, Fetch, Lines, NewRecord, NewTopic, OffsetQuery, OffsetReset, ProduceOptions, StartPosition, TopicChange, Value,
-    batch,
+    Acks, Client, Error, Fetch, Lines, NewRecord, NewTopic, OffsetQuery, OffsetReset, ProduceOptions, StartPosition,
+    TopicChange, Value, batch,
 };
 use tidegate_server::config::{self, Config, Inputs};
 use tidegate_server::node::Node;
@@ -41,7 +41,10 @@ async fn starting_node() {
     let listening = Node::listen(&config(dir.path())).await.unwrap();
     let client = Client::new(&format!("http://{}", listening.address())).unwrap();
     let error = client.list_topics("").await.unwrap_err();
-    assert_eq!((code(&error), error.is_retryable(), error.side_effects()), (Some(ErrorCode::Starting), true, SideEffects::None));
+    assert_eq!(
+        (code(&error), error.is_retryable(), error.side_effects()),
+        (Some(ErrorCode::Starting), true, SideEffects::None)
+    );
     let node = Box::pin(listening.recover()).await.unwrap();
     assert_eq!(client.list_topics("").await.unwrap(), []);
     node.stop().await;
@@ -63,7 +66,8 @@ async fn topics() {
     assert_eq!(names(client.list_topics("b").await.unwrap()), ["b"]);
 
     let config_of = |value: Option<&str>| BTreeMap::from([("retention.ms".to_owned(), value.map(str::to_owned))]);
-    let changed = client.alter_topic("b", &TopicChange { partitions: Some(3), config: config_of(Some("1000")) }).await.unwrap();
+    let changed =
+        client.alter_topic("b", &TopicChange { partitions: Some(3), config: config_of(Some("1000")) }).await.unwrap();
     assert_eq!((changed.partitions.len(), changed.config["retention.ms"].source.as_str()), (3, "topic"));
     let changed = client.alter_topic("b", &TopicChange { partitions: None, config: config_of(None) }).await.unwrap();
     assert_eq!(changed.config["retention.ms"].source, "default");
@@ -89,7 +93,11 @@ async fn records() {
     client.create_topic("t", &NewTopic::default()).await.unwrap();
 
     let sent = [
-        NewRecord::new(json("{ \"n\": 1e400, \"n\":-0 }")).key("k").header("h", "1").header("h", vec![0xff]).timestamp(5),
+        NewRecord::new(json("{ \"n\": 1e400, \"n\":-0 }"))
+            .key("k")
+            .header("h", "1")
+            .header("h", vec![0xff])
+            .timestamp(5),
         NewRecord::new(json("null")).key("").timestamp(7),
         NewRecord::text("plain").timestamp(6),
         NewRecord::bytes(vec![0, 0xff]).key(vec![0xfe]).timestamp(8),
@@ -97,7 +105,10 @@ async fn records() {
     ];
     let produced = client.produce("t", &sent[..2], &DEFAULT).await.unwrap();
     assert_eq!((produced.results[1].offset, produced.durability.as_str()), (1, "fsync"));
-    client.produce_to("t", 0, &sent[2..3], &ProduceOptions { acks: Acks::Leader, timeout: Some(Duration::from_secs(5)) }).await.unwrap();
+    client
+        .produce_to("t", 0, &sent[2..3], &ProduceOptions { acks: Acks::Leader, timeout: Some(Duration::from_secs(5)) })
+        .await
+        .unwrap();
     let mut lines = Lines::new();
     lines.push(&sent[3]).unwrap();
     assert_eq!(client.produce_lines("t", lines, &DEFAULT).await.unwrap().committed_records, 1);

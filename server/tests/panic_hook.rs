@@ -13,10 +13,19 @@ fn a_panic_ends_the_process() {
         panic_in_a_thread();
     }
     let exe = std::env::current_exe().unwrap();
-    let output = Command::new(exe).args(["--exact", "a_panic_ends_the_process", "--nocapture"]).env(CHILD, "1").output().unwrap();
+    let output = Command::new(exe)
+        .args(["--exact", "a_panic_ends_the_process", "--nocapture"])
+        .env(CHILD, "1")
+        .output()
+        .unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.signal(), Some(6), "{stderr}");
-    assert!(stderr.contains("thread 'doomed'") && stderr.contains("tests/panic_hook.rs") && stderr.contains("the reason is 7"), "{stderr}");
+    assert!(
+        stderr.contains("thread 'doomed'")
+            && stderr.contains("tests/panic_hook.rs")
+            && stderr.contains("the reason is 7"),
+        "{stderr}"
+    );
 }
 
 fn panic_in_a_thread() {

@@ -65,7 +65,8 @@ pub(crate) fn is_full(error: &std::io::Error) -> bool {
 
 /// Whether the disk has lost the file's data, or the data is invalid. Other errors say nothing about the file.
 pub(crate) fn is_unreadable(error: &std::io::Error) -> bool {
-    error.kind() == std::io::ErrorKind::InvalidData || error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
+    error.kind() == std::io::ErrorKind::InvalidData
+        || error.raw_os_error() == Some(rustix::io::Errno::IO.raw_os_error())
 }
 
 /// Whether the process has too many open files. This says nothing about the file.

@@ -1,7 +1,8 @@
 //! Logs on one disk: segments, offsets and syncs. This crate does not know leaders, the network, or who may read what.
 //!
-//! When [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] survive a crash, in order and at their offsets. Of
-//! the later records, a prefix survives. Damage is refused with its path and position, and never skipped.
+//! When [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] survive a crash, in order and at
+//! their offsets. Of the later records, a prefix survives. Damage is refused with its path and position, and never
+//! skipped.
 //!
 //! ```text
 //!   log start          recovery point        synced end       log end
@@ -48,7 +49,9 @@ pub mod reader;
 pub mod segment;
 pub mod store;
 
-pub use compaction::{Compacted, CompactionPolicy, CompactionReport, CompactionResult, CompactionRun, Compactor, DirtyRatio, Removal};
+pub use compaction::{
+    Compacted, CompactionPolicy, CompactionReport, CompactionResult, CompactionRun, Compactor, DirtyRatio, Removal,
+};
 pub use error::Error;
 pub use files::shutdown_marker::PreviousShutdown;
 pub use journal::{Journal, JournalStatus, LogKey};

@@ -10,11 +10,13 @@ use tidegate_api::{ApiConfig, ApiState, listen};
 use tidegate_client::Client;
 use tidegate_cluster::broker::BrokerParts;
 use tidegate_cluster::metadata::image::ClusterSecret;
-use tidegate_cluster::metadata::quorum::{Bootstrap, MetadataQuorum, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
+use tidegate_cluster::metadata::quorum::{
+    Bootstrap, MetadataQuorum, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts,
+};
 use tidegate_cluster::peer::NoPeers;
 use tidegate_cluster::{
-    Broker, BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, Gateway, IDEMPOTENCY_MEMORY, PRODUCER_EXPIRATION,
-    Principal, RETENTION_CHECK_INTERVAL,
+    Broker, BrokerConfig, CHECKPOINT_INTERVAL, COMPACTION_BACKOFF, COMPACTION_MEMORY, Gateway, IDEMPOTENCY_MEMORY,
+    PRODUCER_EXPIRATION, Principal, RETENTION_CHECK_INTERVAL,
 };
 use tidegate_storage::Store;
 use tidegate_storage::io::{Faulty, Io};
@@ -45,9 +47,14 @@ impl TestNode {
         let io: Arc<dyn Io> = Arc::new(disk);
         let store = Store::open(io, Path::new("/data"), node_id, Uuid::new_v4())?;
         let kv = KvStore::open(&metadata.path().join("kv"), node_id, Uuid::new_v4())?;
-        let first_start = Bootstrap::Found { cluster_id: ClusterId::new(Uuid::new_v4()), secret: ClusterSecret::new([7; 32]) };
-        let raft =
-            RaftConfig { peer_address: None, first_start, timings: RaftTimeouts::default(), compaction: RaftSnapshotPolicy::default() };
+        let first_start =
+            Bootstrap::Found { cluster_id: ClusterId::new(Uuid::new_v4()), secret: ClusterSecret::new([7; 32]) };
+        let raft = RaftConfig {
+            peer_address: None,
+            first_start,
+            timings: RaftTimeouts::default(),
+            compaction: RaftSnapshotPolicy::default(),
+        };
         let quorum = Arc::new(Box::pin(RaftQuorum::start(raft, Arc::new(kv), Arc::new(NoPeers))).await?);
 
         let listener = listen("127.0.0.1", 0).await?;

@@ -1,4 +1,5 @@
-//! Data directories on ext4 images. A copy of an image has what has reached the device, and lacks what is only in the page cache.
+//! Data directories on ext4 images. A copy of an image has what has reached the device, and lacks what is only in the
+//! page cache.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::process::CommandExt as _;
@@ -20,11 +21,17 @@ pub struct Held(Child);
 
 impl Held {
     fn new(change: &str, undo: &str, folder: &Path) -> anyhow::Result<Self> {
-        let script = format!("PATH=$PATH:/usr/sbin:/sbin; cd \"$1\"; {change}; trap '' PIPE; echo || :; read -r _ || :; {undo}");
+        let script =
+            format!("PATH=$PATH:/usr/sbin:/sbin; cd \"$1\"; {change}; trap '' PIPE; echo || :; read -r _ || :; {undo}");
         let mut command = Command::new("sh");
         command.args(["-ec", &script, "sh"]).arg(folder).process_group(0).stdin(Stdio::piped()).stdout(Stdio::piped());
         let mut held = Self(command.spawn()?);
-        held.0.stdout.take().context("no pipe")?.read_exact(&mut [0]).with_context(|| format!("'{change}' has failed"))?;
+        held.0
+            .stdout
+            .take()
+            .context("no pipe")?
+            .read_exact(&mut [0])
+            .with_context(|| format!("'{change}' has failed"))?;
         Ok(held)
     }
 }
@@ -41,11 +48,20 @@ impl Drop for Held {
 pub struct ChangedSyncs(Child);
 
 impl ChangedSyncs {
-    /// `change` is an injection of strace, such as `error=EIO`. If no process can be traced, the test is reported as skipped.
+    /// `change` is an injection of strace, such as `error=EIO`. If no process can be traced, the test is reported as
+    /// skipped.
     pub fn of(pid: u32, calls: &str, change: &str) -> Option<Self> {
         let attach = || {
             let mut command = Command::new("strace");
-            command.args(["-f", "-e", &format!("trace={calls}"), "-e", &format!("inject={calls}:{change}"), "-p", &pid.to_string()]);
+            command.args([
+                "-f",
+                "-e",
+                &format!("trace={calls}"),
+                "-e",
+                &format!("inject={calls}:{change}"),
+                "-p",
+                &pid.to_string(),
+            ]);
             let mut tracer = Self(command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().ok()?);
             let mut lines = BufReader::new(tracer.0.stderr.take()?).lines();
             let first = lines.next()?.ok()?;
@@ -81,9 +97,12 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Empty disks for the nodes 1 to `count`, from their next start on. If no image can be mounted, the test is reported as skipped.
+    /// Empty disks for the nodes 1 to `count`, from their next start on. If no image can be mounted, the test is
+    /// reported as skipped.
     pub fn for_nodes(nodes: &mut Nodes, count: u8) -> Option<Vec<Self>> {
-        let new = |node| Ok(Self::mount(tempfile::tempdir()?, "truncate -s 2G image; mkfs.ext4 -q image")?.given_to(nodes, node));
+        let new = |node| {
+            Ok(Self::mount(tempfile::tempdir()?, "truncate -s 2G image; mkfs.ext4 -q image")?.given_to(nodes, node))
+        };
         let disks: anyhow::Result<_> = (1..=count).map(new).collect();
         disks.inspect_err(|error| skip(&format!("no disk image can be mounted: {error}"))).ok()
     }
@@ -122,7 +141,10 @@ impl Disk {
     /// The disk as it is after a power cut now.
     fn after_power_cut(&self) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
-        ensure!(Command::new("cp").arg("--sparse=always").arg(self.image()).arg(folder.path()).status()?.success(), "no copy was made");
+        ensure!(
+            Command::new("cp").arg("--sparse=always").arg(self.image()).arg(folder.path()).status()?.success(),
+            "no copy was made"
+        );
         Self::mount(folder, ":")
     }
 }

@@ -1,5 +1,5 @@
-//! Real data: the flights that left New York's airports in 2013 (nycflights13, CC0). A few thousand are in the repository, all 336,776 in a
-//! separate archive.
+//! Real data: the flights that left New York's airports in 2013 (nycflights13, CC0). A few thousand are in the
+//! repository, all 336,776 in a separate archive.
 
 use std::io::Read;
 use std::path::Path;

@@ -37,14 +37,22 @@ impl Caller {
 
     /// Sends a request with the token.
     pub fn send(&self, request: Request) -> anyhow::Result<Answer> {
-        let request = if self.token.is_empty() { request } else { request.header("authorization", format!("Bearer {}", self.token)) };
+        let request = if self.token.is_empty() {
+            request
+        } else {
+            request.header("authorization", format!("Bearer {}", self.token))
+        };
         Ok(request.send(self.address)?)
     }
 
     /// Sends JSON, or no body for `null`.
     pub fn call(&self, method: &str, target: &str, body: &Value) -> anyhow::Result<Answer> {
         let request = Request::new(method, target);
-        self.send(if body.is_null() { request } else { request.header("content-type", "application/json").body(body.to_string()) })
+        self.send(if body.is_null() {
+            request
+        } else {
+            request.header("content-type", "application/json").body(body.to_string())
+        })
     }
 
     /// As [`Caller::call`], for a request that has to succeed. Returns its JSON, or `null`.
@@ -96,7 +104,8 @@ impl Caller {
 pub fn acl(principal: &str, text: &str) -> Value {
     let words: Vec<_> = text.split(' ').collect();
     let name = words.get(3).copied().unwrap_or("*");
-    let (pattern, name) = name.strip_suffix('*').filter(|it| !it.is_empty()).map_or(("literal", name), |prefix| ("prefixed", prefix));
+    let (pattern, name) =
+        name.strip_suffix('*').filter(|it| !it.is_empty()).map_or(("literal", name), |prefix| ("prefixed", prefix));
     json!({
         "principal": principal, "permission": words[0], "operation": words[1], "resource_type": words[2],
         "pattern_type": pattern, "name": name,

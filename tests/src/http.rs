@@ -106,7 +106,8 @@ impl Request {
     /// The bytes of the request.
     pub fn bytes(&self, address: SocketAddr) -> Vec<u8> {
         let host = self.host.clone().unwrap_or_else(|| address.to_string());
-        let mut out = format!("{} {} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n", self.method, self.target).into_bytes();
+        let mut out =
+            format!("{} {} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n", self.method, self.target).into_bytes();
         for (name, value) in &self.headers {
             out.extend(name.as_bytes());
             out.extend(b": ");
@@ -128,7 +129,8 @@ impl Request {
     /// Sends the request on a new connection and reads the response.
     ///
     /// # Errors
-    /// Errors of the connection, [`ErrorKind::InvalidData`] for an invalid response, [`ErrorKind::UnexpectedEof`] for none.
+    /// Errors of the connection, [`ErrorKind::InvalidData`] for an invalid response, [`ErrorKind::UnexpectedEof`] for
+    /// none.
     pub fn send(&self, address: SocketAddr) -> io::Result<Answer> {
         exchange(address, &self.bytes(address), self.method == "HEAD")
     }
@@ -258,7 +260,8 @@ fn read_head(stream: &mut impl Read) -> io::Result<(u16, Vec<(String, String)>)>
 fn read_chunks(stream: &mut impl Read, body: &mut Vec<u8>) -> io::Result<()> {
     loop {
         let line = read_line(stream)?;
-        let length = usize::from_str_radix(line.split(';').next().unwrap_or_default().trim(), 16).map_err(|_| ErrorKind::InvalidData)?;
+        let length = usize::from_str_radix(line.split(';').next().unwrap_or_default().trim(), 16)
+            .map_err(|_| ErrorKind::InvalidData)?;
         if length > ANSWER_BYTES_MAX - body.len() {
             return Err(ErrorKind::InvalidData.into());
         }

@@ -59,8 +59,11 @@ struct Key {
 
 impl Key {
     fn generate(algorithm: Algorithm) -> anyhow::Result<Self> {
-        let (kind, curve) =
-            if algorithm == ALLOWED { (&rcgen::PKCS_ECDSA_P256_SHA256, "P-256") } else { (&rcgen::PKCS_ECDSA_P384_SHA384, "P-384") };
+        let (kind, curve) = if algorithm == ALLOWED {
+            (&rcgen::PKCS_ECDSA_P256_SHA256, "P-256")
+        } else {
+            (&rcgen::PKCS_ECDSA_P384_SHA384, "P-384")
+        };
         let pair = KeyPair::generate_for(kind)?;
         let point = &pair.public_key_raw()[1..];
         let (x, y) = point.split_at(point.len() / 2);
@@ -132,7 +135,11 @@ impl Issuer {
     /// If the algorithm is neither [`ALLOWED`] nor [`NOT_ALLOWED`].
     pub fn sign(&self, claims: &Value, algorithm: Algorithm) -> String {
         let state = self.state.lock();
-        let key = state.keys.iter().rfind(|key| key.algorithm == algorithm).unwrap_or_else(|| panic!("no key for {algorithm:?}"));
+        let key = state
+            .keys
+            .iter()
+            .rfind(|key| key.algorithm == algorithm)
+            .unwrap_or_else(|| panic!("no key for {algorithm:?}"));
         let mut header = Header::new(algorithm);
         header.kid = key.jwk["kid"].as_str().map(str::to_owned);
         jsonwebtoken::encode(&header, claims, &key.private).unwrap_or_else(|error| panic!("{error}"))
@@ -198,20 +205,27 @@ pub fn seconds_from_now(seconds: i64) -> i64 {
 
 /// Answers one request: for `/keys` with the JWKS, otherwise with the discovery document.
 fn answer(mut stream: impl Read + Write, url: &str, state: &Mutex<State>) -> std::io::Result<()> {
-    let head: Vec<String> = BufReader::new(&mut stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
+    let head: Vec<String> =
+        BufReader::new(&mut stream).lines().map_while(Result::ok).take_while(|line| !line.is_empty()).collect();
     let mut state = state.lock();
     let body = match head.first() {
         Some(_) if state.is_down => return Ok(()),
-        Some(_) if state.token.as_ref().is_some_and(|token| !head.contains(&format!("authorization: Bearer {token}"))) => {
+        Some(_)
+            if state.token.as_ref().is_some_and(|token| !head.contains(&format!("authorization: Bearer {token}"))) =>
+        {
             return stream.write_all(b"HTTP/1.1 403 Forbidden\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
         }
         Some(line) if line.starts_with("GET /keys ") => {
             state.fetches += 1;
             state.jwks()
         }
-        Some(_) => json!({"issuer": url, "jwks_uri": format!("{}/keys", state.keys_at.as_deref().unwrap_or(url))}).to_string(),
+        Some(_) => {
+            json!({"issuer": url, "jwks_uri": format!("{}/keys", state.keys_at.as_deref().unwrap_or(url))}).to_string()
+        }
         None => return Ok(()),
     };
-    stream.write_all(format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes())?;
+    stream.write_all(
+        format!("HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}", body.len()).as_bytes(),
+    )?;
     stream.flush()
 }

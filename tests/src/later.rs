@@ -1,9 +1,10 @@
-//! Simulates a later release of the server for today's clients: a proxy that adds what a release may add without breaking the contract.
+//! Simulates a later release of the server for today's clients: a proxy that adds what a release may add without
+//! breaking the contract.
 //!
-//! - Each object of an answer has a field that today's contract does not know. The values of records are the users' own and stay as they
-//!   are.
-//! - Words that clients may compare (`durability`, a config's `source`, a problem's `code`, …) have values that today's contract does not
-//!   know.
+//! - Each object of an answer has a field that today's contract does not know. The values of records are the users' own
+//!   and stay as they are.
+//! - Words that clients may compare (`durability`, a config's `source`, a problem's `code`, …) have values that today's
+//!   contract does not know.
 //! - Each answer has one more header.
 
 use std::net::SocketAddr;
@@ -76,7 +77,8 @@ async fn forward(client: &reqwest::Client, node: SocketAddr, request: Request) -
     for name in [HOST, CONTENT_LENGTH, TRANSFER_ENCODING, ACCEPT_ENCODING] {
         headers.remove(name);
     }
-    let given = client.request(parts.method, format!("http://{node}{target}")).headers(headers).body(body).send().await?;
+    let given =
+        client.request(parts.method, format!("http://{node}{target}")).headers(headers).body(body).send().await?;
     let status = given.status();
     let mut headers = given.headers().clone();
     let mut body = given.bytes().await?;
@@ -129,8 +131,7 @@ mod tests {
         let added = json!({"list": [1, null], "text": "of a later release"});
         let mut answer = json!({"records": [{"offset": 1, "value": {"state": "mine"}}], "code": "x", "config": {"a": {"value": "2", "source": "topic"}}});
         grow(&mut answer);
-        let config =
-            json!({"a": {"value": "2", "source": "later-topic", "added_later": added}, "added.later": {"value": "1", "source": "later"}});
+        let config = json!({"a": {"value": "2", "source": "later-topic", "added_later": added}, "added.later": {"value": "1", "source": "later"}});
         let records = json!([{"offset": 1, "value": {"state": "mine"}, "added_later": added}]);
         assert_eq!(answer, json!({"records": records, "code": "later-x", "config": config, "added_later": added}));
     }

@@ -1,5 +1,6 @@
-//! Compares what clients sent and what was acknowledged with the log. **Each acknowledged record exists once, at the offset of its
-//! response, and in its writer's order. Each other record exists once or not at all. There are no other records.**
+//! Compares what clients sent and what was acknowledged with the log. **Each acknowledged record exists once, at the
+//! offset of its response, and in its writer's order. Each other record exists once or not at all. There are no other
+//! records.**
 //!
 //! A record is `{"w": writer, "n": number}`. A writer numbers its records from 0 in the order of sending.
 
@@ -184,8 +185,8 @@ impl Ledger {
         Ok(summary)
     }
 
-    /// Finds the position of each record, and checks that there are no duplicates, no unknown records, and that each writer's records are
-    /// in order within a partition.
+    /// Finds the position of each record, and checks that there are no duplicates, no unknown records, and that each
+    /// writer's records are in order within a partition.
     fn places(&self, log: &Log) -> Result<Vec<Vec<Option<Place>>>, Contradiction> {
         let mut places: Vec<Vec<Option<Place>>> = self.words.iter().map(|words| vec![None; words.len()]).collect();
         for (partition, records) in (0..).zip(log) {
@@ -199,7 +200,9 @@ impl Ledger {
                     Some(none) => *none = Some(place),
                     None => contradict!("{record} at {place} was never sent"),
                 }
-                if let (Some(number), Some(before)) = (highest[writer].filter(|number| *number > record.number), before[writer]) {
+                if let (Some(number), Some(before)) =
+                    (highest[writer].filter(|number| *number > record.number), before[writer])
+                {
                     contradict!("{record} at {place} stands behind record {number} of the same writer at {before}");
                 }
                 highest[writer] = Some(record.number);
@@ -213,7 +216,12 @@ impl Ledger {
         for last in &self.lasts {
             let range = index(last.first)..index(last.first + last.count);
             let of_request = places.get(last.writer as usize).and_then(|places| places.get(range)).unwrap_or_default();
-            let found = of_request.iter().flatten().filter(|place| place.partition == last.partition).map(|place| place.offset).max();
+            let found = of_request
+                .iter()
+                .flatten()
+                .filter(|place| place.partition == last.partition)
+                .map(|place| place.offset)
+                .max();
             if found != Some(last.offset) {
                 contradict!("the last of {last:?} is at {found:?}");
             }
@@ -236,13 +244,22 @@ pub async fn read(node: &str, topic: &str) -> anyhow::Result<Log> {
             let fetch = Fetch { max_records: Some(10_000), max_bytes: Some(8 << 20), ..Fetch::from_offset(next) };
             let fetched = client.fetch(topic, partition.partition, &fetch).await?;
             for record in &fetched.records {
-                ensure!(record.offset == next, "offset {} of partition {} comes where {next} is due", record.offset, record.partition);
+                ensure!(
+                    record.offset == next,
+                    "offset {} of partition {} comes where {next} is due",
+                    record.offset,
+                    record.partition
+                );
                 let number = record.value.as_bytes().map(serde_json::from_slice);
                 records.push(number.context("a record without a value")?.with_context(|| format!("{record:?}"))?);
                 next += 1;
             }
             if fetched.records.is_empty() {
-                ensure!(fetched.high_watermark == next, "it ends at {next}, and the high watermark is {}", fetched.high_watermark);
+                ensure!(
+                    fetched.high_watermark == next,
+                    "it ends at {next}, and the high watermark is {}",
+                    fetched.high_watermark
+                );
                 break;
             }
         }
@@ -291,7 +308,10 @@ mod tests {
             (|log| log[1].push(record(2, 0)), "record 0 of writer 2 at offset 2 of partition 1 was never sent"),
             (|log| log[0].truncate(2), "record 2 of writer 0 was acknowledged and is not there"),
             (|log| log[1].clear(), "record 1 of writer 0 was acknowledged at offset 0 of partition 1 and is not there"),
-            (|log| log[1].swap(0, 1), "record 1 of writer 0 was acknowledged at offset 0 of partition 1 and is at offset 1 of partition 1"),
+            (
+                |log| log[1].swap(0, 1),
+                "record 1 of writer 0 was acknowledged at offset 0 of partition 1 and is at offset 1 of partition 1",
+            ),
             (|log| log[0].swap(0, 2), "record 0 of writer 0 at offset 2 of partition 0 stands behind record 2"),
         ];
         for (change, said) in changes {
@@ -315,7 +335,10 @@ mod tests {
             Ledger::from_report(&serde_json::from_str(&json).unwrap())
         };
         let ledger = report("[0,0,0,0],[0,1,null,null]").unwrap();
-        assert_eq!(ledger.check(&vec![vec![record(0, 0), record(0, 1)]]), Ok(Summary { found: 2, acknowledged: 2, untold: 1 }));
+        assert_eq!(
+            ledger.check(&vec![vec![record(0, 0), record(0, 1)]]),
+            Ok(Summary { found: 2, acknowledged: 2, untold: 1 })
+        );
         assert!(report("[0,0,0,0],[0,0,0,0]").unwrap_err().to_string().contains("acknowledged twice"));
         assert!(report("[0,2,0,0]").unwrap_err().to_string().contains("never sent"));
         assert!(report("[1,0,0,0]").unwrap_err().to_string().contains("never sent"));

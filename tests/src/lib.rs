@@ -1,7 +1,7 @@
 //! The harness for tests of the whole system.
 //!
-//! Nothing is simulated on the node's side: tests use the product's own code in this process, or the real binary. Its files are checked by
-//! implementations that share no code with it.
+//! Nothing is simulated on the node's side: tests use the product's own code in this process, or the real binary. Its
+//! files are checked by implementations that share no code with it.
 //!
 //! | module | subject |
 //! |---|---|

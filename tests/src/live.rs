@@ -53,7 +53,9 @@ impl Socket {
             self.largest = self.largest.max(message.len());
             let json = match message {
                 Message::Close(Some(close)) => {
-                    return Ok(serde_json::json!({"op": "close", "code": u16::from(close.code), "reason": *close.reason}));
+                    return Ok(
+                        serde_json::json!({"op": "close", "code": u16::from(close.code), "reason": *close.reason}),
+                    );
                 }
                 Message::Text(text) if !self.is_binary => {
                     self.payload = text.into();

@@ -1,5 +1,5 @@
-//! Other implementations of Kafka's format: `kafka-python` and the crate `kafka-protocol` read the node's files and create batches for the
-//! node. Also finds the external programs that the suites use.
+//! Other implementations of Kafka's format: `kafka-python` and the crate `kafka-protocol` read the node's files and
+//! create batches for the node. Also finds the external programs that the suites use.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -76,11 +76,16 @@ pub fn root() -> PathBuf {
 pub fn program(name: &str) -> anyhow::Result<PathBuf> {
     let venv = std::env::var_os("TIDEGATE_VENV").map_or_else(|| root().join(".venv"), PathBuf::from);
     let path = venv.join("bin").join(name);
-    ensure!(path.is_file(), "{} is missing: `.ci/setup python` makes it (`make test` does so by itself)", path.display());
+    ensure!(
+        path.is_file(),
+        "{} is missing: `.ci/setup python` makes it (`make test` does so by itself)",
+        path.display()
+    );
     Ok(path)
 }
 
-/// The folder of the installed Node.js packages, with `bin/node`. With `TIDEGATE_NODEJS=none`, the test is reported as skipped.
+/// The folder of the installed Node.js packages, with `bin/node`. With `TIDEGATE_NODEJS=none`, the test is reported as
+/// skipped.
 ///
 /// # Errors
 /// The packages are not installed.
@@ -105,8 +110,10 @@ pub fn node_folder() -> anyhow::Result<Option<PathBuf>> {
 /// # Errors
 /// `KAFKA_HOME` is not set, or the program fails.
 pub fn kafka_tool(class: &str, arguments: &[&str]) -> anyhow::Result<String> {
-    let home = std::env::var_os("KAFKA_HOME").context("KAFKA_HOME is not set: `make test-outside` fetches Kafka and sets it")?;
-    let output = Command::new("java").arg("-cp").arg(Path::new(&home).join("libs/*")).arg(class).args(arguments).output()?;
+    let home = std::env::var_os("KAFKA_HOME")
+        .context("KAFKA_HOME is not set: `make test-outside` fetches Kafka and sets it")?;
+    let output =
+        Command::new("java").arg("-cp").arg(Path::new(&home).join("libs/*")).arg(class).args(arguments).output()?;
 
     let printed = String::from_utf8_lossy(&output.stdout).into_owned() + &String::from_utf8_lossy(&output.stderr);
     ensure!(output.status.success(), "{class}: {printed}");
@@ -178,7 +185,8 @@ pub fn decode_with_crate(directory: &Path) -> anyhow::Result<BTreeMap<String, Ve
                 timestamp: record.timestamp,
                 key: record.key.map(Into::into),
                 value: record.value.map(Into::into),
-                headers: record.headers.into_iter().map(|(name, value)| (name.to_string(), value.map(Into::into))).collect(),
+                headers:
+                    record.headers.into_iter().map(|(name, value)| (name.to_string(), value.map(Into::into))).collect(),
             }));
         }
         if !records.is_empty() {
@@ -188,7 +196,8 @@ pub fn decode_with_crate(directory: &Path) -> anyhow::Result<BTreeMap<String, Ve
     Ok(files)
 }
 
-/// The crate's feature for zstd would compile that library with support for its old formats, and the node uses the same build.
+/// The crate's feature for zstd would compile that library with support for its old formats, and the node uses the same
+/// build.
 fn decode_batch(data: &mut Bytes) -> anyhow::Result<RecordSet> {
     /// The end of a batch's attributes. Their lowest three bits are the codec.
     const ATTRIBUTES_END: usize = 22;

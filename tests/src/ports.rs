@@ -1,15 +1,15 @@
 //! Ports without races between tests.
 //!
-//! A test that closes a free port and uses its number later has two races. Another test can get the port. And a child that another thread
-//! starts has a copy of each socket until it calls `exec`, so a closed listener can still listen.
+//! A test that closes a free port and uses its number later has two races. Another test can get the port. And a child
+//! that another thread starts has a copy of each socket until it calls `exec`, so a closed listener can still listen.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 
-/// A port of 127.0.0.1 that the system gives to nobody who asks for a free one. It refuses connections while nobody listens on it.
-/// A listener needs `SO_REUSEADDR`, which [`Listener`] and common servers set.
+/// A port of 127.0.0.1 that the system gives to nobody who asks for a free one. It refuses connections while nobody
+/// listens on it. A listener needs `SO_REUSEADDR`, which [`Listener`] and common servers set.
 #[derive(Debug)]
 pub struct ReservedPort {
     address: SocketAddr,

@@ -1,4 +1,5 @@
-//! The real binary as a child process: started on a free port, stopped or killed, and started again on the same directory.
+//! The real binary as a child process: started on a free port, stopped or killed, and started again on the same
+//! directory.
 
 use std::io::{BufRead, BufReader, Read};
 use std::net::SocketAddr;
@@ -40,7 +41,8 @@ pub struct Process {
     readers: Vec<JoinHandle<()>>,
 }
 
-/// The environment variable for the journal of a test's node. A small journal is ready at once, and its files are reused within a test.
+/// The environment variable for the journal of a test's node. A small journal is ready at once, and its files are
+/// reused within a test.
 pub(crate) const SMALL_JOURNAL: (&str, &str) = ("TIDEGATE_JOURNAL_BYTES", "1048576");
 
 /// The output of a child so far, standard output and error together.
@@ -100,8 +102,8 @@ impl Process {
         Self::start_in(data, &[], &[environment, &[(SMALL_JOURNAL.0, "268435456")]].concat())
     }
 
-    /// Starts a node in a shell that first runs `setting`, such as `ulimit -n 700`. SIGHUP is not ignored, even if the parent of the tests
-    /// ignores it.
+    /// Starts a node in a shell that first runs `setting`, such as `ulimit -n 700`. SIGHUP is not ignored, even if the
+    /// parent of the tests ignores it.
     ///
     /// # Errors
     /// As [`Process::start`].
@@ -116,7 +118,12 @@ impl Process {
             command.env(SMALL_JOURNAL.0, SMALL_JOURNAL.1);
         }
         let port = Arc::new(ReservedPort::new()?);
-        command.arg("serve").arg("--data-dir").arg(data).args(["--listen", &port.address().to_string()]).args(arguments);
+        command
+            .arg("serve")
+            .arg("--data-dir")
+            .arg(data)
+            .args(["--listen", &port.address().to_string()])
+            .args(arguments);
         let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
         let output = Output::default();
         let (sender, lines) = mpsc::channel();
@@ -261,7 +268,12 @@ fn wait_for_end(child: &mut Child) -> anyhow::Result<ExitStatus> {
 /// # Errors
 /// The binary cannot be run or does not end within a minute.
 pub fn run(arguments: &[&str]) -> anyhow::Result<(Option<i32>, String, String)> {
-    let mut child = Command::new(binary()?).args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
+    let mut child = Command::new(binary()?)
+        .args(arguments)
+        .stdin(Stdio::null())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()?;
     let (sender, _lines) = mpsc::channel();
     let out = Output::default();
     let err = Output::default();
@@ -274,7 +286,8 @@ pub fn run(arguments: &[&str]) -> anyhow::Result<(Option<i32>, String, String)> 
     Ok((status.code(), out.text(), err.text()))
 }
 
-/// Runs the body of the test on this thread in a new process, so that other tests do not change the memory that it measures.
+/// Runs the body of the test on this thread in a new process, so that other tests do not change the memory that it
+/// measures.
 ///
 /// # Panics
 /// If the body fails.
@@ -287,8 +300,12 @@ pub fn in_own_process(body: impl FnOnce()) {
     let thread = std::thread::current();
     let test = thread.name().expect("the thread has the name of its test");
     let program = std::env::current_exe().expect("the test has an executable");
-    let output =
-        Command::new(program).args(["--exact", test]).env(IS_CHILD, "1").stderr(Stdio::inherit()).output().expect("the test starts");
+    let output = Command::new(program)
+        .args(["--exact", test])
+        .env(IS_CHILD, "1")
+        .stderr(Stdio::inherit())
+        .output()
+        .expect("the test starts");
 
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && printed.contains(" 1 passed;"), "{printed}");
@@ -318,9 +335,11 @@ fn join(readers: impl IntoIterator<Item = JoinHandle<()>>) {
     }
 }
 
-/// The first `http://host:port` or `https://host:port` in a line whose port is not 0. A warning may have the URL of another server.
+/// The first `http://host:port` or `https://host:port` in a line whose port is not 0. A warning may have the URL of
+/// another server.
 fn address_in(line: &str) -> Option<SocketAddr> {
-    let after = line.split("http://").nth(1).or_else(|| line.split("https://").nth(1)).filter(|_| !line.contains("WARN"))?;
+    let after =
+        line.split("http://").nth(1).or_else(|| line.split("https://").nth(1)).filter(|_| !line.contains("WARN"))?;
     let end = after.find(|c: char| !(c.is_ascii_digit() || ".:[]".contains(c))).unwrap_or(after.len());
     after[..end].parse().ok().filter(|address: &SocketAddr| address.port() != 0)
 }

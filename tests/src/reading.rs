@@ -1,4 +1,5 @@
-//! Readers of the topic `t` that say in a few words what they have got: each value, and each gap as `REASON PARTITION: FROM to TO`.
+//! Readers of the topic `t` that say in a few words what they have got: each value, and each gap as
+//! `REASON PARTITION: FROM to TO`.
 
 use anyhow::{Context, ensure};
 use serde_json::{Value, json};
@@ -23,7 +24,9 @@ impl Streamed {
 /// The events of a frame or of a member's answer.
 pub fn events(answer: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let gap = |it: &Value, from: &str, to: &str| format!("{} {}: {} to {}", text(&it["reason"]), it["partition"], it[from], it[to]);
+    let gap = |it: &Value, from: &str, to: &str| {
+        format!("{} {}: {} to {}", text(&it["reason"]), it["partition"], it[from], it[to])
+    };
     if answer["op"] == "gap" {
         return vec![gap(answer, "from", "to")];
     }
@@ -42,7 +45,8 @@ impl Caller {
 
     /// Reads a stream up to `caught_up`.
     pub fn stream(&self, query: &str) -> anyhow::Result<Streamed> {
-        let answer = self.call("GET", &format!("/v1/topics/t/stream?format=ndjson&follow=false&{query}"), &Value::Null)?;
+        let answer =
+            self.call("GET", &format!("/v1/topics/t/stream?format=ndjson&follow=false&{query}"), &Value::Null)?;
         ensure!(answer.status == 200, "{}", answer.text());
 
         let mut streamed = Streamed::default();
@@ -65,7 +69,11 @@ impl Caller {
             answer = self.must("POST", &format!("{member}/poll"), &json!({"cursor": cursor, "max_wait_ms": 0}))?;
             all.extend(events(&answer));
             if answer["cursor"] == cursor {
-                self.must("DELETE", &format!("{member}?cursor={}", cursor.as_str().context("no cursor")?), &Value::Null)?;
+                self.must(
+                    "DELETE",
+                    &format!("{member}?cursor={}", cursor.as_str().context("no cursor")?),
+                    &Value::Null,
+                )?;
                 return Ok(all);
             }
         }

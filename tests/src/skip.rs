@@ -4,7 +4,8 @@ use std::io::Write as _;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
-/// The exit code of a script that lacks a program (`EX_TEMPFAIL` of `sysexits.h`). The script prints the reason to standard error.
+/// The exit code of a script that lacks a program (`EX_TEMPFAIL` of `sysexits.h`). The script prints the reason to
+/// standard error.
 const LACKS_PROGRAM: i32 = 75;
 
 /// Reports that the test on this thread is skipped, in whole or in part.

@@ -7,8 +7,8 @@ use tidegate_types::{LeaderEpoch, Offset, RecordBatch, StoredBatch, StoredBatche
 const CRC_AT: usize = 17;
 const CRC_START: usize = 21;
 
-/// Decodes `data` as batches, unchanged and with right CRCs, so that a wrong CRC does not hide other errors. Accepted batches must be
-/// written again with the same records. Returns the number of accepted batches.
+/// Decodes `data` as batches, unchanged and with right CRCs, so that a wrong CRC does not hide other errors. Accepted
+/// batches must be written again with the same records. Returns the number of accepted batches.
 ///
 /// # Panics
 /// If an accepted batch is wrong.

@@ -3,7 +3,8 @@
 const BYTES: &[(i64, &str)] = &[(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];
 const MILLIS: &[(i64, &str)] = &[(86_400_000, "days"), (3_600_000, "h"), (60_000, "min"), (1_000, "s")];
 
-/// The value of the config `name` with a unit, for example `7 days`, `32 MiB` or `never`; `None` if the plain number is as readable.
+/// The value of the config `name` with a unit, for example `7 days`, `32 MiB` or `never`; `None` if the plain number is
+/// as readable.
 pub fn readable(name: &str, value: &str) -> Option<String> {
     match value.trim().parse::<i64>().ok()? {
         i64::MAX => Some("never".to_owned()),

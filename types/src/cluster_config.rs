@@ -1,7 +1,8 @@
 //! Configs of the cluster: the defaults for topic configs, with the names that Kafka's brokers use.
 //!
-//! Each config is stored under one name and in one unit, so that setting `log.retention.hours` replaces an earlier `log.retention.ms`.
-//! Kafka stores both and then ignores the hours. If several units are given at once, the smallest wins, as in Kafka.
+//! Each config is stored under one name and in one unit, so that setting `log.retention.hours` replaces an earlier
+//! `log.retention.ms`. Kafka stores both and then ignores the hours. If several units are given at once, the smallest
+//! wins, as in Kafka.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -93,7 +94,8 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     define("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
 
-/// Names with larger units, as in Kafka: the name, the name under which the config is stored, and the milliseconds of the unit.
+/// Names with larger units, as in Kafka: the name, the name under which the config is stored, and the milliseconds of
+/// the unit.
 const UNITS: &[(&str, &str, i64)] = &[
     ("log.retention.hours", RETENTION, 3_600_000),
     ("log.retention.minutes", RETENTION, 60_000),
@@ -118,7 +120,11 @@ impl ClusterConfigDefinition {
 
     /// The accepted values, as a text.
     pub fn takes(self) -> String {
-        if self.name == RETENTION { "-1 (no bound) or a whole number from 1".to_owned() } else { self.kind().to_string() }
+        if self.name == RETENTION {
+            "-1 (no bound) or a whole number from 1".to_owned()
+        } else {
+            self.kind().to_string()
+        }
     }
 
     /// The default value.
@@ -190,7 +196,8 @@ pub fn definition(name: &str) -> Option<&'static ClusterConfigDefinition> {
 /// [`ConfigError`] if the config does not exist or does not accept the value.
 pub fn resolve(name: &str, value: &str) -> Result<Resolved, ConfigError> {
     let definition = definition(name).ok_or_else(|| ConfigError::Unknown(name.to_owned()))?;
-    let (given, unit) = UNITS.iter().find(|(given, ..)| *given == name).map_or((definition.name, 1), |(given, _, unit)| (given, *unit));
+    let (given, unit) =
+        UNITS.iter().find(|(given, ..)| *given == name).map_or((definition.name, 1), |(given, _, unit)| (given, *unit));
     let kept = match unit {
         1 => Some(value.to_owned()),
         // -1 means "no limit" in every unit.
@@ -224,7 +231,9 @@ pub fn settle(given: impl IntoIterator<Item = Resolved>) -> BTreeMap<String, Str
 
 /// The defaults for topic configs, by the names of the topic configs.
 pub fn topic_defaults(config: &BTreeMap<String, String>) -> BTreeMap<String, String> {
-    let one = |definition: &ClusterConfigDefinition| Some((definition.topic_config?.to_owned(), config.get(definition.name)?.clone()));
+    let one = |definition: &ClusterConfigDefinition| {
+        Some((definition.topic_config?.to_owned(), config.get(definition.name)?.clone()))
+    };
     DEFINITIONS.iter().filter_map(one).collect()
 }
 
@@ -270,7 +279,8 @@ impl ControllerConfig {
             session_timeout: millis(SESSION_TIMEOUT),
             learner_timeout: millis(LEARNER_TIMEOUT),
             quorum_size: text(QUORUM_SIZE).parse().unwrap_or(1),
-            rebalance_interval: (text(AUTO_REBALANCE) == "true").then(|| Duration::from_secs(number(REBALANCE_INTERVAL))),
+            rebalance_interval: (text(AUTO_REBALANCE) == "true")
+                .then(|| Duration::from_secs(number(REBALANCE_INTERVAL))),
             replica_lag_max: millis(REPLICA_LAG),
         }
     }
@@ -343,8 +353,14 @@ mod tests {
             ("log.cleanup.policy", "purge"),
         ] {
             let text = resolve(name, value).unwrap_err().to_string();
-            assert!(text.starts_with(&format!("{name} must be ")) && text.ends_with(&format!("not '{value}'")), "{text}");
+            assert!(
+                text.starts_with(&format!("{name} must be ")) && text.ends_with(&format!("not '{value}'")),
+                "{text}"
+            );
         }
-        assert_eq!((partitions(&BTreeMap::new()), partitions(&kept(&[("num.partitions", "7")]).into_iter().collect())), (1, 7));
+        assert_eq!(
+            (partitions(&BTreeMap::new()), partitions(&kept(&[("num.partitions", "7")]).into_iter().collect())),
+            (1, 7)
+        );
     }
 }

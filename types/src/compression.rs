@@ -38,8 +38,8 @@ pub enum CompressionError {
     },
 }
 
-/// Zstd frames with a window of more than 2²⁷ bytes are refused, as by Kafka. Level 22 uses such windows. The decoder reserves the window
-/// before it reads any data, but uses only as much of this memory as there is data.
+/// Zstd frames with a window of more than 2²⁷ bytes are refused, as by Kafka. Level 22 uses such windows. The decoder
+/// reserves the window before it reads any data, but uses only as much of this memory as there is data.
 const ZSTD_WINDOW_LOG_MAX: u32 = 27;
 
 const LZ4_MAGIC: [u8; 4] = [0x04, 0x22, 0x4d, 0x18];
@@ -110,8 +110,8 @@ impl Codec {
     /// Decompresses `data` to at most `limit` bytes.
     ///
     /// # Errors
-    /// [`CompressionError::TooLarge`] as soon as there are more than `limit` bytes; not more than these and the decoder's window are
-    /// allocated.
+    /// [`CompressionError::TooLarge`] as soon as there are more than `limit` bytes; not more than these and the
+    /// decoder's window are allocated.
     pub fn decompress(self, data: &[u8], limit: usize) -> Result<Vec<u8>, CompressionError> {
         match self {
             Self::None => {
@@ -131,7 +131,8 @@ impl Codec {
         }
     }
 
-    /// Refuses framings that [`Codec::decompress`] can read, but Kafka's readers cannot: LZ4 frames with blocks that depend on each other.
+    /// Refuses framings that [`Codec::decompress`] can read, but Kafka's readers cannot: LZ4 frames with blocks that
+    /// depend on each other.
     pub(crate) fn check_framing(self, data: &[u8]) -> Result<(), CompressionError> {
         let flags = data.strip_prefix(&LZ4_MAGIC).and_then(|rest| rest.first());
         if self == Self::Lz4 && flags.is_none_or(|flags| flags & LZ4_INDEPENDENT_BLOCKS == 0) {
@@ -155,7 +156,8 @@ impl Codec {
     }
 }
 
-/// Writes the magic bytes, the version 1 and the oldest compatible version 1, then blocks: a big-endian length and plain snappy.
+/// Writes the magic bytes, the version 1 and the oldest compatible version 1, then blocks: a big-endian length and
+/// plain snappy.
 fn xerial_compress(data: &[u8], mut out: Vec<u8>) -> std::io::Result<Vec<u8>> {
     out.extend(XERIAL_MAGIC);
     out.extend(1_u32.to_be_bytes());
@@ -178,9 +180,11 @@ fn snappy_decompress(data: &[u8], limit: usize) -> Result<Vec<u8>, CompressionEr
     };
     rest = rest.get(8..).ok_or_else(|| Codec::Snappy.malformed(&"the header is cut short"))?;
     while !rest.is_empty() {
-        let (length, after) = rest.split_first_chunk::<4>().ok_or_else(|| Codec::Snappy.malformed(&"a block's length is cut short"))?;
+        let (length, after) =
+            rest.split_first_chunk::<4>().ok_or_else(|| Codec::Snappy.malformed(&"a block's length is cut short"))?;
         let length = u32::from_be_bytes(*length) as usize;
-        let (block, after) = after.split_at_checked(length).ok_or_else(|| Codec::Snappy.malformed(&"a block is cut short"))?;
+        let (block, after) =
+            after.split_at_checked(length).ok_or_else(|| Codec::Snappy.malformed(&"a block is cut short"))?;
         snappy_block(block, limit, &mut out)?;
         rest = after;
     }
@@ -192,7 +196,8 @@ fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> Result<(), Com
     if stated > limit.saturating_sub(out.len()) {
         return Err(CompressionError::TooLarge { limit });
     }
-    // A block of n bytes has at most about 21 n bytes of data. A larger number is wrong, and must not lead to an allocation.
+    // A block of n bytes has at most about 21 n bytes of data. A larger number is wrong, and must not lead to an
+    // allocation.
     if stated > block.len().saturating_mul(32) {
         return Err(Codec::Snappy.malformed(&"a block states an impossible length"));
     }
@@ -241,7 +246,11 @@ mod tests {
         let zeros = vec![0; 64 << 20];
         for codec in [Codec::Gzip, Codec::Snappy, Codec::Lz4, Codec::Zstd] {
             let bomb = codec.compress(&zeros).unwrap();
-            assert_eq!(codec.decompress(&bomb, 1 << 20), Err(CompressionError::TooLarge { limit: 1 << 20 }), "{codec:?}");
+            assert_eq!(
+                codec.decompress(&bomb, 1 << 20),
+                Err(CompressionError::TooLarge { limit: 1 << 20 }),
+                "{codec:?}"
+            );
         }
     }
 
@@ -253,7 +262,9 @@ mod tests {
         encoder.window_log(27).unwrap();
         encoder.write_all(&data).unwrap();
         assert!(Codec::Zstd.decompress(&encoder.finish().unwrap(), data.len()).unwrap() == data);
-        for (mode, is_accepted) in [(lz4_flex::frame::BlockMode::Independent, true), (lz4_flex::frame::BlockMode::Linked, false)] {
+        for (mode, is_accepted) in
+            [(lz4_flex::frame::BlockMode::Independent, true), (lz4_flex::frame::BlockMode::Linked, false)]
+        {
             let info = lz4_flex::frame::FrameInfo::new().block_mode(mode);
             let mut encoder = lz4_flex::frame::FrameEncoder::with_frame_info(info, Vec::new());
             encoder.write_all(&data).unwrap();

@@ -1,4 +1,5 @@
-//! All error codes. Each says whether a retry can help, whether the failed call may have had an effect, and what the client can do.
+//! All error codes. Each says whether a retry can help, whether the failed call may have had an effect, and what the
+//! client can do.
 
 use std::fmt;
 
@@ -68,8 +69,8 @@ macro_rules! error_codes {
 }
 
 error_codes! {
-    /// The body does not match its content type: invalid JSON, a field of the wrong type, base64 or a content encoding that cannot be
-    /// decoded, or an impossible length.
+    /// The body does not match its content type: invalid JSON, a field of the wrong type, base64 or a content encoding
+    /// that cannot be decoded, or an impossible length.
     MalformedBody = "malformed-body", "Malformed body", retryable: false, side_effects: None,
         advice: "Correct the body. `detail` describes the error and names the byte or field.";
     /// A request header has an invalid value.
@@ -78,15 +79,15 @@ error_codes! {
     /// A query parameter has an invalid value.
     MalformedParameter = "malformed-parameter", "Malformed query parameter", retryable: false, side_effects: None,
         advice: "Correct the parameter that `parameter` names.";
-    /// The body has an unknown JSON field; `did_you_mean` names the most similar one. With `Prefer: handling=lenient`, unknown fields are
-    /// ignored.
+    /// The body has an unknown JSON field; `did_you_mean` names the most similar one. With `Prefer: handling=lenient`,
+    /// unknown fields are ignored.
     UnknownField = "unknown-field", "Unknown field", retryable: false, side_effects: None,
         advice: "Correct the field's name, or send `Prefer: handling=lenient`.";
     /// The query has an unknown parameter; `did_you_mean` names the most similar one.
     UnknownParameter = "unknown-parameter", "Unknown query parameter", retryable: false, side_effects: None,
         advice: "Correct the parameter's name, or leave it out.";
-    /// The request comes from a web page whose origin is neither the node's own nor configured. Such pages can only send GET, HEAD and
-    /// OPTIONS, and cannot open a WebSocket.
+    /// The request comes from a web page whose origin is neither the node's own nor configured. Such pages can only
+    /// send GET, HEAD and OPTIONS, and cannot open a WebSocket.
     OriginNotAllowed = "origin-not-allowed", "Origin not allowed", retryable: false, side_effects: None,
         advice: "Add the page's origin to the node's `cors.origins`.";
     /// The request names a host that the node does not know as its own. Refusing it prevents DNS rebinding.
@@ -155,7 +156,8 @@ error_codes! {
     /// The path does not accept the request's content type.
     UnsupportedMediaType = "unsupported-media-type", "Unsupported media type", retryable: false, side_effects: None,
         advice: "Send a content type that `supported` lists.";
-    /// The content encoding is not supported. The supported ones are gzip, zstd, br and deflate, and snappy for bodies that are no streams.
+    /// The content encoding is not supported. The supported ones are gzip, zstd, br and deflate, and snappy for bodies
+    /// that are no streams.
     UnsupportedContentEncoding = "unsupported-content-encoding", "Unsupported content encoding", retryable: false, side_effects: None,
         advice: "Use a supported encoding, or send the body without one.";
     /// The offset is below the earliest offset (`reason: trimmed`) or above the latest (`reason: future`).
@@ -173,7 +175,8 @@ error_codes! {
     /// The request's epoch is below the producer's current one. Nothing was written.
     ProducerFenced = "producer-fenced", "Producer fenced", retryable: false, side_effects: None,
         advice: "Stop if another instance uses this producer name. Otherwise continue with an epoch above `current_epoch`, at sequence 0.";
-    /// A stored batch has a producer id that this cluster has not assigned, or that belongs to a producer name. Nothing was written.
+    /// A stored batch has a producer id that this cluster has not assigned, or that belongs to a producer name. Nothing
+    /// was written.
     UnknownProducerId = "unknown-producer-id", "Unknown producer id", retryable: false, side_effects: None,
         advice: "Get an id from `POST /v1/producers`, and begin at sequence 0. To copy batches from elsewhere, send them with `producers=drop`.";
     /// The partition's log ends at `log_end_offset`, not at the request's `expected_offset`. Nothing was written.
@@ -212,10 +215,12 @@ error_codes! {
     /// The state of the cluster does not allow this change of its nodes, replicas or version. Nothing was changed.
     ClusterChangeRefused = "cluster-change-refused", "Cluster change refused", retryable: false, side_effects: None,
         advice: "Do what `detail` says first, then repeat the request.";
-    /// The cursor was changed, is incomplete, or belongs to another member or topic. A topic that was created again is another one.
+    /// The cursor was changed, is incomplete, or belongs to another member or topic. A topic that was created again is
+    /// another one.
     InvalidCursor = "invalid-cursor", "Invalid cursor", retryable: false, side_effects: None,
         advice: "Send the last `cursor` as it is. Without one, join the group again, or begin at another position.";
-    /// A WebSocket frame breaks the protocol: an unknown `op`, a wrong order, an `id` or `sub` that is in use, or too much credit.
+    /// A WebSocket frame breaks the protocol: an unknown `op`, a wrong order, an `id` or `sub` that is in use, or too
+    /// much credit.
     InvalidFrame = "invalid-frame", "Invalid frame", retryable: false, side_effects: None,
         advice: "Correct the client. `detail` names the rule.";
     /// A WebSocket has as many unanswered requests as `ready` allows.
@@ -245,7 +250,8 @@ error_codes! {
     /// The node is stopping.
     Draining = "draining", "Draining", retryable: true, side_effects: None,
         advice: "Repeat the request after `Retry-After` seconds, when the node has restarted.";
-    /// The node is fenced, or cut off from the majority of the voters. It serves no requests, because its answers might be out of date.
+    /// The node is fenced, or cut off from the majority of the voters. It serves no requests, because its answers might
+    /// be out of date.
     NodeUnconfirmed = "node-unconfirmed", "Node unconfirmed", retryable: true, side_effects: None,
         advice: "Repeat the request on another node. If all nodes answer so, start a majority of the voters.";
     /// The topic is being restored from a backup. It can be neither read nor written until the restore has finished.
@@ -263,11 +269,12 @@ error_codes! {
     /// The metadata quorum did not answer in time.
     MetadataUnavailable = "metadata-unavailable", "Metadata unavailable", retryable: true, side_effects: Possible,
         advice: "Check whether the change was made. If not, repeat the request. `PUT` on a topic can be repeated without a check.";
-    /// The partition's files cannot be read or written: the disk failed, or the partition could not be opened. Nothing was written.
+    /// The partition's files cannot be read or written: the disk failed, or the partition could not be opened. Nothing
+    /// was written.
     StorageFailed = "storage-failed", "Storage failed", retryable: true, side_effects: None,
         advice: "Repeat the request after `Retry-After` seconds. If the error persists, `tidegate cluster health` names the file: repair or replace its disk.";
-    /// A file of the partition is damaged. If the node found the damage when it started, the partition is offline; otherwise only reads of
-    /// the damaged part fail.
+    /// A file of the partition is damaged. If the node found the damage when it started, the partition is offline;
+    /// otherwise only reads of the damaged part fail.
     CorruptLog = "corrupt-log", "Corrupt log", retryable: false, side_effects: None,
         advice: "Stop the node, and run `tidegate log verify` on its data directory. It prints the file and the byte.";
     /// The disk is full.
@@ -279,7 +286,8 @@ error_codes! {
     /// Some partitions of the request were written, others were not; `results` has the outcome for each record.
     PartialWrite = "partial-write", "Partial write", retryable: true, side_effects: Possible,
         advice: "With an `Idempotency-Key`, send the same request again: only the missing records are written. Without a key, send the records that are `not_written` in `results`, and check whether the `unknown` ones were written.";
-    /// The write was accepted, but its result is unknown: it did not finish in time, the leader changed, or the disk failed.
+    /// The write was accepted, but its result is unknown: it did not finish in time, the leader changed, or the disk
+    /// failed.
     WriteTimeout = "write-timeout", "Write timeout", retryable: true, side_effects: Possible,
         advice: "With an `Idempotency-Key` or a sequence, send the same request again: it is written only once. Otherwise, first check whether the records were written.";
 }

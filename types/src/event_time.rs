@@ -8,14 +8,15 @@
 //! | `1766473200123456789` | nanoseconds | OpenTelemetry, Loki |
 //! | `2025-12-23T07:00:00.123456789Z`, `2025-12-23 08:00:00 +0100` | ISO 8601 | Vector, Logstash, syslog-ng, Docker, Ruby |
 //!
-//! The unit follows from the size of the number, and is clear for all times from 1973 to 2286. Numbers are never converted to floating
-//! point, and digits below a millisecond are cut off.
+//! The unit follows from the size of the number, and is clear for all times from 1973 to 2286. Numbers are never
+//! converted to floating point, and digits below a millisecond are cut off.
 
 use jiff::fmt::temporal::Pieces;
 
 use crate::Timestamp;
 
-/// A unit of numbers: the first number that has it, the first that no longer has it, and its parts in a millisecond, times 1,000.
+/// A unit of numbers: the first number that has it, the first that no longer has it, and its parts in a millisecond,
+/// times 1,000.
 struct Unit {
     from: u128,
     to: u128,
@@ -44,7 +45,9 @@ pub enum EventTimeError {
     #[error("the time is before 1970")]
     Before1970,
     /// A number such as `20261121070000`, which may be a date or a time in the far future.
-    #[error("the unit of this number is not clear; a time is a number of s or ms since 1970, or ISO 8601 such as 2026-11-21T07:00:00Z")]
+    #[error(
+        "the unit of this number is not clear; a time is a number of s or ms since 1970, or ISO 8601 such as 2026-11-21T07:00:00Z"
+    )]
     UnclearUnit,
 }
 
@@ -63,12 +66,15 @@ pub fn parse_event_time(text: &str) -> Result<Timestamp, EventTimeError> {
 }
 
 fn from_number(thousandths: u128) -> Result<i64, EventTimeError> {
-    let unit = UNITS.iter().find(|unit| (unit.from..unit.to).contains(&(thousandths / 1_000))).ok_or(EventTimeError::UnclearUnit)?;
+    let unit = UNITS
+        .iter()
+        .find(|unit| (unit.from..unit.to).contains(&(thousandths / 1_000)))
+        .ok_or(EventTimeError::UnclearUnit)?;
     i64::try_from(thousandths / unit.thousandths_per_ms).map_err(|_| EventTimeError::UnclearUnit)
 }
 
-/// A decimal number times 1,000, without its further decimals. Numbers that are too large become `u128::MAX`. Returns `None` if the text
-/// is not a number.
+/// A decimal number times 1,000, without its further decimals. Numbers that are too large become `u128::MAX`. Returns
+/// `None` if the text is not a number.
 fn thousandths(text: &str) -> Option<u128> {
     let (mantissa, exponent) = match text.split_once(['e', 'E']) {
         Some((mantissa, exponent)) => (mantissa, exponent.parse::<i32>().ok().filter(|e| e.abs() <= EXPONENT_MAX)?),
@@ -81,8 +87,10 @@ fn thousandths(text: &str) -> Option<u128> {
     }
     // The decimal point moves by the exponent, and by three digits.
     let count = i64::try_from(whole.len()).ok()? + i64::from(exponent) + 3;
-    let digits = whole.bytes().chain(decimals.bytes()).chain(std::iter::repeat(b'0')).take(usize::try_from(count).unwrap_or(0));
-    let number = digits.map(|digit| u128::from(digit - b'0')).try_fold(0_u128, |n, digit| n.checked_mul(10)?.checked_add(digit));
+    let digits =
+        whole.bytes().chain(decimals.bytes()).chain(std::iter::repeat(b'0')).take(usize::try_from(count).unwrap_or(0));
+    let number =
+        digits.map(|digit| u128::from(digit - b'0')).try_fold(0_u128, |n, digit| n.checked_mul(10)?.checked_add(digit));
     Some(number.unwrap_or(u128::MAX))
 }
 
@@ -97,8 +105,8 @@ fn from_iso(text: &str) -> Result<i64, EventTimeError> {
     if time < jiff::Timestamp::UNIX_EPOCH { Err(EventTimeError::Before1970) } else { Ok(time.as_millisecond()) }
 }
 
-/// Removes what the date library refuses although its meaning is clear: the space before a zone, `UTC` for `Z`, and decimals below a
-/// nanosecond.
+/// Removes what the date library refuses although its meaning is clear: the space before a zone, `UTC` for `Z`, and
+/// decimals below a nanosecond.
 fn usual_form(text: &str) -> Option<String> {
     const LENGTH_MAX: usize = 100;
     if text.len() > LENGTH_MAX || !text.is_ascii() {

@@ -87,8 +87,8 @@ group_name!(
 );
 
 impl GroupId {
-    /// The partition of `__consumer_offsets` that has the group, if the topic has `partitions` partitions. As in Kafka: the absolute value
-    /// of Java's `String.hashCode`, modulo the number of partitions.
+    /// The partition of `__consumer_offsets` that has the group, if the topic has `partitions` partitions. As in Kafka:
+    /// the absolute value of Java's `String.hashCode`, modulo the number of partitions.
     pub fn partition(&self, partitions: u32) -> u32 {
         let hash = self.0.encode_utf16().fold(0_i32, |hash, unit| hash.wrapping_mul(31).wrapping_add(i32::from(unit)));
         // Kafka takes 0 for the one number that has no absolute value.
@@ -104,7 +104,8 @@ mod tests {
     /// The partitions are those of Kafka 4.4.0.
     #[test]
     fn groups_have_kafkas_partition() {
-        for (group, partition) in [("test-group", 12), ("my-group", 12), ("console-consumer-1", 24), ("订单组", 31)] {
+        for (group, partition) in [("test-group", 12), ("my-group", 12), ("console-consumer-1", 24), ("订单组", 31)]
+        {
             assert_eq!(GroupId::new(group).unwrap().partition(50), partition, "{group}");
         }
         // The hash of this name is the smallest integer.

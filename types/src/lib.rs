@@ -1,8 +1,8 @@
-//! Types that all other crates use: ids, offsets, names, records, record batches, compression, error codes, configs and limits. This crate
-//! has no I/O, no async code and no HTTP.
+//! Types that all other crates use: ids, offsets, names, records, record batches, compression, error codes, configs and
+//! limits. This crate has no I/O, no async code and no HTTP.
 //!
-//! A value of these types is valid: a [`TopicName`] has only allowed characters, a [`RecordBatch`] was checked to its last byte, and a
-//! [`SequencedBatch`] has its offsets. Code that gets such a value need not check it again.
+//! A value of these types is valid: a [`TopicName`] has only allowed characters, a [`RecordBatch`] was checked to its
+//! last byte, and a [`SequencedBatch`] has its offsets. Code that gets such a value need not check it again.
 //!
 //! ```text
 //!   RecordSet ──┐ (encoded records)

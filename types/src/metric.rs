@@ -1,5 +1,5 @@
-//! All metrics of a node. The `HELP` lines of `/metrics` and the guide's table are generated from this table, and a test compares it with
-//! the code.
+//! All metrics of a node. The `HELP` lines of `/metrics` and the guide's table are generated from this table, and a
+//! test compares it with the code.
 //!
 //! Dashboards and alerts depend on names and labels. Metrics can therefore be added, but not changed.
 
@@ -228,7 +228,10 @@ mod tests {
             assert!(metric.help.ends_with('.') && !metric.help.contains(['\n', '\\']), "{name}: {}", metric.help);
             let labels: BTreeSet<&str> = metric.labels.iter().map(|label| label.name).collect();
             assert_eq!(labels.len(), metric.labels.len(), "{name}");
-            assert!(labels.is_disjoint(&BTreeSet::from(["job", "instance", "le", "quantile"])), "{name}: Prometheus sets these itself");
+            assert!(
+                labels.is_disjoint(&BTreeSet::from(["job", "instance", "le", "quantile"])),
+                "{name}: Prometheus sets these itself"
+            );
         }
         assert_eq!(definition("tidegate_requests_total").unwrap().signature(), "tidegate_requests_total{api,code}");
         assert_eq!(definition("process_open_fds").unwrap().signature(), "process_open_fds");

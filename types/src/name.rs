@@ -23,7 +23,8 @@ pub enum NameError {
     Character(char),
 }
 
-/// A topic's name: 1–249 of the characters `a-z A-Z 0-9 . _ -`, case-sensitive, and neither `.` nor `..`. These are Kafka's rules.
+/// A topic's name: 1–249 of the characters `a-z A-Z 0-9 . _ -`, case-sensitive, and neither `.` nor `..`. These are
+/// Kafka's rules.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub struct TopicName(Arc<str>);

@@ -6,7 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// A record's position in its partition: 0, 1, 2 … Never used twice.
 ///
-/// Offsets are below 2⁵³, which every JSON parser can read. A partition with a million records per second reaches this after 285 years.
+/// Offsets are below 2⁵³, which every JSON parser can read. A partition with a million records per second reaches this
+/// after 285 years.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Offset(u64);

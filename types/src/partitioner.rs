@@ -4,7 +4,8 @@ use crate::PartitionIndex;
 
 /// Murmur2 with Kafka's seed, over the serialized key.
 ///
-/// Constants: seed `0x9747b28c`, `m` `0x5bd1e995`, `r` 24, little-endian blocks (`org.apache.kafka.common.utils.Utils.murmur2`).
+/// Constants: seed `0x9747b28c`, `m` `0x5bd1e995`, `r` 24, little-endian blocks
+/// (`org.apache.kafka.common.utils.Utils.murmur2`).
 pub fn murmur2(data: &[u8]) -> u32 {
     const M: u32 = 0x5bd1_e995;
     let length = u32::try_from(data.len()).unwrap_or(u32::MAX); // Kafka's length is an i32. Keys are far shorter.
@@ -32,8 +33,8 @@ pub fn partition_for_key(key: &[u8], partitions: u32) -> PartitionIndex {
     PartitionIndex::new((murmur2(key) & 0x7fff_ffff) % partitions)
 }
 
-/// The partition that has the state of a group or of a transactional id: Java's `String.hashCode`, made positive, modulo `partitions` (at
-/// least 1).
+/// The partition that has the state of a group or of a transactional id: Java's `String.hashCode`, made positive,
+/// modulo `partitions` (at least 1).
 pub fn partition_for_id(id: &str, partitions: u32) -> PartitionIndex {
     assert!(partitions > 0, "a topic has at least one partition");
     let hash = id.encode_utf16().fold(0_i32, |h, unit| h.wrapping_mul(31).wrapping_add(i32::from(unit)));
@@ -64,9 +65,13 @@ mod tests {
     /// The partition of a group's state is the same as in Kafka, also for names with non-ASCII characters.
     #[test]
     fn ids_have_kafkas_partitions() {
-        for (id, partition) in
-            [("test-group", 12), ("my-group", 12), ("console-consumer-1", 24), ("订单组", 31), ("my-transactional-id", 46)]
-        {
+        for (id, partition) in [
+            ("test-group", 12),
+            ("my-group", 12),
+            ("console-consumer-1", 24),
+            ("订单组", 31),
+            ("my-transactional-id", 46),
+        ] {
             assert_eq!(partition_for_id(id, 50).get(), partition, "{id}");
         }
     }

@@ -12,10 +12,11 @@ use serde::{Deserialize, Serialize};
 
 /// The bit of ids that are derived from producer names.
 pub const NAMED_IDS: i64 = 1 << 61;
-/// The bit of ids that are derived from idempotency keys. Each such id belongs to one request, or to one chunk of a request.
+/// The bit of ids that are derived from idempotency keys. Each such id belongs to one request, or to one chunk of a
+/// request.
 pub const IDEMPOTENCY_KEY_IDS: i64 = 1 << 62;
-/// The lower bits of an assigned id are a hash of its number, keyed with the cluster's secret. A client therefore cannot guess the id of
-/// another client, and the cluster recognises ids of other clusters.
+/// The lower bits of an assigned id are a hash of its number, keyed with the cluster's secret. A client therefore
+/// cannot guess the id of another client, and the cluster recognises ids of other clusters.
 pub const CHECK_BITS: u32 = 20;
 /// The number of ids that can be assigned. All are below 2⁵³, since they are numbers in JSON.
 pub const NUMBERS_MAX: i64 = (1 << (53 - CHECK_BITS)) - 1;
@@ -27,11 +28,12 @@ pub const fn number_of(id: i64) -> i64 {
 
 /// The largest epoch of a batch. After it, a producer needs another id.
 pub const EPOCH_MAX: i16 = i16::MAX;
-/// The first epoch that is assigned to a producer name. Clients that use a name without an assigned id choose lower epochs, so theirs never
-/// equal an assigned one.
+/// The first epoch that is assigned to a producer name. Clients that use a name without an assigned id choose lower
+/// epochs, so theirs never equal an assigned one.
 pub const FIRST_ASSIGNED_EPOCH: i64 = 1 << 15;
 
-/// The epoch that batches have for an epoch of a producer name. After 32,768 assigned epochs the name gets another producer id.
+/// The epoch that batches have for an epoch of a producer name. After 32,768 assigned epochs the name gets another
+/// producer id.
 pub const fn epoch_in_batch(epoch: i64) -> i16 {
     (epoch & (FIRST_ASSIGNED_EPOCH - 1)) as i16
 }
@@ -94,7 +96,8 @@ pub fn sequence_after(sequence: i32, records: u32) -> i32 {
     sum.cast_signed()
 }
 
-/// How many records `sequence` is before `last`; `None` if it comes after `last`. Sequences wrap around, so the result is below 2³⁰.
+/// How many records `sequence` is before `last`; `None` if it comes after `last`. Sequences wrap around, so the result
+/// is below 2³⁰.
 pub fn sequences_behind(sequence: i32, last: i32) -> Option<u32> {
     let behind = last.wrapping_sub(sequence).cast_unsigned() & i32::MAX.unsigned_abs();
     (behind < 1 << 30).then_some(behind)
@@ -107,7 +110,9 @@ mod tests {
     /// Sequences wrap around after 2^31 - 1, and their order holds across the wrap.
     #[test]
     fn sequences_wrap_around() {
-        for (sequence, records, after) in [(0, 0, 0), (0, 5, 5), (i32::MAX, 1, 0), (i32::MAX - 1, 3, 1), (7, i32::MAX.unsigned_abs(), 6)] {
+        for (sequence, records, after) in
+            [(0, 0, 0), (0, 5, 5), (i32::MAX, 1, 0), (i32::MAX - 1, 3, 1), (7, i32::MAX.unsigned_abs(), 6)]
+        {
             assert_eq!(sequence_after(sequence, records), after, "{sequence} + {records}");
         }
         for (sequence, last, behind) in [

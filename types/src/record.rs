@@ -114,7 +114,8 @@ pub struct Header<'a> {
     pub value: Option<&'a [u8]>,
 }
 
-/// Takes a length and as many bytes. The outer `None` means that they are malformed, the inner one a null value (length −1).
+/// Takes a length and as many bytes. The outer `None` means that they are malformed, the inner one a null value (length
+/// −1).
 pub(crate) fn take_bytes<'a>(buf: &mut &'a [u8]) -> Option<Option<&'a [u8]>> {
     let length = varint::take_i32(buf)?;
     if length == -1 {

@@ -101,7 +101,8 @@ impl RecordSet {
     }
 }
 
-/// The largest size of a record's fields before the key: length (5), attributes (1), timestamp delta (10) and offset delta (5).
+/// The largest size of a record's fields before the key: length (5), attributes (1), timestamp delta (10) and offset
+/// delta (5).
 const RECORD_OVERHEAD_MAX: usize = 21;
 
 /// Builds a [`RecordSet`].

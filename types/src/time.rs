@@ -43,8 +43,8 @@ impl Moment {
     }
 }
 
-/// Both clocks. Records get the time of the wall clock. Leases and deadlines use the monotonic clock, so a jump of the wall clock does not
-/// end them.
+/// Both clocks. Records get the time of the wall clock. Leases and deadlines use the monotonic clock, so a jump of the
+/// wall clock does not end them.
 pub trait Clock: Send + Sync + fmt::Debug {
     /// The wall clock.
     fn wall(&self) -> Timestamp;

@@ -1,4 +1,5 @@
-//! Topic configs, with Kafka's names where Kafka has them. One table defines the accepted values, the defaults and the documentation.
+//! Topic configs, with Kafka's names where Kafka has them. One table defines the accepted values, the defaults and the
+//! documentation.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -136,13 +137,23 @@ const fn at_least(min: i64) -> ConfigType {
 }
 
 impl ConfigDefinition {
-    /// The default for a topic with this replication factor. That of `min.insync.replicas` is the majority, which no constant can say.
+    /// The default for a topic with this replication factor. That of `min.insync.replicas` is the majority, which no
+    /// constant can say.
     pub fn default_with(&self, replication_factor: u16) -> String {
-        if self.name == "min.insync.replicas" { (replication_factor / 2 + 1).to_string() } else { self.default.to_owned() }
+        if self.name == "min.insync.replicas" {
+            (replication_factor / 2 + 1).to_string()
+        } else {
+            self.default.to_owned()
+        }
     }
 }
 
-const fn define(name: &'static str, kind: ConfigType, default: &'static str, description: &'static str) -> ConfigDefinition {
+const fn define(
+    name: &'static str,
+    kind: ConfigType,
+    default: &'static str,
+    description: &'static str,
+) -> ConfigDefinition {
     ConfigDefinition { name, kind, default, description, effect: ConfigEffect::Full }
 }
 
@@ -200,7 +211,8 @@ pub fn definition(name: &str) -> Option<&'static ConfigDefinition> {
     DEFINITIONS.iter().find(|d| d.name == name)
 }
 
-/// Whether `name` has an effect in this version. Unknown configs count as having one: the caller may be older than the node.
+/// Whether `name` has an effect in this version. Unknown configs count as having one: the caller may be older than the
+/// node.
 pub fn acts(name: &str) -> bool {
     definition(name).is_none_or(|definition| definition.effect != ConfigEffect::None)
 }
@@ -298,7 +310,10 @@ impl TopicConfig {
         let bounded = |name: &str| (integer(name) >= 0).then(|| integer(name));
         let policies: Vec<_> = get("cleanup.policy").split(',').map(str::trim).collect();
         Ok(Self {
-            cleanup_policy: CleanupPolicy { delete: policies.contains(&"delete"), compact: policies.contains(&"compact") },
+            cleanup_policy: CleanupPolicy {
+                delete: policies.contains(&"delete"),
+                compact: policies.contains(&"compact"),
+            },
             compression: Codec::ALL.into_iter().find(|codec| codec.name() == get("compression.type")),
             compaction_lag_ms_max: integer("max.compaction.lag.ms"),
             compaction_lag_ms_min: integer("min.compaction.lag.ms"),
@@ -369,8 +384,12 @@ mod tests {
             let said = caution(definition.name);
             match definition.effect {
                 ConfigEffect::Full => assert_eq!(said, None),
-                ConfigEffect::Part(part) => assert!(acts(definition.name) && said.is_some_and(|said| said.contains(part))),
-                ConfigEffect::None => assert!(!acts(definition.name) && said.is_some_and(|said| said.contains("has no effect"))),
+                ConfigEffect::Part(part) => {
+                    assert!(acts(definition.name) && said.is_some_and(|said| said.contains(part)))
+                }
+                ConfigEffect::None => {
+                    assert!(!acts(definition.name) && said.is_some_and(|said| said.contains("has no effect")))
+                }
             }
         }
         assert!(acts("a.newer.key") && caution("a.newer.key").is_none());

@@ -51,7 +51,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// Every integer is read as it was written. It has as many bytes as [`len`] returns, and following bytes are not touched.
+        /// Every integer is read as it was written. It has as many bytes as [`len`] returns, and following bytes are
+        /// not touched.
         #[test]
         fn round_trip(value: i64, rest: Vec<u8>) {
             let mut out = Vec::new();

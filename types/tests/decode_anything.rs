@@ -14,11 +14,13 @@ fn valid(codec: Codec) -> Vec<u8> {
     let limits = Limits::default();
     let mut set = RecordSetBuilder::with_capacity(&limits, 3, 64);
     for (millis, key) in [(7, Some(&b"k"[..])), (3, None), (9, Some(b""))] {
-        set.push(Timestamp::from_millis(millis), Encoding::Text, key, Some(b"value value value"), [].into_iter()).unwrap();
+        set.push(Timestamp::from_millis(millis), Encoding::Text, key, Some(b"value value value"), [].into_iter())
+            .unwrap();
     }
     let mut builder = BatchBuilder::with_capacity(256);
     builder.push(&set.finish());
-    let batch = builder.finish().recompress(codec, usize::MAX).unwrap().sequence(Offset::ZERO, LeaderEpoch::ZERO).unwrap();
+    let batch =
+        builder.finish().recompress(codec, usize::MAX).unwrap().sequence(Offset::ZERO, LeaderEpoch::ZERO).unwrap();
     batch.parts().concat()
 }
 

@@ -11,7 +11,8 @@ use tidegate_types::ErrorCode;
 
 use crate::error::ApiError;
 
-/// The largest body of an audited request, and of one that needs a right on the cluster. Parsed JSON takes up to 100 times its size.
+/// The largest body of an audited request, and of one that needs a right on the cluster. Parsed JSON takes up to 100
+/// times its size.
 const BODY_BYTES_MAX: usize = 64 << 10;
 const OPERATOR_BODY_BYTES_MAX: usize = 2 << 20;
 /// Anybody can choose the path of a refusal, so it is cut off.
@@ -26,7 +27,10 @@ pub(crate) struct AuditedBody {
 
 impl AuditedBody {
     pub(crate) fn new(is_for_operators: bool) -> Self {
-        Self { kept: Arc::default(), bytes_max: if is_for_operators { OPERATOR_BODY_BYTES_MAX } else { BODY_BYTES_MAX } }
+        Self {
+            kept: Arc::default(),
+            bytes_max: if is_for_operators { OPERATOR_BODY_BYTES_MAX } else { BODY_BYTES_MAX },
+        }
     }
 
     /// # Errors
@@ -44,7 +48,9 @@ impl AuditedBody {
     /// # Errors
     /// 400 `malformed-body` if an ignored field has a number or a depth that no event can hold.
     pub(crate) fn keep(&self, json: &[u8], ignored: &[String]) -> Result<(), ApiError> {
-        let unreadable = |_| ApiError::malformed_body("the body cannot be recorded in the audit topic; send it without unknown fields");
+        let unreadable = |_| {
+            ApiError::malformed_body("the body cannot be recorded in the audit topic; send it without unknown fields")
+        };
         let mut body = serde_json::from_slice::<Value>(json).map_err(unreadable)?;
         for (parent, field) in ignored.iter().filter_map(|pointer| pointer.rsplit_once('/')) {
             let field = field.replace("~1", "/").replace("~0", "~");

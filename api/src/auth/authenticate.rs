@@ -16,7 +16,11 @@ use crate::state::ApiState;
 ///
 /// # Errors
 /// 401 `unauthenticated`; 429 `quota-exceeded` after wrong passwords; 503 if it cannot be verified now.
-pub(crate) async fn authenticate(state: &ApiState, client: &Client, credential: Credential<'_>) -> Result<Gateway, ApiError> {
+pub(crate) async fn authenticate(
+    state: &ApiState,
+    client: &Client,
+    credential: Credential<'_>,
+) -> Result<Gateway, ApiError> {
     let node = state.node_of_admitted()?;
     let identity = match credential {
         Credential::Bearer(text) | Credential::Cookie(text) => of_bearer(state, text).await?,
@@ -57,7 +61,8 @@ fn caller(node: &Gateway, identity: Identity, client: &Client) -> Result<Gateway
 /// A token may also be given as base64url, which is Kubernetes' convention for subprotocols.
 async fn of_bearer(state: &ApiState, text: &str) -> Result<Identity, ApiError> {
     let is_plain = text.starts_with("tg_") || text.contains('.');
-    let decoded = Some(text).filter(|_| !is_plain).and_then(|text| String::from_utf8(URL_SAFE_NO_PAD.decode(text).ok()?).ok());
+    let decoded =
+        Some(text).filter(|_| !is_plain).and_then(|text| String::from_utf8(URL_SAFE_NO_PAD.decode(text).ok()?).ok());
     let text = decoded.as_deref().unwrap_or(text);
     match TokenSecret::parse(text) {
         Some(secret) => Ok(state.node_of_admitted()?.verify_token(&secret).await?),
@@ -70,9 +75,10 @@ async fn of_jwt(state: &ApiState, text: &str) -> Result<Identity, ApiError> {
     let verified = issuers.verify(text).await.map_err(|error| match error {
         JwtError::Invalid(reason) => ApiError::from(CredentialFault::Invalid).rephrased(|_| reason.to_owned()),
         JwtError::Expired => CredentialFault::Expired.into(),
-        JwtError::Unavailable => {
-            ApiError::new(ErrorCode::IssuerUnavailable, "the token's issuer does not answer, or too many tokens wait for their check")
-        }
+        JwtError::Unavailable => ApiError::new(
+            ErrorCode::IssuerUnavailable,
+            "the token's issuer does not answer, or too many tokens wait for their check",
+        ),
     })?;
     let groups: Option<Vec<_>> = verified.groups.iter().map(|group| Principal::group(group)).collect();
     let (principal, groups) = Principal::user(&verified.name).zip(groups).ok_or(CredentialFault::Invalid)?;

@@ -29,7 +29,11 @@ impl<'r> Credential<'r> {
     ///
     /// # Errors
     /// There is none, or `Authorization` cannot be read.
-    pub(crate) fn of(headers: &'r HeaderMap, cookie_name: &str, subject: Option<&'r str>) -> Result<Self, CredentialFault> {
+    pub(crate) fn of(
+        headers: &'r HeaderMap,
+        cookie_name: &str,
+        subject: Option<&'r str>,
+    ) -> Result<Self, CredentialFault> {
         let mut values = headers.get_all(AUTHORIZATION).iter();
         if let Some(value) = values.next() {
             let text = std::str::from_utf8(value.as_bytes()).ok().filter(|_| values.next().is_none());
@@ -41,7 +45,9 @@ impl<'r> Credential<'r> {
             };
         }
         let protocols = headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
-        let protocol = protocols.flat_map(|list| list.split(',')).find_map(|protocol| protocol.trim().strip_prefix(BEARER_PROTOCOL));
+        let protocol = protocols
+            .flat_map(|list| list.split(','))
+            .find_map(|protocol| protocol.trim().strip_prefix(BEARER_PROTOCOL));
         let found = protocol.map(Self::Bearer).or_else(|| cookie(headers, cookie_name).map(Self::Cookie));
         found.or(subject.map(Self::Certificate)).ok_or(CredentialFault::Missing)
     }
@@ -81,7 +87,8 @@ pub(crate) fn take_ticket(request: &mut Request) -> Option<String> {
     let ticket = query.split('&').find_map(|pair| pair.strip_prefix(TICKET_PARAMETER))?.to_owned();
     let rest: Vec<_> = query.split('&').filter(|pair| !pair.starts_with(TICKET_PARAMETER)).collect();
     let mut parts = uri.clone().into_parts();
-    parts.path_and_query = Some([uri.path(), if rest.is_empty() { "" } else { "?" }, &rest.join("&")].concat().parse().ok()?);
+    parts.path_and_query =
+        Some([uri.path(), if rest.is_empty() { "" } else { "?" }, &rest.join("&")].concat().parse().ok()?);
     *request.uri_mut() = Uri::from_parts(parts).ok()?;
     Some(ticket)
 }
@@ -99,7 +106,11 @@ mod tests {
     use super::*;
 
     fn request(uri: &str, headers: &[(&str, &str)]) -> Request {
-        headers.iter().fold(Request::get(uri), |request, (name, value)| request.header(*name, *value)).body(Body::empty()).unwrap()
+        headers
+            .iter()
+            .fold(Request::get(uri), |request, (name, value)| request.header(*name, *value))
+            .body(Body::empty())
+            .unwrap()
     }
 
     /// An explicit credential wins over those that a browser adds, and a wrong one is not replaced by them.

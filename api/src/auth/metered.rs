@@ -40,7 +40,10 @@ pub(crate) fn count_request(body: &mut Body, caller: &Gateway, in_flight: &InFli
         Some(_) if !in_flight.is_limited(Direction::In) => {}
         Some(bytes @ ..=SMALL_BYTES_MAX) => _ = caller.charge(Direction::In, bytes),
         size => {
-            *body = Body::new(Metered { is_stream: size.is_none(), ..Metered::new(std::mem::take(body), caller.clone(), Direction::In) })
+            *body = Body::new(Metered {
+                is_stream: size.is_none(),
+                ..Metered::new(std::mem::take(body), caller.clone(), Direction::In)
+            })
         }
     }
 }
@@ -50,7 +53,12 @@ pub(crate) fn count_response(body: &mut Body, caller: Gateway, in_flight: InFlig
     match body.size_hint().exact() {
         Some(bytes) if in_flight.is_limited(Direction::Out) => _ = caller.charge(Direction::Out, bytes),
         Some(_) => {}
-        None => *body = Body::new(Metered { _in_flight: in_flight, ..Metered::new(std::mem::take(body), caller, Direction::Out) }),
+        None => {
+            *body = Body::new(Metered {
+                _in_flight: in_flight,
+                ..Metered::new(std::mem::take(body), caller, Direction::Out)
+            })
+        }
     }
 }
 
@@ -82,11 +90,20 @@ impl HttpBody for Metered {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
-        let polled = if self.pause.poll(context).is_ready() { Pin::new(&mut self.body).poll_frame(context) } else { Poll::Pending };
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let polled = if self.pause.poll(context).is_ready() {
+            Pin::new(&mut self.body).poll_frame(context)
+        } else {
+            Poll::Pending
+        };
         let frame = match polled {
             Poll::Ready(frame) => frame,
-            Poll::Pending if self.direction == Direction::In => Some(Err(axum::Error::new(ready!(self.poll_end(context))))),
+            Poll::Pending if self.direction == Direction::In => {
+                Some(Err(axum::Error::new(ready!(self.poll_end(context)))))
+            }
             // A response watches the credential itself, and ends with its own error frame. Only its pause has to end.
             Poll::Pending if self.pause.0.is_none() => return Poll::Pending,
             Poll::Pending => {

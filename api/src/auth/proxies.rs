@@ -1,7 +1,7 @@
 //! Finds the address of a client behind trusted proxies.
 //!
-//! Each proxy appends the address of its own client to `X-Forwarded-For`. A client can send that header too. So the node reads it from
-//! the end, and believes an entry only if a trusted proxy has appended it.
+//! Each proxy appends the address of its own client to `X-Forwarded-For`. A client can send that header too. So the
+//! node reads it from the end, and believes an entry only if a trusted proxy has appended it.
 
 use std::net::{IpAddr, SocketAddr};
 
@@ -10,7 +10,8 @@ use ipnet::IpNet;
 
 use crate::error::ApiError;
 
-/// No other header counts. A proxy passes on those that it does not set, such as `Forwarded`, as the client has sent them.
+/// No other header counts. A proxy passes on those that it does not set, such as `Forwarded`, as the client has sent
+/// them.
 const FORWARDED_FOR: &str = "x-forwarded-for";
 
 /// The networks of the proxies whose `X-Forwarded-For` is believed.
@@ -25,8 +26,12 @@ impl TrustedProxies {
     pub fn parse(entries: &[impl AsRef<str>]) -> Result<Self, String> {
         let read = |text: &str| match text.parse::<IpNet>().or_else(|_| text.parse::<IpAddr>().map(IpNet::from)) {
             Err(_) => Err(format!("'{text}' is not an IP address or a network such as 10.0.0.0/24")),
-            Ok(network) if network.prefix_len() == 0 => Err(format!("'{text}' would let every client choose its address")),
-            Ok(network) if network.addr() != network.addr().to_canonical() => Err(format!("'{text}' must be written as IPv4")),
+            Ok(network) if network.prefix_len() == 0 => {
+                Err(format!("'{text}' would let every client choose its address"))
+            }
+            Ok(network) if network.addr() != network.addr().to_canonical() => {
+                Err(format!("'{text}' must be written as IPv4"))
+            }
             Ok(network) => Ok(network),
         };
         entries.iter().map(|entry| read(entry.as_ref())).collect::<Result<_, _>>().map(Self)
@@ -36,15 +41,22 @@ impl TrustedProxies {
         self.0.iter().any(|network| network.contains(&address))
     }
 
-    /// The client of a request that has come from `peer`: the nearest address that is no trusted proxy, or else the farthest.
+    /// The client of a request that has come from `peer`: the nearest address that is no trusted proxy, or else the
+    /// farthest.
     ///
     /// # Errors
-    /// 400 `malformed-header` if a trusted proxy has appended no address. The proxy's own address might have more rights than the client.
+    /// 400 `malformed-header` if a trusted proxy has appended no address. The proxy's own address might have more
+    /// rights than the client.
     pub(crate) fn client_of(&self, peer: IpAddr, headers: &HeaderMap) -> Result<IpAddr, ApiError> {
         if !self.contains(peer) {
             return Ok(peer);
         }
-        let malformed = || ApiError::malformed_header(FORWARDED_FOR, "a proxy in trusted.proxies must append the IP address of its client");
+        let malformed = || {
+            ApiError::malformed_header(
+                FORWARDED_FOR,
+                "a proxy in trusted.proxies must append the IP address of its client",
+            )
+        };
         let lines = headers.get_all(FORWARDED_FOR).iter().rev();
 
         let mut client = peer;
@@ -86,7 +98,10 @@ mod tests {
             ("10.0.0.1", &["192.0.2.9, unknown"], None),
             ("10.0.0.1", &["192.0.2.9,"], None),
         ] {
-            let headers = lines.iter().map(|line| (FORWARDED_FOR.parse().unwrap(), line.as_bytes().try_into().unwrap())).collect();
+            let headers = lines
+                .iter()
+                .map(|line| (FORWARDED_FOR.parse().unwrap(), line.as_bytes().try_into().unwrap()))
+                .collect();
             let client = proxies.client_of(peer.parse().unwrap(), &headers).ok();
             assert_eq!(client.map(|it| it.to_string()).as_deref(), expected, "{peer} {lines:?}");
         }

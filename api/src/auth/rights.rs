@@ -12,11 +12,14 @@ use tidegate_cluster::security::Revision;
 pub(crate) struct RightsWatch(Option<(Revision, BoxFuture<'static, ()>)>);
 
 impl RightsWatch {
-    /// Whether the rights have to be checked now: at the first call, and after each possible change. The task is woken for the next one.
+    /// Whether the rights have to be checked now: at the first call, and after each possible change. The task is woken
+    /// for the next one.
     pub(crate) fn is_due(&mut self, caller: &Gateway, context: &mut Context<'_>) -> bool {
-        // The wake-up comes after the change. The comparison makes sure that no record of a later produce is sent in between.
-        let is_current =
-            |(revision, changed): &mut (_, BoxFuture<'_, ()>)| caller.has_revision(revision) && changed.poll_unpin(context).is_pending();
+        // The wake-up comes after the change. The comparison makes sure that no record of a later produce is sent in
+        // between.
+        let is_current = |(revision, changed): &mut (_, BoxFuture<'_, ()>)| {
+            caller.has_revision(revision) && changed.poll_unpin(context).is_pending()
+        };
         if caller.is_trusted() || self.0.as_mut().is_some_and(is_current) {
             return false;
         }

@@ -1,6 +1,7 @@
 //! The right that each route needs. It is checked before the body is read.
 //!
-//! The gateway checks the rights again, and those on the topics that a body names. A route without a rule is only for administrators.
+//! The gateway checks the rights again, and those on the topics that a body names. A route without a rule is only for
+//! administrators.
 
 use std::borrow::Cow;
 use std::collections::HashMap;
@@ -50,30 +51,70 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (topic(Operation::Describe), CHANGE, "ensureTopic alterTopic"),
     (topic(Operation::Create), CHANGE, "createTopic beginRestore finishRestore"),
     (topic(Operation::Delete), CHANGE, "deleteTopic trimPartition"),
-    (topic(Operation::Write), None, "produceRecords produceToPartition produceRaw produceValues produceStream produceBatches"),
-    (topic(Operation::Write), None, "kafkaRestProduce kafkaRestProduceToPartition initProducer bindProducer unbindProducer"),
-    (topic(Operation::Read), None, "fetchRecords fetchValue fetchBatches fetchPartitions followTopic searchTopic exportCsv exportNdjson"),
+    (
+        topic(Operation::Write),
+        None,
+        "produceRecords produceToPartition produceRaw produceValues produceStream produceBatches",
+    ),
+    (
+        topic(Operation::Write),
+        None,
+        "kafkaRestProduce kafkaRestProduceToPartition initProducer bindProducer unbindProducer",
+    ),
+    (
+        topic(Operation::Read),
+        None,
+        "fetchRecords fetchValue fetchBatches fetchPartitions followTopic searchTopic exportCsv exportNdjson",
+    ),
     (group(Operation::Describe), None, "getGroup getGroupLag getGroupOffsets getGroupStats"),
-    (group(Operation::Read), None, "joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets"),
+    (
+        group(Operation::Read),
+        None,
+        "joinGroup heartbeat pollGroup leaveGroup leaveGroupByPost commitMemberOffsets commitOffsets",
+    ),
     (group(Operation::Read), None, "resetOffsets"),
     (group(Operation::Delete), CHANGE, "deleteGroup deleteOffsets"),
-    (cluster(Operation::Describe), None, "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment"),
-    (cluster(Operation::Describe), None, "listUsers getUser listFailedLogins listAcls checkAcl listQuotas listUsage listProducerNames"),
+    (
+        cluster(Operation::Describe),
+        None,
+        "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment",
+    ),
+    (
+        cluster(Operation::Describe),
+        None,
+        "listUsers getUser listFailedLogins listAcls checkAcl listQuotas listUsage listProducerNames",
+    ),
     (cluster(Operation::DescribeConfigs), None, "getClusterConfig"),
     (cluster(Operation::AlterConfigs), CHANGE, "alterClusterConfig"),
     (cluster(Operation::Alter), CHANGE, "addNode removeNode replaceNode drainNode undrainNode finalizeUpgrade"),
     (cluster(Operation::Alter), CHANGE, "electLeaders createReassignment cancelReassignment"),
-    (Need::Administrator, CHANGE, "putUser deleteUser createKey alterAcls setQuota unbindProducerNames exportAccounts importAccounts"),
+    (
+        Need::Administrator,
+        CHANGE,
+        "putUser deleteUser createKey alterAcls setQuota unbindProducerNames exportAccounts importAccounts",
+    ),
 ];
 
 /// Routes that are not in the OpenAPI document, and have no data of the cluster.
-const PUBLIC_PAGES: [&str; 9] =
-    ["/", "/asyncapi.json", "/docs", "/docs/", "/docs/openapi.json", "/docs/{*file}", "/console", "/console/", "/console/{*path}"];
+const PUBLIC_PAGES: [&str; 9] = [
+    "/",
+    "/asyncapi.json",
+    "/docs",
+    "/docs/",
+    "/docs/openapi.json",
+    "/docs/{*file}",
+    "/console",
+    "/console/",
+    "/console/{*path}",
+];
 
 impl Need {
     /// What the operation with this id needs, and the kind of its audit events.
     pub(crate) fn of(operation_id: &str) -> Option<(Self, Option<AuditKind>)> {
-        RULES.iter().find(|(.., ids)| ids.split(' ').any(|id| id == operation_id)).map(|(need, audit, _)| (*need, *audit))
+        RULES
+            .iter()
+            .find(|(.., ids)| ids.split(' ').any(|id| id == operation_id))
+            .map(|(need, audit, _)| (*need, *audit))
     }
 
     /// Its text in the OpenAPI document.
@@ -121,8 +162,8 @@ impl Rule {
     }
 }
 
-/// The segment of a path with this index, without its percent-encoding; empty if the path is shorter. Each request needs it, and
-/// `str::split` is slow on short texts.
+/// The segment of a path with this index, without its percent-encoding; empty if the path is shorter. Each request
+/// needs it, and `str::split` is slow on short texts.
 fn decoded_segment(path: &str, index: usize) -> Cow<'_, str> {
     let mut segments = path.as_bytes().split(|byte| *byte == b'/');
     let start: usize = segments.by_ref().take(index).map(|segment| segment.len() + 1).sum();
@@ -149,12 +190,16 @@ impl Rules {
 
     /// The rule of a request. `template` is the path of its route, if it has one.
     pub(crate) fn of(&self, method: &Method, template: Option<&str>, path: &str) -> Rule {
-        let Some(template) = template else { return Rule::plain(if path == "*" { Need::Public } else { Need::Authenticated }) };
+        let Some(template) = template else {
+            return Rule::plain(if path == "*" { Need::Public } else { Need::Authenticated });
+        };
         let method = if method == Method::HEAD { "GET" } else { method.as_str() };
         match self.0.get(template).map(|rules| rules.iter().find(|(known, _)| *known == method)) {
             Some(Some((_, rule))) => *rule,
             // Load balancers ask with OPTIONS. On other paths, the response to another method is 405.
-            Some(None) => Rule::plain(if matches!(template, "/livez" | "/readyz") { Need::Public } else { Need::Authenticated }),
+            Some(None) => {
+                Rule::plain(if matches!(template, "/livez" | "/readyz") { Need::Public } else { Need::Authenticated })
+            }
             None => Rule::plain(if PUBLIC_PAGES.contains(&template) { Need::Public } else { Need::Administrator }),
         }
     }
@@ -179,7 +224,10 @@ mod tests {
     /// The checked name is the one that the handler gets.
     #[test]
     fn segments_are_decoded() {
-        assert_eq!([0, 1, 2, 3, 4, 5].map(|index| decoded_segment("/ä//a%2Fb/c", index)), ["", "ä", "", "a/b", "c", ""]);
+        assert_eq!(
+            [0, 1, 2, 3, 4, 5].map(|index| decoded_segment("/ä//a%2Fb/c", index)),
+            ["", "ä", "", "a/b", "c", ""]
+        );
     }
 
     /// A route that nobody has given a rule is closed.

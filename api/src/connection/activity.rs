@@ -27,7 +27,12 @@ pub(super) const UPGRADED: u8 = 3;
 impl Activity {
     /// A new connection, which may be without traffic for `idle_timeout`.
     pub(super) fn new(idle_timeout: Duration) -> Self {
-        Self { transfers: AtomicU64::new(0), phase: AtomicU8::new(IDLE), is_idle_allowed: AtomicBool::new(false), idle_timeout }
+        Self {
+            transfers: AtomicU64::new(0),
+            phase: AtomicU8::new(IDLE),
+            is_idle_allowed: AtomicBool::new(false),
+            idle_timeout,
+        }
     }
 
     /// Counts a read or a write.
@@ -62,7 +67,8 @@ impl Activity {
 pub(crate) struct RequestConnection(pub(super) Arc<Activity>);
 
 impl RequestConnection {
-    /// Allows the connection to be idle until the guard is dropped. TCP's keep-alive then shows whether the client is still reachable.
+    /// Allows the connection to be idle until the guard is dropped. TCP's keep-alive then shows whether the client is
+    /// still reachable.
     pub(crate) fn allow_idle(self) -> IdleAllowed {
         self.0.is_idle_allowed.store(true, Ordering::Relaxed);
         IdleAllowed(self)

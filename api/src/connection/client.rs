@@ -8,7 +8,8 @@ use parking_lot::Mutex;
 use tidegate_cluster::Gateway;
 use tidegate_types::Timestamp;
 
-/// How long a connection repeats a credential without another verification. Expiry and revocation are checked for each request anyway.
+/// How long a connection repeats a credential without another verification. Expiry and revocation are checked for each
+/// request anyway.
 const KNOWN_TIME: Duration = Duration::from_secs(5);
 
 /// What a connection says about its client.
@@ -49,12 +50,13 @@ impl Client {
         Self { address, ..self.clone() }
     }
 
-    /// The gateway for this credential, if it was the last one and came from the same address. A proxy sends the credentials of many
-    /// clients on one connection, so the comparison reads all bytes.
+    /// The gateway for this credential, if it was the last one and came from the same address. A proxy sends the
+    /// credentials of many clients on one connection, so the comparison reads all bytes.
     pub(crate) fn recall(&self, (kind, credential): (u8, &[u8]), now: Instant) -> Option<Gateway> {
         let known = self.known.lock();
         let known = known.as_ref().filter(|known| known.gateway.host() == Some(self.address));
-        let known = known.filter(|known| known.kind == kind && known.credential.len() == credential.len() && now < known.until)?;
+        let known = known
+            .filter(|known| known.kind == kind && known.credential.len() == credential.len() && now < known.until)?;
         let difference = known.credential.iter().zip(credential).fold(0, |all, (a, b)| all | (a ^ b));
         (std::hint::black_box(difference) == 0).then(|| known.gateway.clone())
     }

@@ -5,12 +5,13 @@
 //!                                                   └─ else ── HTTP/1.1 (upgradable)
 //! ```
 //!
-//! Slow connections are closed: a slow handshake or head by [`Limits::head_timeout_ms`], a slow body by [`crate::request`], and a
-//! connection without any traffic by [`IDLE_TIMEOUT`], also between requests and after an upgrade. Only a body whose handler allows it may
-//! pause for longer. The operating system then checks from time to time whether the client is still reachable.
+//! Slow connections are closed: a slow handshake or head by [`Limits::head_timeout_ms`], a slow body by
+//! [`crate::request`], and a connection without any traffic by [`IDLE_TIMEOUT`], also between requests and after an
+//! upgrade. Only a body whose handler allows it may pause for longer. The operating system then checks from time to
+//! time whether the client is still reachable.
 //!
-//! Hyper itself answers heads that are no HTTP, and heads of more than twice the limit, with a bare 400, 414 or 431. Heads between the
-//! limit and its double reach the middleware and are answered with a problem.
+//! Hyper itself answers heads that are no HTTP, and heads of more than twice the limit, with a bare 400, 414 or 431.
+//! Heads between the limit and its double reach the middleware and are answered with a problem.
 
 mod activity;
 mod client;
@@ -49,8 +50,8 @@ use crate::listener::{ConnectionGuard, ShutdownStage};
 use crate::response::stored_batches::sendfile_bytes;
 use crate::tls::Tls;
 
-/// A connection without traffic for this long is closed: between requests, or because its client stopped reading. This is longer than any
-/// request may wait for new records.
+/// A connection without traffic for this long is closed: between requests, or because its client stopped reading. This
+/// is longer than any request may wait for new records.
 pub const IDLE_TIMEOUT: Duration = Duration::from_secs(300);
 /// What every HTTP/2 connection begins with. Three bytes tell it from any method of HTTP/1.
 const H2_PREFACE_START: &[u8] = b"PRI";
@@ -62,11 +63,12 @@ const H2_SEND_BUFFER_BYTES: usize = 512 << 10;
 const H2_PING_INTERVAL: Duration = Duration::from_secs(30);
 const H2_PING_TIMEOUT: Duration = Duration::from_secs(20);
 
-/// Hyper's buffer for one HTTP/1.1 connection holds the longest head and this many bytes. Only the limit on connections bounds the sum of
-/// these buffers; with hyper's default of 400 KiB, ten thousand connections could take 4 GB.
+/// Hyper's buffer for one HTTP/1.1 connection holds the longest head and this many bytes. Only the limit on connections
+/// bounds the sum of these buffers; with hyper's default of 400 KiB, ten thousand connections could take 4 GB.
 const BUFFER_BYTES_MORE: usize = 8 << 10;
 
-/// Header lines of an HTTP/1.1 request: enough for a record's own headers and the usual ones. Hyper reserves memory for all of them.
+/// Header lines of an HTTP/1.1 request: enough for a record's own headers and the usual ones. Hyper reserves memory for
+/// all of them.
 const HEADERS_MAX: usize = 256;
 
 /// The response to a connection beyond the limit. It belongs to no request, so it has no request id.
@@ -79,9 +81,11 @@ const USE_HTTPS: &str = "This port speaks TLS: use https:// instead of http://.\
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The answer to a connection beyond the limit. An `EventSource` gets none: it connects again after a broken connection, not after a 503.
+/// The answer to a connection beyond the limit. An `EventSource` gets none: it connects again after a broken
+/// connection, not after a 503.
 pub(crate) fn refusal(first_bytes: &[u8]) -> &'static [u8] {
-    let asks_for_events = first_bytes.starts_with(b"GET ") && memchr::memmem::find(first_bytes, EVENT_STREAM.as_bytes()).is_some();
+    let asks_for_events =
+        first_bytes.starts_with(b"GET ") && memchr::memmem::find(first_bytes, EVENT_STREAM.as_bytes()).is_some();
     if asks_for_events { b"" } else { TOO_MANY }
 }
 
@@ -101,7 +105,11 @@ impl HttpServer {
         // Heads up to twice the limit reach the middleware, which answers them with a problem.
         let head_bytes_max = limits.head_bytes.saturating_mul(2);
         let mut http1 = http1::Builder::new();
-        http1.timer(TokioTimer::new()).header_read_timeout(None).max_header_size(head_bytes_max).max_headers(HEADERS_MAX);
+        http1
+            .timer(TokioTimer::new())
+            .header_read_timeout(None)
+            .max_header_size(head_bytes_max)
+            .max_headers(HEADERS_MAX);
         // The socket recognizes placeholders by their address, so hyper must not copy them into its own buffer.
         http1.writev(true);
         http1.max_buf_size(head_bytes_max.saturating_add(BUFFER_BYTES_MORE));
@@ -148,7 +156,9 @@ impl HttpServer {
     /// Returns the connection after its handshake with its first bytes, or `None` if the client disconnected.
     async fn begin(&self, stream: TcpStream) -> io::Result<Option<(Stream, Bytes)>> {
         let accepted = Stream::accept(stream, self.tls.as_ref(), USE_HTTPS).await;
-        let Some(mut stream) = accepted.inspect_err(|_| metrics::counter!("tidegate_tls_handshake_failures_total").increment(1))? else {
+        let Some(mut stream) =
+            accepted.inspect_err(|_| metrics::counter!("tidegate_tls_handshake_failures_total").increment(1))?
+        else {
             return Ok(None);
         };
         let prefix = first_bytes(&mut stream).await?;
@@ -168,7 +178,14 @@ impl HttpServer {
         let mut socket = Socket::new(stream, prefix, guard.clone(), Arc::clone(&activity), head_timeout);
         let app = self.app.clone();
         let shortcut = Arc::clone(&self.shortcut);
-        let service = HttpService { app, shortcut, client, activity: Arc::clone(&activity), guard: guard.clone(), sendfile_queue: None };
+        let service = HttpService {
+            app,
+            shortcut,
+            client,
+            activity: Arc::clone(&activity),
+            guard: guard.clone(),
+            sendfile_queue: None,
+        };
         if is_http2 {
             drive(self.http2.serve_connection(socket, service), &activity, guard).await
         } else {
@@ -178,7 +195,8 @@ impl HttpServer {
     }
 }
 
-/// A socket without time limits, and the queue of the files that it sends in place of placeholders. With TLS there is no queue.
+/// A socket without time limits, and the queue of the files that it sends in place of placeholders. With TLS there is
+/// no queue.
 pub(crate) fn sendfile_socket(
     stream: Stream,
     guard: ConnectionGuard,

@@ -1,8 +1,8 @@
 //! Sends parts of files through a socket without copying them, and without blocking a runtime thread on the disk.
 //!
-//! The system's `sendfile` takes pages from the page cache. If a page is missing, it reads the disk and blocks the thread. So a part is
-//! first checked for pages that are not cached, and if there are any, a thread that may block reads them. Pages can be evicted again before
-//! a very slow client takes them; then `sendfile` does block.
+//! The system's `sendfile` takes pages from the page cache. If a page is missing, it reads the disk and blocks the
+//! thread. So a part is first checked for pages that are not cached, and if there are any, a thread that may block
+//! reads them. Pages can be evicted again before a very slow client takes them; then `sendfile` does block.
 
 use std::io;
 use std::pin::Pin;
@@ -46,7 +46,12 @@ impl FileSender {
     }
 
     /// Sends bytes of `range`, which is the front of the queue. Returns their number.
-    pub(super) fn poll_send(&mut self, stream: &TcpStream, context: &mut Context<'_>, range: &FileRange) -> Poll<io::Result<usize>> {
+    pub(super) fn poll_send(
+        &mut self,
+        stream: &TcpStream,
+        context: &mut Context<'_>,
+        range: &FileRange,
+    ) -> Poll<io::Result<usize>> {
         let Some(file) = range.handle() else {
             return Poll::Ready(Err(io::Error::other("the system has no such file")));
         };
@@ -70,7 +75,9 @@ impl FileSender {
                     self.sent_bytes.get_or_insert_with(self.counter).increment(sent as u64);
                     return Poll::Ready(Ok(sent));
                 }
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock || Errno::from_io_error(&error) == Some(Errno::INTR) => {}
+                Err(error)
+                    if error.kind() == io::ErrorKind::WouldBlock
+                        || Errno::from_io_error(&error) == Some(Errno::INTR) => {}
                 Err(error) => return Poll::Ready(Err(error)),
             }
         }

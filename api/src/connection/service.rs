@@ -1,7 +1,8 @@
 //! The routes as hyper calls them for one connection.
 //!
-//! This is the outermost service, so only hyper sees a response after it. Here, and only here, the body of a response with stored batches
-//! can be replaced by [placeholders](super::placeholders), if no layer has changed or read that body.
+//! This is the outermost service, so only hyper sees a response after it. Here, and only here, the body of a response
+//! with stored batches can be replaced by [placeholders](super::placeholders), if no layer has changed or read that
+//! body.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -50,7 +51,9 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
         self.activity.set_phase(BUSY);
         let activity = Arc::clone(&self.activity);
         let mut request = match (self.shortcut)(request.map(Body::new), &self.client) {
-            ControlFlow::Break(answer) => return ResponseFuture { response: Either::Left(answer), activity, sendfile_queue: None },
+            ControlFlow::Break(answer) => {
+                return ResponseFuture { response: Either::Left(answer), activity, sendfile_queue: None };
+            }
             ControlFlow::Continue(request) => request,
         };
         request.extensions_mut().insert(Arc::clone(&self.client));
@@ -84,9 +87,11 @@ impl Future for ResponseFuture {
         let activity = Arc::clone(&self.activity);
         Poll::Ready(Ok(match (ranges, self.sendfile_queue.take()) {
             // This drops the body that would copy the batches, and releases the memory that was reserved for it.
-            (Some(ranges), Some(queue)) => {
-                response.map(|_| ResponseBody { content: Content::Stored(PlaceholderBody::new(&ranges, queue)), activity, next_phase })
-            }
+            (Some(ranges), Some(queue)) => response.map(|_| ResponseBody {
+                content: Content::Stored(PlaceholderBody::new(&ranges, queue)),
+                activity,
+                next_phase,
+            }),
             _ => response.map(|body| ResponseBody { content: Content::Bytes(body), activity, next_phase }),
         }))
     }
@@ -108,7 +113,10 @@ impl HttpBody for ResponseBody {
     type Data = Bytes;
     type Error = axum::Error;
 
-    fn poll_frame(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
         match &mut self.content {
             Content::Bytes(body) => Pin::new(body).poll_frame(context),
             Content::Stored(body) => Poll::Ready(body.next_frame().map(Ok)),

@@ -1,5 +1,5 @@
-//! The socket as hyper and upgraded connections see it. It counts traffic, closes connections whose head comes too slowly, sends files
-//! where hyper writes placeholders, and keeps the limits of a connection after an upgrade.
+//! The socket as hyper and upgraded connections see it. It counts traffic, closes connections whose head comes too
+//! slowly, sends files where hyper writes placeholders, and keeps the limits of a connection after an upgrade.
 
 use std::io;
 use std::pin::Pin;
@@ -18,17 +18,18 @@ use super::sendfile::FileSender;
 use super::stream::Stream;
 use crate::listener::{ConnectionGuard, ShutdownStage};
 
-/// A client that is silent for this long after the last response has read it. Closing earlier could reset the connection, and a slow client
-/// would lose the response: it could not know then that nothing was written.
+/// A client that is silent for this long after the last response has read it. Closing earlier could reset the
+/// connection, and a slow client would lose the response: it could not know then that nothing was written.
 const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
 /// How long bytes are read from a client that does not stop sending after the last response.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 
-/// Slices of up to this size in all are copied and sent as one. The copy costs less than `writev`, which passes the kernel's file layer.
+/// Slices of up to this size in all are copied and sent as one. The copy costs less than `writev`, which passes the
+/// kernel's file layer.
 const JOINED_BYTES_MAX: usize = 512;
 
-/// The unsent bytes that the kernel takes from an upgraded connection. Without the limit, a write continues only after megabytes are sent,
-/// and a slow client looks like a stalled one.
+/// The unsent bytes that the kernel takes from an upgraded connection. Without the limit, a write continues only after
+/// megabytes are sent, and a slow client looks like a stalled one.
 #[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
 
@@ -80,8 +81,8 @@ impl Socket {
         Self { io, prefix, guard, activity, head_timeout, head_timer: None, linger: None, files: None, cutoff: None }
     }
 
-    /// Returns a queue, and sends its files where hyper writes their placeholders. With TLS it returns none, because `sendfile` does not
-    /// encrypt. Only a queue makes placeholders, so such a connection has none.
+    /// Returns a queue, and sends its files where hyper writes their placeholders. With TLS it returns none, because
+    /// `sendfile` does not encrypt. Only a queue makes placeholders, so such a connection has none.
     pub(super) fn enable_sendfile(&mut self, counter: fn() -> metrics::Counter) -> Option<Arc<SendfileQueue>> {
         let queue = (!self.io.inner().is_tls()).then(Arc::<SendfileQueue>::default)?;
         self.files = Some(FileSender::new(Arc::clone(&queue), counter));
@@ -140,7 +141,11 @@ async fn cutoff(mut guard: ConnectionGuard, activity: Arc<Activity>) -> io::Erro
     }
 }
 
-fn poll_write_slices(io: &mut TokioIo<Stream>, context: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+fn poll_write_slices(
+    io: &mut TokioIo<Stream>,
+    context: &mut Context<'_>,
+    slices: &[io::IoSlice<'_>],
+) -> Poll<io::Result<usize>> {
     if slices.iter().map(|slice| slice.len()).sum::<usize>() > JOINED_BYTES_MAX {
         return Pin::new(io).poll_write_vectored(context, slices);
     }
@@ -150,7 +155,11 @@ fn poll_write_slices(io: &mut TokioIo<Stream>, context: &mut Context<'_>, slices
 }
 
 impl Read for Socket {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, mut buffer: ReadBufCursor<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        mut buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
         if !self.prefix.is_empty() {
             let length = self.prefix.len().min(buffer.remaining());
             buffer.put_slice(&self.prefix[..length]);
@@ -192,8 +201,8 @@ impl Write for Socket {
         if polled.is_pending() { self.poll_cutoff(context).map(Err) } else { polled }
     }
 
-    /// Ends the sending direction, then reads and discards what the client still sends. Closing with unread bytes would reset the
-    /// connection, and a client that is still sending would lose the response.
+    /// Ends the sending direction, then reads and discards what the client still sends. Closing with unread bytes would
+    /// reset the connection, and a client that is still sending would lose the response.
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let this = &mut *self;
         if this.linger.is_none() && Pin::new(&mut this.io).poll_shutdown(context)?.is_pending() {
@@ -218,7 +227,11 @@ impl Write for Socket {
         self.io.is_write_vectored()
     }
 
-    fn poll_write_vectored(mut self: Pin<&mut Self>, context: &mut Context<'_>, slices: &[io::IoSlice<'_>]) -> Poll<io::Result<usize>> {
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        slices: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         let polled = match &mut this.files {
             None => poll_write_slices(&mut this.io, context, slices),

@@ -42,12 +42,20 @@ async fn start(app: Router, idle_timeout: Duration) -> (std::net::SocketAddr, on
 async fn idle_connections_are_closed_unless_allowed() {
     for is_allowed in [true, false] {
         let read = async move |request: Request| {
-            let _idle = request.extensions().get::<RequestConnection>().filter(|_| is_allowed).cloned().map(RequestConnection::allow_idle);
+            let _idle = request
+                .extensions()
+                .get::<RequestConnection>()
+                .filter(|_| is_allowed)
+                .cloned()
+                .map(RequestConnection::allow_idle);
             request.into_body().collect().await.map_or(StatusCode::BAD_REQUEST, |_| StatusCode::OK)
         };
         let (address, _stop, _served) = start(Router::new().route("/", post(read)), Duration::from_millis(20)).await;
         let mut client = TcpStream::connect(address).await.unwrap();
-        client.write_all(b"POST / HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 2\r\n\r\na").await.unwrap();
+        client
+            .write_all(b"POST / HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: 2\r\n\r\na")
+            .await
+            .unwrap();
         tokio::time::sleep(Duration::from_millis(200)).await;
         let _ = client.write_all(b"b").await;
         let mut response = Vec::new();
@@ -56,9 +64,12 @@ async fn idle_connections_are_closed_unless_allowed() {
     }
 }
 
-/// Upgrades a connection to a protocol that returns each byte. Its task reports the first stage of a shutdown, then goes on until it is cut
-/// off.
-async fn upgrade(mut request: Request, stages: mpsc::UnboundedSender<ShutdownStage>) -> impl axum::response::IntoResponse {
+/// Upgrades a connection to a protocol that returns each byte. Its task reports the first stage of a shutdown, then
+/// goes on until it is cut off.
+async fn upgrade(
+    mut request: Request,
+    stages: mpsc::UnboundedSender<ShutdownStage>,
+) -> impl axum::response::IntoResponse {
     let mut guard = request.extensions_mut().remove::<ConnectionGuard>().unwrap();
     tokio::spawn(async move {
         let mut socket = hyper_util::rt::TokioIo::new(hyper::upgrade::on(request).await.unwrap());
@@ -76,7 +87,10 @@ async fn upgrade(mut request: Request, stages: mpsc::UnboundedSender<ShutdownSta
             }
         }
     });
-    (StatusCode::SWITCHING_PROTOCOLS, [(UPGRADE, HeaderValue::from_static("echo")), (CONNECTION, HeaderValue::from_static("upgrade"))])
+    (
+        StatusCode::SWITCHING_PROTOCOLS,
+        [(UPGRADE, HeaderValue::from_static("echo")), (CONNECTION, HeaderValue::from_static("upgrade"))],
+    )
 }
 
 async fn upgraded(address: std::net::SocketAddr) -> TcpStream {
@@ -90,8 +104,8 @@ async fn upgraded(address: std::net::SocketAddr) -> TcpStream {
     client
 }
 
-/// An upgraded connection counts as a connection. Its handler is told of a shutdown, and the connection is closed at the end even if the
-/// handler does not close it.
+/// An upgraded connection counts as a connection. Its handler is told of a shutdown, and the connection is closed at
+/// the end even if the handler does not close it.
 #[tokio::test]
 async fn upgraded_connections_stay_within_the_limits() {
     let (sender, mut stages) = mpsc::unbounded_channel();

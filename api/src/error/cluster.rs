@@ -19,9 +19,10 @@ impl From<tidegate_cluster::Error> for ApiError {
         match error {
             Error::TopicNotFound(topic) => Self::topic_not_found(&topic),
             Error::TopicExists(topic) | Error::TopicRestoring(topic) => problem.with("topic", topic.as_str()),
-            Error::PartitionNotFound { topic, partition, partitions } => {
-                problem.with("topic", topic.as_str()).with("partition", partition.get()).with("partition_count", partitions)
-            }
+            Error::PartitionNotFound { topic, partition, partitions } => problem
+                .with("topic", topic.as_str())
+                .with("partition", partition.get())
+                .with("partition_count", partitions),
             Error::TopicDiffers { topic, differences } => {
                 problem.with("topic", topic.as_str()).with("differences", differences_json(&differences))
             }
@@ -41,16 +42,23 @@ impl From<tidegate_cluster::Error> for ApiError {
                 .with("reason", reason_name(reason)),
             Error::Access(error) => access_extras(problem, error),
             Error::Batch(error) => batch_extras(problem, &error),
-            Error::Overloaded { .. } | Error::LeaderUnavailable | Error::Draining | Error::WriteTimeout | Error::WriteOutcomeUnknown => {
-                problem
-            }
+            Error::Overloaded { .. }
+            | Error::LeaderUnavailable
+            | Error::Draining
+            | Error::WriteTimeout
+            | Error::WriteOutcomeUnknown => problem,
             Error::NodeNotFound(node) => problem.with_some("node_id", u32::try_from(node.get()).ok()),
-            Error::NotEnoughReplicas { .. } | Error::NoController | Error::Unconfirmed | Error::ClusterChangeRefused(_) => problem,
+            Error::NotEnoughReplicas { .. }
+            | Error::NoController
+            | Error::Unconfirmed
+            | Error::ClusterChangeRefused(_) => problem,
             Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
             Error::Commit(CommitError::GroupNotEmpty { members }) => problem.with("members", members),
             Error::Commit(CommitError::TopicInUse(topic)) => problem.with("topic", topic.as_str()),
-            Error::Commit(CommitError::OffsetChanged { current, .. }) => problem.with_some("next_offset", current.map(Offset::get)),
+            Error::Commit(CommitError::OffsetChanged { current, .. }) => {
+                problem.with_some("next_offset", current.map(Offset::get))
+            }
             Error::Commit(CommitError::NotAssigned { partition }) => {
                 problem.with("topic", partition.topic.as_str()).with("partition", partition.partition.get())
             }
@@ -67,11 +75,17 @@ impl From<tidegate_cluster::Error> for ApiError {
                 .with("received_seq", received)
                 .header(PRODUCER_EXPECTED_SEQ, HeaderValue::from(expected))
                 .header(PRODUCER_RECEIVED_SEQ, HeaderValue::from(received)),
-            Error::ProducerFenced { current } => problem.with("current_epoch", current).header(PRODUCER_EPOCH, HeaderValue::from(current)),
-            Error::OffsetMismatch { expected, end } => problem.with("expected_offset", expected.get()).with("log_end_offset", end.get()),
+            Error::ProducerFenced { current } => {
+                problem.with("current_epoch", current).header(PRODUCER_EPOCH, HeaderValue::from(current))
+            }
+            Error::OffsetMismatch { expected, end } => {
+                problem.with("expected_offset", expected.get()).with("log_end_offset", end.get())
+            }
             Error::NotLeader { leader } => problem.with("leader", leader.get()),
             // Paths and messages of the operating system are for the log. Operators find them there by the request id.
-            Error::Storage(_) | Error::OnLeader { .. } | Error::Internal(_) => Self::fault(problem.code(), problem.detail()),
+            Error::Storage(_) | Error::OnLeader { .. } | Error::Internal(_) => {
+                Self::fault(problem.code(), problem.detail())
+            }
         }
     }
 }
@@ -99,7 +113,10 @@ fn access_extras(problem: ApiError, error: AccessError) -> ApiError {
         AccessError::QuotaExceeded { quota, retry_after } => {
             metrics::counter!("tidegate_access_refusals_total", "code" => problem.code().as_str()).increment(1);
             let ms = u32::try_from(retry_after.as_millis()).unwrap_or(u32::MAX).saturating_add(1);
-            problem.with("quota", quota.as_str()).with("retry_after_ms", ms).header(RETRY_AFTER, HeaderValue::from(ms.div_ceil(1_000)))
+            problem
+                .with("quota", quota.as_str())
+                .with("retry_after_ms", ms)
+                .header(RETRY_AFTER, HeaderValue::from(ms.div_ceil(1_000)))
         }
         AccessError::UserNotFound | AccessError::TokenNotFound => problem,
     }
@@ -144,7 +161,10 @@ mod tests {
     fn refused_records_are_listed() {
         let problem = ApiError::from(Error::Batch(BatchError::Refused(vec![(1, "no"), (4, "never")])));
         let error = |index, detail| json!({"index": index, "code": "rule-broken", "detail": detail});
-        assert_eq!((problem.code(), &problem.extras()["errors"]), (ErrorCode::RecordRejected, &json!([error(1, "no"), error(4, "never")])));
+        assert_eq!(
+            (problem.code(), &problem.extras()["errors"]),
+            (ErrorCode::RecordRejected, &json!([error(1, "no"), error(4, "never")]))
+        );
     }
 
     /// Clients do not see paths and messages of the operating system.

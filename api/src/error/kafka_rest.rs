@@ -1,4 +1,5 @@
-//! Problems on the paths of the Kafka REST proxy. They also have the fields of the proxy's errors, because its clients read and log those.
+//! Problems on the paths of the Kafka REST proxy. They also have the fields of the proxy's errors, because its clients
+//! read and log those.
 
 use tidegate_types::ErrorCode;
 
@@ -38,7 +39,10 @@ mod tests {
         let missing = ApiError::topic_not_found("t");
         assert_eq!(missing.clone().with_kafka_rest_fields("/v1/topics/t").extras().get("error_code"), None);
         let missing = missing.with_kafka_rest_fields("/topics/t");
-        assert_eq!((&missing.extras()["error_code"], &missing.extras()["message"]), (&json!(40401), &json!("there is no such topic")));
+        assert_eq!(
+            (&missing.extras()["error_code"], &missing.extras()["message"]),
+            (&json!(40401), &json!("there is no such topic"))
+        );
         let slow = ApiError::new(ErrorCode::WriteTimeout, "").with_kafka_rest_fields("/topics/t/partitions/0");
         assert_eq!(slow.extras()["error_code"], 504);
     }

@@ -48,7 +48,8 @@ impl ApiError {
         Self(Box::new(Problem { code, detail: detail.into(), extras, headers, side_effects, inner: None }))
     }
 
-    /// An internal fault. The client gets the general description of `code`; the log gets `inner` with the request's id.
+    /// An internal fault. The client gets the general description of `code`; the log gets `inner` with the request's
+    /// id.
     pub(crate) fn fault(code: ErrorCode, inner: impl Display) -> Self {
         Self::new(code, code.description()).logging(inner)
     }
@@ -76,7 +77,8 @@ impl ApiError {
     /// 422 `validation-failed` with all broken rules.
     pub fn violations(violations: &[Violation]) -> Self {
         let detail = violations.first().map_or("the request breaks a rule", |v| v.detail.as_str());
-        let errors: Vec<Value> = violations.iter().map(|v| json!({"pointer": v.pointer, "code": v.code, "detail": v.detail})).collect();
+        let errors: Vec<Value> =
+            violations.iter().map(|v| json!({"pointer": v.pointer, "code": v.code, "detail": v.detail})).collect();
         Self::new(ErrorCode::ValidationFailed, detail).with("errors", errors)
     }
 
@@ -143,7 +145,8 @@ impl ApiError {
     pub(crate) fn log(&self, request_id: &str, api: &str) {
         match (&self.0.inner, self.code()) {
             (None, _) => {}
-            // The partition has logged it once. Clients retry many thousand times, and the node's log may be on the same full disk.
+            // The partition has logged it once. Clients retry many thousand times, and the node's log may be on the
+            // same full disk.
             (Some(inner), code @ ErrorCode::StorageFull) => tracing::debug!(request_id, api, %code, "{inner}"),
             (Some(inner), code) => tracing::error!(request_id, api, %code, "{inner}"),
         }
@@ -174,7 +177,9 @@ impl ApiError {
     /// The HTTP status of the code. 503 promises that nothing was changed; if that is uncertain, the status is 504.
     pub fn status(&self) -> StatusCode {
         match status_of(self.code()) {
-            StatusCode::SERVICE_UNAVAILABLE if self.side_effects() == SideEffects::Possible => StatusCode::GATEWAY_TIMEOUT,
+            StatusCode::SERVICE_UNAVAILABLE if self.side_effects() == SideEffects::Possible => {
+                StatusCode::GATEWAY_TIMEOUT
+            }
             status => status,
         }
     }
@@ -198,7 +203,8 @@ impl ApiError {
     }
 }
 
-const COMMON_FIELDS: &[&str] = &["type", "title", "status", "detail", "instance", "code", "request_id", "retryable", "side_effects"];
+const COMMON_FIELDS: &[&str] =
+    &["type", "title", "status", "detail", "instance", "code", "request_id", "retryable", "side_effects"];
 
 #[derive(Serialize)]
 struct Object<'a> {

@@ -5,8 +5,9 @@ use tidegate_types::ErrorCode;
 
 /// The HTTP status of an error code.
 ///
-/// 503 means that nothing was changed, because many clients and proxies repeat such requests automatically. 504 means that something
-/// may have been changed. That includes a metadata quorum that did not answer: it may still apply the change.
+/// 503 means that nothing was changed, because many clients and proxies repeat such requests automatically. 504 means
+/// that something may have been changed. That includes a metadata quorum that did not answer: it may still apply the
+/// change.
 pub const fn status_of(code: ErrorCode) -> StatusCode {
     match code {
         ErrorCode::MalformedBody
@@ -70,7 +71,9 @@ pub const fn status_of(code: ErrorCode) -> StatusCode {
         | ErrorCode::StorageFailed
         | ErrorCode::StorageFull
         | ErrorCode::TooManyOpenFiles => StatusCode::SERVICE_UNAVAILABLE,
-        ErrorCode::MetadataUnavailable | ErrorCode::WriteTimeout | ErrorCode::PartialWrite => StatusCode::GATEWAY_TIMEOUT,
+        ErrorCode::MetadataUnavailable | ErrorCode::WriteTimeout | ErrorCode::PartialWrite => {
+            StatusCode::GATEWAY_TIMEOUT
+        }
     }
 }
 
@@ -81,7 +84,8 @@ mod tests {
     use super::*;
     use crate::error::ApiError;
 
-    /// 4xx and 503 mean that nothing was changed. 4xx also means that repeating the same request is useless, except for 408, 421 and 429.
+    /// 4xx and 503 mean that nothing was changed. 4xx also means that repeating the same request is useless, except for
+    /// 408, 421 and 429.
     #[test]
     fn statuses_agree_with_codes() {
         for code in ErrorCode::ALL {
@@ -89,8 +93,8 @@ mod tests {
             assert!(status.is_client_error() || status.is_server_error(), "{code}");
             if status.is_client_error() {
                 assert_eq!(code.side_effects(), SideEffects::None, "{code}");
-                let is_exception =
-                    matches!(code, ErrorCode::RequestTimeout | ErrorCode::NotLeader) || status == StatusCode::TOO_MANY_REQUESTS;
+                let is_exception = matches!(code, ErrorCode::RequestTimeout | ErrorCode::NotLeader)
+                    || status == StatusCode::TOO_MANY_REQUESTS;
                 assert_eq!(code.is_retryable(), is_exception, "{code}");
             }
             if status == StatusCode::GATEWAY_TIMEOUT {
@@ -106,7 +110,8 @@ mod tests {
     /// The statuses of published codes do not change.
     #[test]
     fn published_statuses_stay() {
-        let statuses: Vec<(u16, &str)> = ErrorCode::ALL.iter().map(|code| (status_of(*code).as_u16(), code.as_str())).collect();
+        let statuses: Vec<(u16, &str)> =
+            ErrorCode::ALL.iter().map(|code| (status_of(*code).as_u16(), code.as_str())).collect();
         for expected in [
             (400, "malformed-body"),
             (400, "unknown-parameter"),

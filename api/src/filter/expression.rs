@@ -1,7 +1,8 @@
 //! Expressions in the Common Expression Language (CEL), with a time limit for each record.
 //!
-//! The crate `cel` has no such limit. Therefore each use of a variable, each `+` and each round of a loop is rewritten to read the variable
-//! [`IN_TIME`] first, which stops existing when the time is over. Between two such reads, a value can at most double.
+//! The crate `cel` has no such limit. Therefore each use of a variable, each `+` and each round of a loop is rewritten
+//! to read the variable [`IN_TIME`] first, which stops existing when the time is over. Between two such reads, a value
+//! can at most double.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,12 +33,14 @@ const DEPTH_MAX: u16 = 64;
 const PATTERNS_MAX: usize = 4;
 /// The memory of a compiled pattern, and again of its states.
 const PATTERN_BYTES: usize = 512 << 10;
-/// The large classes in all patterns with the flag `i`. Compiling one visits each of its characters, which takes up to 7 ms.
+/// The large classes in all patterns with the flag `i`. Compiling one visits each of its characters, which takes up to
+/// 7 ms.
 const FOLDED_CLASSES_MAX: usize = 2;
 
 const VARIABLES: [&str; 8] = ["key", "value", "text", "headers", "partition", "offset", "timestamp", "tombstone"];
 const TYPES: [&str; 9] = ["bool", "bytes", "double", "int", "list", "map", "null_type", "string", "uint"];
-const FUNCTIONS: [&str; 11] = ["bytes", "contains", "double", "dyn", "endsWith", "int", "size", "startsWith", "string", "type", "uint"];
+const FUNCTIONS: [&str; 11] =
+    ["bytes", "contains", "double", "dyn", "endsWith", "int", "size", "startsWith", "string", "type", "uint"];
 /// No expression can spell this name.
 const IN_TIME: &str = "#in_time";
 
@@ -73,11 +76,21 @@ impl Expression {
             return Err(format!("an expression has at most {SOURCE_BYTES_MAX} bytes"));
         }
         let mut tree = PrattParser::new().max_recursion_depth(DEPTH_MAX / 2).parse(source).map_err(|errors| {
-            errors.errors.first().map(|error| format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg)).unwrap_or_default()
+            errors
+                .errors
+                .first()
+                .map(|error| format!("line {}, column {}: {}", error.pos.0, error.pos.1, error.msg))
+                .unwrap_or_default()
         })?;
         let functions = Context::with_env(Arc::clone(&STANDARD));
-        let mut expression =
-            Self { tree: IdedExpr::default(), functions, patterns: 0, pattern_bytes: 0, folded_classes: 0, is_exhausted: Arc::default() };
+        let mut expression = Self {
+            tree: IdedExpr::default(),
+            functions,
+            patterns: 0,
+            pattern_bytes: 0,
+            folded_classes: 0,
+            is_exhausted: Arc::default(),
+        };
         expression.prepare(&mut tree, &[], 0)?;
         Ok(Self { tree, ..expression })
     }
@@ -86,7 +99,8 @@ impl Expression {
         (64 << 10) + self.pattern_bytes
     }
 
-    /// Checks the names in `node`, compiles its patterns, and adds the checks of the time. `bound` are the variables of enclosing loops.
+    /// Checks the names in `node`, compiles its patterns, and adds the checks of the time. `bound` are the variables of
+    /// enclosing loops.
     fn prepare(&mut self, node: &mut IdedExpr, bound: &[&str], depth: u16) -> Result<(), String> {
         if depth > DEPTH_MAX {
             return Err(format!("an expression has at most {DEPTH_MAX} levels"));
@@ -99,7 +113,9 @@ impl Expression {
                 check_time_before(node);
                 Vec::new()
             }
-            Expr::Ident(name) => return Err(format!("there is no variable '{name}'; there are {}", VARIABLES.join(", "))),
+            Expr::Ident(name) => {
+                return Err(format!("there is no variable '{name}'; there are {}", VARIABLES.join(", ")));
+            }
             Expr::Select(select) => vec![&mut select.operand],
             Expr::List(list) => list.elements.iter_mut().collect(),
             Expr::Map(map) => {
@@ -138,14 +154,21 @@ impl Expression {
         }
         let pattern = call.args.pop().map(|pattern| pattern.expr);
         call.args.extend(call.target.take().map(|target| *target));
-        let (Some(Expr::Literal(LiteralValue::String(pattern))), 1, ..PATTERNS_MAX) = (pattern, call.args.len(), self.patterns) else {
-            return Err(format!("matches takes a text and a literal pattern, and is used at most {PATTERNS_MAX} times"));
+        let (Some(Expr::Literal(LiteralValue::String(pattern))), 1, ..PATTERNS_MAX) =
+            (pattern, call.args.len(), self.patterns)
+        else {
+            return Err(format!(
+                "matches takes a text and a literal pattern, and is used at most {PATTERNS_MAX} times"
+            ));
         };
         self.folded_classes += FoldedClasses::of(pattern.inner());
         if self.folded_classes > FOLDED_CLASSES_MAX {
-            return Err(format!(r"patterns with (?i) have at most {FOLDED_CLASSES_MAX} large classes, such as [\w-] or \pL"));
+            return Err(format!(
+                r"patterns with (?i) have at most {FOLDED_CLASSES_MAX} large classes, such as [\w-] or \pL"
+            ));
         }
-        // A lazy DFA that gives up when its memory is full takes linear time. Other engines can take seconds for one value.
+        // A lazy DFA that gives up when its memory is full takes linear time. Other engines can take seconds for one
+        // value.
         let automaton = DFA::builder()
             .configure(DFA::config().cache_capacity(PATTERN_BYTES).minimum_cache_clear_count(Some(0)))
             .thompson(thompson::Config::new().nfa_size_limit(Some(PATTERN_BYTES)))
@@ -171,7 +194,11 @@ impl Expression {
     }
 
     /// The result for a record; `None` if it is an error, or no boolean.
-    pub(super) fn evaluate(&self, partition: PartitionIndex, record: &Record<'_>) -> Result<Option<bool>, TooExpensive> {
+    pub(super) fn evaluate(
+        &self,
+        partition: PartitionIndex,
+        record: &Record<'_>,
+    ) -> Result<Option<bool>, TooExpensive> {
         let is_exhausted = &*self.is_exhausted;
         let variables = Variables {
             partition,
@@ -183,7 +210,9 @@ impl Expression {
         };
         let mut scope = self.functions.new_inner_scope();
         scope.set_variable_resolver(&variables);
-        let result = Value::resolve_val(&self.tree, &scope).ok().and_then(|result| result.downcast_ref::<CelBool>().map(|it| *it.inner()));
+        let result = Value::resolve_val(&self.tree, &scope)
+            .ok()
+            .and_then(|result| result.downcast_ref::<CelBool>().map(|it| *it.inner()));
         variables.is_in_time();
         if is_exhausted.swap(false, Ordering::Relaxed) { Err(TooExpensive(record.offset)) } else { Ok(result) }
     }
@@ -199,7 +228,11 @@ struct FoldedClasses {
 impl FoldedClasses {
     /// 0 for an invalid pattern.
     fn of(pattern: &str) -> usize {
-        ast::parse::Parser::new().parse(pattern).ok().and_then(|tree| ast::visit(&tree, Self::default()).ok()).unwrap_or(0)
+        ast::parse::Parser::new()
+            .parse(pattern)
+            .ok()
+            .and_then(|tree| ast::visit(&tree, Self::default()).ok())
+            .unwrap_or(0)
     }
 }
 
@@ -237,7 +270,8 @@ impl ast::Visitor for FoldedClasses {
 /// Replaces `node` by `#in_time ? node : null`.
 fn check_time_before(node: &mut IdedExpr) {
     let plain = |expr| IdedExpr { id: 0, expr };
-    let args = vec![plain(Expr::Ident(IN_TIME.to_owned())), std::mem::take(node), plain(Expr::Literal(LiteralValue::Null))];
+    let args =
+        vec![plain(Expr::Ident(IN_TIME.to_owned())), std::mem::take(node), plain(Expr::Literal(LiteralValue::Null))];
     node.expr = Expr::Call(CallExpr { func_name: operators::CONDITIONAL.to_owned(), target: None, args });
 }
 
@@ -257,7 +291,8 @@ impl Variables<'_> {
         let elapsed = self.begun.elapsed();
         if elapsed > if self.measured_from.get().is_none() { UNMEASURED_TIME } else { RECORD_TIME } {
             let now = Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
-            self.is_exhausted.fetch_or(now.saturating_sub(*self.measured_from.get_or_init(|| now)) > RECORD_TIME, Ordering::Relaxed);
+            self.is_exhausted
+                .fetch_or(now.saturating_sub(*self.measured_from.get_or_init(|| now)) > RECORD_TIME, Ordering::Relaxed);
         }
         !self.is_exhausted.load(Ordering::Relaxed)
     }
@@ -266,11 +301,17 @@ impl Variables<'_> {
         let record = self.record;
         match name {
             "key" => text_or_bytes(record.key),
-            "value" => {
-                record.value.and_then(|value| serde_json::from_slice(value).ok()).map_or_else(|| text_or_bytes(record.value), from_json)
-            }
+            "value" => record
+                .value
+                .and_then(|value| serde_json::from_slice(value).ok())
+                .map_or_else(|| text_or_bytes(record.value), from_json),
             "text" => String::from_utf8_lossy(record.value.unwrap_or_default()).into_owned().into(),
-            "headers" => record.headers.iter().map(|header| (header.name, text_or_bytes(header.value))).collect::<HashMap<_, _>>().into(),
+            "headers" => record
+                .headers
+                .iter()
+                .map(|header| (header.name, text_or_bytes(header.value)))
+                .collect::<HashMap<_, _>>()
+                .into(),
             "partition" => Value::Int(self.partition.get().into()),
             "offset" => Value::Int(record.offset.to_i64()),
             "timestamp" => Value::Int(record.timestamp.millis()),
@@ -293,18 +334,23 @@ fn text_or_bytes(bytes: Option<&[u8]>) -> Value {
     bytes.map_or(Value::Null, |bytes| std::str::from_utf8(bytes).map_or_else(|_| bytes.to_vec().into(), Value::from))
 }
 
-/// Whole numbers become `int`, like the literals of an expression. `cel::to_value` makes the positive ones `uint`, and then `value.n + 1`
-/// is an error.
+/// Whole numbers become `int`, like the literals of an expression. `cel::to_value` makes the positive ones `uint`, and
+/// then `value.n + 1` is an error.
 fn from_json(json: serde_json::Value) -> Value {
     use serde_json::Value as Json;
     match json {
         Json::Null => Value::Null,
         Json::Bool(flag) => Value::Bool(flag),
-        Json::Number(n) => {
-            n.as_i64().map(Value::Int).or(n.as_u64().map(Value::UInt)).or(n.as_f64().map(Value::Float)).unwrap_or(Value::Null)
-        }
+        Json::Number(n) => n
+            .as_i64()
+            .map(Value::Int)
+            .or(n.as_u64().map(Value::UInt))
+            .or(n.as_f64().map(Value::Float))
+            .unwrap_or(Value::Null),
         Json::String(text) => text.into(),
         Json::Array(items) => items.into_iter().map(from_json).collect::<Vec<_>>().into(),
-        Json::Object(fields) => fields.into_iter().map(|(name, value)| (name, from_json(value))).collect::<HashMap<_, _>>().into(),
+        Json::Object(fields) => {
+            fields.into_iter().map(|(name, value)| (name, from_json(value))).collect::<HashMap<_, _>>().into()
+        }
     }
 }

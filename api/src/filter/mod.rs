@@ -72,11 +72,18 @@ impl FilterFields {
             return Err(ApiError::invalid(format!("{place}header"), "header-condition", detail));
         };
         let expression = filter.as_deref().map(Expression::compile).transpose();
-        let expression = expression.map_err(|detail| ApiError::invalid(format!("{place}filter"), "invalid-expression", detail))?;
-        let too_long =
-            || ApiError::invalid(format!("{place}contains"), "too-long", format!("it has at most {TEXT_CHARACTERS_MAX} characters"));
+        let expression =
+            expression.map_err(|detail| ApiError::invalid(format!("{place}filter"), "invalid-expression", detail))?;
+        let too_long = || {
+            ApiError::invalid(
+                format!("{place}contains"),
+                "too-long",
+                format!("it has at most {TEXT_CHARACTERS_MAX} characters"),
+            )
+        };
         let text = contains.map(|text| text_finder(&text).ok_or_else(too_long)).transpose()?;
-        let is_empty = key.is_none() && key_prefix.is_none() && text.is_none() && headers.is_empty() && expression.is_none();
+        let is_empty =
+            key.is_none() && key_prefix.is_none() && text.is_none() && headers.is_empty() && expression.is_none();
         Ok((!is_empty).then(|| Arc::new(Filter { key, key_prefix, text, headers, expression })))
     }
 }
@@ -95,7 +102,8 @@ impl Filter {
 
     /// An estimate of the filter's memory in bytes.
     pub(crate) fn memory(&self) -> usize {
-        let texts = self.headers.iter().flat_map(|(name, value)| [name, value]).chain(&self.key).chain(&self.key_prefix);
+        let texts =
+            self.headers.iter().flat_map(|(name, value)| [name, value]).chain(&self.key).chain(&self.key_prefix);
         texts.map(String::len).sum::<usize>()
             + self.text.as_ref().map_or(0, |_| TEXT_BYTES)
             + self.expression.as_ref().map_or(0, Expression::memory)
@@ -105,11 +113,21 @@ impl Filter {
     ///
     /// # Errors
     /// [`TooExpensive`]; the record is not counted.
-    pub(crate) fn matches(&self, partition: PartitionIndex, record: &Record<'_>, tally: &mut Tally) -> Result<bool, TooExpensive> {
-        let has = |(name, value): &(String, String)| record.headers.iter().any(|it| it.name == name && it.value == Some(value.as_bytes()));
+    pub(crate) fn matches(
+        &self,
+        partition: PartitionIndex,
+        record: &Record<'_>,
+        tally: &mut Tally,
+    ) -> Result<bool, TooExpensive> {
+        let has = |(name, value): &(String, String)| {
+            record.headers.iter().any(|it| it.name == name && it.value == Some(value.as_bytes()))
+        };
         let texts = || [record.value, record.key].into_iter().chain(record.headers.iter().map(|it| it.value)).flatten();
         let holds = self.key.as_ref().is_none_or(|key| record.key == Some(key.as_bytes()))
-            && self.key_prefix.as_ref().is_none_or(|prefix| record.key.is_some_and(|key| key.starts_with(prefix.as_bytes())))
+            && self
+                .key_prefix
+                .as_ref()
+                .is_none_or(|prefix| record.key.is_some_and(|key| key.starts_with(prefix.as_bytes())))
             && self.headers.iter().all(has)
             && self.text.as_ref().is_none_or(|wanted| texts().any(|text| wanted.is_match(text)));
         let result = match &self.expression {

@@ -5,7 +5,8 @@ use tidegate_types::{Encoding, Offset, StoredBatch};
 use super::*;
 use crate::records::fixtures::batch;
 
-const ORDER: &str = r#"{"total":12,"rate":0.5,"city":"Zürich","items":[{"sku":"a"},{"sku":"b"}],"id":9007199254740993}"#;
+const ORDER: &str =
+    r#"{"total":12,"rate":0.5,"city":"Zürich","items":[{"sku":"a"},{"sku":"b"}],"id":9007199254740993}"#;
 
 fn expression(source: &str) -> FilterFields {
     FilterFields { filter: Some(source.to_owned()), ..FilterFields::default() }
@@ -53,8 +54,17 @@ fn conditions_are_combined() {
         ("user-1", "", &["to:b", "to:c"], false),
     ] {
         let header = Some(headers.iter().map(ToString::to_string).collect());
-        let fields = FilterFields { key: Some(key.to_owned()), key_prefix: Some(prefix.to_owned()), header, ..FilterFields::default() };
-        assert_eq!(result(&fields.compile('?').unwrap().unwrap(), "1"), Ok(Some(expected)), "{key} {prefix} {headers:?}");
+        let fields = FilterFields {
+            key: Some(key.to_owned()),
+            key_prefix: Some(prefix.to_owned()),
+            header,
+            ..FilterFields::default()
+        };
+        assert_eq!(
+            result(&fields.compile('?').unwrap().unwrap(), "1"),
+            Ok(Some(expected)),
+            "{key} {prefix} {headers:?}"
+        );
     }
 }
 
@@ -65,12 +75,24 @@ fn mistakes_are_refused() {
     let long = format!("key == '{}'", "x".repeat(2_000));
     let folded = r"key.matches(r'(?i)[\w-]+@[\w-]+') || text.matches(r'(?i:\pL)')";
     assert!(expression(&folded.replace("(?i)", "")).compile('?').is_ok());
-    for source in ["", "value >", "total > 1", "key.lower()", "key.matches(text)", "key.matches('(')", "A{b: 1}", folded, &deep, &long] {
+    for source in [
+        "",
+        "value >",
+        "total > 1",
+        "key.lower()",
+        "key.matches(text)",
+        "key.matches('(')",
+        "A{b: 1}",
+        folded,
+        &deep,
+        &long,
+    ] {
         assert!(expression(source).compile('?').is_err(), "{source}");
     }
 }
 
-/// An expression that needs more than its time has no result, even if a later part would decide it. The next record has its own time.
+/// An expression that needs more than its time has no result, even if a later part would decide it. The next record has
+/// its own time.
 #[test]
 fn the_time_is_limited() {
     let filter = expression("value.all(a, value.all(b, a + b >= 0)) || true").compile('?').unwrap().unwrap();

@@ -1,5 +1,5 @@
-//! The chunks that were encoded last. Readers of the same log in the same format share them: the first one to need a chunk makes it, and
-//! the others wait for that one.
+//! The chunks that were encoded last. Readers of the same log in the same format share them: the first one to need a
+//! chunk makes it, and the others wait for that one.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::{Arc, Weak};
@@ -50,10 +50,15 @@ pub(super) struct Source {
     slots: Mutex<BTreeMap<Offset, Slot>>,
 }
 
-/// Counts what a connection is sending. The limit on connections bounds small amounts, so stalled clients cannot take the memory that
-/// others need for messages of the default size. That does not hold for HTTP/2, where one connection has many streams.
+/// Counts what a connection is sending. The limit on connections bounds small amounts, so stalled clients cannot take
+/// the memory that others need for messages of the default size. That does not hold for HTTP/2, where one connection
+/// has many streams.
 pub(crate) fn admit_message(caller: &Gateway, bytes: usize, version: Version) -> Result<Permit, ApiError> {
-    Ok(caller.pool(Pool::Messages).admit(if version < Version::HTTP_2 { bytes.saturating_sub(UNCOUNTED_BYTES) } else { bytes })?)
+    Ok(caller.pool(Pool::Messages).admit(if version < Version::HTTP_2 {
+        bytes.saturating_sub(UNCOUNTED_BYTES)
+    } else {
+        bytes
+    })?)
 }
 
 impl LiveCache {
@@ -99,8 +104,13 @@ impl Source {
     }
 
     /// The chunk that begins at `start`, which is below the high watermark; `None` if that offset has been deleted.
-    pub(super) async fn load(self: &Arc<Self>, gateway: &Gateway, start: Offset) -> Result<Option<Arc<Chunk>>, ApiError> {
-        let is_old = |slot: &Slot| slot.get().and_then(Option::as_ref).is_some_and(|chunk| chunk.made.elapsed() >= AGE_MAX);
+    pub(super) async fn load(
+        self: &Arc<Self>,
+        gateway: &Gateway,
+        start: Offset,
+    ) -> Result<Option<Arc<Chunk>>, ApiError> {
+        let is_old =
+            |slot: &Slot| slot.get().and_then(Option::as_ref).is_some_and(|chunk| chunk.made.elapsed() >= AGE_MAX);
         let slot = Arc::clone(
             self.slots
                 .lock()

@@ -1,5 +1,5 @@
-//! Encoded records of one partition. A frame copies any run of them, so readers at different positions and with different credit share
-//! the work of reading, checking and encoding.
+//! Encoded records of one partition. A frame copies any run of them, so readers at different positions and with
+//! different credit share the work of reading, checking and encoding.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -81,7 +81,8 @@ pub(super) struct Run {
 }
 
 impl Chunk {
-    /// Encodes the records of `batches` in `offsets`. The chunk ends earlier if it is full, or before a record that cannot be read.
+    /// Encodes the records of `batches` in `offsets`. The chunk ends earlier if it is full, or before a record that
+    /// cannot be read.
     ///
     /// # Errors
     /// As [`UnpackError::into_problem`], if that happens at the first offset.
@@ -93,14 +94,18 @@ impl Chunk {
         memory: &Admission,
     ) -> Result<Self, ApiError> {
         let mut json = match selection.format {
-            Format::Json(format) | Format::Line(format) => Some(RecordWriter::new(format, 2 * CHUNK_BYTES, memory.admit(0)?)),
+            Format::Json(format) | Format::Line(format) => {
+                Some(RecordWriter::new(format, 2 * CHUNK_BYTES, memory.admit(0)?))
+            }
             Format::Batches => None,
         };
         json.iter_mut().for_each(|json| json.begin_partition(None, partition));
         let (entries, encoded, packed, tally) = Default::default();
         let chunk = Self { next: offsets.start, made: Instant::now(), entries, encoded, excerpt: None, packed, tally };
         let mut encoder = Encoder { chunk, partition, end: offsets.end, selection, json };
-        let stop = StoredBatches::new(batches).map(|batch| encoder.batch(&batch?, memory)).find(|added| !matches!(added, Ok(true)));
+        let stop = StoredBatches::new(batches)
+            .map(|batch| encoder.batch(&batch?, memory))
+            .find(|added| !matches!(added, Ok(true)));
         let mut chunk = encoder.chunk;
         match stop {
             None => chunk.next = offsets.end,
@@ -117,13 +122,17 @@ impl Chunk {
 
     /// The memory of the chunk in bytes.
     pub(super) fn memory(&self) -> usize {
-        self.encoded.capacity() + self.entries.capacity() * size_of::<Entry>() + self.packed.iter().map(|it| it.2.len()).sum::<usize>()
+        self.encoded.capacity()
+            + self.entries.capacity() * size_of::<Entry>()
+            + self.packed.iter().map(|it| it.2.len()).sum::<usize>()
     }
 
-    /// The records from offset `from` on that fit into `room`; possibly none. Batches with a codec in `accepted` stay compressed.
+    /// The records from offset `from` on that fit into `room`; possibly none. Batches with a codec in `accepted` stay
+    /// compressed.
     pub(super) fn select(&self, from: Offset, room: Credit, accepted: &[Codec]) -> Run {
         let first = self.entries.partition_point(|entry| entry.offset < from);
-        let mut last = self.entries.len().min(first.saturating_add(usize::try_from(room.records).unwrap_or(usize::MAX)));
+        let mut last =
+            self.entries.len().min(first.saturating_add(usize::try_from(room.records).unwrap_or(usize::MAX)));
         let later = self.packed.iter().enumerate().skip(self.packed.partition_point(|it| it.0.start < first));
         for (index, (entries, _, bytes)) in later.take(2).filter(|(_, it)| accepted.contains(&it.1)) {
             let cost = Credit { records: entries.len() as u64, bytes: bytes.len() as u64 };
@@ -165,9 +174,11 @@ impl Chunk {
         let encoded = &self.encoded[self.start_of(run.entries.start)..self.start_of(run.entries.end)];
         match (run.packed, self.excerpt) {
             (Some(index), _) => out.extend_from_slice(&self.packed[index].2),
-            (None, Some(excerpt)) => {
-                excerpt.put_batch(out, encoded, self.entries[run.entries.clone()].iter().map(|it| (it.offset, it.timestamp)))
-            }
+            (None, Some(excerpt)) => excerpt.put_batch(
+                out,
+                encoded,
+                self.entries[run.entries.clone()].iter().map(|it| (it.offset, it.timestamp)),
+            ),
             (None, None) => out.extend_from_slice(encoded),
         }
     }
@@ -208,7 +219,9 @@ impl Encoder<'_> {
         if only.as_ref().is_some_and(|only| only.offsets.binary_search(&record.offset).is_err()) {
             return Ok(true);
         }
-        if chunk.encoded.len() >= CHUNK_BYTES || filter.is_some() && chunk.tally.scanned > 0 && chunk.made.elapsed() > SCAN_TIME {
+        if chunk.encoded.len() >= CHUNK_BYTES
+            || filter.is_some() && chunk.tally.scanned > 0 && chunk.made.elapsed() > SCAN_TIME
+        {
             return Ok(false);
         }
         let Record { offset, timestamp, .. } = *record;

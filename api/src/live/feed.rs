@@ -97,7 +97,11 @@ impl Feed {
         let name = start.topic.name.clone();
         let is_whole = start.is_whole;
         let growth = if is_whole { Job::start(added_logs(options.gateway.clone(), start.topic)) } else { Job::Idle };
-        let mut feed = Self::new(Reader::new(options, start.logs, start.snapshot)?, Origin::Topic { id, name, is_whole, growth }, framing)?;
+        let mut feed = Self::new(
+            Reader::new(options, start.logs, start.snapshot)?,
+            Origin::Topic { id, name, is_whole, growth },
+            framing,
+        )?;
         feed.restore_gaps = start.restore_gaps;
         Ok(feed)
     }
@@ -113,12 +117,21 @@ impl Feed {
     fn new(reader: Reader, origin: Origin, framing: Framing) -> Result<Self, ApiError> {
         let caller = &reader.options.gateway;
         let memory = caller.pool(Pool::Subscriptions).admit(0)?;
-        let filter_memory = caller.pool(Pool::Filters).admit(reader.options.filter.as_ref().map_or(0, |filter| filter.memory()))?;
+        let filter_memory =
+            caller.pool(Pool::Filters).admit(reader.options.filter.as_ref().map_or(0, |filter| filter.memory()))?;
 
         let open = metrics::gauge!("tidegate_live_subscriptions");
         open.increment(1.0);
-        let mut feed =
-            Self { reader, origin, restore_gaps: RestoreGaps::default(), framing, room: 0, memory, _filter_memory: filter_memory, open };
+        let mut feed = Self {
+            reader,
+            origin,
+            restore_gaps: RestoreGaps::default(),
+            framing,
+            room: 0,
+            memory,
+            _filter_memory: filter_memory,
+            open,
+        };
         feed.make_room()?;
         Ok(feed)
     }
@@ -131,7 +144,8 @@ impl Feed {
         let limit = if self.framing.is_event { EVENT_PARTITIONS_MAX } else { self.framing.max_bytes / 32 };
         if entries > limit {
             let advice = if self.framing.is_event { "" } else { ", or allow larger messages" };
-            let detail = format!("a cursor holds {limit} partitions, not {entries}: choose some with `partitions`{advice}");
+            let detail =
+                format!("a cursor holds {limit} partitions, not {entries}: choose some with `partitions`{advice}");
             return Err(ApiError::invalid("", "too-many-partitions", detail).with("limit", limit));
         }
         let cursors = (entries + 2) * CURSOR_CHARACTERS * if self.framing.is_event { 2 } else { 1 };
@@ -146,20 +160,29 @@ impl Feed {
     /// As [`LiveStart::resolve`]; 422 for a member of a group. The subscription is then as before.
     pub(crate) async fn seek(&mut self, to: LiveStart) -> Result<(), ApiError> {
         let Origin::Topic { name, id, .. } = &self.origin else {
-            return Err(ApiError::invalid("/sub", "not-seekable", "a member continues at its group's offsets; reset those"));
+            return Err(ApiError::invalid(
+                "/sub",
+                "not-seekable",
+                "a member continues at its group's offsets; reset those",
+            ));
         };
         let options = self.reader.options.clone();
         let topic = Some(options.gateway.topic(name.as_str())?).filter(|topic| topic.id == *id);
         let chosen = to.offsets.is_none().then(|| self.reader.positions().map(|at| at.partition.get()).collect());
-        let start = to.resolve(&options.gateway, topic.ok_or_else(|| ApiError::topic_not_found(name.as_str()))?, chosen).await?;
+        let start = to
+            .resolve(&options.gateway, topic.ok_or_else(|| ApiError::topic_not_found(name.as_str()))?, chosen)
+            .await?;
         let mut moved = start.logs.into_iter().peekable();
-        let logs =
-            self.reader.positions().enumerate().map(|(part, at)| {
-                moved.next_if(|start| start.log.id().partition == at.partition).unwrap_or_else(|| self.reader.restart(part))
-            });
+        let logs = self.reader.positions().enumerate().map(|(part, at)| {
+            moved.next_if(|start| start.log.id().partition == at.partition).unwrap_or_else(|| self.reader.restart(part))
+        });
         let logs = logs.collect();
         if moved.next().is_some() {
-            return Err(ApiError::invalid("/to/offsets", "not-subscribed", "the subscription lacks one of the partitions"));
+            return Err(ApiError::invalid(
+                "/to/offsets",
+                "not-subscribed",
+                "the subscription lacks one of the partitions",
+            ));
         }
         self.reader = Reader::new(options, logs, start.snapshot)?;
         self.restore_gaps = start.restore_gaps;
@@ -236,7 +259,10 @@ impl Feed {
         let (bytes, effect) = match event {
             Event::Records(delivery) => {
                 let at = self.reader.log(delivery.part).id();
-                (frames::records(&delivery, at, sub.map(|sub| (sub, credit)), &cursor, is_binary), Effect::Spent(delivery.cost))
+                (
+                    frames::records(&delivery, at, sub.map(|sub| (sub, credit)), &cursor, is_binary),
+                    Effect::Spent(delivery.cost),
+                )
             }
             Event::Gap(gap) => {
                 let frame = GapFrame {
@@ -250,7 +276,9 @@ impl Feed {
                 };
                 (frames::encode(&frame, is_binary), Effect::None)
             }
-            Event::CaughtUp => (frames::encode(&CaughtUpFrame { sub, cursor: cursor.clone() }, is_binary), Effect::CaughtUp),
+            Event::CaughtUp => {
+                (frames::encode(&CaughtUpFrame { sub, cursor: cursor.clone() }, is_binary), Effect::CaughtUp)
+            }
             Event::Starved(bytes) => (Vec::new(), Effect::Starved(bytes)),
         };
         Frame { bytes, cursor, effect }

@@ -1,4 +1,5 @@
-//! Frames as bytes: a JSON object or, in the binary protocol, its length (4 bytes, big-endian), the object, and record batches.
+//! Frames as bytes: a JSON object or, in the binary protocol, its length (4 bytes, big-endian), the object, and record
+//! batches.
 
 use serde::Serialize;
 use serde_json::value::RawValue;
@@ -52,8 +53,15 @@ pub(crate) fn error(error: &ApiError, request_id: &str, instance: &str) -> Error
     ErrorFrame { id: None, sub: None, problem }
 }
 
-/// A [`RecordsFrame`](super::schemas::RecordsFrame). `socket` has the subscription's number, and its credit before this frame.
-pub(super) fn records(delivery: &Delivery, at: &TopicPartition, socket: Option<(u32, Credit)>, cursor: &str, is_binary: bool) -> Vec<u8> {
+/// A [`RecordsFrame`](super::schemas::RecordsFrame). `socket` has the subscription's number, and its credit before this
+/// frame.
+pub(super) fn records(
+    delivery: &Delivery,
+    at: &TopicPartition,
+    socket: Option<(u32, Credit)>,
+    cursor: &str,
+    is_binary: bool,
+) -> Vec<u8> {
     let topic = at.topic.as_str();
     let cost = delivery.cost;
     let mut frame = begin(256 + topic.len() + cursor.len() + usize::try_from(cost.bytes).unwrap_or(0), is_binary);
@@ -78,7 +86,9 @@ pub(super) fn records(delivery: &Delivery, at: &TopicPartition, socket: Option<(
         let offset = entry.offset;
         let timestamp = entry.timestamp.millis();
         let place = format!(r#","records":[{{"partition":{partition},"offset":{offset},"timestamp":{timestamp}"#);
-        let omitted = format!(r#","omitted":{{"bytes":{bytes},"href":"/v1/topics/{topic}/partitions/{partition}/records/{offset}"}}}}]"#);
+        let omitted = format!(
+            r#","omitted":{{"bytes":{bytes},"href":"/v1/topics/{topic}/partitions/{partition}/records/{offset}"}}}}]"#
+        );
         text(out, &[&place, &omitted]);
     } else if !is_binary {
         text(out, &[r#","records":["#]);

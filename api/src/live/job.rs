@@ -23,7 +23,9 @@ pub(super) enum Job<T> {
 impl<T: Send + 'static> Job<T> {
     pub(super) fn start(work: impl Future<Output = Result<T, ApiError>> + Send + 'static) -> Self {
         let mut work = Box::pin(work);
-        work.as_mut().now_or_never().map_or_else(|| Self::Running(AbortOnDropHandle::new(tokio::spawn(work))), Self::Done)
+        work.as_mut()
+            .now_or_never()
+            .map_or_else(|| Self::Running(AbortOnDropHandle::new(tokio::spawn(work))), Self::Done)
     }
 
     /// Takes the result; `None` if the job is idle.

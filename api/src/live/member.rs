@@ -1,7 +1,8 @@
-//! The membership of a socket in a consumer group. The node sends the heartbeats, with the same calls and cursors as a client over HTTP.
+//! The membership of a socket in a consumer group. The node sends the heartbeats, with the same calls and cursors as a
+//! client over HTTP.
 //!
-//! Heartbeats never commit and never confirm a revocation. Only the client's `ack` does: until then it may still process records of a
-//! partition that it has to give up.
+//! Heartbeats never commit and never confirm a revocation. Only the client's `ack` does: until then it may still
+//! process records of a partition that it has to give up.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -43,7 +44,8 @@ pub(crate) struct Member {
     gateway: Gateway,
     path: Arc<GroupMemberPath>,
     subscription: GroupSubscription,
-    /// The cursor of the coordinator's last answer; only its epoch and revocation are used. `None` before the first `assign`.
+    /// The cursor of the coordinator's last answer; only its epoch and revocation are used. `None` before the first
+    /// `assign`.
     presented: Option<GroupCursor>,
     /// The last positions in partitions that the member has to give up. The `ack` that confirms that also commits them.
     pub(super) revoked: Vec<LogPosition>,
@@ -96,8 +98,13 @@ impl Member {
 
     /// The cursor for a frame. With `needs_ack`, the client's time for processing runs from now on.
     pub(super) fn cursor(&mut self, reader: &Reader, needs_ack: bool) -> String {
-        let cursor = self.presented.as_ref().map(|presented| presented.at(reader.positions().chain(self.revoked.iter().copied())));
-        let text = cursor.map(|cursor| URL_SAFE_NO_PAD.encode(cursor.encode(&self.path.group, &self.path.member))).unwrap_or_default();
+        let cursor = self
+            .presented
+            .as_ref()
+            .map(|presented| presented.at(reader.positions().chain(self.revoked.iter().copied())));
+        let text = cursor
+            .map(|cursor| URL_SAFE_NO_PAD.encode(cursor.encode(&self.path.group, &self.path.member)))
+            .unwrap_or_default();
         if needs_ack {
             self.busy_since.get_or_insert_with(Instant::now);
             self.last_sent.clone_from(&text);
@@ -121,11 +128,13 @@ impl Member {
 
     /// The ids of the acknowledgements that have no answer yet.
     pub(crate) fn unanswered(&self) -> Vec<u64> {
-        let done = self.events.iter().filter_map(|event| if let MemberEvent::Acked { id, .. } = event { *id } else { None });
+        let done =
+            self.events.iter().filter_map(|event| if let MemberEvent::Acked { id, .. } = event { *id } else { None });
         done.chain(self.committing.iter().chain(&self.waiting).flat_map(|acks| acks.ids.iter().copied())).collect()
     }
 
-    /// Commits what the client has acknowledged. With `leaves`, the member then leaves its group; otherwise its session timeout runs.
+    /// Commits what the client has acknowledged. With `leaves`, the member then leaves its group; otherwise its session
+    /// timeout runs.
     ///
     /// # Errors
     /// Those of a heartbeat and of leaving.
@@ -146,7 +155,11 @@ impl Member {
     }
 
     /// Calls the coordinator, and gives `reader` the member's partitions.
-    pub(super) fn poll_next(&mut self, context: &mut Context<'_>, reader: &mut Reader) -> Poll<Result<MemberEvent, ApiError>> {
+    pub(super) fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+        reader: &mut Reader,
+    ) -> Poll<Result<MemberEvent, ApiError>> {
         loop {
             if let Some(event) = self.events.pop_front() {
                 return Poll::Ready(Ok(event));
@@ -167,8 +180,16 @@ impl Member {
 
     fn heartbeat(&mut self, reader: &Reader) -> Result<(), ApiError> {
         let (since, limit_ms, detail) = match self.busy_since {
-            Some(since) => (since, self.subscription.max_poll_interval_ms, "the client has sent no ack within max_poll_interval_ms"),
-            None => (self.heard_at, self.subscription.session_timeout_ms, "the client has answered no ping within session_timeout_ms"),
+            Some(since) => (
+                since,
+                self.subscription.max_poll_interval_ms,
+                "the client has sent no ack within max_poll_interval_ms",
+            ),
+            None => (
+                self.heard_at,
+                self.subscription.session_timeout_ms,
+                "the client has answered no ping within session_timeout_ms",
+            ),
         };
         let Some(presented) = self.presented.as_ref().filter(|_| since.elapsed() <= millis(limit_ms)) else {
             return Err(ApiError::new(ErrorCode::UnknownMember, detail));
@@ -206,7 +227,8 @@ impl Member {
         if is_new_revocation || revocation.is_none() {
             self.revoked.clear();
         }
-        let mut before: BTreeMap<_, _> = reader.positions().enumerate().map(|(part, at)| ((at.topic, at.partition), (part, at))).collect();
+        let mut before: BTreeMap<_, _> =
+            reader.positions().enumerate().map(|(part, at)| ((at.topic, at.partition), (part, at))).collect();
         let mut add = Vec::new();
         for start in &mut logs {
             let at = start.log.position(start.next);
@@ -215,7 +237,11 @@ impl Member {
                 None => add.push((start.log.id().clone(), start.next)),
             }
         }
-        if std::mem::take(&mut self.is_stale) || !add.is_empty() || !before.is_empty() || is_new_revocation && revocation.is_some() {
+        if std::mem::take(&mut self.is_stale)
+            || !add.is_empty()
+            || !before.is_empty()
+            || is_new_revocation && revocation.is_some()
+        {
             let revoke = before.values().map(|(part, _)| reader.log(*part).id().clone()).collect();
             self.revoked.extend(before.into_values().map(|(_, at)| at));
             let deadline_ms = revocation.map(|_| self.subscription.max_poll_interval_ms);
@@ -232,8 +258,13 @@ async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<Answer, ApiE
     let mut logs = Vec::with_capacity(member.assignment.len());
     for at in &member.assignment {
         // The next answer lacks a deleted topic.
-        let Some(topic) = gateway.topic(at.partition.topic.as_str()).ok().filter(|topic| topic.id == at.topic_id) else { continue };
-        let named = |error: Error| ApiError::from(error).with("topic", topic.name.as_str()).with("partition", at.partition.partition.get());
+        let Some(topic) = gateway.topic(at.partition.topic.as_str()).ok().filter(|topic| topic.id == at.topic_id)
+        else {
+            continue;
+        };
+        let named = |error: Error| {
+            ApiError::from(error).with("topic", topic.name.as_str()).with("partition", at.partition.partition.get())
+        };
         let log = gateway.open_or_await_log(&topic, at.partition.partition).await.map_err(named)?;
 
         let position = at.before_gaps(&log);

@@ -33,7 +33,8 @@ impl Part {
         Ok(Self { source, next, tombstone_floor, target, is_target_final, rewound_from, awaited, is_queued: true })
     }
 
-    /// A rewound partition keeps the client's position until the gap is reported. So a client that reconnects before that gets the gap.
+    /// A rewound partition keeps the client's position until the gap is reported. So a client that reconnects before
+    /// that gets the gap.
     pub(super) fn position(&self) -> LogPosition {
         let current = || LogPosition { tombstone_floor: self.tombstone_floor, ..self.source.log.position(self.next) };
         self.awaited.or(self.rewound_from).unwrap_or_else(current)

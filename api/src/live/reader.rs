@@ -110,7 +110,9 @@ impl Reader {
     }
 
     fn source(&self, log: LogHandle, only: Option<Arc<LatestOffsets>>) -> Arc<Source> {
-        self.options.cache.source(log, Selection { format: self.options.format, filter: self.options.filter.clone(), only })
+        self.options
+            .cache
+            .source(log, Selection { format: self.options.format, filter: self.options.filter.clone(), only })
     }
 
     pub(super) fn log(&self, part: usize) -> &LogHandle {
@@ -130,8 +132,14 @@ impl Reader {
         self.snapshot.is_some()
     }
 
-    /// The next event. Records stay within `credit`, and within `room` bytes. Without credit for a record, no log is read or watched.
-    pub(super) fn poll_next(&mut self, context: &mut Context<'_>, credit: Credit, room: u64) -> Poll<Result<Event, ApiError>> {
+    /// The next event. Records stay within `credit`, and within `room` bytes. Without credit for a record, no log is
+    /// read or watched.
+    pub(super) fn poll_next(
+        &mut self,
+        context: &mut Context<'_>,
+        credit: Credit,
+        room: u64,
+    ) -> Poll<Result<Event, ApiError>> {
         loop {
             let chunk = ready!(self.poll_job(context))?;
             if chunk.is_none()
@@ -238,7 +246,8 @@ impl Reader {
     fn catch_up(&mut self) -> Result<Option<Event>, ApiError> {
         self.snapshot.take_if(|snapshot| snapshot.part == self.parts.len());
         let Some(behind) = self.behind.as_mut().filter(|_| self.snapshot.is_none()) else { return Ok(None) };
-        *behind += self.parts[*behind..].iter_mut().map(Part::is_caught_up).take_while(|is_caught_up| *is_caught_up).count();
+        *behind +=
+            self.parts[*behind..].iter_mut().map(Part::is_caught_up).take_while(|is_caught_up| *is_caught_up).count();
         if *behind < self.parts.len() {
             return Ok(None);
         }
@@ -281,7 +290,10 @@ impl Reader {
     }
 
     fn source_of(&self, part: usize) -> &Arc<Source> {
-        self.snapshot.as_ref().and_then(|snapshot| snapshot.window.as_ref()).map_or(&self.parts[part].source, |window| &window.source)
+        self.snapshot
+            .as_ref()
+            .and_then(|snapshot| snapshot.window.as_ref())
+            .map_or(&self.parts[part].source, |window| &window.source)
     }
 
     /// Moves the first partition to the end of the queue, or out of it if it has reached `high_watermark`.
@@ -295,8 +307,16 @@ impl Reader {
         }
     }
 
-    /// Takes the records of a frame from `first` and from the cached chunks after it. `None` if there is nothing to report yet.
-    fn take(&mut self, index: usize, first: Arc<Chunk>, credit: Credit, room: u64, high_watermark: Offset) -> Option<Event> {
+    /// Takes the records of a frame from `first` and from the cached chunks after it. `None` if there is nothing to
+    /// report yet.
+    fn take(
+        &mut self,
+        index: usize,
+        first: Arc<Chunk>,
+        credit: Credit,
+        room: u64,
+        high_watermark: Offset,
+    ) -> Option<Event> {
         let mut runs = Vec::new();
         let mut omitted = None;
         let mut cost = Credit::default();
@@ -355,6 +375,14 @@ impl Reader {
             self.reported_at = Instant::now();
             self.unreported = None;
         }
-        Delivery { part, runs: Vec::new(), omitted: None, cost: Credit::default(), next, high_watermark: high_watermark.max(next), tally }
+        Delivery {
+            part,
+            runs: Vec::new(),
+            omitted: None,
+            cost: Credit::default(),
+            next,
+            high_watermark: high_watermark.max(next),
+            tally,
+        }
     }
 }

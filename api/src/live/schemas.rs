@@ -89,7 +89,8 @@ pub(crate) struct RecordsFrame {
     /// With a filter: the number of records that it has seen since the last frame, in all partitions.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     scanned_records: Option<u64>,
-    /// With a filter: the number of records for which the expression had no result, for example because a field is missing.
+    /// With a filter: the number of records for which the expression had no result, for example because a field is
+    /// missing.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     filter_errors: Option<u64>,
 }
@@ -118,7 +119,8 @@ pub(crate) struct CaughtUpFrame {
     pub(crate) cursor: String,
 }
 
-/// The log has changed in a way that concerns this reader. A client that keeps a map of keys begins again with `at=state`.
+/// The log has changed in a way that concerns this reader. A client that keeps a map of keys begins again with
+/// `at=state`.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "gap")]
 pub(crate) struct GapFrame {
@@ -136,9 +138,9 @@ pub(crate) struct GapFrame {
     /// The offset at which the subscription continues.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     pub(crate) to: u64,
-    /// `retention`: the records between were deleted unread, by retention or a trim. `truncation`: `to` is below `from`, because the log
-    /// has lost records that were already sent. Other records get their offsets. `compaction`: tombstones after `from`
-    /// were removed unread, and `to` equals `from`. Later versions may add reasons.
+    /// `retention`: the records between were deleted unread, by retention or a trim. `truncation`: `to` is below
+    /// `from`, because the log has lost records that were already sent. Other records get their offsets. `compaction`:
+    /// tombstones after `from` were removed unread, and `to` equals `from`. Later versions may add reasons.
     #[schema(value_type = String)]
     pub(crate) reason: &'static str,
     /// The position after this frame.
@@ -156,8 +158,8 @@ pub(crate) struct CreditNeededFrame {
     pub(crate) bytes: u64,
 }
 
-/// The partitions of a member have changed. The client acknowledges the cursor when it has processed all earlier frames. Only then other
-/// members get the revoked partitions.
+/// The partitions of a member have changed. The client acknowledges the cursor when it has processed all earlier
+/// frames. Only then other members get the revoked partitions.
 #[derive(Debug, Serialize, ToSchema)]
 #[serde(tag = "op", rename = "assign")]
 pub(crate) struct AssignFrame {

@@ -1,7 +1,7 @@
 //! The first phase of `at=state`: in one partition after the other, a reader gets only the latest record of each key.
 //!
-//! The records come in the order of their offsets, so an offset is still the whole position. A reader that may already have a key also
-//! gets that key's tombstone.
+//! The records come in the order of their offsets, so an offset is still the whole position. A reader that may already
+//! have a key also gets that key's tombstone.
 
 use std::sync::Arc;
 

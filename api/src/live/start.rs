@@ -6,7 +6,9 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::Deserialize;
-use tidegate_cluster::{Error, Gap, Gateway, InvalidCursor, LogHandle, LogPosition, ResumedCursor, StartPosition, Topic};
+use tidegate_cluster::{
+    Error, Gap, Gateway, InvalidCursor, LogHandle, LogPosition, ResumedCursor, StartPosition, Topic,
+};
 use tidegate_types::{Offset, PartitionIndex};
 use utoipa::ToSchema;
 
@@ -88,8 +90,15 @@ impl LogStart {
         Ok(Self { rewound_from, tombstone_floor: position.tombstone_floor, ..Self::at(log, next) })
     }
 
-    /// Opens a partition. With `may_await`, one without a leader is opened too, if its position needs no look at its records.
-    async fn open(gateway: &Gateway, topic: &Topic, partition: PartitionIndex, from: Begin, may_await: bool) -> Result<Self, Error> {
+    /// Opens a partition. With `may_await`, one without a leader is opened too, if its position needs no look at its
+    /// records.
+    async fn open(
+        gateway: &Gateway,
+        topic: &Topic,
+        partition: PartitionIndex,
+        from: Begin,
+        may_await: bool,
+    ) -> Result<Self, Error> {
         let offset = match from {
             Begin::Cursor(position) => Some(position.next_offset),
             Begin::Start(StartPosition::Earliest) => Some(Offset::ZERO),
@@ -146,25 +155,43 @@ impl LiveStart {
     /// Opens the partitions: those of `cursor` or `offsets`, else those in `chosen`, else all.
     ///
     /// # Errors
-    /// 400 `invalid-cursor`, 404 `partition-not-found`, 416 `offset-out-of-range`, 422 `validation-failed`, or why a partition is closed.
-    pub(super) async fn resolve(self, gateway: &Gateway, topic: Arc<Topic>, chosen: Option<BTreeSet<u32>>) -> Result<TopicStart, ApiError> {
+    /// 400 `invalid-cursor`, 404 `partition-not-found`, 416 `offset-out-of-range`, 422 `validation-failed`, or why a
+    /// partition is closed.
+    pub(super) async fn resolve(
+        self,
+        gateway: &Gateway,
+        topic: Arc<Topic>,
+        chosen: Option<BTreeSet<u32>>,
+    ) -> Result<TopicStart, ApiError> {
         let at = self.at.map(|at| if at == Place::Latest { StartPosition::Latest } else { StartPosition::Earliest });
-        let plain =
-            [at, self.offset.map(StartPosition::Offset), self.timestamp.map(StartPosition::Timestamp), self.tail.map(StartPosition::Tail)];
-        if plain.iter().flatten().count() + usize::from(self.cursor.is_some()) + usize::from(self.offsets.is_some()) > 1 {
-            return Err(ApiError::invalid("", "at-most-one-of", "at most one of at, cursor, offset, offsets, timestamp and tail is given"));
+        let plain = [
+            at,
+            self.offset.map(StartPosition::Offset),
+            self.timestamp.map(StartPosition::Timestamp),
+            self.tail.map(StartPosition::Tail),
+        ];
+        if plain.iter().flatten().count() + usize::from(self.cursor.is_some()) + usize::from(self.offsets.is_some()) > 1
+        {
+            return Err(ApiError::invalid(
+                "",
+                "at-most-one-of",
+                "at most one of at, cursor, offset, offsets, timestamp and tail is given",
+            ));
         }
         let mut cursor = None;
         let mut restore_gaps = RestoreGaps::default();
         if let Some(text) = self.cursor {
             let resumed = read_cursor(gateway, &text, &topic)?;
-            let is_chosen = |gap: &Gap| chosen.as_ref().is_none_or(|chosen| chosen.contains(&gap.partition.partition.get()));
+            let is_chosen =
+                |gap: &Gap| chosen.as_ref().is_none_or(|chosen| chosen.contains(&gap.partition.partition.get()));
             restore_gaps = RestoreGaps { unsent: resumed.gaps.into_iter().filter(is_chosen).collect(), cursor: text };
             cursor = Some(resumed.cursor);
         }
 
-        let resumed: BTreeMap<_, _> = cursor.iter().flat_map(|cursor| &cursor.positions).map(|at| (at.partition.get(), *at)).collect();
-        let offsets: BTreeMap<_, _> = self.offsets.iter().flatten().map(|at| (at.partition, StartPosition::Offset(at.offset))).collect();
+        let resumed: BTreeMap<_, _> =
+            cursor.iter().flat_map(|cursor| &cursor.positions).map(|at| (at.partition.get(), *at)).collect();
+        let offsets: BTreeMap<_, _> =
+            self.offsets.iter().flatten().map(|at| (at.partition, StartPosition::Offset(at.offset))).collect();
         let implied = match (&cursor, &self.offsets) {
             (Some(cursor), _) if !cursor.is_whole => Some(resumed.keys().copied().collect::<BTreeSet<_>>()),
             (_, Some(given)) if given.len() > offsets.len() => {
@@ -185,7 +212,9 @@ impl LiveStart {
         let snapshot = (is_resumed || self.at == Some(Place::State)).then(|| Snapshot::new(is_resumed));
 
         let partitions = chosen.unwrap_or_else(|| (0..topic.partition_count()).collect());
-        let has_leader = |partition: &u32| topic.partition(PartitionIndex::new(*partition)).is_some_and(|state| state.leader.is_some());
+        let has_leader = |partition: &u32| {
+            topic.partition(PartitionIndex::new(*partition)).is_some_and(|state| state.leader.is_some())
+        };
         // The state is sent partition by partition, so it needs them all.
         let may_await = snapshot.is_none() && partitions.iter().any(has_leader);
         let mut logs = Vec::new();

@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use axum::extract::Request;
-use axum::http::header::{ACCESS_CONTROL_ALLOW_CREDENTIALS, CACHE_CONTROL, ORIGIN, UPGRADE, USER_AGENT, WWW_AUTHENTICATE, X_FRAME_OPTIONS};
+use axum::http::header::{
+    ACCESS_CONTROL_ALLOW_CREDENTIALS, CACHE_CONTROL, ORIGIN, UPGRADE, USER_AGENT, WWW_AUTHENTICATE, X_FRAME_OPTIONS,
+};
 use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::Response;
 use tidegate_cluster::Gateway;
@@ -21,7 +23,8 @@ use crate::connection::Client;
 use crate::error::ApiError;
 use crate::state::{ApiState, AuthConfig};
 
-const NO_TOKEN_IN_URL: &str = "a URL carries only a ticket, in a GET to the path that it was made for (POST /v1/security/tickets)";
+const NO_TOKEN_IN_URL: &str =
+    "a URL carries only a ticket, in a GET to the path that it was made for (POST /v1/security/tickets)";
 
 #[derive(Debug)]
 pub(super) struct AccessControl {
@@ -83,8 +86,15 @@ impl AccessControl {
     /// `None` if the node needs no credentials.
     pub(super) fn new(state: &ApiState, document: &utoipa::openapi::OpenApi) -> Option<Self> {
         let operations = crate::openapi::operations(document).into_iter();
-        let rules = Rules::new(operations.map(|(method, path, it)| (method, path, it.operation_id.as_deref().unwrap_or_default())));
-        Some(Self { rules, config: state.config().auth.clone()?, pages: HostAndOriginCheck::new(state.config()), state: state.clone() })
+        let rules = Rules::new(
+            operations.map(|(method, path, it)| (method, path, it.operation_id.as_deref().unwrap_or_default())),
+        );
+        Some(Self {
+            rules,
+            config: state.config().auth.clone()?,
+            pages: HostAndOriginCheck::new(state.config()),
+            state: state.clone(),
+        })
     }
 
     /// Finds the rule of a request, and takes its ticket out of it.
@@ -94,18 +104,30 @@ impl AccessControl {
         if let Some(body) = &body {
             request.extensions_mut().insert(body.clone());
         }
-        let is_listed =
-            |origin: &HeaderValue| self.config.cookie_origins.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes()));
-        let has_listed_origin = !self.config.cookie_origins.is_empty() && request.headers().get(ORIGIN).is_some_and(is_listed);
+        let is_listed = |origin: &HeaderValue| {
+            self.config.cookie_origins.iter().any(|it| it.as_bytes().eq_ignore_ascii_case(origin.as_bytes()))
+        };
+        let has_listed_origin =
+            !self.config.cookie_origins.is_empty() && request.headers().get(ORIGIN).is_some_and(is_listed);
         let client = Arc::clone(client);
         let ticket = take_ticket(request);
-        Visit { rule, client, ticket, caller: None, in_flight: InFlight::default(), body, audited: None, has_listed_origin }
+        Visit {
+            rule,
+            client,
+            ticket,
+            caller: None,
+            in_flight: InFlight::default(),
+            body,
+            audited: None,
+            has_listed_origin,
+        }
     }
 
     /// Finds the caller, and checks its quota and its right.
     ///
     /// # Errors
-    /// 401 `unauthenticated`, 403 `forbidden`, 403 `origin-not-allowed`, 429 `quota-exceeded`, 503 if the caller cannot be verified now.
+    /// 401 `unauthenticated`, 403 `forbidden`, 403 `origin-not-allowed`, 429 `quota-exceeded`, 503 if the caller cannot
+    /// be verified now.
     pub(super) async fn admit(&self, visit: &mut Visit, request: &mut Request, now: Instant) -> Result<(), ApiError> {
         if visit.rule.need == Need::Public || (visit.rule.need == Need::Optional && self.state.started().is_none()) {
             return Ok(());
@@ -142,7 +164,9 @@ impl AccessControl {
     /// The credential of a request, if its page may use it.
     fn credential<'r>(&self, visit: &'r Visit, head: Head<'r>) -> Result<Credential<'r>, ApiError> {
         let credential = Credential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;
-        if credential.is_ambient() && !visit.has_listed_origin && !self.pages.is_from_own_page(head.uri, head.headers, visit.client.is_tls)
+        if credential.is_ambient()
+            && !visit.has_listed_origin
+            && !self.pages.is_from_own_page(head.uri, head.headers, visit.client.is_tls)
         {
             self.pages.log_refused_origin(head.headers, "auth.cookie.origins");
             let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists those that may use other credentials";
@@ -173,8 +197,8 @@ impl AccessControl {
             }),
             Err(error) => Err(error),
         };
-        // A socket can present its token in `hello`, whatever its browser has added to the handshake. Readiness needs a caller only for
-        // its details.
+        // A socket can present its token in `hello`, whatever its browser has added to the handshake. Readiness needs a
+        // caller only for its details.
         let found = Credential::of(head.headers, &self.config.cookie_name, None);
         let is_explicit = !matches!(found, Err(CredentialFault::Missing) | Ok(Credential::Cookie(_)));
         let may_go_on = head.uri.path() == "/readyz" || (head.headers.contains_key(UPGRADE) && !is_explicit);
@@ -186,7 +210,12 @@ impl AccessControl {
     }
 
     /// Records the outcome if it is a refusal, or if the request may have changed something.
-    pub(super) fn audit(&self, visit: &Visit, response: &Response, (operation, uri, request_id): (&str, &Uri, &HeaderValue)) {
+    pub(super) fn audit(
+        &self,
+        visit: &Visit,
+        response: &Response,
+        (operation, uri, request_id): (&str, &Uri, &HeaderValue),
+    ) {
         if !visit.is_audited() && !response.status().is_client_error() {
             return;
         }
@@ -204,7 +233,8 @@ impl AccessControl {
         let host = visit.client.address;
         let body = visit.body.as_ref().filter(|_| kind != AuditKind::Refusal);
         let created = response.extensions().get().copied();
-        Audited { operation, path, request_id, host, caller: visit.caller.as_ref(), error, body, created }.record(node, kind);
+        Audited { operation, path, request_id, host, caller: visit.caller.as_ref(), error, body, created }
+            .record(node, kind);
     }
 }
 
@@ -215,10 +245,11 @@ struct Head<'r> {
     headers: &'r HeaderMap,
 }
 
-/// Offers `Basic` to tools that wait for it. A browser would show a dialog, and then add the password to the requests of all pages.
+/// Offers `Basic` to tools that wait for it. A browser would show a dialog, and then add the password to the requests
+/// of all pages.
 fn with_challenge(error: ApiError, headers: &HeaderMap) -> ApiError {
-    let is_browser =
-        headers.contains_key("sec-fetch-mode") || headers.get(USER_AGENT).is_some_and(|it| it.as_bytes().starts_with(b"Mozilla/"));
+    let is_browser = headers.contains_key("sec-fetch-mode")
+        || headers.get(USER_AGENT).is_some_and(|it| it.as_bytes().starts_with(b"Mozilla/"));
     if error.code() != ErrorCode::Unauthenticated || is_browser {
         return error;
     }
@@ -232,13 +263,16 @@ impl Visit {
             response.headers_mut().insert(ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
         }
         let Some(caller) = self.caller else { return };
-        // Shared caches keep responses to a cookie or a certificate, and a browser's cache would answer after the right has ended.
-        let is_uncached = || response.headers().get(CACHE_CONTROL).is_some_and(|value| value.as_bytes().starts_with(b"no-store"));
+        // Shared caches keep responses to a cookie or a certificate, and a browser's cache would answer after the right
+        // has ended.
+        let is_uncached =
+            || response.headers().get(CACHE_CONTROL).is_some_and(|value| value.as_bytes().starts_with(b"no-store"));
         if matches!(*method, Method::GET | Method::HEAD) {
             if !is_uncached() {
                 response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
             }
-            // Without TLS, browsers send no `Sec-Fetch-Site`. An `object` on a page of the same site would then tell 200 from 404.
+            // Without TLS, browsers send no `Sec-Fetch-Site`. An `object` on a page of the same site would then tell
+            // 200 from 404.
             response.headers_mut().insert(X_FRAME_OPTIONS, HeaderValue::from_static("DENY"));
         }
         if method != Method::HEAD && !is_over_quota {

@@ -22,7 +22,8 @@ const INLINE_BYTES_MAX: usize = 64 << 10;
 
 /// Whether the response is long enough, and of a type that is compressed.
 pub(super) fn applies_to(response: &Response) -> bool {
-    response.body().size_hint().exact().is_some_and(|length| length > BYTES_MIN) && is_compressible(response.status(), response.headers())
+    response.body().size_hint().exact().is_some_and(|length| length > BYTES_MIN)
+        && is_compressible(response.status(), response.headers())
 }
 
 /// Compresses a response that [`applies_to`] accepts with `coding`, if that makes it shorter.
@@ -34,7 +35,8 @@ pub(super) async fn response(mut response: Response, coding: Option<ContentCodin
     let (mut parts, body) = response.into_parts();
     let plain = match body.collect().await {
         Ok(collected) => collected.to_bytes(),
-        // Bodies with a known length are in memory and do not fail. Otherwise the client sees a broken response, as without compression.
+        // Bodies with a known length are in memory and do not fail. Otherwise the client sees a broken response, as
+        // without compression.
         Err(error) => return Response::from_parts(parts, Body::new(http_body_util::StreamBody::new(failing(error)))),
     };
     match compress_on_thread(coding, plain.clone()).await {
@@ -50,7 +52,9 @@ pub(super) async fn response(mut response: Response, coding: Option<ContentCodin
     }
 }
 
-fn failing(error: axum::Error) -> impl futures_util::Stream<Item = Result<http_body::Frame<Bytes>, axum::Error>> + Send {
+fn failing(
+    error: axum::Error,
+) -> impl futures_util::Stream<Item = Result<http_body::Frame<Bytes>, axum::Error>> + Send {
     futures_util::stream::iter([Err(error)])
 }
 
@@ -63,7 +67,10 @@ fn is_compressible(status: StatusCode, headers: &HeaderMap) -> bool {
             || essence == "application/javascript"
             || essence == "image/svg+xml"
     });
-    let is_fixed = headers.get(CACHE_CONTROL).and_then(|value| value.to_str().ok()).is_some_and(|value| value.contains("no-transform"));
+    let is_fixed = headers
+        .get(CACHE_CONTROL)
+        .and_then(|value| value.to_str().ok())
+        .is_some_and(|value| value.contains("no-transform"));
     is_text && !is_fixed && status != StatusCode::PARTIAL_CONTENT && !headers.contains_key(CONTENT_ENCODING)
 }
 
@@ -94,7 +101,8 @@ fn compress(coding: ContentCoding, plain: &[u8]) -> Option<Vec<u8>> {
     match coding {
         ContentCoding::Zstd => return zstd::bulk::compress(plain, ZSTD_LEVEL).ok(),
         ContentCoding::Brotli => {
-            let mut encoder = brotli::CompressorWriter::new(&mut compressed, BUFFER_BYTES, BROTLI_QUALITY, BROTLI_WINDOW_LOG);
+            let mut encoder =
+                brotli::CompressorWriter::new(&mut compressed, BUFFER_BYTES, BROTLI_QUALITY, BROTLI_WINDOW_LOG);
             encoder.write_all(plain).ok()?;
             drop(encoder); // This writes the end of the stream.
         }

@@ -1,9 +1,9 @@
 //! Protects a node from web pages: pages of other origins may only read, and the node answers only to names that can't
 //! belong to another site.
 //!
-//! Any page on the web can make a browser send requests to `http://127.0.0.1:8080`. The browser then sends the page's `Origin`. If the
-//! page's DNS name was changed to the node's address (DNS rebinding), the browser takes both for the same origin, but the `Host` is the
-//! page's name.
+//! Any page on the web can make a browser send requests to `http://127.0.0.1:8080`. The browser then sends the page's
+//! `Origin`. If the page's DNS name was changed to the node's address (DNS rebinding), the browser takes both for the
+//! same origin, but the `Host` is the page's name.
 //!
 //! | `Host` | listener on loopback | published on loopback | open to others |
 //! |---|---|---|---|
@@ -12,8 +12,8 @@
 //! | a name in a [private domain](PRIVATE_DOMAINS) | no | no | yes |
 //! | any other | no | no | no |
 //!
-//! The second and third kind can belong to somebody in the same network, who can reach an open listener anyway. The port plays no part:
-//! proxies and containers change it, and rebinding changes names only.
+//! The second and third kind can belong to somebody in the same network, who can reach an open listener anyway. The
+//! port plays no part: proxies and containers change it, and rebinding changes names only.
 
 use std::net::IpAddr;
 
@@ -28,9 +28,10 @@ use crate::error::ApiError;
 use crate::refusal_log::RefusalLog;
 use crate::state::ApiConfig;
 
-/// Domains that private networks use and public DNS does not have (RFC 6762 with its appendix G, RFC 8375), and those of Consul and of
-/// Kubernetes' services.
-const PRIVATE_DOMAINS: [&str; 10] = ["consul", "corp", "home", "home.arpa", "internal", "intranet", "lan", "local", "private", "svc"];
+/// Domains that private networks use and public DNS does not have (RFC 6762 with its appendix G, RFC 8375), and those
+/// of Consul and of Kubernetes' services.
+const PRIVATE_DOMAINS: [&str; 10] =
+    ["consul", "corp", "home", "home.arpa", "internal", "intranet", "lan", "local", "private", "svc"];
 
 /// The names of the node.
 #[derive(Debug)]
@@ -85,21 +86,28 @@ impl HostAndOriginCheck {
         // A read is answered, but the browser does not give the answer to the page.
         self.log_refused_origin(request.headers(), "cors.origins");
         // Browsers apply no CORS to WebSockets, so a page could read and write through one.
-        if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS) && !request.headers().contains_key(UPGRADE) {
+        if matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
+            && !request.headers().contains_key(UPGRADE)
+        {
             return Ok(());
         }
-        Err(ApiError::new(ErrorCode::OriginNotAllowed, "pages of this origin may only read; `cors.origins` lists those that may do more"))
+        Err(ApiError::new(
+            ErrorCode::OriginNotAllowed,
+            "pages of this origin may only read; `cors.origins` lists those that may do more",
+        ))
     }
 
     /// Logs that the page of a request is refused because its origin is not in the list `config`.
     pub(super) fn log_refused_origin(&self, headers: &HeaderMap, config: &str) {
         if let Some(origin) = headers.get(ORIGIN) {
-            self.refused_origins.warn(&format!("a web page is refused, because {config} does not list its origin {origin:?}"));
+            self.refused_origins
+                .warn(&format!("a web page is refused, because {config} does not list its origin {origin:?}"));
         }
     }
 
-    /// Whether a request comes from a page of this node, or from no page. Browsers send no `Origin` when a page embeds or links a URL;
-    /// `Sec-Fetch-Site` says it then. Anybody on the network can make a page with `http://`, so it is no page of a node with TLS.
+    /// Whether a request comes from a page of this node, or from no page. Browsers send no `Origin` when a page embeds
+    /// or links a URL; `Sec-Fetch-Site` says it then. Anybody on the network can make a page with `http://`, so it is
+    /// no page of a node with TLS.
     pub(super) fn is_from_own_page(&self, uri: &Uri, headers: &HeaderMap, is_tls: bool) -> bool {
         let mut origins = headers.get_all(ORIGIN).iter();
         let Some(origin) = origins.next() else {
@@ -116,7 +124,8 @@ impl HostAndOriginCheck {
 
     fn check_host(&self, request: &Request) -> Result<Option<Authority>, ApiError> {
         let stated = stated_host(request.headers())?;
-        // In HTTP/2 and in requests to proxies, the target names the host and takes precedence. The header must be allowed as well.
+        // In HTTP/2 and in requests to proxies, the target names the host and takes precedence. The header must be
+        // allowed as well.
         let target = request.uri().authority().cloned();
         let is_missing = target.is_none() && stated.is_none();
         if is_missing && request.version() > Version::HTTP_10 {
@@ -124,7 +133,10 @@ impl HostAndOriginCheck {
         }
         for host in [&target, &stated].into_iter().flatten() {
             if !self.is_any_allowed && !self.is_known(host) {
-                let detail = format!("{} is not a known name of this node; if it is one, add it to the config allowed.hosts", host.host());
+                let detail = format!(
+                    "{} is not a known name of this node; if it is one, add it to the config allowed.hosts",
+                    host.host()
+                );
                 self.refused_hosts.warn(&format!("a request is refused: {detail}"));
                 return Err(ApiError::new(ErrorCode::HostNotAllowed, detail));
             }
@@ -136,7 +148,10 @@ impl HostAndOriginCheck {
     fn is_known(&self, host: &Authority) -> bool {
         let name = name(host);
         let is_in = |domain: &str| name.strip_suffix(domain).is_some_and(|rest| rest.ends_with('.'));
-        let is_private = || !name.contains('.') || (!self.is_published_on_loopback && PRIVATE_DOMAINS.iter().any(|domain| is_in(domain)));
+        let is_private = || {
+            !name.contains('.')
+                || (!self.is_published_on_loopback && PRIVATE_DOMAINS.iter().any(|domain| is_in(domain)))
+        };
         is_address(host)
             || name == "localhost"
             || is_in("localhost") // Always this machine, by RFC 6761.
@@ -146,8 +161,8 @@ impl HostAndOriginCheck {
             || (!self.is_loopback && is_private())
     }
 
-    /// Whether a page of `origin` was served by this node: its origin is an address that the node gives to clients, or the host that the
-    /// request was sent to.
+    /// Whether a page of `origin` was served by this node: its origin is an address that the node gives to clients, or
+    /// the host that the request was sent to.
     fn is_own(&self, origin: &str, host: Option<&Authority>) -> bool {
         let Some(page) = origin.strip_prefix("http://").or_else(|| origin.strip_prefix("https://")) else {
             return false;
@@ -157,20 +172,22 @@ impl HostAndOriginCheck {
         };
         // A proxy may call the node by another name than the browser calls the proxy.
         let is_named = port(&page).is_none() && self.names.contains(&name(&page));
-        is_named || self.own.iter().any(|own| is_same(own, &page)) || host.is_some_and(|host| is_same(host, &page) && self.is_known(host))
+        is_named
+            || self.own.iter().any(|own| is_same(own, &page))
+            || host.is_some_and(|host| is_same(host, &page) && self.is_known(host))
     }
 }
 
-/// Whether the request asks for nothing but the health. Load balancers send any `Host` with it, such as the name of a group of servers, or
-/// none.
+/// Whether the request asks for nothing but the health. Load balancers send any `Host` with it, such as the name of a
+/// group of servers, or none.
 fn is_health_check(request: &Request) -> bool {
     matches!(request.uri().path(), "/" | "*" | "/livez" | "/readyz")
         && request.uri().query().is_none()
         && matches!(*request.method(), Method::GET | Method::HEAD | Method::OPTIONS)
 }
 
-/// Whether the request has exactly one `Host`, which is loopback, no host in the target, and no `Origin`. Nearly all requests on loopback
-/// are like this. The complete check has the same result and takes twenty times as long.
+/// Whether the request has exactly one `Host`, which is loopback, no host in the target, and no `Origin`. Nearly all
+/// requests on loopback are like this. The complete check has the same result and takes twenty times as long.
 fn is_plain_loopback_request(request: &Request) -> bool {
     let mut hosts = request.headers().get_all(HOST).iter();
     let is_loopback = hosts.next().is_some_and(|host| is_plainly_loopback(host.as_bytes())) && hosts.next().is_none();
@@ -243,7 +260,8 @@ mod tests {
         list.iter().map(|name| (*name).to_owned()).collect()
     }
 
-    /// Reading needs a name that cannot belong to a web site. Which names these are depends on who can reach the listener.
+    /// Reading needs a name that cannot belong to a web site. Which names these are depends on who can reach the
+    /// listener.
     #[test]
     fn hosts_are_known_names() {
         let own = ApiConfig { own_hosts: names(&["Node-1.example:443"]), ..ApiConfig::default() };
@@ -253,20 +271,48 @@ mod tests {
         let any = ApiConfig { allowed_hosts: names(&["*"]), ..ApiConfig::default() };
         // The hosts, and on how many of the four listeners they are accepted.
         for (hosts, accepted) in [
-            (&["localhost", "LOCALHOST:8080", "127.0.0.1:8080", "[::1]:8080", "app.localhost", "10.0.0.1", "[fd00::7]:80"][..], 4),
-            (&["node-1.example", "NODE-1.example.:443", "node-1.example:9", "log.example:8443", "a.b.tide.example"][..], 4),
+            (
+                &[
+                    "localhost",
+                    "LOCALHOST:8080",
+                    "127.0.0.1:8080",
+                    "[::1]:8080",
+                    "app.localhost",
+                    "10.0.0.1",
+                    "[fd00::7]:80",
+                ][..],
+                4,
+            ),
+            (
+                &["node-1.example", "NODE-1.example.:443", "node-1.example:9", "log.example:8443", "a.b.tide.example"]
+                    [..],
+                4,
+            ),
             (&["tidegate:8080", "evil-localhost"][..], 3),
             (&["tidegate.default.svc.cluster.local:8080", "tidegate.default.svc", "ip-10-0-0-1.ec2.internal"][..], 2),
-            (&["evil.example", "localhost.evil.example", "127.0.0.1.evil.example:8080", "tide.example", "eviltide.example"][..], 1),
+            (
+                &[
+                    "evil.example",
+                    "localhost.evil.example",
+                    "127.0.0.1.evil.example:8080",
+                    "tide.example",
+                    "eviltide.example",
+                ][..],
+                1,
+            ),
             (&["evil.log.example", "local.example", "notlocalhost.com", "1.2.3.4.5"][..], 1),
         ] {
             for host in hosts {
-                let outcomes = [&any, &open, &published, &listed].map(|config| check(config, Method::GET, &[("host", host)]));
-                let expected = [0, 1, 2, 3].map(|at| if at < accepted { Ok(()) } else { Err(ErrorCode::HostNotAllowed) });
+                let outcomes =
+                    [&any, &open, &published, &listed].map(|config| check(config, Method::GET, &[("host", host)]));
+                let expected =
+                    [0, 1, 2, 3].map(|at| if at < accepted { Ok(()) } else { Err(ErrorCode::HostNotAllowed) });
                 assert_eq!(outcomes, expected, "{host}");
             }
         }
-        for malformed in [&[][..], &[("host", "localhost"), ("host", "localhost")], &[("host", "evil.example@localhost")]] {
+        for malformed in
+            [&[][..], &[("host", "localhost"), ("host", "localhost")], &[("host", "evil.example@localhost")]]
+        {
             assert_eq!(check(&any, Method::GET, malformed), Err(ErrorCode::MalformedHeader));
         }
     }
@@ -308,13 +354,17 @@ mod tests {
         assert_eq!(check(&config, Method::POST, &[("host", "localhost:8080")]), Ok(()), "no browser");
     }
 
-    /// The node's own pages may write, also behind a proxy that ends TLS and passes the browser's `Host` or its own. A page whose name was
-    /// rebound may not, even if every name is allowed.
+    /// The node's own pages may write, also behind a proxy that ends TLS and passes the browser's `Host` or its own. A
+    /// page whose name was rebound may not, even if every name is allowed.
     #[test]
     fn own_pages_may_write() {
         let own_hosts = names(&["tide.example:443", "node.example:8443"]);
-        let config =
-            ApiConfig { loopback: false, own_hosts, allowed_hosts: names(&["log.example", "*.apps.example", "*"]), ..ApiConfig::default() };
+        let config = ApiConfig {
+            loopback: false,
+            own_hosts,
+            allowed_hosts: names(&["log.example", "*.apps.example", "*"]),
+            ..ApiConfig::default()
+        };
         let call = |host, origin| check(&config, Method::POST, &[("host", host), ("origin", origin)]);
         for (host, origin) in [
             ("tide.example", "https://tide.example"),

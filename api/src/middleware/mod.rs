@@ -79,9 +79,15 @@ impl MiddlewareLayer {
         Self { config: Arc::new(config) }
     }
 
-    /// Answers a request with the middleware around `handle`. `template` is the path of the request's route, such as `/v1/topics/{topic}`.
-    /// `handle` gets the gateway of the caller, if the request has one.
-    pub(crate) fn around<H, F>(&self, request: Request, template: Option<&str>, client: &Arc<Client>, handle: H) -> Answer
+    /// Answers a request with the middleware around `handle`. `template` is the path of the request's route, such as
+    /// `/v1/topics/{topic}`. `handle` gets the gateway of the caller, if the request has one.
+    pub(crate) fn around<H, F>(
+        &self,
+        request: Request,
+        template: Option<&str>,
+        client: &Arc<Client>,
+        handle: H,
+    ) -> Answer
     where
         H: FnOnce(Request, Option<Gateway>) -> F + Send + 'static,
         F: Future<Output = Result<Response, Infallible>> + Send + 'static,
@@ -98,15 +104,20 @@ impl MiddlewareLayer {
             // Live streams report problems after the response's head.
             request.headers_mut().insert(REQUEST_ID, context.id.clone());
         }
-        // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the id themselves.
-        let span = tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
+        // Only at the debug level: a span costs as much as reading a small request. Messages for operators contain the
+        // id themselves.
+        let span =
+            tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
         // Rare steps are boxed, here and below. Otherwise each request would copy their large futures.
         let demands = match config.refuse(&mut request, visit.as_mut()) {
             Some(refusal) => Err(Box::new(refusal)),
-            None => Demands::of(&request, template).map(|it| it.map(Box::new)).map_err(|error| Box::new(error.into_response())),
+            None => Demands::of(&request, template)
+                .map(|it| it.map(Box::new))
+                .map_err(|error| Box::new(error.into_response())),
         };
         let is_audited = visit.as_ref().is_some_and(Visit::is_audited);
-        let in_doubt = config.state.started().filter(|gateway| !gateway.is_confirmed_at(context.started) && demands.is_ok());
+        let in_doubt =
+            config.state.started().filter(|gateway| !gateway.is_confirmed_at(context.started) && demands.is_ok());
         let doubted = in_doubt.filter(|gateway| standing::needs_confirmation(&request, gateway)).cloned();
         let finished = async move {
             let demands = match doubted {
@@ -140,7 +151,9 @@ impl MiddlewareLayer {
 /// Completes a request in a task. Otherwise a client that disconnects could make a change without its audit event.
 fn detached(answer: Answer) -> Answer {
     let task = tokio::spawn(answer);
-    Box::pin(async { task.await.unwrap_or_else(|error| Ok(ApiError::fault(ErrorCode::Internal, error).into_response())) })
+    Box::pin(async {
+        task.await.unwrap_or_else(|error| Ok(ApiError::fault(ErrorCode::Internal, error).into_response()))
+    })
 }
 
 impl<S> Layer<S> for MiddlewareLayer {
@@ -185,7 +198,9 @@ where
     fn call(&mut self, request: Request) -> Answer {
         let template = request.extensions().get::<MatchedPath>().cloned();
         let Some(client) = request.extensions().get::<Arc<Client>>().cloned() else {
-            return Box::pin(async { Ok(ApiError::fault(ErrorCode::Internal, "a request has no connection").into_response()) });
+            return Box::pin(async {
+                Ok(ApiError::fault(ErrorCode::Internal, "a request has no connection").into_response())
+            });
         };
         // Routes are always ready, so a clone can be called.
         let mut route = self.inner.clone();
@@ -268,8 +283,11 @@ impl MiddlewareConfig {
     /// The response to a request that is not passed to a handler.
     fn refuse(&self, request: &mut Request, visit: Option<&mut Visit>) -> Option<Response> {
         // The address comes first, because the audit event of a refused origin names it.
-        let addressed = self.access.as_ref().zip(visit).map_or(Ok(()), |(access, visit)| access.find_address(visit, request));
-        let checked = addressed.and_then(|()| self.check_head(request)).and_then(|()| self.host_and_origin.check(request, &self.cors));
+        let addressed =
+            self.access.as_ref().zip(visit).map_or(Ok(()), |(access, visit)| access.find_address(visit, request));
+        let checked = addressed
+            .and_then(|()| self.check_head(request))
+            .and_then(|()| self.host_and_origin.check(request, &self.cors));
         match checked {
             Err(error) => Some(error.into_response()),
             Ok(()) => self.cors.preflight(request).or_else(|| webhook::permission(request)),
@@ -280,10 +298,13 @@ impl MiddlewareConfig {
         let uri = request.uri();
         let uri_bytes = uri.path().len() + uri.query().map_or(0, str::len);
         if uri_bytes > URI_BYTES_MAX {
-            return Err(ApiError::new(ErrorCode::UriTooLong, "a URI has at most 8192 bytes").with("limit", URI_BYTES_MAX).closing());
+            return Err(ApiError::new(ErrorCode::UriTooLong, "a URI has at most 8192 bytes")
+                .with("limit", URI_BYTES_MAX)
+                .closing());
         }
         const BETWEEN: usize = 4; // Colon, space, carriage return and line feed.
-        let head_bytes: usize = request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + BETWEEN).sum();
+        let head_bytes: usize =
+            request.headers().iter().map(|(name, value)| name.as_str().len() + value.len() + BETWEEN).sum();
         if head_bytes + uri_bytes > self.head_bytes_max {
             let limit = self.head_bytes_max;
             let detail = format!("the head of a request has at most {limit} bytes");
@@ -345,7 +366,11 @@ async fn finish_body(response: Response, context: &RequestContext) -> Response {
 /// Replaces errors of the web framework by problems.
 fn as_problem(response: Response) -> Response {
     let status = response.status();
-    if status.is_success() || status.is_redirection() || status.is_informational() || response.extensions().get::<ApiError>().is_some() {
+    if status.is_success()
+        || status.is_redirection()
+        || status.is_informational()
+        || response.extensions().get::<ApiError>().is_some()
+    {
         return response;
     }
     let (code, detail) = match status {
@@ -353,7 +378,9 @@ fn as_problem(response: Response) -> Response {
         StatusCode::NOT_FOUND => (ErrorCode::RouteNotFound, "there is no such path"),
         StatusCode::METHOD_NOT_ALLOWED => (ErrorCode::MethodNotAllowed, "the path takes other methods: see Allow"),
         StatusCode::PAYLOAD_TOO_LARGE => (ErrorCode::BodyTooLarge, "the body is larger than the node accepts"),
-        StatusCode::UNSUPPORTED_MEDIA_TYPE => (ErrorCode::UnsupportedMediaType, "the content type is not one that this path takes"),
+        StatusCode::UNSUPPORTED_MEDIA_TYPE => {
+            (ErrorCode::UnsupportedMediaType, "the content type is not one that this path takes")
+        }
         _ => (ErrorCode::Internal, "the node failed in a way it did not foresee"),
     };
     let problem = ApiError::new(code, detail);

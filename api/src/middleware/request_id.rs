@@ -1,4 +1,5 @@
-//! Request ids: the client's `Request-Id` if it is valid, otherwise a UUID of version 7. Responses, problems and log lines contain it.
+//! Request ids: the client's `Request-Id` if it is valid, otherwise a UUID of version 7. Responses, problems and log
+//! lines contain it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -13,7 +14,8 @@ use crate::headers::REQUEST_ID;
 /// The longest id that a client may choose.
 const BYTES_MAX: usize = 128;
 
-/// Makes ids. They are unique but not secret, so a counter and one random seed are enough, and no id needs a system call.
+/// Makes ids. They are unique but not secret, so a counter and one random seed are enough, and no id needs a system
+/// call.
 pub(super) struct RequestIds {
     clock: Arc<dyn Clock>,
     seed: u64,

@@ -1,5 +1,5 @@
-//! Counts requests by operation and status, and measures their latency. An operation is one of the OpenAPI document; requests without one
-//! count as `unmatched`, so clients cannot create labels.
+//! Counts requests by operation and status, and measures their latency. An operation is one of the OpenAPI document;
+//! requests without one count as `unmatched`, so clients cannot create labels.
 
 use std::collections::HashMap;
 use std::fmt;
@@ -14,11 +14,12 @@ const UNDOCUMENTED: &str = "docs";
 
 /// Statuses with their own series. All others are counted as `other`.
 const STATUSES: [u16; 28] = [
-    200, 201, 202, 204, 304, 308, 400, 401, 403, 404, 405, 406, 408, 409, 412, 413, 414, 415, 416, 421, 422, 429, 431, 500, 501, 503, 504,
-    101,
+    200, 201, 202, 204, 304, 308, 400, 401, 403, 404, 405, 406, 408, 409, 412, 413, 414, 415, 416, 421, 422, 429, 431,
+    500, 501, 503, 504, 101,
 ];
 
-/// Statuses that alerts use. Their series exist from the start, because Prometheus sees no increase in a series that begins at 1.
+/// Statuses that alerts use. Their series exist from the start, because Prometheus sees no increase in a series that
+/// begins at 1.
 const FAILURES: [u16; 3] = [500, 503, 504];
 
 /// The metrics of all operations.

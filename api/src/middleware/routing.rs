@@ -9,7 +9,8 @@ use crate::error::ApiError;
 use crate::headers::has_any;
 use crate::state::ApiState;
 
-/// In a response, the version of the metadata on the node. In a request, the version that the node must have before it begins.
+/// In a response, the version of the metadata on the node. In a request, the version that the node must have before it
+/// begins.
 const METADATA_VERSION: HeaderName = HeaderName::from_static("metadata-version");
 /// With the value `direct`, a request for one partition is refused unless the node leads it.
 const ROUTE: HeaderName = HeaderName::from_static("route");
@@ -34,10 +35,13 @@ impl Demands {
             return Ok(None);
         }
         let version = headers.get(METADATA_VERSION).map(|value| value.to_str().ok().and_then(|text| text.parse().ok()));
-        let version = version.map(|read| read.ok_or_else(|| ApiError::malformed_header("Metadata-Version", "it is not a number")));
+        let version = version
+            .map(|read| read.ok_or_else(|| ApiError::malformed_header("Metadata-Version", "it is not a number")));
         let is_direct = headers.get(ROUTE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"direct"));
-        let demands =
-            Self { version: version.transpose()?, led: is_direct.then(|| partition_in_path(request.uri().path(), template?)).flatten() };
+        let demands = Self {
+            version: version.transpose()?,
+            led: is_direct.then(|| partition_in_path(request.uri().path(), template?)).flatten(),
+        };
         Ok((demands.version.is_some() || demands.led.is_some()).then_some(demands))
     }
 
@@ -50,7 +54,10 @@ impl Demands {
         if let Some(version) = self.version
             && !gateway.catch_up(version).await
         {
-            return Err(ApiError::new(ErrorCode::LeaderUnavailable, format!("this node does not have metadata version {version} yet")));
+            return Err(ApiError::new(
+                ErrorCode::LeaderUnavailable,
+                format!("this node does not have metadata version {version} yet"),
+            ));
         }
         Ok(())
     }
@@ -58,7 +65,11 @@ impl Demands {
     /// # Errors
     /// 421 `not-leader`.
     pub(super) fn check_leader(&self, gateway: Option<&Gateway>) -> Result<(), ApiError> {
-        Ok(self.led.as_ref().zip(gateway).map_or(Ok(()), |((topic, partition), gateway)| gateway.check_leader(topic, *partition))?)
+        Ok(self
+            .led
+            .as_ref()
+            .zip(gateway)
+            .map_or(Ok(()), |((topic, partition), gateway)| gateway.check_leader(topic, *partition))?)
     }
 }
 
@@ -70,6 +81,7 @@ pub(super) fn add_version(headers: &mut HeaderMap, state: &ApiState) {
 }
 
 fn partition_in_path(path: &str, template: &str) -> Option<(String, PartitionIndex)> {
-    let part = |name: &str| template.split('/').zip(path.split('/')).find(|(part, _)| *part == name).map(|(_, value)| value);
+    let part =
+        |name: &str| template.split('/').zip(path.split('/')).find(|(part, _)| *part == name).map(|(_, value)| value);
     Some((part("{topic}")?.to_owned(), PartitionIndex::new(part("{partition}")?.parse().ok()?)))
 }

@@ -1,5 +1,6 @@
-//! Services that deliver CloudEvents, such as Azure Event Grid, first ask for permission with an `OPTIONS` request (CloudEvents, HTTP
-//! webhooks, section 4). A node gives it for the paths that take events: each delivery is authorized by itself.
+//! Services that deliver CloudEvents, such as Azure Event Grid, first ask for permission with an `OPTIONS` request
+//! (CloudEvents, HTTP webhooks, section 4). A node gives it for the paths that take events: each delivery is authorized
+//! by itself.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -13,7 +14,8 @@ const ALLOWED_RATE: HeaderName = HeaderName::from_static("webhook-allowed-rate")
 
 /// The response to a request for permission; `None` for all other requests.
 pub(super) fn permission(request: &Request) -> Option<Response> {
-    let takes_events = |path: &str| path.starts_with("/v1/topics/") && (path.ends_with("/raw") || path.ends_with("/values"));
+    let takes_events =
+        |path: &str| path.starts_with("/v1/topics/") && (path.ends_with("/raw") || path.ends_with("/values"));
     if request.method() != Method::OPTIONS || !takes_events(request.uri().path()) {
         return None;
     }
@@ -33,8 +35,9 @@ mod tests {
     /// Only requests for permission to send events are answered.
     #[test]
     fn permission_is_given_to_senders_of_events() {
-        let request =
-            |method, path: &str, name| Request::builder().method(method).uri(path).header(name, "a.example").body(Body::empty()).unwrap();
+        let request = |method, path: &str, name| {
+            Request::builder().method(method).uri(path).header(name, "a.example").body(Body::empty()).unwrap()
+        };
         let response = permission(&request(Method::OPTIONS, "/v1/topics/t/raw", REQUEST_ORIGIN)).unwrap();
         assert_eq!(response.headers()[ALLOWED_ORIGIN], "a.example");
         for other in [

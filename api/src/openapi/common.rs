@@ -1,8 +1,9 @@
 //! Adds to the document what applies to all operations and schemas.
 //!
-//! - Every operation has a problem as its `default` response. With a response for each status, generators would create a type for each.
-//! - Schemas of responses allow additional fields, because later releases add some. Schemas of requests do not, because the node refuses
-//!   them.
+//! - Every operation has a problem as its `default` response. With a response for each status, generators would create
+//!   a type for each.
+//! - Schemas of responses allow additional fields, because later releases add some. Schemas of requests do not, because
+//!   the node refuses them.
 //! - Headers about repeated requests are declared for all operations that send them.
 //! - The description of an operation ends with what it needs on a node with accounts.
 
@@ -14,7 +15,9 @@ use utoipa::openapi::header::{Header, HeaderBuilder};
 use utoipa::openapi::path::Operation;
 use utoipa::openapi::schema::{AdditionalProperties, KnownFormat, SchemaFormat, Type};
 use utoipa::openapi::security::{Http, HttpAuthScheme, SecurityRequirement, SecurityScheme};
-use utoipa::openapi::{Components, ContentBuilder, ObjectBuilder, OpenApi, PathItem, Ref, RefOr, Response, ResponseBuilder, Schema};
+use utoipa::openapi::{
+    Components, ContentBuilder, ObjectBuilder, OpenApi, PathItem, Ref, RefOr, Response, ResponseBuilder, Schema,
+};
 
 use crate::auth::rules::Need;
 use crate::headers::PROBLEM_JSON;
@@ -33,7 +36,11 @@ const RESPONSE_HEADERS: &[(&str, Headers)] = &[
     (
         "Idempotency-Key",
         &[
-            ("Idempotency-Replayed", Kind::Flag, "`true` if an earlier request with this key wrote the records; otherwise absent"),
+            (
+                "Idempotency-Replayed",
+                Kind::Flag,
+                "`true` if an earlier request with this key wrote the records; otherwise absent",
+            ),
             ("Idempotency-Window", Kind::Integer, "Seconds for which the key is remembered; absent without a key"),
         ],
     ),
@@ -42,7 +49,11 @@ const RESPONSE_HEADERS: &[(&str, Headers)] = &[
     ("producers", NUMBERED),
 ];
 const NUMBERED: Headers = &[
-    ("Producer-Duplicate", Kind::Flag, "`true` if an earlier request of this producer wrote the records; otherwise absent"),
+    (
+        "Producer-Duplicate",
+        Kind::Flag,
+        "`true` if an earlier request of this producer wrote the records; otherwise absent",
+    ),
     ("Producer-Next-Seq", Kind::Integer, "The producer's next sequence; absent without a producer"),
 ];
 
@@ -56,12 +67,23 @@ enum Kind {
 pub(super) fn apply(document: &mut OpenApi) {
     let problem = ResponseBuilder::new()
         .description("The request failed. The body is a problem (RFC 9457)")
-        .header("Retry-After", header(Kind::Integer, "Seconds to wait before the request is repeated; sent with 429 and 503"))
+        .header(
+            "Retry-After",
+            header(Kind::Integer, "Seconds to wait before the request is repeated; sent with 429 and 503"),
+        )
         .content(PROBLEM_JSON, ContentBuilder::new().schema(Some(Ref::from_schema_name("Problem"))).build())
         .build();
-    document.components.get_or_insert_with(Components::default).responses.insert("Problem".to_owned(), RefOr::T(problem));
-    // `Basic` is left out: a generated client that has one credential would send it by both schemes, and the last one wins.
-    document.components.get_or_insert_default().add_security_scheme("bearer", SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)));
+    document
+        .components
+        .get_or_insert_with(Components::default)
+        .responses
+        .insert("Problem".to_owned(), RefOr::T(problem));
+    // `Basic` is left out: a generated client that has one credential would send it by both schemes, and the last one
+    // wins.
+    document
+        .components
+        .get_or_insert_default()
+        .add_security_scheme("bearer", SecurityScheme::Http(Http::new(HttpAuthScheme::Bearer)));
     document.security = Some(vec![SecurityRequirement::new("bearer", [""; 0])]);
     for operation in document.paths.paths.values_mut().flat_map(operations) {
         operation.responses.responses.insert("default".to_owned(), RefOr::Ref(Ref::from_response_name("Problem")));
@@ -74,14 +96,17 @@ pub(super) fn apply(document: &mut OpenApi) {
         if let RefOr::T(Schema::Object(object)) = schema
             && !object.properties.is_empty()
         {
-            object.additional_properties =
-                Some(Box::new(AdditionalProperties::FreeForm(in_responses.contains(&format!("#/components/schemas/{name}")))));
+            object.additional_properties = Some(Box::new(AdditionalProperties::FreeForm(
+                in_responses.contains(&format!("#/components/schemas/{name}")),
+            )));
         }
     }
 }
 
 fn operations(item: &mut PathItem) -> impl Iterator<Item = &mut Operation> {
-    [&mut item.get, &mut item.put, &mut item.post, &mut item.delete, &mut item.patch, &mut item.head].into_iter().flatten()
+    [&mut item.get, &mut item.put, &mut item.post, &mut item.delete, &mut item.patch, &mut item.head]
+        .into_iter()
+        .flatten()
 }
 
 fn header(kind: Kind, description: &str) -> Header {
@@ -106,8 +131,11 @@ fn declare_access(operation: &mut Operation) {
 }
 
 fn declare_headers(operation: &mut Operation) {
-    let has = |name: &str| operation.parameters.iter().flatten().any(|it| matches!(it, RefOr::T(parameter) if parameter.name == name));
-    let headers: Vec<_> = RESPONSE_HEADERS.iter().filter(|(name, _)| has(name)).flat_map(|(_, headers)| *headers).collect();
+    let has = |name: &str| {
+        operation.parameters.iter().flatten().any(|it| matches!(it, RefOr::T(parameter) if parameter.name == name))
+    };
+    let headers: Vec<_> =
+        RESPONSE_HEADERS.iter().filter(|(name, _)| has(name)).flat_map(|(_, headers)| *headers).collect();
     if let Some(RefOr::T(answer)) = operation.responses.responses.get_mut("200") {
         for (name, kind, description) in headers {
             answer.headers.insert((*name).to_owned(), RefOr::T(header(*kind, description)));

@@ -68,7 +68,9 @@ pub(super) fn add_to(document: &mut OpenApi) {
         frame::<requests::ClientPingFrame>(all, &["ping", "pong"]),
     ];
     let responses = [events.clone(), others].concat();
-    for (path, frames) in [(EVENTS, json!({"responses": events})), (SOCKET, json!({"requestBody": requests, "responses": responses}))] {
+    for (path, frames) in
+        [(EVENTS, json!({"responses": events})), (SOCKET, json!({"requestBody": requests, "responses": responses}))]
+    {
         if let Some(operation) = document.paths.paths.get_mut(path).and_then(|item| item.get.as_mut()) {
             operation.extensions.get_or_insert_default().insert(STREAM.to_owned(), frames);
         }
@@ -90,16 +92,20 @@ pub(super) fn async_api(document: &OpenApi) -> Value {
             let Some(frames) = operation[STREAM][field].as_array() else { continue };
             let names = frames.iter().map(|frame| name(frame["$ref"].as_str().unwrap_or_default()));
             messages.extend(names.clone().zip(frames.iter().map(|frame| json!({"payload": frame}))));
-            let messages: Vec<_> = names.map(|name| json!({"$ref": format!("#/channels/{channel}/messages/{name}")})).collect();
-            let operation = json!({"action": action, "channel": {"$ref": format!("#/channels/{channel}")}, "messages": messages});
+            let messages: Vec<_> =
+                names.map(|name| json!({"$ref": format!("#/channels/{channel}/messages/{name}")})).collect();
+            let operation =
+                json!({"action": action, "channel": {"$ref": format!("#/channels/{channel}")}, "messages": messages});
             operations.insert(format!("{channel}-{action}"), operation);
         }
         let servers = json!([{"$ref": format!("#/servers/{server}")}]);
-        let described = json!({"address": path, "description": operation["description"], "servers": servers, "messages": messages});
+        let described =
+            json!({"address": path, "description": operation["description"], "servers": servers, "messages": messages});
         channels.insert(channel.to_owned(), described);
     }
     channels["stream"]["parameters"] = json!({"topic": {"description": "The topic's name"}});
-    let schemas: Map<_, _> = used.iter().map(|it| (name(it), document["components"]["schemas"][name(it)].clone())).collect();
+    let schemas: Map<_, _> =
+        used.iter().map(|it| (name(it), document["components"]["schemas"][name(it)].clone())).collect();
     json!({
         "asyncapi": "3.0.0",
         "info": {"title": "Tidegate live streams", "version": document["info"]["version"], "license": {"name": "Apache-2.0"}},

@@ -1,6 +1,7 @@
 //! Rules that make the document suitable for client generators. General rules are in `openapi/redocly.yaml`.
 //!
-//! Each rule is a function from a document to complaints. Tests first apply it to a wrong document, which shows that it can fail.
+//! Each rule is a function from a document to complaints. Tests first apply it to a wrong document, which shows that it
+//! can fail.
 
 use serde_json::{Map, Value, json};
 
@@ -11,8 +12,10 @@ use super::{document, document_json};
 const INTEGER_MAX: u64 = (1 << 53) - 1;
 
 /// Names of common types in the languages of generated clients.
-const RESERVED_NAMES: [&str; 12] =
-    ["Record", "Error", "Object", "Request", "Response", "Function", "Map", "Set", "Date", "Promise", "Client", "Options"];
+const RESERVED_NAMES: [&str; 12] = [
+    "Record", "Error", "Object", "Request", "Response", "Function", "Map", "Set", "Date", "Promise", "Client",
+    "Options",
+];
 
 /// Bodies of merge patches (RFC 7396). Only there does `null` have a meaning.
 const PATCHES: [&str; 2] = ["/components/schemas/AlterClusterConfig/", "/components/schemas/AlterTopic/"];
@@ -30,9 +33,13 @@ fn objects(document: &Value) -> Vec<(String, &Map<String, Value>)> {
             Value::Object(fields) => {
                 found.push((at.clone(), fields));
                 let fields = fields.iter().filter(|(name, _)| !matches!(name.as_str(), "example" | "examples"));
-                open.extend(fields.map(|(name, value)| (format!("{at}/{}", name.replace('~', "~0").replace('/', "~1")), value)));
+                open.extend(
+                    fields.map(|(name, value)| (format!("{at}/{}", name.replace('~', "~0").replace('/', "~1")), value)),
+                );
             }
-            Value::Array(items) => open.extend(items.iter().enumerate().map(|(place, item)| (format!("{at}/{place}"), item))),
+            Value::Array(items) => {
+                open.extend(items.iter().enumerate().map(|(place, item)| (format!("{at}/{place}"), item)))
+            }
             _ => {}
         }
     }
@@ -41,12 +48,16 @@ fn objects(document: &Value) -> Vec<(String, &Map<String, Value>)> {
 
 fn operations(document: &Value) -> Vec<(String, &Value)> {
     const METHODS: [&str; 8] = ["get", "put", "post", "delete", "patch", "head", "options", "trace"];
-    let items = object(document, "/paths").flat_map(|(path, item)| object(item, "").map(move |(method, it)| (path, method, it)));
-    items.filter(|(_, method, _)| METHODS.contains(&method.as_str())).map(|(path, method, it)| (format!("{method} {path}"), it)).collect()
+    let items = object(document, "/paths")
+        .flat_map(|(path, item)| object(item, "").map(move |(method, it)| (path, method, it)));
+    items
+        .filter(|(_, method, _)| METHODS.contains(&method.as_str()))
+        .map(|(path, method, it)| (format!("{method} {path}"), it))
+        .collect()
 }
 
-/// Every body is a named component, because generators name classes after them. An operation has one media type for requests and one for
-/// responses.
+/// Every body is a named component, because generators name classes after them. An operation has one media type for
+/// requests and one for responses.
 fn body_complaints(document: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     for (name, operation) in operations(document) {
@@ -61,7 +72,9 @@ fn body_complaints(document: &Value) -> Vec<String> {
         }
         let unnamed = taken.iter().chain(&given).filter(|(_, media)| media.pointer("/schema/$ref").is_none());
         complaints.extend(unnamed.map(|(media_type, _)| format!("{name}: its {media_type} is no named component")));
-        if operation.pointer("/responses/default/$ref").and_then(Value::as_str) != Some("#/components/responses/Problem") {
+        if operation.pointer("/responses/default/$ref").and_then(Value::as_str)
+            != Some("#/components/responses/Problem")
+        {
             complaints.push(format!("{name} doesn't say that it may answer a problem"));
         }
         let declared = object(operation, "/responses").filter(|(status, _)| status.starts_with(['4', '5']));
@@ -74,7 +87,9 @@ fn body_complaints(document: &Value) -> Vec<String> {
 fn inline_complaints(document: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     for (at, fields) in objects(document) {
-        for keyword in ["anyOf", "oneOf", "allOf", "prefixItems"].into_iter().filter(|keyword| fields.contains_key(*keyword)) {
+        for keyword in
+            ["anyOf", "oneOf", "allOf", "prefixItems"].into_iter().filter(|keyword| fields.contains_key(*keyword))
+        {
             complaints.push(format!("{at} is an {keyword}"));
         }
         let is_named = at.strip_prefix("/components/schemas/").is_some_and(|name| !name.contains('/'));
@@ -91,8 +106,8 @@ fn inline_complaints(document: &Value) -> Vec<String> {
     complaints
 }
 
-/// Generators disagree about `byte` and `contentEncoding`: some encode the text again, some send `null`. With a named enum for a parameter,
-/// Go clients do not compile.
+/// Generators disagree about `byte` and `contentEncoding`: some encode the text again, some send `null`. With a named
+/// enum for a parameter, Go clients do not compile.
 fn ambiguity_complaints(document: &Value) -> Vec<String> {
     let mut complaints = Vec::new();
     for (at, fields) in objects(document) {
@@ -155,19 +170,23 @@ fn integers_are_bounded() {
 /// All generators read the schemas in the same way.
 #[test]
 fn schemas_are_unambiguous() {
-    let parameter = json!({"parameters": [{"in": "query", "name": "at", "schema": {"$ref": "#/components/schemas/End"}}]});
-    let schemas = json!({"A": {"type": "string", "format": "byte"}, "B": {"type": "string", "contentEncoding": "base64"}});
+    let parameter =
+        json!({"parameters": [{"in": "query", "name": "at", "schema": {"$ref": "#/components/schemas/End"}}]});
+    let schemas =
+        json!({"A": {"type": "string", "format": "byte"}, "B": {"type": "string", "contentEncoding": "base64"}});
     assert_eq!(ambiguity_complaints(&made_up(&parameter, &schemas)).len(), 3, "each rule can fail");
     assert_eq!(ambiguity_complaints(&current()), [""; 0]);
 }
 
-/// The generator for Go (oapi-codegen 2) calls the answer of an operation `<Operation>Response`, so no schema has such a name.
+/// The generator for Go (oapi-codegen 2) calls the answer of an operation `<Operation>Response`, so no schema has such
+/// a name.
 #[test]
 fn schemas_are_not_named_as_answers() {
     let current = current();
     let paths = current["paths"].as_object().unwrap().values().flat_map(|item| item.as_object().unwrap().values());
-    let answers: Vec<_> =
-        paths.filter_map(|operation| Some(format!("{}response", operation["operationId"].as_str()?.to_lowercase()))).collect();
+    let answers: Vec<_> = paths
+        .filter_map(|operation| Some(format!("{}response", operation["operationId"].as_str()?.to_lowercase())))
+        .collect();
     assert!(answers.len() > 20, "{answers:?}");
     for (name, _) in object(&current, "/components/schemas") {
         assert!(!answers.contains(&name.to_lowercase()), "{name}");
@@ -182,7 +201,9 @@ fn only_responses_allow_additional_fields() {
     let responses = references_of(&document, "responses");
     let current = current();
     let mut checked = 0;
-    for (name, schema) in object(&current, "/components/schemas").filter(|(_, schema)| schema.get("properties").is_some()) {
+    for (name, schema) in
+        object(&current, "/components/schemas").filter(|(_, schema)| schema.get("properties").is_some())
+    {
         let reference = format!("#/components/schemas/{name}");
         let in_request = requests.contains(&reference);
         let in_response = responses.contains(&reference);

@@ -98,7 +98,9 @@ pub(crate) fn operations(document: &utoipa::openapi::OpenApi) -> Vec<(&'static s
             ("PATCH", &item.patch),
             ("HEAD", &item.head),
         ];
-        all.extend(methods.into_iter().filter_map(|(method, operation)| Some((method, path.as_str(), operation.as_ref()?))));
+        all.extend(
+            methods.into_iter().filter_map(|(method, operation)| Some((method, path.as_str(), operation.as_ref()?))),
+        );
     }
     all
 }
@@ -116,7 +118,8 @@ pub fn async_api_json() -> String {
     to_json(&frames::async_api(&document()))
 }
 
-/// The document at `/docs/openapi.json`. Its server is relative to that path, so that the page finds the API behind any proxy.
+/// The document at `/docs/openapi.json`. Its server is relative to that path, so that the page finds the API behind any
+/// proxy.
 pub(crate) fn page_document_json() -> String {
     let mut document = document();
     document.servers = Some(vec![utoipa::openapi::Server::new("..")]);
@@ -124,7 +127,8 @@ pub(crate) fn page_document_json() -> String {
 }
 
 fn to_json(document: &impl serde::Serialize) -> String {
-    let mut json = serde_json::to_string_pretty(document).unwrap_or_else(|error| panic!("the document is JSON: {error}"));
+    let mut json =
+        serde_json::to_string_pretty(document).unwrap_or_else(|error| panic!("the document is JSON: {error}"));
     json.push('\n');
     json
 }
@@ -140,7 +144,10 @@ mod tests {
     fn the_committed_document_is_current() {
         let committed = include_str!("../../../openapi/openapi.json");
         assert!(committed == document_json(), "openapi/openapi.json is out of date: `make openapi`");
-        assert!(include_str!("../../../openapi/asyncapi.json") == async_api_json(), "openapi/asyncapi.json is out of date: `make openapi`");
+        assert!(
+            include_str!("../../../openapi/asyncapi.json") == async_api_json(),
+            "openapi/asyncapi.json is out of date: `make openapi`"
+        );
     }
 
     /// Each operation has a unique name in lowerCamelCase, one described tag, and a default response.
@@ -150,9 +157,13 @@ mod tests {
         let tags: BTreeSet<_> = document.tags.iter().flatten().map(|tag| tag.name.as_str()).collect();
         let mut names = BTreeSet::new();
         for (method, path, operation) in operations(&document) {
-            let name = operation.operation_id.as_deref().unwrap_or_else(|| panic!("{method} {path} has no operationId"));
+            let name =
+                operation.operation_id.as_deref().unwrap_or_else(|| panic!("{method} {path} has no operationId"));
             assert!(names.insert(name), "{name} names two operations");
-            assert!(name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(|c| c.is_ascii_alphanumeric()), "{name}");
+            assert!(
+                name.starts_with(|c: char| c.is_ascii_lowercase()) && name.chars().all(|c| c.is_ascii_alphanumeric()),
+                "{name}"
+            );
             assert_eq!(operation.tags.as_ref().map_or(0, Vec::len), 1, "{name}");
             assert!(operation.tags.iter().flatten().all(|tag| tags.contains(tag.as_str())), "{name}");
             assert!(operation.responses.responses.contains_key("default"), "{name}");
@@ -165,7 +176,8 @@ mod tests {
     fn references_resolve() {
         let json: serde_json::Value = serde_json::from_str(&document_json()).unwrap();
         let text = json.to_string();
-        let references: BTreeSet<&str> = text.split("\"$ref\":\"#").skip(1).filter_map(|rest| rest.split('"').next()).collect();
+        let references: BTreeSet<&str> =
+            text.split("\"$ref\":\"#").skip(1).filter_map(|rest| rest.split('"').next()).collect();
         assert!(!references.is_empty());
         for reference in references {
             assert!(json.pointer(reference).is_some(), "{reference} does not exist");

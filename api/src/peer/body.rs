@@ -33,9 +33,9 @@ impl AnswerBody {
     pub(super) async fn new(body: PeerBody, queue: Option<&Arc<SendfileQueue>>) -> io::Result<Self> {
         let part = |part: &BodyPart| match part {
             BodyPart::Bytes(bytes) => Some(Part::Bytes(bytes.clone())),
-            BodyPart::Files(files) => {
-                queue.filter(|_| files.can_be_sent()).map(|queue| Part::Files(PlaceholderBody::new(files, Arc::clone(queue))))
-            }
+            BodyPart::Files(files) => queue
+                .filter(|_| files.can_be_sent())
+                .map(|queue| Part::Files(PlaceholderBody::new(files, Arc::clone(queue)))),
         };
         match body.0.iter().map(part).collect() {
             Some(parts) => Ok(Self { parts, bytes_left: body.0.iter().map(BodyPart::bytes).sum() }),

@@ -14,7 +14,8 @@ pub(super) const HELLO: &str = "/peer/hello";
 pub(super) const PROOF: &str = "/peer/proof";
 pub(super) const CALL: &str = "/peer/call";
 
-/// The `Host` of all requests. No web page can have this name, so none can make a browser call a peer listener on loopback.
+/// The `Host` of all requests. No web page can have this name, so none can make a browser call a peer listener on
+/// loopback.
 pub(super) const HOST: &str = "peer.tidegate.invalid";
 
 /// The message versions of a node, as `min-max`.
@@ -76,7 +77,8 @@ impl PeerSecret {
 
     /// Whether the headers have the proof of a side. The comparison takes constant time.
     pub(super) fn is_proved(&self, side: Side, nonces: &Nonces, headers: &HeaderMap) -> bool {
-        decoded(headers, &PROOF_HEADER).is_some_and(|proof| hmac::verify(&self.0, &proved(side, nonces), &proof).is_ok())
+        decoded(headers, &PROOF_HEADER)
+            .is_some_and(|proof| hmac::verify(&self.0, &proved(side, nonces), &proof).is_ok())
     }
 }
 
@@ -97,7 +99,10 @@ pub(super) fn hello() -> (Nonce, HeaderMap) {
 /// The versions and the nonce of the other side's hello.
 pub(super) fn read_hello(headers: &HeaderMap) -> Option<(Versions, Nonce)> {
     let (min, max) = headers.get(VERSIONS_HEADER)?.to_str().ok()?.split_once('-')?;
-    Some((Versions { min: min.parse().ok()?, max: max.parse().ok()? }, decoded(headers, &NONCE_HEADER)?.try_into().ok()?))
+    Some((
+        Versions { min: min.parse().ok()?, max: max.parse().ok()? },
+        decoded(headers, &NONCE_HEADER)?.try_into().ok()?,
+    ))
 }
 
 fn encoded(bytes: &[u8]) -> HeaderValue {

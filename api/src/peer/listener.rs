@@ -21,7 +21,8 @@ use tokio::time::timeout;
 
 use super::body::AnswerBody;
 use super::handshake::{
-    self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side, VERSIONS, WINDOW_BYTES,
+    self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side,
+    VERSIONS, WINDOW_BYTES,
 };
 use crate::connection::{SendfileQueue, Stream, sendfile_socket};
 use crate::listener::{self, ConnectionGuard, ListenerConfig};
@@ -35,8 +36,7 @@ const STREAMS_MAX: u32 = 100_000;
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The body of the response to a caller without TLS. A node shows its `detail`.
-const USE_TLS: &str =
-    "{\"detail\":\"this peer listener needs TLS: set tls.peer.certificate.file, tls.peer.key.file and tls.peer.ca.file\"}\n";
+const USE_TLS: &str = "{\"detail\":\"this peer listener needs TLS: set tls.peer.certificate.file, tls.peer.key.file and tls.peer.ca.file\"}\n";
 
 type Answer = Response<AnswerBody>;
 
@@ -57,9 +57,14 @@ pub fn serve(
         drain_timeout: Duration::from_secs(1),
     };
     Box::pin(async move {
-        let connection =
-            || Connection { secret: secret.clone(), service: Arc::clone(&service), stage: Mutex::new(Stage::New), files: None };
-        listener::run(listener, &config, shutdown, |stream, guard| connection().accept(stream, tls.clone(), guard)).await;
+        let connection = || Connection {
+            secret: secret.clone(),
+            service: Arc::clone(&service),
+            stage: Mutex::new(Stage::New),
+            files: None,
+        };
+        listener::run(listener, &config, shutdown, |stream, guard| connection().accept(stream, tls.clone(), guard))
+            .await;
     })
 }
 
@@ -109,7 +114,10 @@ impl Connection {
         builder.http1().timer(TokioTimer::new()).header_read_timeout(2 * IDLE_MAX).writev(true);
         let mut shared = builder.http2();
         shared.timer(TokioTimer::new()).keep_alive_interval(IDLE_MAX).keep_alive_timeout(IDLE_MAX);
-        shared.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES).max_frame_size(FRAME_BYTES);
+        shared
+            .initial_stream_window_size(WINDOW_BYTES)
+            .initial_connection_window_size(WINDOW_BYTES)
+            .max_frame_size(FRAME_BYTES);
         // Each long poll of a client can have a call, and cancels it when it ends.
         shared
             .max_concurrent_streams(STREAMS_MAX)
@@ -128,22 +136,31 @@ impl Connection {
     }
 
     async fn answer(&self, request: Request<Incoming>) -> Answer {
-        let is_of_node = request.method() == Method::POST && request.headers().get(HOST).is_some_and(|host| host == handshake::HOST);
+        let is_of_node =
+            request.method() == Method::POST && request.headers().get(HOST).is_some_and(|host| host == handshake::HOST);
         let stage = *self.stage.lock();
         match (is_of_node, request.uri().path(), stage) {
             (true, handshake::CALL, Stage::Proved) => Box::pin(self.call(request)).await,
             (true, handshake::HELLO, Stage::New) => self.hello(request.headers()),
             (true, handshake::PROOF, Stage::Greeted(nonces)) => self.proof(&nonces, request.headers()),
-            _ => refuse(StatusCode::FORBIDDEN, "this is the peer listener of a Tidegate node; clients use the node's client listener"),
+            _ => refuse(
+                StatusCode::FORBIDDEN,
+                "this is the peer listener of a Tidegate node; clients use the node's client listener",
+            ),
         }
     }
 
     fn hello(&self, headers: &HeaderMap) -> Answer {
         let Some((versions, callers_nonce)) = handshake::read_hello(headers) else {
-            return refuse(StatusCode::BAD_REQUEST, "a hello needs the headers Tidegate-Peer-Versions and Tidegate-Nonce");
+            return refuse(
+                StatusCode::BAD_REQUEST,
+                "a hello needs the headers Tidegate-Peer-Versions and Tidegate-Nonce",
+            );
         };
         if VERSIONS.highest_common(versions).is_none() {
-            let detail = format!("the caller has the message versions {versions} and the called node {VERSIONS}; upgrade the older one");
+            let detail = format!(
+                "the caller has the message versions {versions} and the called node {VERSIONS}; upgrade the older one"
+            );
             return refuse(StatusCode::CONFLICT, &detail);
         }
         let (nonce, headers) = handshake::hello();

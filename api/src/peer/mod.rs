@@ -6,9 +6,9 @@
 //!   POST /peer/call    a message of tidegate_cluster::peer       ──>   its response          any number of times
 //! ```
 //!
-//! The proofs hold for one connection. The secret is never sent, and no message is read or sent before both proofs are checked. With
-//! [TLS](crate::tls), both ends first prove a certificate of the cluster's authority. Without it, the network between the nodes has to be
-//! trusted.
+//! The proofs hold for one connection. The secret is never sent, and no message is read or sent before both proofs are
+//! checked. With [TLS](crate::tls), both ends first prove a certificate of the cluster's authority. Without it, the
+//! network between the nodes has to be trusted.
 
 mod body;
 mod handshake;

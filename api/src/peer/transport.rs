@@ -1,7 +1,7 @@
 //! The [`Transport`] over HTTP: proved connections to each address.
 //!
-//! The cluster's own calls use a pool of connections with HTTP/1.1, one call at a time, so that a heartbeat never waits behind records.
-//! All calls for clients share one connection with HTTP/2.
+//! The cluster's own calls use a pool of connections with HTTP/1.1, one call at a time, so that a heartbeat never waits
+//! behind records. All calls for clients share one connection with HTTP/2.
 
 use std::collections::{BTreeMap, HashMap};
 use std::error::Error;
@@ -26,7 +26,8 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{Instant, timeout};
 
 use super::handshake::{
-    self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, PROOF_HEADER, PeerSecret, Side, VERSIONS, WINDOW_BYTES,
+    self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, PROOF_HEADER, PeerSecret, Side, VERSIONS,
+    WINDOW_BYTES,
 };
 use crate::tls::Tls;
 
@@ -34,7 +35,8 @@ use crate::tls::Tls;
 const IDLE_CONNECTIONS_MAX: usize = 8;
 /// Connections that are being made to one address.
 const CONNECTING_MAX: usize = 8;
-/// The time for getting the shared connection. It ends before a silent node is fenced, so that a call is known not to have been sent.
+/// The time for getting the shared connection. It ends before a silent node is fenced, so that a call is known not to
+/// have been sent.
 const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of the largest response in a handshake, in bytes.
 const PROBLEM_BYTES_MAX: usize = 4_096;
@@ -58,7 +60,11 @@ impl Connection {
                 connection.try_send_request(request).await
             }
             Self::Shared(connection) => {
-                let uri = Uri::builder().scheme("http").authority(handshake::HOST).path_and_query(request.uri().path()).build();
+                let uri = Uri::builder()
+                    .scheme("http")
+                    .authority(handshake::HOST)
+                    .path_and_query(request.uri().path())
+                    .build();
                 *request.uri_mut() = uri.unwrap_or_default();
                 connection.try_send_request(request).await
             }
@@ -152,8 +158,8 @@ impl HttpTransport {
         Ok(connection)
     }
 
-    /// Makes a connection. If the caller stops waiting, the connection goes to the pool: on a slow network, a handshake can take longer
-    /// than the timeout of a call.
+    /// Makes a connection. If the caller stops waiting, the connection goes to the pool: on a slow network, a handshake
+    /// can take longer than the timeout of a call.
     async fn connect(&self, pool: &Arc<Pool>, to: Target<'_>) -> Result<Connection, Failed> {
         let permit = Arc::clone(&pool.connecting).acquire_owned().await;
         let pool = Arc::clone(pool);
@@ -179,7 +185,9 @@ impl HttpTransport {
             return Arc::clone(pool);
         }
         // Addresses come from operators and from nodes that want to join, so pools that are not in use must not gather.
-        pools.retain(|_, pool| Arc::strong_count(pool) > 1 || pool.idle.lock().iter().any(|(_, since)| since.elapsed() < IDLE_MAX));
+        pools.retain(|_, pool| {
+            Arc::strong_count(pool) > 1 || pool.idle.lock().iter().any(|(_, since)| since.elapsed() < IDLE_MAX)
+        });
         let pool = Arc::new(Pool {
             idle: Mutex::default(),
             shared: tokio::sync::Mutex::default(),
@@ -228,7 +236,9 @@ async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared:
     // If the socket refuses the option, its first write fails as well.
     let _ = stream.set_nodelay(true);
     let begun = match tls {
-        Some(tls) => begin(tls.connect(stream, to.address).await.map_err(|error| not_connected(&error))?, is_shared).await,
+        Some(tls) => {
+            begin(tls.connect(stream, to.address).await.map_err(|error| not_connected(&error))?, is_shared).await
+        }
         None => begin(stream, is_shared).await,
     };
     let mut connection = begun.map_err(|error| not_connected(&error))?;
@@ -237,8 +247,12 @@ async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared:
     let hello = step(&mut connection, handshake::HELLO, hello).await?;
     let hello = handshake::read_hello(&hello).filter(|(versions, _)| VERSIONS.highest_common(*versions).is_some());
     let nonces = [nonce, hello.ok_or_else(|| rejected("this is no peer listener with a common message version"))?.1];
-    let proof =
-        step(&mut connection, handshake::PROOF, HeaderMap::from_iter([(PROOF_HEADER, secret.prove(Side::Caller, &nonces))])).await?;
+    let proof = step(
+        &mut connection,
+        handshake::PROOF,
+        HeaderMap::from_iter([(PROOF_HEADER, secret.prove(Side::Caller, &nonces))]),
+    )
+    .await?;
     if secret.is_proved(Side::Listener, &nonces, &proof) {
         Ok(connection)
     } else {
@@ -247,7 +261,10 @@ async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared:
 }
 
 /// Begins HTTP on a stream. Its task ends when the connection is dropped.
-async fn begin(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, is_shared: bool) -> hyper::Result<Connection> {
+async fn begin(
+    stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static,
+    is_shared: bool,
+) -> hyper::Result<Connection> {
     let stream = TokioIo::new(stream);
     if !is_shared {
         let (connection, driver) = http1::handshake(stream).await?;
@@ -260,7 +277,10 @@ async fn begin(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, is_
         .keep_alive_interval(HANDSHAKE_TIMEOUT)
         .keep_alive_timeout(HANDSHAKE_TIMEOUT)
         .keep_alive_while_idle(true);
-    builder.initial_stream_window_size(WINDOW_BYTES).initial_connection_window_size(WINDOW_BYTES).max_frame_size(FRAME_BYTES);
+    builder
+        .initial_stream_window_size(WINDOW_BYTES)
+        .initial_connection_window_size(WINDOW_BYTES)
+        .max_frame_size(FRAME_BYTES);
     let (connection, driver) = builder.max_local_error_reset_streams(None).handshake(stream).await?;
     tokio::spawn(driver);
     Ok(Connection::Shared(connection))
@@ -269,7 +289,10 @@ async fn begin(stream: impl AsyncRead + AsyncWrite + Unpin + Send + 'static, is_
 /// One request of the handshake. Returns the headers of its response.
 async fn step(connection: &mut Connection, path: &'static str, headers: HeaderMap) -> Result<HeaderMap, Failed> {
     let answered = async {
-        let response = connection.send(post(path, headers, Bytes::new())).await.map_err(|error| not_connected(&error.into_error()))?;
+        let response = connection
+            .send(post(path, headers, Bytes::new()))
+            .await
+            .map_err(|error| not_connected(&error.into_error()))?;
         read(response, PROBLEM_BYTES_MAX).await
     };
     match answered.await {
@@ -296,18 +319,28 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<(HeaderM
         return Ok((head.headers, body));
     }
     // Only the problems of the client listener have a code.
-    let problem = serde_json::from_slice::<serde_json::Value>(&body).ok().filter(|problem| problem.get("code").is_none());
+    let problem =
+        serde_json::from_slice::<serde_json::Value>(&body).ok().filter(|problem| problem.get("code").is_none());
     let detail = problem.as_ref().and_then(|problem| problem["detail"].as_str());
     let failure = if head.status.is_client_error() { CallFailure::Rejected } else { CallFailure::Broken };
-    Err((failure, detail.map_or_else(|| format!("this is no peer listener: it answers with status {}", head.status), str::to_owned)))
+    Err((
+        failure,
+        detail
+            .map_or_else(|| format!("this is no peer listener: it answers with status {}", head.status), str::to_owned),
+    ))
 }
 
-/// The failure of a handshake. With TLS 1.3, a caller learns that its certificate is refused only when it reads the first response.
+/// The failure of a handshake. With TLS 1.3, a caller learns that its certificate is refused only when it reads the
+/// first response.
 fn not_connected(error: &(dyn Error + 'static)) -> Failed {
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());
     match causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()) {
-        Some(rustls::Error::InvalidMessage(_)) => (CallFailure::Rejected, "the listener does not speak TLS, but this node does".to_owned()),
-        Some(error @ rustls::Error::AlertReceived(_)) => (CallFailure::Rejected, format!("the listener refuses this node's TLS: {error}")),
+        Some(rustls::Error::InvalidMessage(_)) => {
+            (CallFailure::Rejected, "the listener does not speak TLS, but this node does".to_owned())
+        }
+        Some(error @ rustls::Error::AlertReceived(_)) => {
+            (CallFailure::Rejected, format!("the listener refuses this node's TLS: {error}"))
+        }
         Some(error) => (CallFailure::Rejected, format!("this node refuses the listener's TLS: {error}")),
         None => (CallFailure::NotConnected, error.to_string()),
     }

@@ -1,7 +1,8 @@
 //! Hints: what the client probably meant with a request that fails. A hint is added to the `detail` of the problem.
 //!
-//! Each row is a mistake that newcomers make. [`PATHS`] knows methods, paths and content types, [`BODIES`] what is sent in place of
-//! `{"records":[…]}`, [`LINES`] what is sent in place of a record on one line, [`VALUES`] in place of a value.
+//! Each row is a mistake that newcomers make. [`PATHS`] knows methods, paths and content types, [`BODIES`] what is sent
+//! in place of `{"records":[…]}`, [`LINES`] what is sent in place of a record on one line, [`VALUES`] in place of a
+//! value.
 
 use axum::http::Method;
 use tidegate_types::ErrorCode;
@@ -10,7 +11,9 @@ use crate::error::ApiError;
 use crate::records::json_scanner::line_and_column;
 use crate::records::read_json::FIELDS;
 
-use ErrorCode::{MethodNotAllowed as NoMethod, RouteNotFound as NoPath, TopicNotFound as NoTopic, UnsupportedMediaType as WrongType};
+use ErrorCode::{
+    MethodNotAllowed as NoMethod, RouteNotFound as NoPath, TopicNotFound as NoTopic, UnsupportedMediaType as WrongType,
+};
 
 /// A hint repeats parts of the path, but no long ones.
 const PATH_BYTES_MAX: usize = 300;
@@ -20,20 +23,45 @@ const ANY: &str = "*";
 const OTHER_CONTENT: &str = "one record a line (application/x-ndjson) goes to POST /v1/topics/{topic}/records/stream, \
     plain events and lines to POST /v1/topics/{topic}/values, any other content to POST /v1/topics/{topic}/raw";
 
-/// Code, method, path and hint. The first row that matches is used. `{name}` matches one segment of the path and is replaced in the hint,
-/// `**` matches any rest, and `{path}` in a hint is the whole path.
+/// Code, method, path and hint. The first row that matches is used. `{name}` matches one segment of the path and is
+/// replaced in the hint, `**` matches any rest, and `{path}` in a hint is the whole path.
 const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
-    (NoMethod, "GET", "/v1/topics/{topic}/records", "records are read by partition: GET /v1/topics/{topic}/partitions/0/records?offset=0"),
-    (NoMethod, "DELETE", "/v1/topics/{topic}/records", "POST /v1/topics/{topic}/partitions/0/trim deletes records up to an offset"),
+    (
+        NoMethod,
+        "GET",
+        "/v1/topics/{topic}/records",
+        "records are read by partition: GET /v1/topics/{topic}/partitions/0/records?offset=0",
+    ),
+    (
+        NoMethod,
+        "DELETE",
+        "/v1/topics/{topic}/records",
+        "POST /v1/topics/{topic}/partitions/0/trim deletes records up to an offset",
+    ),
     (
         NoMethod,
         "GET",
         "/v1/topics/{topic}/records/stream",
         "GET /v1/topics/{topic}/partitions/0/records?offset=0&max_wait_ms=30000 reads, and waits for new records",
     ),
-    (NoMethod, "GET", "/v1/topics/{topic}/raw", "GET /v1/topics/{topic}/partitions/0/records/0 reads one value as it is"),
-    (NoMethod, "GET", "/v1/topics/{topic}/values", "records are read by partition: GET /v1/topics/{topic}/partitions/0/records?offset=0"),
-    (NoMethod, "POST", "/v1/topics/{topic}", "POST /v1/topics/{topic}/records writes records, PUT /v1/topics/{topic} creates the topic"),
+    (
+        NoMethod,
+        "GET",
+        "/v1/topics/{topic}/raw",
+        "GET /v1/topics/{topic}/partitions/0/records/0 reads one value as it is",
+    ),
+    (
+        NoMethod,
+        "GET",
+        "/v1/topics/{topic}/values",
+        "records are read by partition: GET /v1/topics/{topic}/partitions/0/records?offset=0",
+    ),
+    (
+        NoMethod,
+        "POST",
+        "/v1/topics/{topic}",
+        "POST /v1/topics/{topic}/records writes records, PUT /v1/topics/{topic} creates the topic",
+    ),
     (NoMethod, "PUT", "/v1/topics", "PUT /v1/topics/{name} creates a topic"),
     (NoMethod, "DELETE", "/v1/topics", "DELETE /v1/topics/{name} deletes a topic"),
     (
@@ -43,7 +71,12 @@ const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
         "POST /v1/topics/{topic}/partitions/{partition}/trim deletes records up to an offset",
     ),
     (NoMethod, "GET", "/topics/{topic}", "GET /v1/topics/{topic} describes it"),
-    (NoMethod, "GET", "/topics/{topic}/partitions/{partition}", "GET /v1/topics/{topic}/partitions/{partition}/records?offset=0 reads it"),
+    (
+        NoMethod,
+        "GET",
+        "/topics/{topic}/partitions/{partition}",
+        "GET /v1/topics/{topic}/partitions/{partition}/records?offset=0 reads it",
+    ),
     (NoPath, "GET", "/v1/topics/{topic}/partitions", "GET /v1/topics/{topic} describes them"),
     (
         NoPath,
@@ -57,13 +90,23 @@ const PATHS: &[(ErrorCode, &str, &str, &str)] = &[
         "/v1/topics/{topic}/partitions/{partition}",
         "POST /v1/topics/{topic}/partitions/{partition}/records writes records to it",
     ),
-    (NoPath, ANY, "/v1/topics/{topic}/offsets", "GET /v1/topics/{topic}/partitions/0/offsets tells those of a partition"),
+    (
+        NoPath,
+        ANY,
+        "/v1/topics/{topic}/offsets",
+        "GET /v1/topics/{topic}/partitions/0/offsets tells those of a partition",
+    ),
     (NoPath, ANY, "/v1/topics/{topic}/config", "GET /v1/topics/{topic} shows it, PATCH /v1/topics/{topic} changes it"),
     (NoPath, "GET", "/v1/topics/{topic}/{other}", "GET /v1/topics/{topic}/partitions/0/records?offset=0 reads records"),
     (NoPath, "POST", "/v1/topics/{topic}/{other}", "POST /v1/topics/{topic}/records writes records"),
     (NoPath, ANY, "/v1/topic/**", "the paths of topics begin with /v1/topics"),
     (NoPath, ANY, "/v1/consumers/**", "PUT /v1/groups/{group}/members/{member} joins a consumer group"),
-    (NoPath, ANY, "/v1/groups/**", "PUT /v1/groups/{group}/members/{member} joins a group, GET /v1/groups/{group} describes it"),
+    (
+        NoPath,
+        ANY,
+        "/v1/groups/**",
+        "PUT /v1/groups/{group}/members/{member} joins a group, GET /v1/groups/{group} describes it",
+    ),
     (NoPath, ANY, "/consumers/**", "PUT /v1/groups/{group}/members/{member} joins a consumer group"),
     (NoPath, ANY, "/v3/**", "of the Kafka REST proxy's API, the node has producing in version 2: POST /topics/{name}"),
     (NoPath, ANY, "/topics/**", "it is /v1{path}"),
@@ -143,7 +186,8 @@ const LINES: &[(Shape, &str)] = &[
     (Shape::Text, LINES_OF_TEXT),
 ];
 
-const LINES_OF_TEXT: &str = "lines of text are sent with the header Content-Type: text/plain, and without key and timestamp";
+const LINES_OF_TEXT: &str =
+    "lines of text are sent with the header Content-Type: text/plain, and without key and timestamp";
 
 /// Hints for a line that should be a JSON value.
 const VALUES: &[(Shape, &str)] = &[
@@ -230,7 +274,8 @@ pub(crate) fn on_body(error: ApiError, text: &str, topic: &str) -> ApiError {
     on_shape(error, shape.hint(BODIES), topic)
 }
 
-/// Adds the position `at` in `text` to a problem. If `text` is one line of a stream, [`on_line`] adds the line's number.
+/// Adds the position `at` in `text` to a problem. If `text` is one line of a stream, [`on_line`] adds the line's
+/// number.
 pub(crate) fn placed(problem: ApiError, text: &str, at: usize, is_one_line: bool) -> ApiError {
     let (line, column) = line_and_column(text, at);
     let problem = problem.with("column", column);
@@ -293,10 +338,16 @@ mod tests {
         let document = serde_json::to_value(crate::openapi::document()).unwrap();
         let paths = document["paths"].as_object().unwrap();
         let exists = |method: &str, path: &str| {
-            paths.iter().any(|(known, calls)| names(known, path).is_some() && calls.get(method.to_lowercase()).is_some())
+            paths
+                .iter()
+                .any(|(known, calls)| names(known, path).is_some() && calls.get(method.to_lowercase()).is_some())
         };
         for (code, method, pattern, hint) in PATHS {
-            let path = pattern.replace("{topic}", "orders").replace("{partition}", "2").replace("{other}", "messages").replace("/**", "/x");
+            let path = pattern
+                .replace("{topic}", "orders")
+                .replace("{partition}", "2")
+                .replace("{other}", "messages")
+                .replace("/**", "/x");
             let found = path_hint(*code, if *method == ANY { "GET" } else { method }, &path).unwrap();
             let filled = hint.replace("{topic}", "orders").replace("{partition}", "2").replace("{path}", &path);
             assert_eq!(found, filled, "{method} {path} finds another row");
@@ -335,7 +386,11 @@ mod tests {
     fn problems_contain_their_line() {
         let error = ApiError::malformed_body("an object is expected here").with("column", 4);
         let problem = on_line(error, 3, b"21 degrees", "t");
-        assert!(problem.detail().starts_with("line 3, column 4: an object is expected here; lines of text"), "{}", problem.detail());
+        assert!(
+            problem.detail().starts_with("line 3, column 4: an object is expected here; lines of text"),
+            "{}",
+            problem.detail()
+        );
         let problem = on_line(ApiError::new(ErrorCode::RecordRejected, "a key is needed"), 7, b"{}", "t");
         assert_eq!(problem.detail(), "line 7: a key is needed");
         let problem = on_body(ApiError::malformed_body("no such field"), r#"{"topic":"t","records":[]}"#, "t");

@@ -35,27 +35,49 @@ static IDENTITY_HEADERS: [HeaderName; 5] = [IDEMPOTENCY_KEY, PRODUCER_ID, PRODUC
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "it is a schema")]
 pub(crate) struct KeyHeader {
-    /// A unique value for the request, such as a UUID. A repeated request with the same key is not written again within the window
-    /// (`Idempotency-Window`, in seconds). Its response has the offsets of the first write, and `Idempotency-Replayed: true`.
-    #[param(rename = "Idempotency-Key", required = false, nullable = false, min_length = 1, max_length = 128, pattern = "^[!-~]+$")]
+    /// A unique value for the request, such as a UUID. A repeated request with the same key is not written again within
+    /// the window (`Idempotency-Window`, in seconds). Its response has the offsets of the first write, and
+    /// `Idempotency-Replayed: true`.
+    #[param(
+        rename = "Idempotency-Key",
+        required = false,
+        nullable = false,
+        min_length = 1,
+        max_length = 128,
+        pattern = "^[!-~]+$"
+    )]
     key: Option<String>,
 }
 
-/// The headers that make requests to one partition safe to repeat, and keep the order of their records: all three, or none.
+/// The headers that make requests to one partition safe to repeat, and keep the order of their records: all three, or
+/// none.
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Header)]
 #[expect(dead_code, reason = "it is a schema")]
 pub(crate) struct ProducerHeaders {
     /// The producer's name, which the client chooses.
-    #[param(rename = "Producer-Id", required = false, nullable = false, min_length = 1, max_length = 128, pattern = "^[!-~]+$")]
+    #[param(
+        rename = "Producer-Id",
+        required = false,
+        nullable = false,
+        min_length = 1,
+        max_length = 128,
+        pattern = "^[!-~]+$"
+    )]
     id: Option<String>,
-    /// The producer's epoch. Requests with an epoch below the current one are refused. Sequences begin at 0 in each epoch. Clients choose
-    /// epochs up to 32767 themselves; `bindProducer` assigns higher ones.
-    #[param(rename = "Producer-Epoch", required = false, nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
+    /// The producer's epoch. Requests with an epoch below the current one are refused. Sequences begin at 0 in each
+    /// epoch. Clients choose epochs up to 32767 themselves; `bindProducer` assigns higher ones.
+    #[param(
+        rename = "Producer-Epoch",
+        required = false,
+        nullable = false,
+        minimum = 0,
+        maximum = 9_007_199_254_740_991_i64
+    )]
     epoch: Option<i64>,
-    /// The sequence of the first record: the number of records that the producer sent to the partition earlier in this epoch. After
-    /// 2147483647 follows 0. The response has the next sequence in `Producer-Next-Seq`, and `Producer-Duplicate: true` if the records were
-    /// written before.
+    /// The sequence of the first record: the number of records that the producer sent to the partition earlier in this
+    /// epoch. After 2147483647 follows 0. The response has the next sequence in `Producer-Next-Seq`, and
+    /// `Producer-Duplicate: true` if the records were written before.
     #[param(rename = "Producer-Seq", required = false, nullable = false, minimum = 0, maximum = 2_147_483_647)]
     sequence: Option<i32>,
 }
@@ -75,7 +97,11 @@ pub(crate) enum RequestTarget {
 ///
 /// # Errors
 /// 400 `malformed-header`, `producer-headers-need-partition`.
-pub(crate) fn read_identity(headers: &HeaderMap, target: RequestTarget, acks: Acks) -> Result<RequestIdentity, ApiError> {
+pub(crate) fn read_identity(
+    headers: &HeaderMap,
+    target: RequestTarget,
+    acks: Acks,
+) -> Result<RequestIdentity, ApiError> {
     if !has_any(headers, &IDENTITY_HEADERS) {
         return Ok(RequestIdentity::None);
     }
@@ -93,7 +119,10 @@ pub(crate) fn read_identity(headers: &HeaderMap, target: RequestTarget, acks: Ac
         (None, Some(name)) => (read_sequence(headers, target, &name)?, PRODUCER_ID),
     };
     if acks == Acks::None {
-        return Err(ApiError::malformed_header(name.as_str(), "with acks=none nobody learns whether it is to be sent again"));
+        return Err(ApiError::malformed_header(
+            name.as_str(),
+            "with acks=none nobody learns whether it is to be sent again",
+        ));
     }
     Ok(identity)
 }
@@ -102,22 +131,32 @@ pub(crate) fn read_identity(headers: &HeaderMap, target: RequestTarget, acks: Ac
 ///
 /// # Errors
 /// 422 `validation-failed`.
-pub(crate) fn frame_identity(key: Option<String>, producer: Option<(String, u64, u32)>, acks: Acks) -> Result<RequestIdentity, ApiError> {
+pub(crate) fn frame_identity(
+    key: Option<String>,
+    producer: Option<(String, u64, u32)>,
+    acks: Acks,
+) -> Result<RequestIdentity, ApiError> {
     let name = |pointer: &str, name: String| {
         let detail = || format!("1 to {PRODUCER_NAME_BYTES_MAX} visible ASCII characters are expected");
-        Some(name).filter(|name| is_producer_name(name.as_bytes())).ok_or_else(|| ApiError::invalid(pointer, "invalid-name", detail()))
+        Some(name)
+            .filter(|name| is_producer_name(name.as_bytes()))
+            .ok_or_else(|| ApiError::invalid(pointer, "invalid-name", detail()))
     };
     match (key, producer) {
         (None, None) => Ok(RequestIdentity::None),
-        _ if acks == Acks::None => Err(ApiError::invalid("/acks", "needs-ack", "a frame that may be sent again needs an acknowledgement")),
-        (Some(_), Some(_)) => {
-            Err(ApiError::invalid("/producer", "at-most-one-of", "a frame has a producer or an idempotency_key, not both"))
+        _ if acks == Acks::None => {
+            Err(ApiError::invalid("/acks", "needs-ack", "a frame that may be sent again needs an acknowledgement"))
         }
+        (Some(_), Some(_)) => Err(ApiError::invalid(
+            "/producer",
+            "at-most-one-of",
+            "a frame has a producer or an idempotency_key, not both",
+        )),
         (Some(key), None) => name("/idempotency_key", key).map(RequestIdentity::Key),
         (None, Some((producer, epoch, sequence))) => {
             let numbers = Offset::new(epoch).map(Offset::to_i64).zip(i32::try_from(sequence).ok());
-            let (epoch, sequence) =
-                numbers.ok_or_else(|| ApiError::invalid("/producer", "out-of-range", "epoch is below 2^53, seq below 2^31"))?;
+            let (epoch, sequence) = numbers
+                .ok_or_else(|| ApiError::invalid("/producer", "out-of-range", "epoch is below 2^53, seq below 2^31"))?;
             Ok(RequestIdentity::Sequence { producer: name("/producer/id", producer)?, epoch, sequence })
         }
     }
@@ -130,11 +169,14 @@ fn read_sequence(headers: &HeaderMap, target: RequestTarget, name: &HeaderName) 
             let detail = "records are numbered in each partition by itself, so the path has to name one";
             return Err(ApiError::new(ErrorCode::ProducerHeadersNeedPartition, detail).with("header", name.as_str()));
         }
-        RequestTarget::Batches => return Err(ApiError::malformed_header(name.as_str(), "a stored batch says itself who sends it")),
+        RequestTarget::Batches => {
+            return Err(ApiError::malformed_header(name.as_str(), "a stored batch says itself who sends it"));
+        }
         RequestTarget::Partition => {}
     }
     let required = |name: &HeaderName| {
-        let missing = || ApiError::malformed_header(name.as_str(), "producer-id, producer-epoch and producer-seq come together");
+        let missing =
+            || ApiError::malformed_header(name.as_str(), "producer-id, producer-epoch and producer-seq come together");
         only(headers, name)?.ok_or_else(missing)
     };
     Ok(RequestIdentity::Sequence {
@@ -148,12 +190,12 @@ impl ApiError {
     /// Adds how to repeat a request that may have been written.
     pub(crate) fn with_retry_advice(self, retry_by: Option<RetryBy>) -> Self {
         match retry_by {
-            Some(RetryBy::Key) if self.side_effects() == SideEffects::Possible => {
-                self.adding("send the same request with the same Idempotency-Key again: what is written is not written again")
-            }
-            Some(RetryBy::Sequence) if self.side_effects() == SideEffects::Possible => {
-                self.adding("send the same records with the same epoch and sequence again: what is written is not written again")
-            }
+            Some(RetryBy::Key) if self.side_effects() == SideEffects::Possible => self.adding(
+                "send the same request with the same Idempotency-Key again: what is written is not written again",
+            ),
+            Some(RetryBy::Sequence) if self.side_effects() == SideEffects::Possible => self.adding(
+                "send the same records with the same epoch and sequence again: what is written is not written again",
+            ),
             _ => self,
         }
     }
@@ -228,14 +270,23 @@ fn visible(name: &HeaderName, value: &HeaderValue) -> Result<String, ApiError> {
     let bytes = value.as_bytes();
     let text = std::str::from_utf8(bytes).ok().filter(|_| is_producer_name(bytes));
     text.map(str::to_owned).ok_or_else(|| {
-        ApiError::malformed_header(name.as_str(), format_args!("1 to {PRODUCER_NAME_BYTES_MAX} visible ASCII characters are expected"))
+        ApiError::malformed_header(
+            name.as_str(),
+            format_args!("1 to {PRODUCER_NAME_BYTES_MAX} visible ASCII characters are expected"),
+        )
     })
 }
 
-fn number<N: Copy + FromStr + PartialOrd + Display>(name: &HeaderName, value: &HeaderValue, max: N) -> Result<N, ApiError> {
+fn number<N: Copy + FromStr + PartialOrd + Display>(
+    name: &HeaderName,
+    value: &HeaderValue,
+    max: N,
+) -> Result<N, ApiError> {
     let text = value.to_str().ok().filter(|text| !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()));
     let number = text.and_then(|text| text.parse().ok()).filter(|number| *number <= max);
-    number.ok_or_else(|| ApiError::malformed_header(name.as_str(), format_args!("a whole number from 0 to {max} is expected")))
+    number.ok_or_else(|| {
+        ApiError::malformed_header(name.as_str(), format_args!("a whole number from 0 to {max} is expected"))
+    })
 }
 
 #[cfg(test)]
@@ -263,7 +314,8 @@ mod tests {
         let epoch = &PRODUCER_EPOCH;
         let seq = &PRODUCER_SEQ;
         let key = &IDEMPOTENCY_KEY;
-        let by_sequence = RequestIdentity::Sequence { producer: "meter-7".to_owned(), epoch: 3, sequence: 2_147_483_647 };
+        let by_sequence =
+            RequestIdentity::Sequence { producer: "meter-7".to_owned(), epoch: 3, sequence: 2_147_483_647 };
         let whole = [(id, "meter-7"), (epoch, "3"), (seq, "2147483647")];
         assert_eq!(read(&[], RequestTarget::Topic), Ok(RequestIdentity::None));
         assert_eq!(read(&whole, RequestTarget::Partition), Ok(by_sequence));
@@ -318,7 +370,8 @@ mod tests {
             let mut headers = IdempotencyHeaders::default();
             headers.add(&ProduceResponse { partitions, records: Vec::new(), next_sequence });
             let headers = headers.into_headers();
-            let mut lines: Vec<_> = headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
+            let mut lines: Vec<_> =
+                headers.iter().map(|(name, value)| format!("{name}: {}", value.to_str().unwrap())).collect();
             lines.sort();
             lines
         };

@@ -97,7 +97,8 @@ pub(crate) fn produce_problem(error: ProduceError, form: Form) -> ApiError {
             ApiError::new(ErrorCode::RecordRejected, detail).with("errors", errors)
         }
         ProduceError::StoredRecords { batch, errors: RecordErrors { listed, .. } } => {
-            let error = |error: &RecordError| json!({"index": error.index, "code": error.rule.name(), "detail": error.detail});
+            let error =
+                |error: &RecordError| json!({"index": error.index, "code": error.rule.name(), "detail": error.detail});
             let errors: Vec<_> = listed.iter().map(error).collect();
             ApiError::new(ErrorCode::RecordRejected, detail).with("errors", errors).with("batch", batch)
         }
@@ -109,10 +110,13 @@ pub(crate) fn produce_problem(error: ProduceError, form: Form) -> ApiError {
         ProduceError::TooLarge { index: Some(_), actual, limit } if !has_indexes => {
             produce_problem(ProduceError::TooLarge { index: None, actual, limit }, form)
         }
-        ProduceError::TooLarge { index, actual, limit } => {
-            ApiError::new(ErrorCode::RecordTooLarge, detail).with_some("index", index).with("actual", actual).with("limit", limit)
+        ProduceError::TooLarge { index, actual, limit } => ApiError::new(ErrorCode::RecordTooLarge, detail)
+            .with_some("index", index)
+            .with("actual", actual)
+            .with("limit", limit),
+        ProduceError::PartitionNotFound { index, error } => {
+            ApiError::from(error).with_some("index", has_indexes.then_some(index))
         }
-        ProduceError::PartitionNotFound { index, error } => ApiError::from(error).with_some("index", has_indexes.then_some(index)),
         ProduceError::Batch { batch, error } => ApiError::from(Error::Batch(error)).with("batch", batch),
         ProduceError::UnpackedTooLarge { limit } | ProduceError::RecordsTooLarge { limit } => {
             ApiError::new(ErrorCode::BodyTooLarge, detail).with("limit", limit)
@@ -137,14 +141,17 @@ fn record_json(error: &RecordError, form: Form) -> Value {
     let code = error.rule.name();
     let detail = &error.detail;
     match form {
-        Form::Envelope => json!({"index": index, "pointer": format!("/records/{index}{pointer}"), "code": code, "detail": detail}),
+        Form::Envelope => {
+            json!({"index": index, "pointer": format!("/records/{index}{pointer}"), "code": code, "detail": detail})
+        }
         Form::List => json!({"index": index, "pointer": format!("/{index}"), "code": code, "detail": detail}),
         Form::Record => json!({"pointer": pointer, "code": code, "detail": detail}),
         Form::Values => json!({"code": code, "detail": detail}),
     }
 }
 
-/// 504 `partial-write`, with what is known of each record. If there are too many, the response names the partitions that are written.
+/// 504 `partial-write`, with what is known of each record. If there are too many, the response names the partitions
+/// that are written.
 fn partial_problem(partial: &PartialWrite, detail: String) -> ApiError {
     let problem = ApiError::new(ErrorCode::PartialWrite, detail);
     let problem = if partial.records.len() <= RESULTS_MAX {
@@ -165,7 +172,9 @@ fn partial_problem(partial: &PartialWrite, detail: String) -> ApiError {
 }
 
 fn partial_results(PartialWrite { partitions, records }: &PartialWrite) -> Vec<Value> {
-    let base_offset = |(_, result): &(_, Result<AppendReceipt, Error>)| result.as_ref().map_or(0, |receipt| receipt.base_offset.get());
+    let base_offset = |(_, result): &(_, Result<AppendReceipt, Error>)| {
+        result.as_ref().map_or(0, |receipt| receipt.base_offset.get())
+    };
     let mut next: Vec<u64> = partitions.iter().map(base_offset).collect();
     let result = |(index, record): (usize, &tidegate_cluster::RecordPlacement)| {
         let (partition, result) = &partitions[record.part];
@@ -188,7 +197,8 @@ mod tests {
 
     use super::*;
 
-    /// The problem of a partial write tells for each record where it was written, that it was not, or that it may have been.
+    /// The problem of a partial write tells for each record where it was written, that it was not, or that it may have
+    /// been.
     #[test]
     fn partial_writes_tell_each_record() {
         let receipt = AppendReceipt {
@@ -210,25 +220,37 @@ mod tests {
             {"index": 3, "state": "not_written", "partition": 5},
         ]);
         assert_eq!((problem.code(), &problem.extras()["results"]), (ErrorCode::PartialWrite, &expected));
-        assert_eq!((&problem.extras()["cause"], &problem.extras()["timed_out"]), (&json!("write-timeout"), &json!(false)));
+        assert_eq!(
+            (&problem.extras()["cause"], &problem.extras()["timed_out"]),
+            (&json!("write-timeout"), &json!(false))
+        );
     }
 
-    /// Errors have the pointer and the rule of their record. A response lists 100 of them at most, and tells how many there are.
+    /// Errors have the pointer and the rule of their record. A response lists 100 of them at most, and tells how many
+    /// there are.
     #[test]
     fn broken_rules_are_listed() {
-        let error = |index| RecordError { index, ..RecordError::new(RecordField::Header(3), RecordRule::AtMostOneOf, "no") };
+        let error =
+            |index| RecordError { index, ..RecordError::new(RecordField::Header(3), RecordRule::AtMostOneOf, "no") };
         let errors = |count| RecordErrors { listed: (0..count).map(error).collect(), count };
         let problem = produce_problem(ProduceError::Records(errors(250)), Form::Envelope);
         let listed = problem.extras()["errors"].as_array().unwrap();
-        let expected = json!({"index": 99, "pointer": "/records/99/headers/3", "code": "at-most-one-of", "detail": "no"});
+        let expected =
+            json!({"index": 99, "pointer": "/records/99/headers/3", "code": "at-most-one-of", "detail": "no"});
         assert_eq!((listed.len(), &listed[99]), (100, &expected));
         assert_eq!(problem.detail(), "250 records break rules; the first: no");
         let problem = produce_problem(ProduceError::Records(errors(1)), Form::Record);
-        assert_eq!(problem.extras()["errors"], json!([{"pointer": "/headers/3", "code": "at-most-one-of", "detail": "no"}]));
+        assert_eq!(
+            problem.extras()["errors"],
+            json!([{"pointer": "/headers/3", "code": "at-most-one-of", "detail": "no"}])
+        );
         assert_eq!(problem.detail(), "no");
         let stored = ProduceError::StoredRecords { batch: 4, errors: errors(2) };
         let problem = produce_problem(stored, Form::Record);
-        assert_eq!((&problem.extras()["errors"][1]["code"], &problem.extras()["batch"]), (&json!("at-most-one-of"), &json!(4)));
+        assert_eq!(
+            (&problem.extras()["errors"][1]["code"], &problem.extras()["batch"]),
+            (&json!("at-most-one-of"), &json!(4))
+        );
         assert_eq!(problem.detail(), "2 records break rules; the first: record 0: no");
     }
 
@@ -240,7 +262,10 @@ mod tests {
         assert_eq!((&named.extras()["index"], &named.extras()["limit"]), (&json!(4), &json!(8)));
         assert_eq!(named.detail(), "record 4 takes 9 bytes, more than max.message.bytes = 8");
         for unnamed in [problem(None, Form::Envelope), problem(Some(0), Form::Record)] {
-            assert_eq!((unnamed.extras().get("index"), unnamed.detail().starts_with("what is to be one batch")), (None, true));
+            assert_eq!(
+                (unnamed.extras().get("index"), unnamed.detail().starts_with("what is to be one batch")),
+                (None, true)
+            );
         }
     }
 }

@@ -33,7 +33,8 @@ pub(crate) struct ProduceResult {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) offset: Option<u64>,
-    /// The record's timestamp, in ms since 1970-01-01 UTC. Absent without `offset`, and for a duplicate whose record was deleted.
+    /// The record's timestamp, in ms since 1970-01-01 UTC. Absent without `offset`, and for a duplicate whose record
+    /// was deleted.
     #[schema(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) timestamp: Option<i64>,
@@ -43,7 +44,8 @@ pub(crate) struct ProduceResult {
 #[derive(Debug, serde::Serialize, ToSchema)]
 #[schema(example = json!({"base_offset": 1042, "last_offset": 1050, "durability": "fsync"}))]
 pub(crate) struct BatchesResponse {
-    /// The offset of the first record. Absent with `acks=none`, and for a duplicate whose offsets the partition no longer stores.
+    /// The offset of the first record. Absent with `acks=none`, and for a duplicate whose offsets the partition no
+    /// longer stores.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) base_offset: Option<u64>,
@@ -79,14 +81,18 @@ pub(crate) struct LastOffset {
     pub(crate) offset: Option<u64>,
 }
 
-/// What a produce waited for, and the weakest durability of its partitions. The receipts tell it, because the topic's configuration may
-/// have changed since.
+/// What a produce waited for, and the weakest durability of its partitions. The receipts tell it, because the topic's
+/// configuration may have changed since.
 pub(crate) fn durability(acks: Acks, produced: &Produced) -> &'static str {
     let is_replicated = |receipt: &AppendReceipt| receipt.durability == Durability::Replicated;
     match acks {
         Acks::None => "none",
         Acks::Leader => "leader",
-        Acks::All if produced.partitions.iter().filter_map(|partition| partition.receipt.as_ref()).any(is_replicated) => "replicated",
+        Acks::All
+            if produced.partitions.iter().filter_map(|partition| partition.receipt.as_ref()).any(is_replicated) =>
+        {
+            "replicated"
+        }
         Acks::All => "fsync",
     }
 }
@@ -110,7 +116,8 @@ pub(crate) fn respond(acks: Acks, produced: &Produced) -> Response {
 /// The place of each record, in the order of the request. Without an acknowledgement there is none.
 pub(crate) fn places(produced: &Produced) -> impl Iterator<Item = ProduceResult> {
     let Produced { partitions, records, .. } = produced;
-    let mut next: Vec<u64> = partitions.iter().map(|part| part.receipt.as_ref().map_or(0, |receipt| receipt.base_offset.get())).collect();
+    let mut next: Vec<u64> =
+        partitions.iter().map(|part| part.receipt.as_ref().map_or(0, |receipt| receipt.base_offset.get())).collect();
     records.iter().filter_map(move |record| {
         let part = &partitions[record.part];
         let offset = next[record.part];
@@ -118,7 +125,9 @@ pub(crate) fn places(produced: &Produced) -> impl Iterator<Item = ProduceResult>
         next[record.part] += 1;
         let (offset, timestamp) = match receipt.origin {
             DuplicateStatus::Forgotten => (None, None),
-            DuplicateStatus::Written => (Some(offset), Some(receipt.append_time.map_or(record.timestamp, Timestamp::millis))),
+            DuplicateStatus::Written => {
+                (Some(offset), Some(receipt.append_time.map_or(record.timestamp, Timestamp::millis)))
+            }
             DuplicateStatus::Replayed => (Some(offset), part.timestamps.get(&offset).copied()),
         };
         Some(ProduceResult { partition: part.partition.get(), offset, timestamp })
@@ -174,7 +183,11 @@ mod tests {
     }
 
     fn part(partition: u32, receipt: AppendReceipt) -> PartitionResult {
-        PartitionResult { partition: PartitionIndex::new(partition), receipt: Some(receipt), timestamps: BTreeMap::new() }
+        PartitionResult {
+            partition: PartitionIndex::new(partition),
+            receipt: Some(receipt),
+            timestamps: BTreeMap::new(),
+        }
     }
 
     /// Four records, of which the second belongs to another partition.
@@ -203,8 +216,8 @@ mod tests {
         assert_eq!(body(&unconfirmed, "none"), b"{\"results\":[],\"durability\":\"none\"}\n");
     }
 
-    /// Records that an earlier request wrote have the timestamps that are stored. If the partition has forgotten the offsets, they are left
-    /// out.
+    /// Records that an earlier request wrote have the timestamps that are stored. If the partition has forgotten the
+    /// offsets, they are left out.
     #[test]
     fn duplicates_have_their_stored_timestamps() {
         let replayed = AppendReceipt { origin: DuplicateStatus::Replayed, ..receipt(100, 3, None) };
@@ -224,7 +237,9 @@ mod tests {
     fn the_weakest_durability_counts() {
         let synced = receipt(0, 1, None);
         let written = AppendReceipt { durability: Durability::Replicated, ..synced };
-        let of = |acks, receipts: &[AppendReceipt]| durability(acks, &produced(receipts.iter().map(|receipt| part(0, *receipt)).collect()));
+        let of = |acks, receipts: &[AppendReceipt]| {
+            durability(acks, &produced(receipts.iter().map(|receipt| part(0, *receipt)).collect()))
+        };
         assert_eq!(of(Acks::All, &[synced, synced]), "fsync");
         assert_eq!(of(Acks::All, &[synced, written, synced]), "replicated");
         assert_eq!((of(Acks::Leader, &[synced]), of(Acks::None, &[])), ("leader", "none"));

@@ -58,7 +58,9 @@ impl ContentMode {
         }
         match essence.and_then(|essence| essence.strip_prefix(EVENT)) {
             Some(format) if format.starts_with("-batch") => {
-                let detail = format!("only batches in JSON ({BATCH_JSON}) can be split into records; send other events one by one");
+                let detail = format!(
+                    "only batches in JSON ({BATCH_JSON}) can be split into records; send other events one by one"
+                );
                 Err(ApiError::new(ErrorCode::UnsupportedMediaType, detail).with("supported", vec![BATCH_JSON]))
             }
             Some(format) if format.is_empty() || format.starts_with('+') => Ok(Some(Self::OtherFormat)),
@@ -76,7 +78,9 @@ pub(crate) fn is_structured(content_type: &[u8]) -> bool {
 pub(crate) fn check_required(attribute: &str, value: Option<&str>) -> Result<(), &'static str> {
     match value {
         None | Some("") => Err("each CloudEvent has this attribute, and it is not empty"),
-        Some(version) if attribute == "specversion" && !VERSIONS.contains(&version) => Err("the versions 1.0 and 0.3 are known"),
+        Some(version) if attribute == "specversion" && !VERSIONS.contains(&version) => {
+            Err("the versions 1.0 and 0.3 are known")
+        }
         Some(_) => Ok(()),
     }
 }
@@ -98,10 +102,15 @@ pub(crate) fn read_event<'a>(text: &'a str, depth_max: usize, pointer: &str) -> 
         let Some(place) = place.or_else(|| (name == PARTITION_KEY).then_some(&mut partition_key)) else { continue };
         // `null` is the same as no attribute.
         let string = || Scanner::new(value, 1).string("this attribute is a string").map(Some);
-        *place = if value == "null" { None } else { string().map_err(|error| invalid(&format!("{pointer}/{name}"), error.reason()))? };
+        *place = if value == "null" {
+            None
+        } else {
+            string().map_err(|error| invalid(&format!("{pointer}/{name}"), error.reason()))?
+        };
     }
     for (attribute, value) in REQUIRED.iter().zip(&attributes) {
-        check_required(attribute, value.as_deref()).map_err(|reason| invalid(&format!("{pointer}/{attribute}"), reason))?;
+        check_required(attribute, value.as_deref())
+            .map_err(|reason| invalid(&format!("{pointer}/{attribute}"), reason))?;
     }
     Ok(partition_key.filter(|key| !key.is_empty()))
 }
@@ -149,7 +158,9 @@ impl<'a> Batch<'a> {
 fn malformed(text: &str, error: ScanError) -> ApiError {
     let (ScanError::Malformed { at, .. } | ScanError::TooDeep { at }) = error;
     let (line, column) = line_and_column(text, at);
-    ApiError::malformed_body(format!("line {line}, column {column}: {}", error.reason())).with("line", line).with("column", column)
+    ApiError::malformed_body(format!("line {line}, column {column}: {}", error.reason()))
+        .with("line", line)
+        .with("column", column)
 }
 
 fn invalid(pointer: &str, reason: &str) -> ApiError {
@@ -209,7 +220,11 @@ mod tests {
             ("[]".to_owned(), "/3"),
         ] {
             let error = read_event(&text, 9, "/3").unwrap_err();
-            assert_eq!((error.code(), &error.extras()["errors"][0]["pointer"]), (ErrorCode::RecordRejected, &json!(pointer)), "{text}");
+            assert_eq!(
+                (error.code(), &error.extras()["errors"][0]["pointer"]),
+                (ErrorCode::RecordRejected, &json!(pointer)),
+                "{text}"
+            );
         }
     }
 
@@ -227,7 +242,9 @@ mod tests {
         };
         assert_eq!(read(&format!("[{one} ,\n{one}]\n")), Ok(vec![one.to_owned(); 2]));
         assert_eq!(read("[]"), Ok(Vec::new()));
-        for text in [one, "", "[", &format!("[{one}"), &format!("[{one},]"), &format!("[{one}]]"), &format!("[{one}{one}]")] {
+        for text in
+            [one, "", "[", &format!("[{one}"), &format!("[{one},]"), &format!("[{one}]]"), &format!("[{one}{one}]")]
+        {
             assert_eq!(read(text), Err(ErrorCode::MalformedBody), "{text}");
         }
         assert_eq!(read(&format!("[{one},{{}}]")), Err(ErrorCode::RecordRejected));

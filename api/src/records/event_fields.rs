@@ -1,4 +1,5 @@
-//! JSON values that are records by themselves. JSON pointers (RFC 6901) name the parts of a value that are the record's key and timestamp.
+//! JSON values that are records by themselves. JSON pointers (RFC 6901) name the parts of a value that are the record's
+//! key and timestamp.
 //!
 //! A value is read in one pass, in which its parts are found.
 
@@ -25,7 +26,10 @@ impl Pointer {
     fn read(name: &str, text: String) -> Result<Self, ApiError> {
         let Some(steps) = text.strip_prefix('/') else {
             let example = if text.is_empty() { "id" } else { &text };
-            let detail = format!("a JSON pointer begins with a slash, such as /{}", example.chars().take(100).collect::<String>());
+            let detail = format!(
+                "a JSON pointer begins with a slash, such as /{}",
+                example.chars().take(100).collect::<String>()
+            );
             return Err(ApiError::malformed_parameter(name, detail));
         };
         let is_escaped = |step: &str| step.split('~').skip(1).all(|rest| rest.starts_with(['0', '1']));
@@ -37,7 +41,8 @@ impl Pointer {
     }
 }
 
-/// What records have besides their values: the parts of each value that are its key and timestamp, and the same headers for all.
+/// What records have besides their values: the parts of each value that are its key and timestamp, and the same headers
+/// for all.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct EventFields {
     key: Option<Pointer>,
@@ -76,7 +81,8 @@ impl EventFields {
         self.key.is_none() && self.timestamp.is_none()
     }
 
-    /// The pointers, which a retry under the same `Idempotency-Key` must repeat. The headers may change, as those of a webhook do.
+    /// The pointers, which a retry under the same `Idempotency-Key` must repeat. The headers may change, as those of a
+    /// webhook do.
     pub(crate) fn content(&self) -> [&[u8]; 2] {
         [&self.key, &self.timestamp].map(|pointer| pointer.as_ref().map_or(&b""[..], |pointer| pointer.text.as_bytes()))
     }
@@ -97,9 +103,11 @@ impl EventFields {
         let key = key.map(plain).transpose();
         let key = key.map_err(|reason| error(RecordField::Key, RecordRule::InvalidKey, &self.key, &reason))?.flatten();
         let timestamp = timestamp.map(plain).transpose();
-        let wrong_time =
-            |reason: &dyn std::fmt::Display| error(RecordField::Timestamp, RecordRule::InvalidTimestamp, &self.timestamp, reason);
-        let timestamp = match timestamp.map_err(|reason| wrong_time(&reason))?.flatten().filter(|time| !time.is_empty()) {
+        let wrong_time = |reason: &dyn std::fmt::Display| {
+            error(RecordField::Timestamp, RecordRule::InvalidTimestamp, &self.timestamp, reason)
+        };
+        let timestamp = match timestamp.map_err(|reason| wrong_time(&reason))?.flatten().filter(|time| !time.is_empty())
+        {
             Some(time) => Some(parse_event_time(&time).map_err(|reason| wrong_time(&reason))?.millis()),
             None => None,
         };
@@ -150,7 +158,9 @@ fn scan_array<'a>(scanner: &mut Scanner<'a>, steps: Steps<'_>, found: &mut Found
     let mut index = 0_usize;
     while scanner.next_element(index == 0)? {
         // `parse` accepts `+1` and `01`, but they are no indexes.
-        scan_part(scanner, steps, found, |step| step.parse() == Ok(index) && (step == "0" || !step.starts_with(['0', '+'])))?;
+        scan_part(scanner, steps, found, |step| {
+            step.parse() == Ok(index) && (step == "0" || !step.starts_with(['0', '+']))
+        })?;
         index += 1;
     }
     Ok(())
@@ -182,8 +192,8 @@ pub(crate) struct Event<'a> {
 }
 
 impl<'a> Event<'a> {
-    /// The record whose value is a line of text. A line that is not UTF-8 is stored as bytes: one odd line must not end a log that is
-    /// followed for days.
+    /// The record whose value is a line of text. A line that is not UTF-8 is stored as bytes: one odd line must not end
+    /// a log that is followed for days.
     pub(crate) fn of_text(line: &'a [u8]) -> Self {
         let value = line.strip_suffix(b"\r").unwrap_or(line);
         let encoding = if std::str::from_utf8(value).is_ok() { Encoding::Text } else { Encoding::Bytes };
@@ -193,7 +203,14 @@ impl<'a> Event<'a> {
     /// The record to be produced.
     pub(crate) fn as_new<'r>(&'r self, headers: &'r [Header<'r>]) -> NewRecord<'r> {
         let key = self.key.as_ref().map(|key| key.as_bytes());
-        NewRecord { partition: None, key, encoding: self.encoding, value: Some(self.value), headers, timestamp: self.timestamp }
+        NewRecord {
+            partition: None,
+            key,
+            encoding: self.encoding,
+            value: Some(self.value),
+            headers,
+            timestamp: self.timestamp,
+        }
     }
 }
 
@@ -208,7 +225,8 @@ mod tests {
         EventFields::new(some(key), some(timestamp)).unwrap()
     }
 
-    /// Pointers lead into objects and arrays. Strings give their text, other scalars their JSON. Null and absent parts are no key.
+    /// Pointers lead into objects and arrays. Strings give their text, other scalars their JSON. Null and absent parts
+    /// are no key.
     #[test]
     fn pointers_find_parts() {
         let json = r#"{"a":{"b":"x\ny","b~/c":[10,{"":1.50}]},"n":null,"t":true,"twice":{"k":1},"twice":{}}"#;
@@ -228,7 +246,10 @@ mod tests {
             let event = fields(pointer, "").read(&mut Scanner::new(json, 4)).unwrap().unwrap();
             assert_eq!((event.key.as_deref(), event.value), (key, json.as_bytes()), "{pointer}");
         }
-        assert_eq!(fields("/a", "").read(&mut Scanner::new(json, 4)).unwrap().unwrap_err().rule, RecordRule::InvalidKey);
+        assert_eq!(
+            fields("/a", "").read(&mut Scanner::new(json, 4)).unwrap().unwrap_err().rule,
+            RecordRule::InvalidKey
+        );
         assert!(matches!(fields("/a/x", "").read(&mut Scanner::new(json, 3)), Err(ScanError::TooDeep { .. })));
         for wrong in ["", "id", "/~", "/a~2"] {
             let error = EventFields::new(Some(wrong.to_owned()), None).unwrap_err();
@@ -247,7 +268,10 @@ mod tests {
         }
         for wrong in [r#"{"t":true}"#, r#"{"t":[1]}"#, r#"{"t":"2025-12-23 07:00:00"}"#] {
             let error = at(wrong).unwrap_err();
-            assert!(error.rule == RecordRule::InvalidTimestamp && error.detail.starts_with("/t: "), "{wrong}: {error:?}");
+            assert!(
+                error.rule == RecordRule::InvalidTimestamp && error.detail.starts_with("/t: "),
+                "{wrong}: {error:?}"
+            );
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The attributes of a CloudEvent in binary mode: headers of a request or a response, and headers of a record.
 //!
-//! In HTTP, a value is percent-encoded UTF-8. Several SDKs neither encode nor decode it, so what they send is read in the way that they
-//! mean, and responses encode only what a header cannot contain.
+//! In HTTP, a value is percent-encoded UTF-8. Several SDKs neither encode nor decode it, so what they send is read in
+//! the way that they mean, and responses encode only what a header cannot contain.
 
 use std::borrow::Cow;
 
@@ -31,19 +31,24 @@ pub(crate) fn of_request(headers: &HeaderMap) -> Result<Vec<(String, String)>, A
     for name in headers.keys() {
         let Some(attribute) = name.as_str().strip_prefix(HTTP_PREFIX) else { continue };
         if attribute.is_empty() || attribute == DATA_CONTENT_TYPE {
-            return Err(ApiError::malformed_header(name.as_str(), "no attribute has this header; the type of the data is content-type"));
+            return Err(ApiError::malformed_header(
+                name.as_str(),
+                "no attribute has this header; the type of the data is content-type",
+            ));
         }
         let mut values = headers.get_all(name).iter();
         let (Some(value), None) = (values.next(), values.next()) else {
             return Err(ApiError::malformed_header(name.as_str(), "it stands more than once"));
         };
         let value = decoded(value.as_bytes());
-        let value = value.ok_or_else(|| ApiError::malformed_header(name.as_str(), "its percent-encoding is not UTF-8"))?;
+        let value =
+            value.ok_or_else(|| ApiError::malformed_header(name.as_str(), "its percent-encoding is not UTF-8"))?;
         attributes.push((format!("{RECORD_PREFIX}{attribute}"), value));
     }
     for required in REQUIRED {
         let value = find(&attributes, required);
-        check_required(required, value).map_err(|reason| ApiError::malformed_header(&format!("{HTTP_PREFIX}{required}"), reason))?;
+        check_required(required, value)
+            .map_err(|reason| ApiError::malformed_header(&format!("{HTTP_PREFIX}{required}"), reason))?;
     }
     Ok(attributes)
 }
@@ -54,13 +59,16 @@ pub(crate) fn find<'a>(attributes: &'a [(String, String)], attribute: &str) -> O
     attributes.iter().find(is_wanted).map(|(_, value)| value.as_str())
 }
 
-/// Decodes a value: UTF-8, or Latin-1 as JavaScript and Python send it, in quotes or not. A `%` without two digits stands for itself.
+/// Decodes a value: UTF-8, or Latin-1 as JavaScript and Python send it, in quotes or not. A `%` without two digits
+/// stands for itself.
 fn decoded(value: &[u8]) -> Option<String> {
-    let text = std::str::from_utf8(value).map_or_else(|_| value.iter().copied().map(char::from).collect(), Cow::Borrowed);
+    let text =
+        std::str::from_utf8(value).map_or_else(|_| value.iter().copied().map(char::from).collect(), Cow::Borrowed);
     percent_decode_str(&unquoted(&text)).decode_utf8().ok().map(Cow::into_owned)
 }
 
-/// Removes the quotes and backslashes of a quoted string. Senders by older versions of the binding write some values so.
+/// Removes the quotes and backslashes of a quoted string. Senders by older versions of the binding write some values
+/// so.
 fn unquoted(text: &str) -> Cow<'_, str> {
     let Some(inner) = text.strip_prefix('"').and_then(|text| text.strip_suffix('"')) else { return text.into() };
     let mut plain = String::with_capacity(inner.len());
@@ -86,8 +94,8 @@ fn encoded(value: &str) -> String {
     format!("{}{}{}", "%20".repeat(before), utf8_percent_encode(inner, ENCODED), "%20".repeat(after))
 }
 
-/// The attributes among a record's headers as headers of a response. `None` if they do not fit, or one cannot be a header: an event with
-/// some attributes missing would be another event.
+/// The attributes among a record's headers as headers of a response. `None` if they do not fit, or one cannot be a
+/// header: an event with some attributes missing would be another event.
 pub(crate) fn of_record<'a>(headers: impl Iterator<Item = Header<'a>>) -> Option<Vec<(HeaderName, HeaderValue)>> {
     let mut attributes: Vec<(HeaderName, HeaderValue)> = Vec::new();
     let mut bytes = 0;
@@ -117,7 +125,8 @@ mod tests {
 
     use super::*;
 
-    const EVENT: [(&str, &[u8]); 4] = [("ce-specversion", b"1.0"), ("ce-id", b"1"), ("ce-source", b"/s"), ("ce-type", b"t")];
+    const EVENT: [(&str, &[u8]); 4] =
+        [("ce-specversion", b"1.0"), ("ce-id", b"1"), ("ce-source", b"/s"), ("ce-type", b"t")];
 
     fn read(more: &[(&'static str, &[u8])]) -> Result<Vec<(String, String)>, ApiError> {
         let mut headers = HeaderMap::new();
@@ -161,16 +170,20 @@ mod tests {
         for missing in REQUIRED {
             let name = format!("ce-{missing}");
             for instead in [None, Some("")] {
-                let mut headers: HeaderMap = EVENT.iter().map(|(n, v)| (n.parse().unwrap(), HeaderValue::from_bytes(v).unwrap())).collect();
+                let mut headers: HeaderMap =
+                    EVENT.iter().map(|(n, v)| (n.parse().unwrap(), HeaderValue::from_bytes(v).unwrap())).collect();
                 headers.remove(&name);
-                headers.extend(instead.map(|value| (name.parse::<HeaderName>().unwrap(), HeaderValue::from_static(value))));
+                headers.extend(
+                    instead.map(|value| (name.parse::<HeaderName>().unwrap(), HeaderValue::from_static(value))),
+                );
                 assert_eq!(of_request(&headers).unwrap_err().extras()["header"], *name);
             }
         }
         assert!(read(&[]).is_ok());
     }
 
-    /// Any text comes back from a response. An event of which a part cannot be a header has none, and cannot add headers of its own.
+    /// Any text comes back from a response. An event of which a part cannot be a header has none, and cannot add
+    /// headers of its own.
     #[test]
     fn records_give_their_attributes_back() {
         let of = |name, value| of_record([Header { name, value }].into_iter());

@@ -19,7 +19,12 @@ impl KeptHeaders {
     /// # Errors
     /// 400 `malformed-parameter`; 422 `validation-failed` for headers that contain credentials.
     pub(crate) fn parse(names: Option<&str>) -> Result<Self, ApiError> {
-        let malformed = || ApiError::malformed_parameter("keep_headers", "1 to 64 names of headers are expected, with commas between them");
+        let malformed = || {
+            ApiError::malformed_parameter(
+                "keep_headers",
+                "1 to 64 names of headers are expected, with commas between them",
+            )
+        };
         let mut kept = Vec::new();
         for name in names.into_iter().flat_map(|names| names.split(',')) {
             let name = HeaderName::from_bytes(name.trim().as_bytes()).map_err(|_| malformed())?;
@@ -39,10 +44,14 @@ impl KeptHeaders {
         self.0.is_empty()
     }
 
-    /// The record headers: names in lower case, and the exact values. A header that the request does not have is left out.
+    /// The record headers: names in lower case, and the exact values. A header that the request does not have is left
+    /// out.
     pub(crate) fn of<'h>(&self, headers: &'h HeaderMap) -> impl Iterator<Item = Header<'h>> {
         let is_kept = |(name, _): &(&HeaderName, _)| self.0.contains(name);
-        headers.iter().filter(is_kept).map(|(name, value)| Header { name: name.as_str(), value: Some(value.as_bytes()) })
+        headers
+            .iter()
+            .filter(is_kept)
+            .map(|(name, value)| Header { name: name.as_str(), value: Some(value.as_bytes()) })
     }
 }
 
@@ -57,7 +66,9 @@ mod tests {
     #[test]
     fn named_headers_are_kept() {
         let mut headers = HeaderMap::new();
-        for (name, value) in [("x-event", &b"push"[..]), ("x-other", b"no"), ("x-signature", b"sha256=\xff,\"a\""), ("x-event", b"")] {
+        for (name, value) in
+            [("x-event", &b"push"[..]), ("x-other", b"no"), ("x-signature", b"sha256=\xff,\"a\""), ("x-event", b"")]
+        {
             headers.append(name, HeaderValue::from_bytes(value).unwrap());
         }
         let kept = KeptHeaders::parse(Some("X-Signature, x-event,x-event,x-missing")).unwrap();

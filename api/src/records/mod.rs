@@ -1,4 +1,5 @@
-//! Records in requests and responses. There are many of them, so they are read and written without `serde`, borrowed from the body.
+//! Records in requests and responses. There are many of them, so they are read and written without `serde`, borrowed
+//! from the body.
 
 pub(crate) mod cloud_events;
 pub(crate) mod event_fields;

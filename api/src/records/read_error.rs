@@ -45,14 +45,18 @@ impl ReadError {
     pub(crate) fn new(error: ScanError, pointer: &str) -> Self {
         match error {
             ScanError::TooDeep { .. } => Self::TooDeep { pointer: pointer.to_owned() },
-            ScanError::Malformed { at, reason } => Self::Malformed { at, pointer: pointer.to_owned(), reason: reason.into() },
+            ScanError::Malformed { at, reason } => {
+                Self::Malformed { at, pointer: pointer.to_owned(), reason: reason.into() }
+            }
         }
     }
 
     /// Extends the pointer: the value that was read is `parent` of the value around it.
     pub(crate) fn within(mut self, parent: std::fmt::Arguments<'_>) -> Self {
-        let (Self::Malformed { pointer, .. } | Self::TooDeep { pointer } | Self::Missing { pointer } | Self::UnknownField { pointer, .. }) =
-            &mut self;
+        let (Self::Malformed { pointer, .. }
+        | Self::TooDeep { pointer }
+        | Self::Missing { pointer }
+        | Self::UnknownField { pointer, .. }) = &mut self;
         *pointer = format!("{parent}{pointer}");
         self
     }
@@ -88,7 +92,12 @@ impl UnknownFields {
     }
 
     /// Skips the value of the field `name`, or returns an error.
-    pub(super) fn skip(&mut self, scanner: &mut Scanner<'_>, name: &str, known: &'static [&'static str]) -> Result<(), ReadError> {
+    pub(super) fn skip(
+        &mut self,
+        scanner: &mut Scanner<'_>,
+        name: &str,
+        known: &'static [&'static str],
+    ) -> Result<(), ReadError> {
         let Some(skipped) = &mut self.skipped else {
             return Err(ReadError::UnknownField { at: scanner.at(), pointer: format!("/{name}"), known });
         };

@@ -12,7 +12,8 @@ use super::json_scanner::{ScanError, Scanner};
 use super::read_error::{ReadError, UnknownFields};
 
 /// The fields of a record.
-pub(crate) const FIELDS: &[&str] = &["key", "key_base64", "value", "text", "base64", "tombstone", "headers", "timestamp", "partition"];
+pub(crate) const FIELDS: &[&str] =
+    &["key", "key_base64", "value", "text", "base64", "tombstone", "headers", "timestamp", "partition"];
 const HEADER_FIELDS: &[&str] = &["name", "value", "base64"];
 const ENVELOPE_FIELDS: &[&str] = &["records"];
 
@@ -70,29 +71,41 @@ impl<'a> JsonRecord<'a> {
             first = false;
             record.read_field(&name, scanner, unknown)?;
         }
-        // Some clients generated for Java always send `value`, as `null` if the program has not set it. Beside another field for the value,
-        // `null` therefore means that there is none.
+        // Some clients generated for Java always send `value`, as `null` if the program has not set it. Beside another
+        // field for the value, `null` therefore means that there is none.
         if record.text.is_some() || record.base64.is_some() || record.tombstone == Some(true) {
             record.value = record.value.filter(|json| *json != "null");
         }
         Ok(record)
     }
 
-    fn read_field(&mut self, name: &str, scanner: &mut Scanner<'a>, unknown: &mut UnknownFields) -> Result<(), ReadError> {
+    fn read_field(
+        &mut self,
+        name: &str,
+        scanner: &mut Scanner<'a>,
+        unknown: &mut UnknownFields,
+    ) -> Result<(), ReadError> {
         let at = scanner.at();
         let read = match name {
-            "key" => once(&mut self.key, at, || scanner.string("a string is expected here; a record without a key has no such field")),
+            "key" => once(&mut self.key, at, || {
+                scanner.string("a string is expected here; a record without a key has no such field")
+            }),
             "key_base64" => once(&mut self.key_base64, at, || scanner.base64()),
             "value" => once(&mut self.value, at, || scanner.value()),
             "text" => once(&mut self.text, at, || scanner.string(STRING_EXPECTED)),
             "base64" => once(&mut self.base64, at, || scanner.base64()),
             "tombstone" => once(&mut self.tombstone, at, || scanner.boolean("true or false is expected here")),
-            "timestamp" => once(&mut self.timestamp, at, || scanner.integer("a whole number of milliseconds is expected here")),
+            "timestamp" => {
+                once(&mut self.timestamp, at, || scanner.integer("a whole number of milliseconds is expected here"))
+            }
             "partition" => once(&mut self.partition, at, || scanner.unsigned("a partition's number is expected here")),
             "headers" if self.headers.is_some() => Err(ScanError::Malformed { at, reason: FIELD_REPEATED }),
             "headers" => {
                 let before = unknown.count();
-                self.headers = Some(read_headers(scanner, unknown, read_header).map_err(|error| error.within(format_args!("/headers")))?);
+                self.headers = Some(
+                    read_headers(scanner, unknown, read_header)
+                        .map_err(|error| error.within(format_args!("/headers")))?,
+                );
                 unknown.within(before, format_args!("/headers"));
                 Ok(())
             }
@@ -203,8 +216,8 @@ pub(crate) fn read_records<'a, E: From<ReadError>>(
     read_envelope(text, depth_max, ENVELOPE_FIELDS, unknown, JsonRecord::read, push)
 }
 
-/// Reads an object with the list `records` to its end. `read` reads a record, which is then passed to `push`. The values of the other
-/// fields in `known` are skipped.
+/// Reads an object with the list `records` to its end. `read` reads a record, which is then passed to `push`. The
+/// values of the other fields in `known` are skipped.
 ///
 /// # Errors
 /// As [`read_records`].
@@ -290,9 +303,12 @@ mod tests {
         assert_eq!((headers[2].value.as_deref(), headers[2].base64.as_deref()), (None, None));
         let null = JsonRecord::read(&mut Scanner::new(r#"{"value":null}"#, 1), &mut UnknownFields::default()).unwrap();
         assert_eq!(null, JsonRecord { value: Some("null"), ..JsonRecord::default() });
-        for (shape, value) in
-            [(r#""text":"""#, None), (r#""base64":"""#, None), (r#""tombstone":true"#, None), (r#""tombstone":false"#, Some("null"))]
-        {
+        for (shape, value) in [
+            (r#""text":"""#, None),
+            (r#""base64":"""#, None),
+            (r#""tombstone":true"#, None),
+            (r#""tombstone":false"#, Some("null")),
+        ] {
             let text = format!("{{\"value\":null,{shape}}}");
             let record = JsonRecord::read(&mut Scanner::new(&text, 1), &mut UnknownFields::default()).unwrap();
             assert_eq!(record.value, value, "{shape}");
@@ -331,7 +347,9 @@ mod tests {
             let error = read(text, &mut UnknownFields::default()).unwrap_err();
             assert!(matches!(&error, ReadError::Malformed { pointer: p, .. } if p == pointer), "{text}: {error:?}");
         }
-        for (text, pointer) in [("{}", "/records"), (r#"{"records":[{"headers":[{"value":"x"}]}]}"#, "/records/0/headers/0/name")] {
+        for (text, pointer) in
+            [("{}", "/records"), (r#"{"records":[{"headers":[{"value":"x"}]}]}"#, "/records/0/headers/0/name")]
+        {
             let error = read(text, &mut UnknownFields::default()).unwrap_err();
             assert_eq!(error, ReadError::Missing { pointer: pointer.to_owned() });
         }
@@ -345,7 +363,9 @@ mod tests {
     fn unknown_fields_are_errors_or_listed() {
         let text = r#"{"record":[1],"records":[{"vaule":{"a":[]}},{"headers":[{"name":"a","vaule":1}]}]}"#;
         let error = read(text, &mut UnknownFields::default()).unwrap_err();
-        assert!(matches!(error, ReadError::UnknownField { pointer, known: ENVELOPE_FIELDS, .. } if pointer == "/record"));
+        assert!(
+            matches!(error, ReadError::UnknownField { pointer, known: ENVELOPE_FIELDS, .. } if pointer == "/record")
+        );
         let mut lenient = UnknownFields::new(Handling::Lenient);
         assert_eq!(read(text, &mut lenient), Ok(2));
         assert_eq!(lenient.into_ignored().0, ["/record", "/records/0/vaule", "/records/1/headers/0/vaule"]);

@@ -1,7 +1,7 @@
 //! Records as senders write them for the Kafka REST proxy: `{"records":[{"key":…,"value":…}, …]}`.
 //!
-//! The content type names the form of keys and values. The fields are those of Confluent's proxy; `timestamp` and `headers` are those of
-//! Strimzi's bridge. `null` counts as absent, as in both.
+//! The content type names the form of keys and values. The fields are those of Confluent's proxy; `timestamp` and
+//! `headers` are those of Strimzi's bridge. `null` counts as absent, as in both.
 
 use std::borrow::Cow;
 
@@ -28,7 +28,8 @@ pub(crate) enum EmbeddedForm {
     Json,
     /// Base64.
     Binary,
-    /// The content type does not name it. Objects, lists, numbers and booleans can only be JSON; other values are refused.
+    /// The content type does not name it. Objects, lists, numbers and booleans can only be JSON; other values are
+    /// refused.
     Unstated,
 }
 
@@ -52,9 +53,12 @@ impl<'a> KafkaRestRecord<'a> {
             match name {
                 "key" => record.key = Some(read_key(form, scanner).map_err(plain)?),
                 "value" => (record.encoding, record.value) = read_value(form, scanner).map_err(plain)?,
-                "partition" => record.partition = Some(scanner.unsigned("a partition's number is expected here").map_err(plain)?),
+                "partition" => {
+                    record.partition = Some(scanner.unsigned("a partition's number is expected here").map_err(plain)?)
+                }
                 "timestamp" => {
-                    record.timestamp = Some(scanner.integer("a whole number of milliseconds is expected here").map_err(plain)?);
+                    record.timestamp =
+                        Some(scanner.integer("a whole number of milliseconds is expected here").map_err(plain)?);
                 }
                 _ => record.headers = read_headers(scanner, unknown, read_header)?,
             }
@@ -106,12 +110,17 @@ type EncodedValue<'a> = (Encoding, Option<Cow<'a, [u8]>>);
 fn read_value<'a>(form: EmbeddedForm, scanner: &mut Scanner<'a>) -> Result<EncodedValue<'a>, ScanError> {
     match form {
         EmbeddedForm::Binary => Ok((Encoding::Unknown, Some(Cow::Owned(scanner.base64()?)))),
-        EmbeddedForm::Json | EmbeddedForm::Unstated => Ok((Encoding::Json, Some(Cow::Borrowed(scanner.value()?.as_bytes())))),
+        EmbeddedForm::Json | EmbeddedForm::Unstated => {
+            Ok((Encoding::Json, Some(Cow::Borrowed(scanner.value()?.as_bytes()))))
+        }
     }
 }
 
 /// The value of a header is base64 in each form.
-fn read_header<'a>(scanner: &mut Scanner<'a>, unknown: &mut UnknownFields) -> Result<(Cow<'a, str>, Option<Vec<u8>>), ReadError> {
+fn read_header<'a>(
+    scanner: &mut Scanner<'a>,
+    unknown: &mut UnknownFields,
+) -> Result<(Cow<'a, str>, Option<Vec<u8>>), ReadError> {
     let mut key = None;
     let mut value = None;
     read_object(scanner, unknown, HEADER_FIELDS, |name, scanner, _| {
@@ -142,7 +151,10 @@ fn read_object<'a>(
             continue;
         };
         if seen & (1 << place) != 0 {
-            return Err(ReadError::new(ScanError::Malformed { at: scanner.at(), reason: FIELD_REPEATED }, &format!("/{name}")));
+            return Err(ReadError::new(
+                ScanError::Malformed { at: scanner.at(), reason: FIELD_REPEATED },
+                &format!("/{name}"),
+            ));
         }
         seen |= 1 << place;
         let before = unknown.count();
@@ -201,14 +213,20 @@ mod tests {
     #[test]
     fn the_form_decides_how_a_record_is_read() {
         use EmbeddedForm::{Binary, Json, Unstated};
-        let fields = |key: Option<&str>, value: Option<&str>, encoding| Ok((key.map(str::to_owned), value.map(str::to_owned), encoding));
+        let fields = |key: Option<&str>, value: Option<&str>, encoding| {
+            Ok((key.map(str::to_owned), value.map(str::to_owned), encoding))
+        };
         let json = Encoding::Json;
         let unknown = Encoding::Unknown;
         for (form, record, expected) in [
             (Json, r#"{"key":"a\u0062","value": {"x" : 1.10} }"#, fields(Some("ab"), Some(r#"{"x" : 1.10}"#), json)),
             (Json, r#"{"key":{"id": 7},"value":"S2Fma2E="}"#, fields(Some(r#"{"id": 7}"#), Some("\"S2Fma2E=\""), json)),
             (Json, r#"{"key":35,"value":null}"#, fields(Some("35"), None, unknown)),
-            (Json, r#"{"key":null,"value":0,"partition":null,"timestamp":null,"headers":null}"#, fields(None, Some("0"), json)),
+            (
+                Json,
+                r#"{"key":null,"value":0,"partition":null,"timestamp":null,"headers":null}"#,
+                fields(None, Some("0"), json),
+            ),
             (Json, r#"{"key":""}"#, fields(Some(""), None, unknown)),
             (Binary, r#"{"key":"a2V5","value":"S2Fma2E="}"#, fields(Some("key"), Some("Kafka"), unknown)),
             (Binary, r#"{"key":"a2V5","value":null}"#, fields(Some("key"), None, unknown)),
@@ -221,7 +239,11 @@ mod tests {
             (Json, r#"{"value":nil}"#, Err("/records/0/value".to_owned())),
             (Json, r#"{"value":1,"partition":-1}"#, Err("/records/0/partition".to_owned())),
             (Json, r#"{"vlaue":1}"#, Err("/records/0/vlaue".to_owned())),
-            (Json, r#"{"value":1,"headers":[{"key":"a"},{"value":"AA=="}]}"#, Err("/records/0/headers/1/key".to_owned())),
+            (
+                Json,
+                r#"{"value":1,"headers":[{"key":"a"},{"value":"AA=="}]}"#,
+                Err("/records/0/headers/1/key".to_owned()),
+            ),
             (
                 Json,
                 r#"{"value":1,"headers":[{"key":"a","value":"text"},{"key":"a","value":"not base64"}]}"#,
@@ -239,7 +261,9 @@ mod tests {
         let mut unknown = UnknownFields::new(Handling::Lenient);
         let mut headers = Vec::new();
         let read = read_kafka_rest_records(text, EmbeddedForm::Json, 8, &mut unknown, |record| {
-            headers.extend(record.headers().iter().map(|header| (header.name.to_owned(), header.value.map(<[u8]>::to_vec))));
+            headers.extend(
+                record.headers().iter().map(|header| (header.name.to_owned(), header.value.map(<[u8]>::to_vec))),
+            );
             Ok::<_, ReadError>(())
         });
         assert_eq!((read, headers), (Ok(()), vec![("a".to_owned(), Some(vec![0, 1]))]));

@@ -114,7 +114,9 @@ mod tests {
     /// Values may follow each other in every way that is clear. Only the elements of arrays at the top are records.
     #[test]
     fn values_follow_each_other() {
-        let found = |text, unpacks_arrays| values(text, unpacks_arrays).unwrap().into_iter().map(|(_, value)| value).collect::<Vec<_>>();
+        let found = |text, unpacks_arrays| {
+            values(text, unpacks_arrays).unwrap().into_iter().map(|(_, value)| value).collect::<Vec<_>>()
+        };
         for (text, expected) in [
             ("", &[][..]),
             (" \r\n", &[]),

@@ -1,6 +1,8 @@
-//! The schemas of records in the OpenAPI document. No value of these types exists, because records are read and written without `serde`.
+//! The schemas of records in the OpenAPI document. No value of these types exists, because records are read and written
+//! without `serde`.
 //!
-//! Requests and responses share no schema: responses may gain fields, but the node refuses fields that it does not know.
+//! Requests and responses share no schema: responses may gain fields, but the node refuses fields that it does not
+//! know.
 
 use utoipa::ToSchema;
 
@@ -45,8 +47,8 @@ pub(crate) struct ProduceRecord {
     /// The key, as base64, if it is not UTF-8.
     #[schema(nullable = false)]
     key_base64: Option<String>,
-    /// The value: any JSON, including `null`. Its bytes are stored exactly as received. If `text`, `base64` or `tombstone` is present,
-    /// `null` counts as absent.
+    /// The value: any JSON, including `null`. Its bytes are stored exactly as received. If `text`, `base64` or
+    /// `tombstone` is present, `null` counts as absent.
     #[schema(value_type = Value, required = false)]
     value: Option<serde_json::Value>,
     /// The value, as text.
@@ -88,17 +90,20 @@ pub(crate) struct FetchResponse {
     /// The partition's earliest offset.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     log_start_offset: u64,
-    /// Whether all acknowledged records are below `next_offset`. It stays false while the leader does not know the end of the partition.
+    /// Whether all acknowledged records are below `next_offset`. It stays false while the leader does not know the end
+    /// of the partition.
     caught_up: bool,
     /// Time to wait before the next request, in ms. It is 0 unless the node is stopping.
     poll_after_ms: u32,
     /// With a filter: the number of records that it has seen.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     scanned_records: Option<u64>,
-    /// With a filter: the number of records for which the expression had no result, for example because a field is missing.
+    /// With a filter: the number of records for which the expression had no result, for example because a field is
+    /// missing.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     filter_errors: Option<u64>,
-    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the next request to go on.
+    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the
+    /// next request to go on.
     #[schema(nullable = false)]
     stopped_by: Option<String>,
 }

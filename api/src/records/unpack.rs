@@ -44,19 +44,23 @@ impl UnpackError {
             Self::Corrupt(error) => error,
             Self::Overloaded(error) => return error.into(),
             Self::Filter(TooExpensive(offset)) => {
-                let detail = format!("partition {partition}: the filter takes too long for the record at offset {offset}");
+                let detail =
+                    format!("partition {partition}: the filter takes too long for the record at offset {offset}");
                 return ApiError::new(ErrorCode::FilterTooExpensive, detail)
                     .with("partition", partition.get())
                     .with("offset", offset.get());
             }
         };
         let detail = format!("partition {partition}: the batch at offset {offset} cannot be read: {error}");
-        let problem = ApiError::new(ErrorCode::CorruptLog, &detail).with("partition", partition.get()).with("offset", offset.get());
+        let problem = ApiError::new(ErrorCode::CorruptLog, &detail)
+            .with("partition", partition.get())
+            .with("offset", offset.get());
         problem.logging(detail)
     }
 }
 
-/// Checks a batch and unpacks its records. The permit counts the memory of unpacked records; records that were not compressed need none.
+/// Checks a batch and unpacks its records. The permit counts the memory of unpacked records; records that were not
+/// compressed need none.
 pub(crate) fn unpack(batch: &StoredBatch, admission: &Admission) -> Result<(Records, Permit), UnpackError> {
     batch.verify()?;
     unpack_verified(batch, admission)

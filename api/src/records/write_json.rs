@@ -1,4 +1,5 @@
-//! One record as a JSON object. A value is written in the shape in which it was produced, and its bytes can always be read back.
+//! One record as a JSON object. A value is written in the shape in which it was produced, and its bytes can always be
+//! read back.
 
 use serde::Deserialize;
 use tidegate_cluster::{Error, Permit};
@@ -99,7 +100,8 @@ impl RecordWriter {
 
     /// Reserves the least that the record can take.
     fn reserve(&mut self, out: &mut Vec<u8>, record: &Record<'_>) -> Result<(), Error> {
-        let bytes = record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + record.headers.encoded_len();
+        let bytes =
+            record.key.map_or(0, <[u8]>::len) + record.value.map_or(0, <[u8]>::len) + record.headers.encoded_len();
         let needed = out.len() + FIELD_NAMES_BYTES + bytes;
         let capacity = out.capacity();
         if needed > capacity {
@@ -211,7 +213,8 @@ mod tests {
         stored.into_iter().map(write).collect()
     }
 
-    /// A value is written in the shape in which it was produced or in the requested one, and as JSON only if it is JSON.
+    /// A value is written in the shape in which it was produced or in the requested one, and as JSON only if it is
+    /// JSON.
     #[test]
     fn values_keep_their_shape() {
         let deep = "[".repeat(129) + &"]".repeat(129);
@@ -239,7 +242,9 @@ mod tests {
                 match *name {
                     "value" => assert_eq!(got.get().as_bytes(), *value),
                     "text" => assert_eq!(serde_json::from_str::<String>(got.get()).unwrap().as_bytes(), *value),
-                    _ => assert_eq!(STANDARD.decode(serde_json::from_str::<String>(got.get()).unwrap()).unwrap(), *value),
+                    _ => {
+                        assert_eq!(STANDARD.decode(serde_json::from_str::<String>(got.get()).unwrap()).unwrap(), *value)
+                    }
                 }
             }
         }
@@ -259,7 +264,8 @@ mod tests {
             (Encoding::Text, Some(&b""[..]), None, &[]),
             (Encoding::Text, Some(b"\xff"), Some(b"x"), &headers),
         ];
-        let json: Vec<Value> = written(&records, ValueShape::Auto).iter().map(|json| serde_json::from_slice(json).unwrap()).collect();
+        let json: Vec<Value> =
+            written(&records, ValueShape::Auto).iter().map(|json| serde_json::from_slice(json).unwrap()).collect();
         let expected = serde_json::json!([
             {"partition": 3, "offset": 0, "timestamp": 7, "text": "x"},
             {"partition": 3, "offset": 1, "timestamp": 7, "key": "", "tombstone": true},

@@ -1,7 +1,7 @@
 //! The records of stored batches as the elements of a JSON array, of one partition or several.
 //!
-//! The next offset neither skips nor repeats a record: not after gaps left by compaction, not after control batches, and not when the page
-//! is full.
+//! The next offset neither skips nor repeats a record: not after gaps left by compaction, not after control batches,
+//! and not when the page is full.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -107,17 +107,19 @@ impl<'l> PageWriter<'l> {
                 (false, true) => "limit",
                 (false, false) => "budget",
             };
-            self.out.extend(format!(r#","scanned_records":{scanned},"filter_errors":{errors},"stopped_by":"{stop}""#).bytes());
+            self.out.extend(
+                format!(r#","scanned_records":{scanned},"filter_errors":{errors},"stopped_by":"{stop}""#).bytes(),
+            );
         }
         (self.out, self.writer.into_permit())
     }
 
-    /// Writes the records of one partition until the page is full. Returns the offset at which the next page begins. With `topic`, each
-    /// record names its topic.
+    /// Writes the records of one partition until the page is full. Returns the offset at which the next page begins.
+    /// With `topic`, each record names its topic.
     ///
     /// # Errors
-    /// If nothing was written yet: 500 `corrupt-log` for a batch that cannot be read, 503 `overloaded` if there is no memory. If that
-    /// happens later, the page ends before it.
+    /// If nothing was written yet: 500 `corrupt-log` for a batch that cannot be read, 503 `overloaded` if there is no
+    /// memory. If that happens later, the page ends before it.
     pub(crate) fn write_partition(
         &mut self,
         topic: Option<&TopicName>,
@@ -133,7 +135,9 @@ impl<'l> PageWriter<'l> {
                 .and_then(|batch| self.write_batch(&batch, fetched.is_verified, &mut next_offset, admission))
             {
                 Ok(PageSpace::Left) => {}
-                Err(error) if !self.has_progress() => return Err(error.into_problem(fetched.partition.partition, next_offset)),
+                Err(error) if !self.has_progress() => {
+                    return Err(error.into_problem(fetched.partition.partition, next_offset));
+                }
                 Ok(PageSpace::Full) | Err(_) => return Ok((next_offset, PageSpace::Full)),
             }
         }

@@ -1,5 +1,5 @@
-//! One record's value as the body of a response, with headers that keep a browser from running it. A CloudEvent has its attributes as
-//! headers, as the binary mode of its HTTP binding.
+//! One record's value as the body of a response, with headers that keep a browser from running it. A CloudEvent has its
+//! attributes as headers, as the binary mode of its HTTP binding.
 
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
@@ -23,7 +23,16 @@ const TOMBSTONE: HeaderName = HeaderName::from_static("record-tombstone");
 const EVENT_OMITTED: HeaderName = HeaderName::from_static("record-event-omitted");
 
 /// Types that a browser may show: none of them can run scripts.
-const SHOWN: &[&str] = &["application/json", "text/plain", "image/png", "image/jpeg", "image/gif", "image/webp", "image/avif", "image/bmp"];
+const SHOWN: &[&str] = &[
+    "application/json",
+    "text/plain",
+    "image/png",
+    "image/jpeg",
+    "image/gif",
+    "image/webp",
+    "image/avif",
+    "image/bmp",
+];
 
 /// The headers of a response with the record's value, or with `Record-Tombstone` if it has none.
 pub(crate) fn headers(found: &FoundRecord) -> HeaderMap {
@@ -52,7 +61,8 @@ pub(crate) fn headers(found: &FoundRecord) -> HeaderMap {
     headers
 }
 
-/// A key of visible ASCII is written as it is. HTTP drops white space at the ends of a header, so such keys are written as base64.
+/// A key of visible ASCII is written as it is. HTTP drops white space at the ends of a header, so such keys are written
+/// as base64.
 fn put_key(headers: &mut HeaderMap, key: &[u8]) {
     let is_plain = key.iter().all(|byte| (0x20..0x7f).contains(byte)) && key.trim_ascii().len() == key.len();
     let plain = if is_plain { HeaderValue::from_bytes(key).ok() } else { None };
@@ -62,8 +72,8 @@ fn put_key(headers: &mut HeaderMap, key: &[u8]) {
     };
 }
 
-/// The record's header `content-type` if it is a media type, else the type of its encoding. `None` for an event whose data has no type: any
-/// type would be read as an attribute of it.
+/// The record's header `content-type` if it is a media type, else the type of its encoding. `None` for an event whose
+/// data has no type: any type would be read as an attribute of it.
 fn content_type(found: &FoundRecord) -> Option<HeaderValue> {
     let stated = found.content_type.as_deref().filter(|stated| is_media_type(stated));
     if let Some(stated) = stated.and_then(|stated| HeaderValue::from_bytes(stated).ok()) {
@@ -82,7 +92,8 @@ fn content_type(found: &FoundRecord) -> Option<HeaderValue> {
 fn is_media_type(stated: &[u8]) -> bool {
     let essence = stated.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
     let mut halves = essence.split(|byte| *byte == b'/');
-    let token = |half: Option<&[u8]>| half.is_some_and(|half| !half.is_empty() && half.iter().all(|byte| is_token(*byte)));
+    let token =
+        |half: Option<&[u8]>| half.is_some_and(|half| !half.is_empty() && half.iter().all(|byte| is_token(*byte)));
     let is_pair = token(halves.next()) && token(halves.next()) && halves.next().is_none();
     is_pair && stated.len() <= 256 && stated.iter().all(|byte| (0x20..0x7f).contains(byte))
 }
@@ -131,7 +142,8 @@ impl From<&Record<'_>> for FoundRecord {
 /// Finds the record at `offset`; `None` if there is none. The permit counts the record's key and value.
 ///
 /// # Errors
-/// 500 `corrupt-log` if a batch before the record or its own cannot be read, 503 `overloaded` if there is no memory for the unpacked batch.
+/// 500 `corrupt-log` if a batch before the record or its own cannot be read, 503 `overloaded` if there is no memory for
+/// the unpacked batch.
 pub(crate) fn find(
     batches: &Bytes,
     partition: PartitionIndex,
@@ -144,13 +156,18 @@ pub(crate) fn find(
             return Ok(None);
         }
         if batch.header.last_offset() >= offset {
-            return find_in(&batch, offset, admission).map_err(|error| error.into_problem(partition, batch.header.first_offset()));
+            return find_in(&batch, offset, admission)
+                .map_err(|error| error.into_problem(partition, batch.header.first_offset()));
         }
     }
     Ok(None)
 }
 
-fn find_in(batch: &StoredBatch, offset: Offset, admission: &Admission) -> Result<Option<(FoundRecord, Permit)>, UnpackError> {
+fn find_in(
+    batch: &StoredBatch,
+    offset: Offset,
+    admission: &Admission,
+) -> Result<Option<(FoundRecord, Permit)>, UnpackError> {
     let (records, _unpacked) = unpack(batch, admission)?;
     if batch.header.is_control() {
         return Ok(None);
@@ -192,7 +209,8 @@ mod tests {
         }
     }
 
-    /// A value has its own media type or that of its encoding. A browser saves types that could run scripts, instead of showing them.
+    /// A value has its own media type or that of its encoding. A browser saves types that could run scripts, instead of
+    /// showing them.
     #[test]
     fn media_types_are_kept_and_scripts_do_not_run() {
         for (encoding, stated, expected, is_saved) in [
@@ -217,11 +235,13 @@ mod tests {
         }
     }
 
-    /// A response with an event has its attributes, and no type if the data has none. A structured event has only its type.
+    /// A response with an event has its attributes, and no type if the data has none. A structured event has only its
+    /// type.
     #[test]
     fn events_have_their_attributes() {
         let answer = |content_type: &[u8], id: &[u8]| {
-            let list = [Header { name: "ce_id", value: Some(id) }, Header { name: "content-type", value: Some(content_type) }];
+            let list =
+                [Header { name: "ce_id", value: Some(id) }, Header { name: "content-type", value: Some(content_type) }];
             let log = Bytes::from(batch(0, &[(Encoding::Bytes, None, Some(b"x"), &list)]));
             let headers = headers(&find(&log, 0).unwrap().unwrap());
             [HeaderName::from_static("ce-id"), CONTENT_TYPE, EVENT_OMITTED]
@@ -254,7 +274,8 @@ mod tests {
     #[test]
     fn records_are_found_by_offset() {
         let header = [Header { name: "Content-Type", value: Some(b"image/png") }];
-        let mut log = batch(5, &[(Encoding::Bytes, Some(b"k"), Some(b"v"), &header), (Encoding::Bytes, None, None, &[])]);
+        let mut log =
+            batch(5, &[(Encoding::Bytes, Some(b"k"), Some(b"v"), &header), (Encoding::Bytes, None, None, &[])]);
         log.extend(ones(9, 1));
         log.extend(control(10));
         log.extend(with_gap(11));
@@ -267,7 +288,8 @@ mod tests {
         assert_eq!(found, [5, 6, 9, 11, 13]);
     }
 
-    /// A damaged batch is reported, and a batch that does not fit into memory is refused before it is unpacked for a response.
+    /// A damaged batch is reported, and a batch that does not fit into memory is refused before it is unpacked for a
+    /// response.
     #[test]
     fn damaged_and_large_batches_are_refused() {
         let mut damaged = ones(11, 3);

@@ -1,9 +1,11 @@
 //! Reads the bodies of requests, with limits on their size, their time, and the memory of all bodies together.
 //!
-//! The next part of a body has to arrive within [`Limits::body_idle_timeout_ms`]. A body that is read as a whole may take that time plus
-//! one second for each 64 KiB, and 10 minutes at most. Otherwise the request fails with 408 `request-timeout`.
+//! The next part of a body has to arrive within [`Limits::body_idle_timeout_ms`]. A body that is read as a whole may
+//! take that time plus one second for each 64 KiB, and 10 minutes at most. Otherwise the request fails with 408
+//! `request-timeout`.
 //!
-//! `Content-Length` reserves no memory beyond 256 KiB. Bytes count in the node's limit when they arrive, until the [`Permit`] is dropped.
+//! `Content-Length` reserves no memory beyond 256 KiB. Bytes count in the node's limit when they arrive, until the
+//! [`Permit`] is dropped.
 
 use std::time::{Duration, Instant};
 
@@ -26,30 +28,42 @@ use crate::state::ApiState;
 const DECODE_BYTES: usize = 64 << 10;
 /// After this many decompressed bytes, other tasks of the thread may run.
 const YIELD_BYTES: usize = 1 << 20;
-/// The lowest rate at which a whole body may arrive, after a first idle timeout. Otherwise a few bytes now and then would keep it open.
+/// The lowest rate at which a whole body may arrive, after a first idle timeout. Otherwise a few bytes now and then
+/// would keep it open.
 const BYTES_PER_SECOND_MIN: u64 = 64 << 10;
 /// The buffer for a body with a `Content-Length` is allocated at once up to this size.
 const BUFFER_BYTES_MAX: u64 = 256 << 10;
 /// The longest time for a whole body of any size.
 const WHOLE_MAX: Duration = Duration::from_secs(600);
 
-/// Reads and decompresses a whole body. The permit counts its bytes in the node's memory limit: keep it as long as the bytes.
+/// Reads and decompresses a whole body. The permit counts its bytes in the node's memory limit: keep it as long as the
+/// bytes.
 ///
 /// # Errors
-/// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503 `overloaded`, `starting` or
-/// `draining`.
+/// 413 `body-too-large`, 415 `unsupported-content-encoding`, 400 `malformed-body`, 408 `request-timeout`, 503
+/// `overloaded`, `starting` or `draining`.
 pub async fn read_body(state: &ApiState, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
     read_whole(state.gateway()?.in_flight(), state.limits(), headers, body).await
 }
 
-async fn read_whole(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
+async fn read_whole(
+    admission: &Admission,
+    limits: &Limits,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(Bytes, Permit), ApiError> {
     if is_snappy(headers) {
         return Box::pin(read_snappy(admission, limits, headers, body)).await;
     }
     read_streamable(admission, limits, headers, body).await
 }
 
-async fn read_snappy(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
+async fn read_snappy(
+    admission: &Admission,
+    limits: &Limits,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(Bytes, Permit), ApiError> {
     let mut as_sent = headers.clone();
     as_sent.remove(CONTENT_ENCODING);
     let (packed, mut permit) = read_streamable(admission, limits, &as_sent, body).await?;
@@ -62,14 +76,20 @@ async fn read_snappy(admission: &Admission, limits: &Limits, headers: &HeaderMap
     Ok((plain.into(), permit))
 }
 
-/// Whether the body is one block of snappy, as Prometheus' `remote_write` sends it. A block has references to all bytes before them, so it
-/// can't be decompressed in parts.
+/// Whether the body is one block of snappy, as Prometheus' `remote_write` sends it. A block has references to all bytes
+/// before them, so it can't be decompressed in parts.
 fn is_snappy(headers: &HeaderMap) -> bool {
     let mut values = headers.get_all(CONTENT_ENCODING).iter();
-    values.next().is_some_and(|value| value.as_bytes().trim_ascii().eq_ignore_ascii_case(b"snappy")) && values.next().is_none()
+    values.next().is_some_and(|value| value.as_bytes().trim_ascii().eq_ignore_ascii_case(b"snappy"))
+        && values.next().is_none()
 }
 
-async fn read_streamable(admission: &Admission, limits: &Limits, headers: &HeaderMap, body: Body) -> Result<(Bytes, Permit), ApiError> {
+async fn read_streamable(
+    admission: &Admission,
+    limits: &Limits,
+    headers: &HeaderMap,
+    body: Body,
+) -> Result<(Bytes, Permit), ApiError> {
     let mut arriving = Arriving::new(limits, headers, body)?;
     arriving.is_whole = true;
     if arriving.decoder.is_none() {
@@ -107,7 +127,8 @@ fn too_large(limits: &Limits) -> ApiError {
         .closing()
 }
 
-/// The problem for a body that is not read to its end. It closes the connection, because the rest would be read as the next request.
+/// The problem for a body that is not read to its end. It closes the connection, because the rest would be read as the
+/// next request.
 pub(super) fn refuse(error: tidegate_cluster::Error) -> ApiError {
     ApiError::from(error).closing()
 }
@@ -133,7 +154,8 @@ pub(super) struct Arriving {
 impl Arriving {
     pub(super) fn new(limits: &Limits, headers: &HeaderMap, body: Body) -> Result<Self, ApiError> {
         let decoder = content_coding(headers)?.map(Decoder::new).transpose()?.map(Box::new);
-        let length = headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()).and_then(|text| text.parse::<u64>().ok());
+        let length =
+            headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()).and_then(|text| text.parse::<u64>().ok());
         if length.is_some_and(|length| length > limits.body_bytes as u64) {
             return Err(too_large(limits)); // A client that sent `Expect: 100-continue` gets this before it sends the body.
         }
@@ -157,8 +179,8 @@ impl Arriving {
         usize::try_from(plain.unwrap_or(0).min(BUFFER_BYTES_MAX)).unwrap_or(0)
     }
 
-    /// Appends decompressed bytes to `to`. Returns their number, or `None` at the end of the body. If this future is dropped, no bytes are
-    /// lost: they are in `to` or come with the next call.
+    /// Appends decompressed bytes to `to`. Returns their number, or `None` at the end of the body. If this future is
+    /// dropped, no bytes are lost: they are in `to` or come with the next call.
     pub(super) async fn read(&mut self, to: &mut BytesMut) -> Result<Option<usize>, ApiError> {
         loop {
             if let Some(read) = self.take_pending(to).await? {
@@ -213,8 +235,12 @@ impl Arriving {
                 Ok(Some(Err(error))) => {
                     // The body also fails when its caller's credential ends.
                     let mut causes = std::iter::successors(std::error::Error::source(&error), |error| error.source());
-                    let ended = causes.find_map(|cause| cause.downcast_ref::<tidegate_cluster::Error>()).cloned().map(ApiError::from);
-                    let cut = || ApiError::malformed_body("the body ended before its stated length, or its framing is wrong");
+                    let ended = causes
+                        .find_map(|cause| cause.downcast_ref::<tidegate_cluster::Error>())
+                        .cloned()
+                        .map(ApiError::from);
+                    let cut =
+                        || ApiError::malformed_body("the body ended before its stated length, or its framing is wrong");
                     return Err(ended.unwrap_or_else(cut).closing());
                 }
                 Ok(Some(Ok(frame))) => frame,
@@ -281,12 +307,14 @@ mod tests {
         error.code()
     }
 
-    /// A body is read as it was sent, in one part or many, compressed or not. Its bytes count until the permit is dropped.
+    /// A body is read as it was sent, in one part or many, compressed or not. Its bytes count until the permit is
+    /// dropped.
     #[tokio::test]
     async fn whole_bodies_are_read() {
         let admission = Admission::new("test", 1 << 20);
         let whole = Bytes::from(vec![7; 5000]);
-        let (read, permit) = read_whole(&admission, &limits(), &HeaderMap::new(), Body::from(whole.clone())).await.unwrap();
+        let (read, permit) =
+            read_whole(&admission, &limits(), &HeaderMap::new(), Body::from(whole.clone())).await.unwrap();
         assert_eq!(read.as_ptr(), whole.as_ptr(), "one piece is not copied");
         assert_eq!((permit.amount(), admission.used()), (5000, 5000));
         drop(permit);
@@ -308,15 +336,20 @@ mod tests {
         let parts = pieces(vec![block[..3].to_vec(), block[3..].to_vec()]);
         assert_eq!(read_whole(&admission, &limits(), &headers(), parts).await.unwrap().0.as_ref(), b"abcabcabc");
         assert_eq!(code_of(&admission, headers(), Body::from(block[..5].to_vec())).await, ErrorCode::MalformedBody);
-        assert_eq!(code_of(&admission, headers(), Body::from(b"\xa1\x8d\x06\x08abc".to_vec())).await, ErrorCode::BodyTooLarge);
+        assert_eq!(
+            code_of(&admission, headers(), Body::from(b"\xa1\x8d\x06\x08abc".to_vec())).await,
+            ErrorCode::BodyTooLarge
+        );
     }
 
-    /// A body over the limit is refused by its `Content-Length` before a byte is read. Without one, it is refused when it passes the limit.
+    /// A body over the limit is refused by its `Content-Length` before a byte is read. Without one, it is refused when
+    /// it passes the limit.
     #[tokio::test]
     async fn large_bodies_are_refused() {
         let admission = Admission::new("test", 1 << 20);
         let stated = HeaderMap::from_iter([(CONTENT_LENGTH, HeaderValue::from_static("100001"))]);
-        let unread = Body::from_stream(stream::poll_fn(|_| -> Poll<Option<io::Result<Bytes>>> { panic!("the body is read") }));
+        let unread =
+            Body::from_stream(stream::poll_fn(|_| -> Poll<Option<io::Result<Bytes>>> { panic!("the body is read") }));
         assert_eq!(code_of(&admission, stated, unread).await, ErrorCode::BodyTooLarge);
         let endless = Body::from_stream(stream::repeat_with(|| Ok::<_, io::Error>(vec![0; 1000])));
         assert_eq!(code_of(&admission, HeaderMap::new(), endless).await, ErrorCode::BodyTooLarge);
@@ -331,7 +364,8 @@ mod tests {
         let admission = Admission::new("test", 100_000 + DECODE_BYTES);
         let bomb = gzipped(&vec![0; 50_000_000]);
         assert!(bomb.len() < 100_000);
-        // The admission has room for the limit and one more step, so a decoder that does more would fail with `overloaded`.
+        // The admission has room for the limit and one more step, so a decoder that does more would fail with
+        // `overloaded`.
         assert_eq!(code_of(&admission, gzip_headers(), Body::from(bomb)).await, ErrorCode::BodyTooLarge);
     }
 

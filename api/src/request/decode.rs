@@ -1,5 +1,5 @@
-//! Decompresses the bodies of requests in steps. A step never writes more than its output buffer holds, so a decompression bomb stays
-//! within the limit on bodies.
+//! Decompresses the bodies of requests in steps. A step never writes more than its output buffer holds, so a
+//! decompression bomb stays within the limit on bodies.
 
 use axum::http::header::CONTENT_ENCODING;
 use axum::http::{HeaderMap, HeaderValue};
@@ -27,7 +27,13 @@ pub(crate) enum ContentCoding {
 impl ContentCoding {
     /// The coding with this name in HTTP.
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        let known = [("gzip", Self::Gzip), ("x-gzip", Self::Gzip), ("zstd", Self::Zstd), ("br", Self::Brotli), ("deflate", Self::Deflate)];
+        let known = [
+            ("gzip", Self::Gzip),
+            ("x-gzip", Self::Gzip),
+            ("zstd", Self::Zstd),
+            ("br", Self::Brotli),
+            ("deflate", Self::Deflate),
+        ];
         known.iter().find(|(known, _)| name.eq_ignore_ascii_case(known)).map(|(_, coding)| *coding)
     }
 
@@ -107,8 +113,8 @@ impl Decoder {
         Ok(Self { codec, ended: false, begun: false })
     }
 
-    /// Decompresses bytes from the front of `input`, which it removes, into `output`. Returns the number of bytes that were written. If
-    /// `output` is not full, all of `input` was used.
+    /// Decompresses bytes from the front of `input`, which it removes, into `output`. Returns the number of bytes that
+    /// were written. If `output` is not full, all of `input` was used.
     ///
     /// # Errors
     /// 400 `malformed-body`.
@@ -178,14 +184,26 @@ fn step_zstd(decoder: &mut ZstdDecoder<'static>, input: &[u8], output: &mut [u8]
     Some(Step { consumed: source.pos(), produced: target.pos(), ended: remaining == 0 })
 }
 
-fn step_brotli(state: &mut BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>, input: &[u8], output: &mut [u8]) -> Option<Step> {
+fn step_brotli(
+    state: &mut BrotliState<StandardAlloc, StandardAlloc, StandardAlloc>,
+    input: &[u8],
+    output: &mut [u8],
+) -> Option<Step> {
     let mut available_in = input.len();
     let mut consumed = 0;
     let mut available_out = output.len();
     let mut produced = 0;
     let mut total_out = 0;
-    let result =
-        BrotliDecompressStream(&mut available_in, &mut consumed, input, &mut available_out, &mut produced, output, &mut total_out, state);
+    let result = BrotliDecompressStream(
+        &mut available_in,
+        &mut consumed,
+        input,
+        &mut available_out,
+        &mut produced,
+        output,
+        &mut total_out,
+        state,
+    );
     match result {
         BrotliResult::ResultFailure => None,
         BrotliResult::ResultSuccess => Some(Step { consumed, produced, ended: true }),
@@ -237,7 +255,8 @@ mod tests {
         out
     }
 
-    const ALL: [ContentCoding; 4] = [ContentCoding::Gzip, ContentCoding::Deflate, ContentCoding::Zstd, ContentCoding::Brotli];
+    const ALL: [ContentCoding; 4] =
+        [ContentCoding::Gzip, ContentCoding::Deflate, ContentCoding::Zstd, ContentCoding::Brotli];
 
     /// Decompresses `coded` in parts of `piece` bytes, with an output buffer of `room` bytes.
     fn decode(coding: ContentCoding, coded: &[u8], piece: usize, room: usize) -> Result<Vec<u8>, ApiError> {
@@ -264,7 +283,9 @@ mod tests {
         let plain: Vec<u8> = (0..40_000_u32).flat_map(|i| (i / 7).to_le_bytes()).collect();
         for coding in ALL {
             let coded = encode(coding, &plain);
-            for (piece, room) in [(1, 4096), (13, 7), (coded.len(), 100), (coded.len(), plain.len()), (coded.len(), plain.len() + 1)] {
+            for (piece, room) in
+                [(1, 4096), (13, 7), (coded.len(), 100), (coded.len(), plain.len()), (coded.len(), plain.len() + 1)]
+            {
                 assert!(decode(coding, &coded, piece, room).unwrap() == plain, "{coding:?} {piece} {room}");
             }
             assert_eq!(decode(coding, b"", 1, 10).unwrap(), b"", "{coding:?}: an empty body");
@@ -315,7 +336,11 @@ mod tests {
         let with = |value: &'static str| HeaderMap::from_iter([(CONTENT_ENCODING, HeaderValue::from_static(value))]);
         assert_eq!(content_coding(&with("GZIP")).unwrap(), Some(ContentCoding::Gzip));
         assert_eq!(content_coding(&with("identity")).unwrap(), None);
-        assert_eq!(content_coding(&HeaderMap::from_iter([(HeaderName::from_static("x"), HeaderValue::from_static("y"))])).unwrap(), None);
+        assert_eq!(
+            content_coding(&HeaderMap::from_iter([(HeaderName::from_static("x"), HeaderValue::from_static("y"))]))
+                .unwrap(),
+            None
+        );
         for bad in ["compress", "gzip, gzip", "gzip,zstd", "snappy"] {
             assert_eq!(content_coding(&with(bad)).unwrap_err().code(), ErrorCode::UnsupportedContentEncoding, "{bad}");
         }

@@ -1,5 +1,5 @@
-//! Reads JSON bodies with `serde`. Unknown fields are refused unless the client asks for lenient handling. Error messages contain no values
-//! of the request, because these may be secrets.
+//! Reads JSON bodies with `serde`. Unknown fields are refused unless the client asks for lenient handling. Error
+//! messages contain no values of the request, because these may be secrets.
 
 use axum::body::Body;
 use axum::extract::{FromRequest, Request};
@@ -33,15 +33,18 @@ pub enum Handling {
 impl Handling {
     /// Reads the `Prefer` header (RFC 7240).
     pub fn of(headers: &HeaderMap) -> Self {
-        let mut preferences =
-            headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split([',', ';']));
+        let mut preferences = headers
+            .get_all(PREFER)
+            .iter()
+            .filter_map(|value| value.to_str().ok())
+            .flat_map(|value| value.split([',', ';']));
         let lenient = preferences.any(|preference| preference.trim().eq_ignore_ascii_case("handling=lenient"));
         if lenient { Self::Lenient } else { Self::Strict }
     }
 }
 
-/// JSON pointers of ignored fields. As a part of a response, it adds `ignored_fields` to the body, which must be a JSON object. An empty
-/// list adds nothing.
+/// JSON pointers of ignored fields. As a part of a response, it adds `ignored_fields` to the body, which must be a JSON
+/// object. An empty list adds nothing.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct IgnoredFields(pub Vec<String>);
 
@@ -113,15 +116,19 @@ pub fn parse_json<'de, T: Deserialize<'de>>(bytes: &'de [u8]) -> Result<T, ApiEr
 /// Reads one JSON value. `T` needs no `deny_unknown_fields`.
 ///
 /// # Errors
-/// 400 `unknown-field` with `field`, `pointer` and `did_you_mean`; 400 `malformed-body` with `line`, `column` and `pointer`;
-/// 422 `validation-failed` if a required field is missing.
-pub fn parse_json_as<'de, T: Deserialize<'de>>(bytes: &'de [u8], handling: Handling) -> Result<(T, IgnoredFields), ApiError> {
+/// 400 `unknown-field` with `field`, `pointer` and `did_you_mean`; 400 `malformed-body` with `line`, `column` and
+/// `pointer`; 422 `validation-failed` if a required field is missing.
+pub fn parse_json_as<'de, T: Deserialize<'de>>(
+    bytes: &'de [u8],
+    handling: Handling,
+) -> Result<(T, IgnoredFields), ApiError> {
     if bytes.is_empty() {
         return Err(ApiError::malformed_body("the body is empty; it should be JSON"));
     }
     let mut tracker = FieldTracker::new(handling == Handling::Lenient);
     let mut deserializer = serde_json::Deserializer::from_slice(bytes);
-    let outcome = T::deserialize(Tracked::new(&mut deserializer, &mut tracker)).and_then(|value| deserializer.end().map(|()| value));
+    let outcome = T::deserialize(Tracked::new(&mut deserializer, &mut tracker))
+        .and_then(|value| deserializer.end().map(|()| value));
     match outcome {
         Ok(value) => Ok((value, IgnoredFields(tracker.ignored))),
         Err(error) => Err(refused(&error, tracker)),
@@ -134,10 +141,13 @@ fn refused(error: &serde_json::Error, tracker: FieldTracker) -> ApiError {
     let column = error.column();
     if let Some(unknown) = tracker.unknown {
         let meant = unknown.did_you_mean.map(|name| format!("; did you mean '{name}'?")).unwrap_or_default();
-        return ApiError::new(ErrorCode::UnknownField, format!("line {line}, column {column}: there is no such field{meant}"))
-            .with("field", shortened(&unknown.field))
-            .with("pointer", shortened(&pointer))
-            .with_some("did_you_mean", unknown.did_you_mean);
+        return ApiError::new(
+            ErrorCode::UnknownField,
+            format!("line {line}, column {column}: there is no such field{meant}"),
+        )
+        .with("field", shortened(&unknown.field))
+        .with("pointer", shortened(&pointer))
+        .with_some("did_you_mean", unknown.did_you_mean);
     }
     let what = description(error);
     if let Some(field) = what.strip_prefix("missing field `").and_then(|rest| rest.strip_suffix('`')) {
@@ -248,7 +258,10 @@ mod tests {
     fn unknown_fields_are_refused() {
         let error = refusal(r#"{"name":"a","partitons":3}"#);
         assert_eq!(error.code(), ErrorCode::UnknownField);
-        assert_eq!((error.extras()["field"].as_str(), error.extras()["did_you_mean"].as_str()), (Some("partitons"), Some("partitions")));
+        assert_eq!(
+            (error.extras()["field"].as_str(), error.extras()["did_you_mean"].as_str()),
+            (Some("partitons"), Some("partitions"))
+        );
         let error = refusal(r#"{"name":"a","owners":[{"email":"x"},{"email":"y","a/b~c":1}]}"#);
         assert_eq!(error.extras()["pointer"], "/owners/1/a~1b~0c");
         assert!(!error.extras().contains_key("did_you_mean"));
@@ -267,7 +280,8 @@ mod tests {
         assert_eq!(ignored.0.len(), 100, "the list has a limit");
     }
 
-    /// An unreadable body is 400 `malformed-body` with the position of the error. The message repeats no value of the request.
+    /// An unreadable body is 400 `malformed-body` with the position of the error. The message repeats no value of the
+    /// request.
     #[test]
     fn malformed_bodies_are_reported_without_values() {
         for (json, line, pointer) in [
@@ -291,7 +305,10 @@ mod tests {
             if let Some(pointer) = pointer {
                 assert_eq!(error.extras()["pointer"], pointer, "{json}");
                 assert_eq!(error.extras()["line"], line, "{json}");
-                assert!(error.extras()["column"].as_u64().is_some_and(|column| column > 0 && column <= json.len() as u64), "{json}");
+                assert!(
+                    error.extras()["column"].as_u64().is_some_and(|column| column > 0 && column <= json.len() as u64),
+                    "{json}"
+                );
             }
         }
         assert!(parse_json::<Topic>(b"{\"name\":\"\xff\"}").is_err());
@@ -327,7 +344,11 @@ mod tests {
             ("handling=strict", Handling::Strict),
             ("lenient", Handling::Strict),
         ] {
-            assert_eq!(Handling::of(&HeaderMap::from_iter([(PREFER, HeaderValue::from_static(value))])), handling, "{value}");
+            assert_eq!(
+                Handling::of(&HeaderMap::from_iter([(PREFER, HeaderValue::from_static(value))])),
+                handling,
+                "{value}"
+            );
         }
     }
 }

@@ -23,11 +23,13 @@ use super::text_start::JsonStart;
 use crate::error::ApiError;
 use crate::state::ApiState;
 
-/// The longest incomplete line that a pausing client may leave in memory. Programs write up to this much to a pipe at once, and their
-/// writes seldom end with a line. The rest of a longer line has to follow within [`Limits::body_idle_timeout_ms`].
+/// The longest incomplete line that a pausing client may leave in memory. Programs write up to this much to a pipe at
+/// once, and their writes seldom end with a line. The rest of a longer line has to follow within
+/// [`Limits::body_idle_timeout_ms`].
 const PAUSED_BYTES_MAX: usize = 64 << 10;
-/// How long a body with [`Cut::Arrived`] waits for room in the node's memory limit. Other requests are refused at once, because their
-/// clients can repeat them. The client of an endless body cannot; it slows down while the node does not read.
+/// How long a body with [`Cut::Arrived`] waits for room in the node's memory limit. Other requests are refused at once,
+/// because their clients can repeat them. The client of an endless body cannot; it slows down while the node does not
+/// read.
 pub(crate) const ROOM_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The interval at which such a body checks for room.
 pub(crate) const ROOM_WAIT_STEP: Duration = Duration::from_millis(20);
@@ -78,7 +80,13 @@ impl BodyLines {
         Self::with_limits(admission, state.limits(), headers, body, cut)
     }
 
-    fn with_limits(admission: Admission, limits: &Limits, headers: &HeaderMap, body: Body, cut: Cut) -> Result<Self, ApiError> {
+    fn with_limits(
+        admission: Admission,
+        limits: &Limits,
+        headers: &HeaderMap,
+        body: Body,
+        cut: Cut,
+    ) -> Result<Self, ApiError> {
         let unbounded = {
             let mut headers = headers.clone();
             headers.remove(CONTENT_LENGTH);
@@ -103,9 +111,9 @@ impl BodyLines {
         self.next_line
     }
 
-    /// Waits for the next piece: `lines_max` lines, or fewer if they have `bytes_max` bytes. It is shorter at the proper end of the body,
-    /// and with [`Cut::Arrived`] if no more lines have arrived. Returns `None` after the last piece. If this future is dropped, the next
-    /// call begins with the same line.
+    /// Waits for the next piece: `lines_max` lines, or fewer if they have `bytes_max` bytes. It is shorter at the
+    /// proper end of the body, and with [`Cut::Arrived`] if no more lines have arrived. Returns `None` after the last
+    /// piece. If this future is dropped, the next call begins with the same line.
     ///
     /// # Errors
     /// 413 `body-too-large` for a line over the limit, 400 `malformed-body`, 408 `request-timeout`, 503 `overloaded`.
@@ -139,8 +147,8 @@ impl BodyLines {
         self.take(&found, line_start).map(Some)
     }
 
-    /// Reads up to `bytes_max` bytes ahead while the caller writes the previous piece. This future never completes: drop it when the piece
-    /// is written.
+    /// Reads up to `bytes_max` bytes ahead while the caller writes the previous piece. This future never completes:
+    /// drop it when the piece is written.
     pub async fn read_ahead(&mut self, bytes_max: usize) -> Infallible {
         while self.buffer.len() < bytes_max && !self.ended && self.failure.is_none() {
             self.failure = self.read_more(true).await.err();
@@ -148,7 +156,8 @@ impl BodyLines {
         std::future::pending().await
     }
 
-    /// Waits until it is clear whether the body begins as JSON does, and leaves it unread. Returns its first byte, or `None` for text.
+    /// Waits until it is clear whether the body begins as JSON does, and leaves it unread. Returns its first byte, or
+    /// `None` for text.
     ///
     /// # Errors
     /// As [`BodyLines::next_lines`].
@@ -183,7 +192,10 @@ impl BodyLines {
         }
         let line = self.next_line + lines_before as u64;
         let detail = format!("line {line} has more than {} bytes", self.line_bytes_max);
-        Err(ApiError::new(ErrorCode::BodyTooLarge, detail).with("line", line).with("limit", self.line_bytes_max).closing())
+        Err(ApiError::new(ErrorCode::BodyTooLarge, detail)
+            .with("line", line)
+            .with("limit", self.line_bytes_max)
+            .closing())
     }
 
     async fn read_more(&mut self, is_idle_allowed: bool) -> Result<(), ApiError> {
@@ -201,7 +213,9 @@ impl BodyLines {
         loop {
             match self.permit.grow(self.buffer.len().saturating_sub(self.permit.amount())) {
                 Ok(()) => return Ok(()),
-                Err(error) if self.cut == Cut::Counted || started.elapsed() >= ROOM_WAIT_MAX => return Err(refuse(error)),
+                Err(error) if self.cut == Cut::Counted || started.elapsed() >= ROOM_WAIT_MAX => {
+                    return Err(refuse(error));
+                }
                 Err(_) => tokio::time::sleep(ROOM_WAIT_STEP).await,
             }
         }
@@ -228,7 +242,10 @@ impl BodyLines {
 
 impl std::fmt::Debug for BodyLines {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("BodyLines").field("next_line", &self.next_line).field("buffered", &self.buffer.len()).finish_non_exhaustive()
+        f.debug_struct("BodyLines")
+            .field("next_line", &self.next_line)
+            .field("buffered", &self.buffer.len())
+            .finish_non_exhaustive()
     }
 }
 
@@ -251,7 +268,12 @@ mod tests {
         BodyLines::with_limits(admission.clone(), &limits(), headers, body, cut).unwrap()
     }
 
-    async fn all_lines(parts: Vec<Vec<u8>>, headers: &HeaderMap, lines_max: usize, bytes_max: usize) -> Vec<(u64, Vec<Vec<u8>>)> {
+    async fn all_lines(
+        parts: Vec<Vec<u8>>,
+        headers: &HeaderMap,
+        lines_max: usize,
+        bytes_max: usize,
+    ) -> Vec<(u64, Vec<Vec<u8>>)> {
         let admission = Admission::new("test", 1 << 20);
         let body = Body::from_stream(stream::iter(parts.into_iter().map(Ok::<_, io::Error>)));
         let mut reader = reader(&admission, headers, body, Cut::Counted);
@@ -287,7 +309,8 @@ mod tests {
     #[tokio::test]
     async fn long_lines_are_refused() {
         let admission = Admission::new("test", 1 << 20);
-        let endless = || stream::iter([Ok::<_, io::Error>(b"{}\n".to_vec())]).chain(stream::repeat_with(|| Ok(vec![b'x'; 1000])));
+        let endless =
+            || stream::iter([Ok::<_, io::Error>(b"{}\n".to_vec())]).chain(stream::repeat_with(|| Ok(vec![b'x'; 1000])));
         let mut counted = reader(&admission, &HeaderMap::new(), Body::from_stream(endless()), Cut::Counted);
         let mut arrived = reader(&admission, &HeaderMap::new(), Body::from_stream(endless()), Cut::Arrived);
         assert_eq!(arrived.next_lines(1000, 1 << 20).await.unwrap().map(|piece| piece.lines.len()), Some(1));
@@ -299,17 +322,25 @@ mod tests {
         assert_eq!(all_lines(long, &HeaderMap::new(), 1000, 1 << 20).await.len(), 5);
     }
 
-    /// The result of a body that sends `parts` and then breaks off, or pauses for ever: its lines, and the error code at its end.
+    /// The result of a body that sends `parts` and then breaks off, or pauses for ever: its lines, and the error code
+    /// at its end.
     async fn arrived(parts: &[&str], breaks: bool) -> (Vec<String>, Option<ErrorCode>) {
         let admission = Admission::new("test", 1 << 20);
         let parts: Vec<_> = parts.iter().map(|part| Ok(Bytes::copy_from_slice(part.as_bytes()))).collect();
-        let end = if breaks { stream::iter([Err(io::Error::other("gone"))]).left_stream() } else { stream::pending().right_stream() };
-        let mut reader = reader(&admission, &HeaderMap::new(), Body::from_stream(stream::iter(parts).chain(end)), Cut::Arrived);
+        let end = if breaks {
+            stream::iter([Err(io::Error::other("gone"))]).left_stream()
+        } else {
+            stream::pending().right_stream()
+        };
+        let mut reader =
+            reader(&admission, &HeaderMap::new(), Body::from_stream(stream::iter(parts).chain(end)), Cut::Arrived);
         let mut lines = Vec::new();
         loop {
             // Much longer than the idle timeout of other bodies.
             match tokio::time::timeout(Duration::from_millis(400), reader.next_lines(1000, 1 << 20)).await {
-                Ok(Ok(piece)) => lines.extend(piece.unwrap().lines.iter().map(|line| String::from_utf8(line.to_vec()).unwrap())),
+                Ok(Ok(piece)) => {
+                    lines.extend(piece.unwrap().lines.iter().map(|line| String::from_utf8(line.to_vec()).unwrap()))
+                }
                 Ok(Err(error)) => return (lines, Some(error.code())),
                 Err(_) => {
                     assert!(admission.used() <= PAUSED_BYTES_MAX, "a pausing client holds {} bytes", admission.used());
@@ -320,8 +351,8 @@ mod tests {
         }
     }
 
-    /// With [`Cut::Arrived`], each complete line is returned at once and the client may pause, unless it leaves a long incomplete line. If
-    /// the connection breaks, an incomplete line is not returned.
+    /// With [`Cut::Arrived`], each complete line is returned at once and the client may pause, unless it leaves a long
+    /// incomplete line. If the connection breaks, an incomplete line is not returned.
     #[tokio::test]
     async fn lines_are_returned_as_they_arrive() {
         let whole = || vec!["one".to_owned(), "two".to_owned()];
@@ -338,7 +369,8 @@ mod tests {
         let admission = Admission::new("test", 10);
         let taken = admission.admit(8).unwrap();
         let body = || Body::from("line\n");
-        let refused = reader(&admission, &HeaderMap::new(), body(), Cut::Counted).next_lines(1000, 1 << 20).await.unwrap_err();
+        let refused =
+            reader(&admission, &HeaderMap::new(), body(), Cut::Counted).next_lines(1000, 1 << 20).await.unwrap_err();
         assert_eq!(refused.code(), ErrorCode::Overloaded);
         let mut waiting = reader(&admission, &HeaderMap::new(), body(), Cut::Arrived);
         let mut piece = Box::pin(waiting.next_lines(1000, 1 << 20));

@@ -27,7 +27,8 @@ pub(crate) use negotiation::{accepted_coding, accepts_coding};
 pub use negotiation::{content_type, etag_matches, is_json, is_json_lines, require_json};
 pub(crate) use path::number as path_number;
 pub use path::{
-    GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, ReassignmentPath, RecordPath, TokenPath, TopicPath, UserPath,
+    GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, ReassignmentPath, RecordPath, TokenPath,
+    TopicPath, UserPath,
 };
 pub use query::Query;
 pub(crate) use query::{NoParameters, parse as parse_query, require_range};

@@ -7,8 +7,8 @@ use tidegate_types::ErrorCode;
 use super::ContentCoding;
 use crate::error::ApiError;
 
-/// The media type of the body in lower case and without parameters. `None` if there is no `Content-Type`, or only the one that `curl -d`
-/// adds.
+/// The media type of the body in lower case and without parameters. `None` if there is no `Content-Type`, or only the
+/// one that `curl -d` adds.
 ///
 /// # Errors
 /// 400 `malformed-header`; 415 `unsupported-media-type` if the type names another charset than UTF-8.
@@ -65,7 +65,8 @@ pub fn require_json(headers: &HeaderMap) -> Result<(), ApiError> {
     }
 }
 
-/// Whether `If-None-Match` contains this tag. Weak and strong tags are equal, because the tag of a compressed response is weak.
+/// Whether `If-None-Match` contains this tag. Weak and strong tags are equal, because the tag of a compressed response
+/// is weak.
 pub fn etag_matches(headers: &HeaderMap, etag: &HeaderValue) -> bool {
     let strong = |tag: &str| tag.trim().trim_start_matches("W/").to_owned();
     let Ok(own) = etag.to_str().map(strong) else {
@@ -75,7 +76,8 @@ pub fn etag_matches(headers: &HeaderMap, etag: &HeaderValue) -> bool {
     named.flat_map(|value| value.split(',')).any(|tag| tag.trim() == "*" || strong(tag) == own)
 }
 
-/// The coding for the response by `Accept-Encoding`: the client's preference first, then zstd, br, gzip, deflate. `None` is no compression.
+/// The coding for the response by `Accept-Encoding`: the client's preference first, then zstd, br, gzip, deflate.
+/// `None` is no compression.
 pub(crate) fn accepted_coding(headers: &HeaderMap) -> Option<ContentCoding> {
     accepted_codings(headers).max().map(|(_, coding)| coding)
 }
@@ -86,7 +88,11 @@ pub(crate) fn accepts_coding(headers: &HeaderMap, coding: ContentCoding) -> bool
 }
 
 fn accepted_codings(headers: &HeaderMap) -> impl Iterator<Item = (u16, ContentCoding)> {
-    let items = headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split(','));
+    let items = headers
+        .get_all(ACCEPT_ENCODING)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split(','));
     items.filter_map(|item| {
         let mut parts = item.split(';').map(str::trim);
         let coding = parts.next().and_then(ContentCoding::from_name)?;
@@ -164,7 +170,11 @@ mod tests {
         }
         assert!(require_json(&HeaderMap::new()).is_ok());
         for bad in ["text/plain", "application/octet-stream", "json"] {
-            assert_eq!(require_json(&with(CONTENT_TYPE, bad)).unwrap_err().code(), ErrorCode::UnsupportedMediaType, "{bad}");
+            assert_eq!(
+                require_json(&with(CONTENT_TYPE, bad)).unwrap_err().code(),
+                ErrorCode::UnsupportedMediaType,
+                "{bad}"
+            );
         }
     }
 }

@@ -105,7 +105,11 @@ impl<S: Send + Sync> FromRequestParts<S> for ProducerPath {
         let params = path_params(parts, state).await?;
         let name = param(&params, "name");
         if !is_producer_name(name.as_bytes()) {
-            return Err(ApiError::invalid("/name", "producer-name", "a producer's name is 1 to 128 visible ASCII characters"));
+            return Err(ApiError::invalid(
+                "/name",
+                "producer-name",
+                "a producer's name is 1 to 128 visible ASCII characters",
+            ));
         }
         Ok(Self { name: name.to_owned() })
     }
@@ -142,7 +146,10 @@ impl<S: Send + Sync> FromRequestParts<S> for TokenPath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let id = TokenId::parse(param(&path_params(parts, state).await?, "token_id"));
-        Ok(Self { token_id: id.ok_or_else(|| ApiError::new(ErrorCode::TokenNotFound, "the id of a token is 16 hexadecimal digits"))? })
+        Ok(Self {
+            token_id: id
+                .ok_or_else(|| ApiError::new(ErrorCode::TokenNotFound, "the id of a token is 16 hexadecimal digits"))?,
+        })
     }
 }
 
@@ -205,8 +212,8 @@ impl<S: Send + Sync> FromRequestParts<S> for RecordPath {
         let params = path_params(parts, state).await?;
         let topic = topic(&params)?;
         let partition = partition(&params)?;
-        let offset =
-            number(param(&params, "offset")).ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "an offset is a number from 0"))?;
+        let offset = number(param(&params, "offset"))
+            .ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "an offset is a number from 0"))?;
         Ok(Self { topic, partition, offset })
     }
 }
@@ -225,7 +232,8 @@ impl<S: Send + Sync> FromRequestParts<S> for NodePath {
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, ApiError> {
         let params = path_params(parts, state).await?;
-        let id = number(param(&params, "node_id")).ok_or_else(|| ApiError::new(ErrorCode::NodeNotFound, "a node's id is a number"))?;
+        let id = number(param(&params, "node_id"))
+            .ok_or_else(|| ApiError::new(ErrorCode::NodeNotFound, "a node's id is a number"))?;
         Ok(Self { node_id: NodeId::new(id) })
     }
 }
@@ -254,13 +262,15 @@ fn param<'a>(params: &'a RawPathParams, name: &str) -> &'a str {
 
 fn topic(params: &RawPathParams) -> Result<TopicName, ApiError> {
     let name = param(params, "topic");
-    TopicName::new(name).map_err(|why| ApiError::new(ErrorCode::TopicNotFound, format!("no topic can have that name: {why}")))
+    TopicName::new(name)
+        .map_err(|why| ApiError::new(ErrorCode::TopicNotFound, format!("no topic can have that name: {why}")))
 }
 
 fn partition(params: &RawPathParams) -> Result<PartitionIndex, ApiError> {
-    number(param(params, "partition"))
-        .map(PartitionIndex::new)
-        .ok_or_else(|| ApiError::new(ErrorCode::PartitionNotFound, "a partition is a number from 0").with("topic", param(params, "topic")))
+    number(param(params, "partition")).map(PartitionIndex::new).ok_or_else(|| {
+        ApiError::new(ErrorCode::PartitionNotFound, "a partition is a number from 0")
+            .with("topic", param(params, "topic"))
+    })
 }
 
 /// Reads a number without sign and leading zeros, so that each resource has exactly one path.

@@ -18,8 +18,8 @@ use crate::error::ApiError;
 #[derive(Debug, serde::Deserialize)]
 pub(crate) struct NoParameters {}
 
-/// The query as a `T`: a struct of numbers, booleans, strings, lists of strings, enums without data, and options of these. Unknown
-/// parameters are refused without `deny_unknown_fields`.
+/// The query as a `T`: a struct of numbers, booleans, strings, lists of strings, enums without data, and options of
+/// these. Unknown parameters are refused without `deny_unknown_fields`.
 #[derive(Debug, Clone)]
 pub struct Query<T>(pub T);
 
@@ -80,7 +80,9 @@ fn decoded(text: &str) -> Result<Cow<'_, str>, ApiError> {
     let utf8 = || ApiError::new(ErrorCode::MalformedParameter, "the query does not decode to UTF-8");
     match spaced {
         Cow::Borrowed(text) => percent_decode_str(text).decode_utf8().map_err(|_| utf8()),
-        Cow::Owned(text) => percent_decode_str(&text).decode_utf8().map(|text| text.into_owned().into()).map_err(|_| utf8()),
+        Cow::Owned(text) => {
+            percent_decode_str(&text).decode_utf8().map(|text| text.into_owned().into()).map_err(|_| utf8())
+        }
     }
 }
 
@@ -102,9 +104,12 @@ impl Failure {
             Self::Unknown { parameter, did_you_mean } => {
                 let meant = did_you_mean.map(|name| format!("; did you mean '{name}'?")).unwrap_or_default();
                 let parameter = shortened(&parameter);
-                ApiError::new(ErrorCode::UnknownParameter, format!("there is no query parameter '{parameter}' here{meant}"))
-                    .with("parameter", parameter)
-                    .with_some("did_you_mean", did_you_mean)
+                ApiError::new(
+                    ErrorCode::UnknownParameter,
+                    format!("there is no query parameter '{parameter}' here{meant}"),
+                )
+                .with("parameter", parameter)
+                .with_some("did_you_mean", did_you_mean)
             }
             Self::Malformed { parameter, reason } => ApiError::malformed_parameter(&shortened(&parameter), reason),
         }
@@ -113,7 +118,9 @@ impl Failure {
     /// Sets the parameter if it is not known yet.
     fn with_parameter(self, name: &str) -> Self {
         match self {
-            Self::Malformed { parameter, reason } if parameter.is_empty() => Self::Malformed { parameter: name.to_owned(), reason },
+            Self::Malformed { parameter, reason } if parameter.is_empty() => {
+                Self::Malformed { parameter: name.to_owned(), reason }
+            }
             other => other,
         }
     }
@@ -170,7 +177,10 @@ impl<'de> Deserializer<'de> for Parameters<'de> {
         visitor: V,
     ) -> Result<V::Value, Failure> {
         if let Some((unknown, _)) = self.pairs.iter().find(|(name, _)| !fields.contains(&name.as_ref())) {
-            return Err(Failure::Unknown { parameter: unknown.to_string(), did_you_mean: nearest(unknown, fields.iter().copied()) });
+            return Err(Failure::Unknown {
+                parameter: unknown.to_string(),
+                did_you_mean: nearest(unknown, fields.iter().copied()),
+            });
         }
         visitor.visit_map(Pairs { rest: self.pairs })
     }
@@ -269,7 +279,12 @@ impl<'de> Deserializer<'de> for Value<'de> {
         visitor.visit_newtype_struct(self)
     }
 
-    fn deserialize_enum<V: Visitor<'de>>(self, _: &'static str, _: &'static [&'static str], visitor: V) -> Result<V::Value, Failure> {
+    fn deserialize_enum<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Failure> {
         let name: StrDeserializer<'_, Failure> = self.text()?.into_deserializer();
         visitor.visit_enum(name)
     }
@@ -306,8 +321,10 @@ mod tests {
     /// Each type of field is read and decoded. Missing parameters have their default.
     #[test]
     fn parameters_are_read() {
-        let fetch: Fetch =
-            parse("offset=18446744073709551615&timestamp=-1&at=latest&max_records=5&prefix=a%2Bb+c%E8%AE%A2&dry_run=true").unwrap();
+        let fetch: Fetch = parse(
+            "offset=18446744073709551615&timestamp=-1&at=latest&max_records=5&prefix=a%2Bb+c%E8%AE%A2&dry_run=true",
+        )
+        .unwrap();
         let expected = Fetch {
             offset: Some(u64::MAX),
             timestamp: Some(-1),
@@ -341,7 +358,10 @@ mod tests {
             assert_eq!((error.code(), error.extras()["parameter"].as_str()), (code, Some(parameter)), "{query}");
         }
         assert_eq!(parse::<Fetch>("ofset=1").unwrap_err().extras()["did_you_mean"], "offset");
-        assert_eq!(parse::<Fetch>("at=end").unwrap_err().detail(), "query parameter 'at': it is one of earliest, latest");
+        assert_eq!(
+            parse::<Fetch>("at=end").unwrap_err().detail(),
+            "query parameter 'at': it is one of earliest, latest"
+        );
         assert_eq!(parse::<Fetch>("prefix=%ff").unwrap_err().code(), ErrorCode::MalformedParameter);
     }
 }

@@ -1,8 +1,9 @@
 //! Finds unknown fields in JSON, and the position of an error in the document.
 //!
-//! `serde` ignores unknown fields. With `deny_unknown_fields`, a request could not ask for lenient handling, and errors could not suggest a
-//! name. So deserialization goes through [`Tracked`], which sees the list of fields of each struct and each key. It does not see structs
-//! behind `deserialize_any` (untagged and internally tagged enums, `flatten`); the API has none.
+//! `serde` ignores unknown fields. With `deny_unknown_fields`, a request could not ask for lenient handling, and errors
+//! could not suggest a name. So deserialization goes through [`Tracked`], which sees the list of fields of each struct
+//! and each key. It does not see structs behind `deserialize_any` (untagged and internally tagged enums, `flatten`);
+//! the API has none.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -151,7 +152,12 @@ impl<'de, D: Deserializer<'de>> Deserializer<'de> for Tracked<'_, D> {
         inner.deserialize_tuple(len, visitor)
     }
 
-    fn deserialize_tuple_struct<V: Visitor<'de>>(self, name: &'static str, len: usize, visitor: V) -> Result<V::Value, D::Error> {
+    fn deserialize_tuple_struct<V: Visitor<'de>>(
+        self,
+        name: &'static str,
+        len: usize,
+        visitor: V,
+    ) -> Result<V::Value, D::Error> {
         let (inner, visitor) = self.visitor(visitor, None);
         inner.deserialize_tuple_struct(name, len, visitor)
     }

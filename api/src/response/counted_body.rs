@@ -8,7 +8,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use tidegate_cluster::Permit;
 
-/// The permit of a response's body, among the response's extensions: a middleware that replaces the body needs it for the new one.
+/// The permit of a response's body, among the response's extensions: a middleware that replaces the body needs it for
+/// the new one.
 #[derive(Debug, Clone)]
 struct BodyPermit(Arc<Permit>);
 
@@ -51,7 +52,8 @@ mod tests {
 
     use super::*;
 
-    /// The permit is given back when the last bytes of the body are dropped, also if another body has replaced the first.
+    /// The permit is given back when the last bytes of the body are dropped, also if another body has replaced the
+    /// first.
     #[tokio::test]
     async fn bodies_keep_their_permit() {
         let admission = Admission::new("test", 100);

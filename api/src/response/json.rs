@@ -20,7 +20,8 @@ impl<T: Serialize> IntoResponse for JsonBody<T> {
                 json.push(b'\n');
                 ([(CONTENT_TYPE, HeaderValue::from_static("application/json"))], Body::from(json)).into_response()
             }
-            Err(error) => ApiError::fault(ErrorCode::Internal, format_args!("an answer could not be written: {error}")).into_response(),
+            Err(error) => ApiError::fault(ErrorCode::Internal, format_args!("an answer could not be written: {error}"))
+                .into_response(),
         }
     }
 }

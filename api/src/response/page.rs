@@ -12,8 +12,8 @@ use crate::error::ApiError;
 use crate::records::write_page::{PageLimits, PageSpace, PageWriter};
 use crate::request::IgnoredFields;
 
-/// Writes `{"records":[…],` and the fields of an `E`, which must have one. `end` gets the offset at which each partition goes on. If the
-/// page is full, that is its start in the last ones.
+/// Writes `{"records":[…],` and the fields of an `E`, which must have one. `end` gets the offset at which each
+/// partition goes on. If the page is full, that is its start in the last ones.
 ///
 /// # Errors
 /// As [`PageWriter::write_partition`], if no partition has records.
@@ -55,7 +55,8 @@ pub(crate) async fn respond<E: Serialize>(
             return Err(failure);
         }
         let (mut out, permit) = writer.finish(read.iter().all(|(fetched, next)| *next >= fetched.high_watermark));
-        let end = serde_json::to_vec(&end(&read)).map_err(|error| Error::Internal(format!("an answer could not be written: {error}")))?;
+        let end = serde_json::to_vec(&end(&read))
+            .map_err(|error| Error::Internal(format!("an answer could not be written: {error}")))?;
         out.push(b',');
         out.extend_from_slice(end.strip_prefix(b"{").unwrap_or(&end));
         out.push(b'\n');

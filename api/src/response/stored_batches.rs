@@ -1,8 +1,9 @@
-//! Responses of stored batches. The connection sends them with `sendfile` if it can; otherwise the body reads the files.
+//! Responses of stored batches. The connection sends them with `sendfile` if it can; otherwise the body reads the
+//! files.
 //!
-//! The body reads 256 KiB at a time, on threads that may wait for the disk. So it works over HTTP/2 and behind any middleware. A
-//! [connection](crate::connection) that can send files takes the ranges instead ([`take_ranges`]), unless a middleware has changed the
-//! response.
+//! The body reads 256 KiB at a time, on threads that may wait for the disk. So it works over HTTP/2 and behind any
+//! middleware. A [connection](crate::connection) that can send files takes the ranges instead ([`take_ranges`]), unless
+//! a middleware has changed the response.
 
 use std::io;
 use std::pin::Pin;
@@ -24,7 +25,8 @@ use super::counted_body::counted;
 
 /// Bytes that are read at a time.
 const READ_BYTES: u64 = 256 << 10;
-/// Reads of one response that may be in memory: one under way, one done, and two that the connection has taken and not written.
+/// Reads of one response that may be in memory: one under way, one done, and two that the connection has taken and not
+/// written.
 const READS_MAX: u64 = 4;
 
 /// The ranges that a response's body reads, among the response's extensions.
@@ -51,8 +53,8 @@ pub(crate) fn response(headers: HeaderMap, ranges: FileRanges, in_flight: &Admis
     Ok(response)
 }
 
-/// The ranges of a response that was made here, if the response is exactly these bytes: no middleware has read, replaced or encoded the
-/// body, or changed its length.
+/// The ranges of a response that was made here, if the response is exactly these bytes: no middleware has read,
+/// replaced or encoded the body, or changed its length.
 pub(crate) fn take_ranges(response: &mut Response<Body>) -> Option<FileRanges> {
     let UnreadBody { ranges, is_used } = response.extensions_mut().remove::<UnreadBody>()?;
     (!is_used.load(Ordering::Acquire) && is_plain(response, ranges.bytes())).then_some(ranges)
@@ -109,7 +111,10 @@ impl HttpBody for FileBody {
         let Some(reading) = &mut this.reading else { return Poll::Ready(None) };
         let read = ready!(Pin::new(reading).poll(context));
         this.reading = None;
-        let bytes = read.map_err(io::Error::other).flatten().inspect_err(|error| tracing::warn!(%error, "stored batches were not read"))?;
+        let bytes = read
+            .map_err(io::Error::other)
+            .flatten()
+            .inspect_err(|error| tracing::warn!(%error, "stored batches were not read"))?;
         this.reading = this.read_next();
         this.bytes_left -= bytes.len() as u64;
         metrics::counter!("tidegate_fetch_bytes_total", "path" => "copy").increment(bytes.len() as u64);

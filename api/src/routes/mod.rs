@@ -1,4 +1,5 @@
-//! Handlers, each with its entry in the OpenAPI document. A handler reads the request, calls the gateway, and writes the response.
+//! Handlers, each with its entry in the OpenAPI document. A handler reads the request, calls the gateway, and writes
+//! the response.
 
 pub(crate) mod cluster;
 pub(crate) mod groups;

@@ -1,7 +1,7 @@
 //! Passes produces to their handlers without the router, which takes a fifth of the instructions of a small produce.
 //!
-//! The middleware and the handlers are the same on both ways. A request whose path or query cannot be read takes the router, so only the
-//! extractors make those problems.
+//! The middleware and the handlers are the same on both ways. A request whose path or query cannot be read takes the
+//! router, so only the extractors make those problems.
 
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -54,7 +54,8 @@ impl Produce {
             return None;
         }
         // Only the router prepares upgrades.
-        if request.headers().get(CONNECTION).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"keep-alive")) {
+        if request.headers().get(CONNECTION).is_some_and(|value| !value.as_bytes().eq_ignore_ascii_case(b"keep-alive"))
+        {
             return None;
         }
         let (topic, rest) = request.uri().path().strip_prefix("/v1/topics/")?.split_once(['/'])?;
@@ -64,7 +65,8 @@ impl Produce {
             "raw" => Self::Raw(TopicPath { topic }, parse_query(query).ok()?),
             "records" => Self::Records(TopicPath { topic }, parse_query(query).ok()?),
             _ => {
-                let partition = PartitionIndex::new(path_number(rest.strip_prefix("partitions/")?.strip_suffix("/records")?)?);
+                let partition =
+                    PartitionIndex::new(path_number(rest.strip_prefix("partitions/")?.strip_suffix("/records")?)?);
                 Self::ToPartition(PartitionPath { topic, partition }, parse_query(query).ok()?)
             }
         })
@@ -95,7 +97,8 @@ mod tests {
     use super::*;
 
     fn operation(method: &str, uri: &str) -> Option<String> {
-        let template = Produce::of(&Request::builder().method(method).uri(uri).body(Body::empty()).unwrap())?.template();
+        let template =
+            Produce::of(&Request::builder().method(method).uri(uri).body(Body::empty()).unwrap())?.template();
         let document = crate::openapi::routes().into_openapi();
         document.paths.paths[template].post.as_ref().unwrap().operation_id.clone()
     }
@@ -112,7 +115,15 @@ mod tests {
     #[test]
     fn other_requests_take_the_router() {
         assert_eq!(operation("GET", "/v1/topics/t/records"), None);
-        for rest in ["t/records/stream", "t/raw/", "%74/raw", "/raw", "t/raw?partition=x", "t/records?other", "t/partitions/01/records"] {
+        for rest in [
+            "t/records/stream",
+            "t/raw/",
+            "%74/raw",
+            "/raw",
+            "t/raw?partition=x",
+            "t/records?other",
+            "t/partitions/01/records",
+        ] {
             assert_eq!(operation("POST", &format!("/v1/topics/{rest}")), None, "{rest}");
         }
     }

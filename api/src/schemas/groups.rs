@@ -28,11 +28,12 @@ pub(crate) struct JoinGroup {
     /// The topics to read. Topics that do not exist yet are read as soon as they are created.
     #[schema(nullable = false, max_items = 1000)]
     pub(crate) topics: Option<Vec<String>>,
-    /// Also read all topics whose whole name matches this regular expression, now and later. Internal topics never match.
+    /// Also read all topics whose whole name matches this regular expression, now and later. Internal topics never
+    /// match.
     #[schema(nullable = false, max_length = 1000)]
     pub(crate) topic_regex: Option<String>,
-    /// Where the group begins in a topic that it has not read before: at the `earliest` record, or at the end (`latest`). Partitions that
-    /// are added later are read from their beginning.
+    /// Where the group begins in a topic that it has not read before: at the `earliest` record, or at the end
+    /// (`latest`). Partitions that are added later are read from their beginning.
     #[schema(value_type = Option<String>, nullable = false, default = "latest", pattern = "^(earliest|latest)$")]
     pub(crate) offset_reset: Option<GroupReset>,
     /// How partitions are distributed. All members of a group have the same.
@@ -44,11 +45,13 @@ pub(crate) struct JoinGroup {
     /// The rack of the client. The member gets partitions with a replica there, where that costs no balance.
     #[schema(nullable = false, max_length = 255)]
     pub(crate) rack: Option<String>,
-    /// A name that this client keeps when it starts again, such as that of its container. When it joins under another member name, it gets
-    /// the partitions that it had. Two active members cannot have the same one: 409 `instance-id-in-use`.
+    /// A name that this client keeps when it starts again, such as that of its container. When it joins under another
+    /// member name, it gets the partitions that it had. Two active members cannot have the same one: 409
+    /// `instance-id-in-use`.
     #[schema(nullable = false, min_length = 1, max_length = 255)]
     pub(crate) instance_id: Option<String>,
-    /// Whether to replace an active member with the same `instance_id`. Its calls get 404 `unknown-member` from then on.
+    /// Whether to replace an active member with the same `instance_id`. Its calls get 404 `unknown-member` from then
+    /// on.
     #[schema(nullable = false, default = false)]
     pub(crate) takeover: Option<bool>,
     /// A name for the client's program, which descriptions of the group show.
@@ -60,8 +63,8 @@ pub(crate) struct JoinGroup {
     /// How long the member may process the records of one poll, in ms.
     #[schema(nullable = false, minimum = 1_000, maximum = 1_800_000, default = 300_000)]
     pub(crate) max_poll_interval_ms: Option<i32>,
-    /// A unique value for this request, such as a UUID. A repeated request with it gets the same answer and changes nothing. Without it, a
-    /// repeated request counts as another client, which replaces the member.
+    /// A unique value for this request, such as a UUID. A repeated request with it gets the same answer and changes
+    /// nothing. Without it, a repeated request counts as another client, which replaces the member.
     #[schema(nullable = false, max_length = 255)]
     pub(crate) join_id: Option<String>,
     /// The cursor of the member's last answer, to change the subscription of a member that goes on.
@@ -159,7 +162,8 @@ impl JoinGroup {
 pub(crate) fn parse_topics(names: &[String]) -> Result<BTreeSet<TopicName>, ApiError> {
     require_range("/topics", names.len(), 0, TOPICS_MAX)?;
     let parse = |(index, name): (usize, &String)| {
-        TopicName::new(name).map_err(|error| ApiError::invalid(format!("/topics/{index}"), "topic-name", error.to_string()))
+        TopicName::new(name)
+            .map_err(|error| ApiError::invalid(format!("/topics/{index}"), "topic-name", error.to_string()))
     };
     names.iter().enumerate().map(parse).collect()
 }
@@ -208,7 +212,8 @@ pub(crate) struct PollResponse {
     member_epoch: i32,
     /// The member's partitions.
     assignment: Vec<PartitionPosition>,
-    /// Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have them.
+    /// Partitions whose offsets were not committed, or whose `seek` had no effect, because the member does not have
+    /// them.
     rejected: Vec<PartitionName>,
     /// The gaps: records that the group will not get, or that the log has lost.
     skipped: Vec<SkippedRecords>,
@@ -252,7 +257,8 @@ impl SeekPosition {
 /// # Errors
 /// 422 `validation-failed`, at `pointer`.
 pub(crate) fn parse_partition(topic: &str, partition: u32, pointer: &str) -> Result<TopicPartition, ApiError> {
-    let topic = TopicName::new(topic).map_err(|error| ApiError::invalid(format!("{pointer}/topic"), "topic-name", error.to_string()))?;
+    let topic = TopicName::new(topic)
+        .map_err(|error| ApiError::invalid(format!("{pointer}/topic"), "topic-name", error.to_string()))?;
     Ok(TopicPartition { topic, partition: PartitionIndex::new(partition) })
 }
 
@@ -316,8 +322,9 @@ pub(crate) struct SkippedRecords {
     /// The offset at which the group goes on.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     to_offset: u64,
-    /// `retention`: the records between were deleted unread. `truncation`: the log has lost records that the group has read, and the group
-    /// goes back. `compaction`: later tombstones were removed unread, and both offsets are equal. Later versions may add reasons.
+    /// `retention`: the records between were deleted unread. `truncation`: the log has lost records that the group has
+    /// read, and the group goes back. `compaction`: later tombstones were removed unread, and both offsets are equal.
+    /// Later versions may add reasons.
     #[schema(value_type = String)]
     reason: &'static str,
 }

@@ -26,9 +26,9 @@ pub(crate) struct Health {
     "advice": "check the disk and the kernel's log"
 }))]
 pub(crate) struct FaultDetail {
-    /// The kind of fault: `node-unconfirmed`, `metadata-differs`, `no-controller`, `node-silent`, `partition-offline`, `no-leader`,
-    /// `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `link-cut`, `disk-stalled`, `disk-full` or
-    /// `compaction-failed`. Later versions may add kinds.
+    /// The kind of fault: `node-unconfirmed`, `metadata-differs`, `no-controller`, `node-silent`, `partition-offline`,
+    /// `no-leader`, `partition-read-only`, `not-enough-replicas`, `replica-diverged`, `replica-damaged`, `link-cut`,
+    /// `disk-stalled`, `disk-full` or `compaction-failed`. Later versions may add kinds.
     #[schema(value_type = String)]
     code: &'static str,
     /// The node that has the fault. Absent for `no-leader` and `not-enough-replicas`.
@@ -81,18 +81,19 @@ impl From<&Fault> for FaultDetail {
 #[derive(Debug, IntoParams)]
 #[into_params(parameter_in = Query)]
 pub(crate) struct ReadinessQuery {
-    /// Adds the faults of partitions and the disk to the response, unless the value is `false`. The parameter needs no value
-    /// (`/readyz?verbose`).
+    /// Adds the faults of partitions and the disk to the response, unless the value is `false`. The parameter needs no
+    /// value (`/readyz?verbose`).
     #[param(nullable = false)]
     pub(crate) verbose: Option<String>,
-    /// Also demands a controller, and that all replicas of the node are in sync, unless the value is `false`. A rolling restart
-    /// waits for this before it stops the next node.
+    /// Also demands a controller, and that all replicas of the node are in sync, unless the value is `false`. A rolling
+    /// restart waits for this before it stops the next node.
     #[param(nullable = false)]
     pub(crate) in_sync: Option<String>,
 }
 
 impl ReadinessQuery {
-    /// Reads a query string. Other parameters are ignored: a probe with an unknown one must not take the node out of service.
+    /// Reads a query string. Other parameters are ignored: a probe with an unknown one must not take the node out of
+    /// service.
     pub(crate) fn read(query: &str) -> Self {
         let pairs = query.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
         let value = |wanted| pairs.clone().find(|(name, _)| *name == wanted).map(|(_, value)| value.to_owned());

@@ -1,12 +1,13 @@
-//! The schema of problems (RFC 9457) with the fields of all error codes, so that clients in typed languages can read them by name. A test
-//! compares them with the fields that handlers write.
+//! The schema of problems (RFC 9457) with the fields of all error codes, so that clients in typed languages can read
+//! them by name. A test compares them with the fields that handlers write.
 
 use utoipa::ToSchema;
 
 use crate::produce::response::LastOffset;
 use crate::routes::produce::kafka_rest::KafkaRestOffset;
 
-/// The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may add fields.
+/// The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may
+/// add fields.
 #[derive(Debug, ToSchema)]
 #[schema(example = json!({
     "type": "https://tidegate.dev/problems/topic-not-found", "title": "No such topic", "status": 404,
@@ -72,7 +73,8 @@ pub(crate) struct Problem {
     /// The number of the group's members (`group-not-empty`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     members: Option<u64>,
-    /// The committed offset (`offset-changed`). Absent if there is none. Where the reader of a cursor continues (`offset-out-of-range`).
+    /// The committed offset (`offset-changed`). Absent if there is none. Where the reader of a cursor continues
+    /// (`offset-out-of-range`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     next_offset: Option<u64>,
     /// The `expected_offset` of the request (`offset-mismatch`).
@@ -81,8 +83,9 @@ pub(crate) struct Problem {
     /// The partition's log end offset, which the next record gets (`offset-mismatch`).
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     log_end_offset: Option<u64>,
-    /// Why the offset has no records: `trimmed` or `future`, and for a cursor also `truncated`, `compacted` or `missing`
-    /// (`offset-out-of-range`). What is wrong with the credential: `missing`, `invalid`, `expired` or `revoked` (`unauthenticated`).
+    /// Why the offset has no records: `trimmed` or `future`, and for a cursor also `truncated`, `compacted` or
+    /// `missing` (`offset-out-of-range`). What is wrong with the credential: `missing`, `invalid`, `expired` or
+    /// `revoked` (`unauthenticated`).
     #[schema(nullable = false)]
     reason: Option<String>,
     /// The operation for which the caller lacks the right.

@@ -56,15 +56,27 @@ impl PageEncoder {
     }
 
     /// Encodes records of `batches`. `wanted` has their offsets in ascending order, each with its place in the page.
-    pub(super) fn add(&mut self, at: &TopicPartition, batches: Bytes, wanted: &[(Offset, usize)]) -> Result<(), ApiError> {
+    pub(super) fn add(
+        &mut self,
+        at: &TopicPartition,
+        batches: Bytes,
+        wanted: &[(Offset, usize)],
+    ) -> Result<(), ApiError> {
         let (Some(first), Some(last)) = (wanted.first(), wanted.last()) else { return Ok(()) };
         self.json.begin_partition(None, at.partition);
-        let mut batches =
-            StoredBatches::new(batches).take_while(|batch| !batch.as_ref().is_ok_and(|it| it.header.base_offset > last.0.to_i64()));
-        batches.try_for_each(|batch| self.batch(at, &batch?, wanted)).map_err(|error| error.into_problem(at.partition, first.0))
+        let mut batches = StoredBatches::new(batches)
+            .take_while(|batch| !batch.as_ref().is_ok_and(|it| it.header.base_offset > last.0.to_i64()));
+        batches
+            .try_for_each(|batch| self.batch(at, &batch?, wanted))
+            .map_err(|error| error.into_problem(at.partition, first.0))
     }
 
-    fn batch(&mut self, at: &TopicPartition, batch: &StoredBatch, wanted: &[(Offset, usize)]) -> Result<(), UnpackError> {
+    fn batch(
+        &mut self,
+        at: &TopicPartition,
+        batch: &StoredBatch,
+        wanted: &[(Offset, usize)],
+    ) -> Result<(), UnpackError> {
         let (records, _unpacked) = unpack(batch, &self.memory)?;
         for record in records.iter() {
             let record = record?;
@@ -77,7 +89,10 @@ impl PageEncoder {
                 (Layout::Csv, _) => put_row(&mut self.out, at.partition, &record),
                 (Layout::Lines(_), _) => {
                     self.json.write(&mut self.out, &record)?;
-                    self.out[start..].iter_mut().filter(|byte| matches!(byte, b'\n' | b'\r')).for_each(|byte| *byte = b' ');
+                    self.out[start..]
+                        .iter_mut()
+                        .filter(|byte| matches!(byte, b'\n' | b'\r'))
+                        .for_each(|byte| *byte = b' ');
                     self.out.push(b'\n');
                 }
                 (layout, bytes) => {
@@ -114,7 +129,8 @@ fn put_row(out: &mut Vec<u8>, partition: PartitionIndex, record: &Record<'_>) {
     out.extend_from_slice(b"\r\n");
 }
 
-/// Bytes that are not UTF-8 are written in base64. A text that a spreadsheet would run as a formula gets an apostrophe before it.
+/// Bytes that are not UTF-8 are written in base64. A text that a spreadsheet would run as a formula gets an apostrophe
+/// before it.
 fn put_cell(out: &mut Vec<u8>, bytes: &[u8]) {
     let Ok(text) = std::str::from_utf8(bytes) else {
         let start = out.len();
@@ -123,9 +139,12 @@ fn put_cell(out: &mut Vec<u8>, bytes: &[u8]) {
         out.splice(start + 1..start + 1, *b"base64:");
         return;
     };
-    let is_formula = text.trim_start().starts_with(['=', '+', '-', '@']) && !text.parse::<f64>().is_ok_and(f64::is_finite);
+    let is_formula =
+        text.trim_start().starts_with(['=', '+', '-', '@']) && !text.parse::<f64>().is_ok_and(f64::is_finite);
     if !text.is_empty() {
-        out.extend_from_slice(format!("\"{}{}\"", if is_formula { "'" } else { "" }, text.replace('"', "\"\"")).as_bytes());
+        out.extend_from_slice(
+            format!("\"{}{}\"", if is_formula { "'" } else { "" }, text.replace('"', "\"\"")).as_bytes(),
+        );
     }
 }
 

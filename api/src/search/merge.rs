@@ -1,5 +1,5 @@
-//! The order of a search. Within a partition it is that of the offsets. Among the partitions, the one whose next record has the best
-//! timestamp is first. If that record is not known to match, the partition is scanned further.
+//! The order of a search. Within a partition it is that of the offsets. Among the partitions, the one whose next record
+//! has the best timestamp is first. If that record is not known to match, the partition is scanned further.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -79,8 +79,14 @@ pub(super) struct Merge {
 
 impl Merge {
     pub(super) fn new(order: Order, ranges: Vec<Range<Offset>>) -> Self {
-        let part = |unscanned| Part { unscanned, hits: VecDeque::new(), passed: Tally::default(), last: None, is_new: true };
-        let mut merge = Self { order, parts: ranges.into_iter().map(part).collect(), turns: BinaryHeap::new(), tally: Tally::default() };
+        let part =
+            |unscanned| Part { unscanned, hits: VecDeque::new(), passed: Tally::default(), last: None, is_new: true };
+        let mut merge = Self {
+            order,
+            parts: ranges.into_iter().map(part).collect(),
+            turns: BinaryHeap::new(),
+            tally: Tally::default(),
+        };
         (0..merge.parts.len()).for_each(|index| merge.queue(index));
         merge
     }
@@ -117,7 +123,9 @@ impl Merge {
             Order::Oldest => part.unscanned.start = scanned.offsets.end,
             Order::Newest => part.unscanned.end = scanned.offsets.start,
         }
-        part.hits.extend(scanned.hits.into_iter().map(|hit| Hit { passed: hit.passed + std::mem::take(&mut part.passed), ..hit }));
+        part.hits.extend(
+            scanned.hits.into_iter().map(|hit| Hit { passed: hit.passed + std::mem::take(&mut part.passed), ..hit }),
+        );
         part.passed = part.passed + scanned.passed;
         part.last = scanned.last.or(part.last);
         part.is_new = false;
@@ -152,13 +160,26 @@ mod tests {
     fn scan(log: &Log, offsets: Range<Offset>, order: Order, count: usize) -> Scanned {
         let start = usize::try_from(offsets.start.get()).unwrap();
         let end = usize::try_from(offsets.end.get()).unwrap();
-        let range = if order == Order::Oldest { start..end.min(start + count) } else { end.saturating_sub(count).max(start)..end };
-        let mut scanned =
-            Scanned { offsets: offset(range.start)..offset(range.end), hits: Vec::new(), passed: Tally::default(), last: None };
+        let range = if order == Order::Oldest {
+            start..end.min(start + count)
+        } else {
+            end.saturating_sub(count).max(start)..end
+        };
+        let mut scanned = Scanned {
+            offsets: offset(range.start)..offset(range.end),
+            hits: Vec::new(),
+            passed: Tally::default(),
+            last: None,
+        };
         for index in if order == Order::Oldest { range.collect::<Vec<_>>() } else { range.rev().collect() } {
             let timestamp = *scanned.last.insert(Timestamp::from_millis(log[index].0));
             if log[index].1 {
-                scanned.hits.push(Hit { offset: offset(index), timestamp, bytes: 0, passed: std::mem::take(&mut scanned.passed) });
+                scanned.hits.push(Hit {
+                    offset: offset(index),
+                    timestamp,
+                    bytes: 0,
+                    passed: std::mem::take(&mut scanned.passed),
+                });
             } else {
                 scanned.passed.scanned += 1;
             }
@@ -167,8 +188,8 @@ mod tests {
     }
 
     proptest! {
-        /// Searches that continue each other find each matching record once, and count each record once. If the timestamps of each
-        /// partition are in order, so is the result.
+        /// Searches that continue each other find each matching record once, and count each record once. If the
+        /// timestamps of each partition are in order, so is the result.
         #[test]
         fn continued_searches_find_each_record_once(
             mut logs in prop::collection::vec(prop::collection::vec((0..40_i64, any::<bool>()), 0..30), 1..5),

@@ -1,7 +1,7 @@
 //! Searches the partitions of a topic, forwards or backwards, and merges the matching records by their timestamps.
 //!
-//! A page is made in two passes. The first one keeps only the offsets of matching records, so its memory does not depend on their size. The
-//! second one reads and encodes the records that got into the page.
+//! A page is made in two passes. The first one keeps only the offsets of matching records, so its memory does not
+//! depend on their size. The second one reads and encodes the records that got into the page.
 //!
 //! | file | subject |
 //! |---|---|
@@ -33,7 +33,8 @@ use crate::filter::Tally;
 const PAGE_TIME: Duration = Duration::from_millis(250);
 /// The size of a page's records without the last one.
 const PAGE_BYTES: usize = 4 << 20;
-/// The bytes that are read and the hits that are kept, for all partitions together. The first scan of each partition cannot be put off.
+/// The bytes that are read and the hits that are kept, for all partitions together. The first scan of each partition
+/// cannot be put off.
 const READ_BYTES: usize = 16 << 20;
 const HITS_MAX: usize = 1 << 18;
 
@@ -80,8 +81,10 @@ impl Search {
         let mut logs = Vec::new();
         let mut unscanned = Vec::new();
         for (partition, range) in ranges {
-            let log =
-                gateway.open_log(&topic, partition).await.map_err(|error| ApiError::from(error).with("partition", partition.get()))?;
+            let log = gateway
+                .open_log(&topic, partition)
+                .await
+                .map_err(|error| ApiError::from(error).with("partition", partition.get()))?;
             let readable = log.readable()?;
             let first = match conditions.from {
                 Some(from) => log.resolve(StartPosition::Timestamp(from.millis())).await?,
@@ -96,7 +99,11 @@ impl Search {
             gateway: gateway.clone(),
             topic,
             merge: Merge::new(conditions.order, unscanned),
-            scanner: Arc::new(Scanner { conditions, hits_max: (HITS_MAX / count).min(limit), memory: gateway.in_flight().clone() }),
+            scanner: Arc::new(Scanner {
+                conditions,
+                hits_max: (HITS_MAX / count).min(limit),
+                memory: gateway.in_flight().clone(),
+            }),
             spans: vec![1; logs.len()],
             read_bytes: (READ_BYTES / count).clamp(16 << 10, 512 << 10),
             limit,
@@ -107,7 +114,8 @@ impl Search {
     /// The next records. Each page advances the search, but it can be empty.
     ///
     /// # Errors
-    /// 404 `topic-not-found`, 422 `filter-too-expensive`, 503 `overloaded`, or why a log cannot be read. They end the search.
+    /// 404 `topic-not-found`, 422 `filter-too-expensive`, 503 `overloaded`, or why a log cannot be read. They end the
+    /// search.
     pub(crate) async fn page(&mut self, layout: Layout) -> Result<Page, ApiError> {
         self.gateway.authorize_reading([self.topic.name.as_str()])?;
         // Open segments stay readable after their topic is deleted.
@@ -142,7 +150,10 @@ impl Search {
     /// The offsets that no page has covered yet, and what the filter has seen in the others.
     pub(crate) fn rest(&self) -> (Vec<(PartitionIndex, Range<Offset>)>, Tally) {
         let (ranges, tally) = self.merge.rest();
-        (self.logs.iter().map(|log| log.id().partition).zip(ranges).filter(|(_, range)| !range.is_empty()).collect(), tally)
+        (
+            self.logs.iter().map(|log| log.id().partition).zip(ranges).filter(|(_, range)| !range.is_empty()).collect(),
+            tally,
+        )
     }
 
     async fn scan(&mut self, part: usize, offsets: Range<Offset>) -> Result<(), ApiError> {
@@ -155,12 +166,14 @@ impl Search {
         Ok(())
     }
 
-    /// Reads batches at the end of `offsets` at which the search is. Returns them with the part of `offsets` that they cover.
+    /// Reads batches at the end of `offsets` at which the search is. Returns them with the part of `offsets` that they
+    /// cover.
     async fn read(&mut self, part: usize, offsets: Range<Offset>) -> Result<(Bytes, Range<Offset>), ApiError> {
         let log = &self.logs[part];
         let span = &mut self.spans[part];
         let is_forwards = self.scanner.conditions.order == Order::Oldest;
-        // A log can only be read forwards. A backward search guesses a start from which one read gets to the end of `offsets`.
+        // A log can only be read forwards. A backward search guesses a start from which one read gets to the end of
+        // `offsets`.
         let mut start = if is_forwards { offsets.start } else { offsets.end.saturating_sub(*span).max(offsets.start) };
         loop {
             start = start.max(log.readable()?.start);
@@ -174,7 +187,10 @@ impl Search {
             if next >= offsets.end {
                 let is_full = batches.len() > self.read_bytes / 2;
                 *span = if is_full { next.since(start) * 7 / 8 + 1 } else { span.saturating_mul(4) };
-                let base = StoredBatches::new(batches.clone()).flatten().next().and_then(|it| Offset::from_i64(it.header.base_offset));
+                let base = StoredBatches::new(batches.clone())
+                    .flatten()
+                    .next()
+                    .and_then(|it| Offset::from_i64(it.header.base_offset));
                 return Ok((batches, start.min(base.unwrap_or(start)).max(offsets.start)..offsets.end));
             }
             *span = (next.since(start).min(offsets.end.since(start) / 2)).max(1);
@@ -185,7 +201,8 @@ impl Search {
     /// Reads and encodes the records of `hits`, in that order. Records that were deleted since the scan are left out.
     async fn encode(&self, hits: Vec<(usize, Hit)>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
         let mut encoder = PageEncoder::new(layout, hits.len(), self.gateway.in_flight())?;
-        let mut places: Vec<_> = hits.iter().enumerate().map(|(place, (part, hit))| (*part, hit.offset, place)).collect();
+        let mut places: Vec<_> =
+            hits.iter().enumerate().map(|(place, (part, hit))| (*part, hit.offset, place)).collect();
         places.sort_unstable();
         for mut places in places.chunk_by(|a, b| a.0 == b.0) {
             let log = &self.logs[places[0].0];
@@ -199,7 +216,8 @@ impl Search {
                 let wanted: Vec<_> = wanted.iter().map(|it| (it.1, it.2)).collect();
                 let at = log.id().clone();
                 let work = Work::on_batches(&batches);
-                encoder = self.gateway.compute(work, move || encoder.add(&at, batches, &wanted).map(|()| encoder)).await??;
+                encoder =
+                    self.gateway.compute(work, move || encoder.add(&at, batches, &wanted).map(|()| encoder)).await??;
                 places = later;
             }
         }

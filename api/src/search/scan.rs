@@ -21,7 +21,8 @@ pub(crate) struct Conditions {
     pub(crate) filter: Option<Arc<Filter>>,
     /// Only records with at least this timestamp.
     pub(crate) from: Option<Timestamp>,
-    /// Only records before this timestamp. Timestamps need not rise with offsets, so a later record does not end the search.
+    /// Only records before this timestamp. Timestamps need not rise with offsets, so a later record does not end the
+    /// search.
     pub(crate) to: Option<Timestamp>,
 }
 
@@ -33,11 +34,17 @@ pub(super) struct Scanner {
 }
 
 impl Scanner {
-    /// Scans `offsets` in the order of the search: all of them, or up to `hits_max` hits, or until [`SCAN_TIME`] is over.
+    /// Scans `offsets` in the order of the search: all of them, or up to `hits_max` hits, or until [`SCAN_TIME`] is
+    /// over.
     ///
     /// # Errors
     /// As [`UnpackError::into_problem`].
-    pub(super) fn scan(&self, partition: PartitionIndex, batches: Bytes, offsets: Range<Offset>) -> Result<Scanned, ApiError> {
+    pub(super) fn scan(
+        &self,
+        partition: PartitionIndex,
+        batches: Bytes,
+        offsets: Range<Offset>,
+    ) -> Result<Scanned, ApiError> {
         let batches = StoredBatches::new(batches).collect::<Result<Vec<_>, _>>();
         let mut batches = batches.map_err(|error| UnpackError::from(error).into_problem(partition, offsets.start))?;
         batches.retain(|batch| batch.header.base_offset < offsets.end.to_i64() && !batch.header.is_control());
@@ -45,9 +52,9 @@ impl Scanner {
         let begun = Instant::now();
         for batch in self.in_order(batches) {
             let is_whole = self.batch(partition, &batch, &mut scanned, begun);
-            if !is_whole
-                .map_err(|error| error.into_problem(partition, Offset::from_i64(batch.header.base_offset).unwrap_or(Offset::ZERO)))?
-            {
+            if !is_whole.map_err(|error| {
+                error.into_problem(partition, Offset::from_i64(batch.header.base_offset).unwrap_or(Offset::ZERO))
+            })? {
                 break;
             }
         }
@@ -62,9 +69,16 @@ impl Scanner {
     }
 
     /// Returns false if the scan ends within the batch.
-    fn batch(&self, partition: PartitionIndex, batch: &StoredBatch, scanned: &mut Scanned, begun: Instant) -> Result<bool, UnpackError> {
+    fn batch(
+        &self,
+        partition: PartitionIndex,
+        batch: &StoredBatch,
+        scanned: &mut Scanned,
+        begun: Instant,
+    ) -> Result<bool, UnpackError> {
         let (records, _unpacked) = unpack(batch, &self.memory)?;
-        let _listed = self.memory.admit(usize::try_from(batch.header.record_count).unwrap_or(0) * size_of::<Record<'_>>())?;
+        let _listed =
+            self.memory.admit(usize::try_from(batch.header.record_count).unwrap_or(0) * size_of::<Record<'_>>())?;
         let mut records = records.iter().collect::<Result<Vec<_>, _>>()?;
         records.retain(|record| scanned.offsets.contains(&record.offset));
         for record in self.in_order(records) {
@@ -73,7 +87,12 @@ impl Scanner {
             if let Some(tally) = self.reject(partition, &record)? {
                 scanned.passed = scanned.passed + tally;
             } else {
-                scanned.hits.push(Hit { offset, timestamp, bytes: record_bytes(&record), passed: std::mem::take(&mut scanned.passed) });
+                scanned.hits.push(Hit {
+                    offset,
+                    timestamp,
+                    bytes: record_bytes(&record),
+                    passed: std::mem::take(&mut scanned.passed),
+                });
             }
             if scanned.hits.len() >= self.hits_max || begun.elapsed() > SCAN_TIME {
                 match self.conditions.order {
@@ -91,7 +110,8 @@ impl Scanner {
         let Conditions { filter, from, to, .. } = &self.conditions;
         let mut tally = Tally::default();
         let is_in_time = from.is_none_or(|from| record.timestamp >= from) && to.is_none_or(|to| record.timestamp < to);
-        let matches = is_in_time && filter.as_ref().map_or(Ok(true), |filter| filter.matches(partition, record, &mut tally))?;
+        let matches =
+            is_in_time && filter.as_ref().map_or(Ok(true), |filter| filter.matches(partition, record, &mut tally))?;
         Ok((!matches).then_some(Tally { scanned: 1, ..tally }))
     }
 }

@@ -113,7 +113,9 @@ impl Access {
     /// # Errors
     /// 401 `unauthenticated` if the credential has ended.
     pub(super) fn poll_rights(&mut self, context: &mut Context<'_>) -> Result<bool, ApiError> {
-        let Some(caller) = self.caller.as_ref().filter(|caller| self.rights.is_due(caller, context)) else { return Ok(false) };
+        let Some(caller) = self.caller.as_ref().filter(|caller| self.rights.is_due(caller, context)) else {
+            return Ok(false);
+        };
         caller.check_credential()?;
         Ok(true)
     }
@@ -130,7 +132,16 @@ impl Access {
             let host = self.client.address;
             let caller = self.caller.as_ref();
             let error = Some(error);
-            let event = Audited { operation: "openSocket", path: "/v1/ws", request_id, host, caller, error, body: None, created: None };
+            let event = Audited {
+                operation: "openSocket",
+                path: "/v1/ws",
+                request_id,
+                host,
+                caller,
+                error,
+                body: None,
+                created: None,
+            };
             event.record(node, AuditKind::Refusal);
         }
     }

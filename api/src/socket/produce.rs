@@ -46,7 +46,11 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
     match partition {
         Some(partition) => require_partition(&topic, partition)?,
         None if has_batches || frame.producer.is_some() => {
-            return Err(ApiError::invalid("/partition", "required", "numbered records and stored batches need a partition"));
+            return Err(ApiError::invalid(
+                "/partition",
+                "required",
+                "numbered records and stored batches need a partition",
+            ));
         }
         None => {}
     }
@@ -65,7 +69,8 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
         ..ProduceOptions::default()
     };
     let options = gateway.route(&topic, options).await?;
-    let (work, form) = if has_batches { (Work::on_batches(&body), Form::Record) } else { (Work::Bytes(body.len()), Form::Envelope) };
+    let (work, form) =
+        if has_batches { (Work::on_batches(&body), Form::Record) } else { (Work::Bytes(body.len()), Form::Envelope) };
     let own = gateway.clone();
     let own_topic = Arc::clone(&topic);
     let depth = limits.json_depth;
@@ -79,7 +84,8 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
     let answer = async move {
         let retry_by = pending.retry_by();
         let _memory = memory;
-        let mut produced = pending.wait(timeout).await.map_err(|error| produce_problem(error, form).with_retry_advice(retry_by))?;
+        let mut produced =
+            pending.wait(timeout).await.map_err(|error| produce_problem(error, form).with_retry_advice(retry_by))?;
         if has_batches {
             return Ok(frames(id, acks, &produced, ends(&produced), results_max));
         }
@@ -102,14 +108,30 @@ fn ends(produced: &ProduceResponse) -> impl Iterator<Item = ProduceResult> {
     })
 }
 
-fn frames(id: u64, acks: Acks, produced: &ProduceResponse, all: impl Iterator<Item = ProduceResult>, max: usize) -> Vec<ProducedFrame> {
-    let duplicate = produced.partitions.iter().all(|part| part.receipt.is_some_and(|receipt| receipt.origin != DuplicateStatus::Written));
+fn frames(
+    id: u64,
+    acks: Acks,
+    produced: &ProduceResponse,
+    all: impl Iterator<Item = ProduceResult>,
+    max: usize,
+) -> Vec<ProducedFrame> {
+    let duplicate = produced
+        .partitions
+        .iter()
+        .all(|part| part.receipt.is_some_and(|receipt| receipt.origin != DuplicateStatus::Written));
     let mut all = all.peekable();
     let mut frames = Vec::new();
     let durability = durability(acks, produced);
     while frames.is_empty() || all.peek().is_some() {
         let results = all.by_ref().take(max).collect();
-        frames.push(ProducedFrame { id, results, more: all.peek().map(|_| true), durability, duplicate, next_seq: produced.next_sequence });
+        frames.push(ProducedFrame {
+            id,
+            results,
+            more: all.peek().map(|_| true),
+            durability,
+            duplicate,
+            next_seq: produced.next_sequence,
+        });
     }
     frames
 }

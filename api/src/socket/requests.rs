@@ -17,8 +17,21 @@ use crate::request::parse_json;
 use crate::routes::produce::records::AcksName;
 use crate::schemas::groups::{AssignorName, GroupReset};
 
-const OPS: [&str; 13] =
-    ["hello", "auth", "subscribe", "join", "credit", "ack", "pause", "resume", "unsubscribe", "seek", "produce", "ping", "pong"];
+const OPS: [&str; 13] = [
+    "hello",
+    "auth",
+    "subscribe",
+    "join",
+    "credit",
+    "ack",
+    "pause",
+    "resume",
+    "unsubscribe",
+    "seek",
+    "produce",
+    "ping",
+    "pong",
+];
 
 #[derive(Debug)]
 pub(super) enum Request {
@@ -51,8 +64,10 @@ impl Request {
             op: String,
         }
         let parts = if is_binary { split(message) } else { Some((&message[..], &[][..])) };
-        let (json, batches) = parts.ok_or_else(|| invalid_frame("a binary message begins with the length of its JSON, in 4 bytes"))?;
-        let Kind { op } = serde_json::from_slice(json).map_err(|_| invalid_frame("a frame is a JSON object with the text 'op'"))?;
+        let (json, batches) =
+            parts.ok_or_else(|| invalid_frame("a binary message begins with the length of its JSON, in 4 bytes"))?;
+        let Kind { op } =
+            serde_json::from_slice(json).map_err(|_| invalid_frame("a frame is a JSON object with the text 'op'"))?;
         Ok(match op.as_str() {
             "produce" => Self::Produce(parse_json(json)?, message.slice_ref(batches)),
             _ if !batches.is_empty() => return Err(invalid_frame("only produce has bytes after its JSON")),
@@ -77,7 +92,9 @@ impl Request {
 
     pub(super) fn id(&self) -> Option<u64> {
         match self {
-            Self::Hello(HelloFrame { id, .. }) | Self::Ack(AckFrame { id, .. }) | Self::Seek(SeekFrame { id, .. }) => *id,
+            Self::Hello(HelloFrame { id, .. }) | Self::Ack(AckFrame { id, .. }) | Self::Seek(SeekFrame { id, .. }) => {
+                *id
+            }
             Self::Pause(frame) | Self::Resume(frame) | Self::Unsubscribe(frame) => frame.id,
             Self::Auth(frame) => frame.id,
             Self::Subscribe(frame) => frame.id,
@@ -100,7 +117,8 @@ pub(crate) struct HelloFrame {
     /// The name of the client's program, for the node's log.
     #[schema(nullable = false)]
     pub(super) client: Option<String>,
-    /// A token, an API key or a JWT. It replaces the credential of the handshake. Without that, the frame has at most 64 KiB.
+    /// A token, an API key or a JWT. It replaces the credential of the handshake. Without that, the frame has at most
+    /// 64 KiB.
     #[schema(nullable = false)]
     pub(super) token: Option<String>,
     /// The largest message that the client takes. A record that does not fit is sent as `omitted`.
@@ -114,7 +132,8 @@ pub(crate) struct HelloFrame {
     pub(super) subs: Option<Vec<SubscribeFrame>>,
 }
 
-/// Replaces the socket's credential by another one of the same principal. The answer is `ok`. After an error the old one stays.
+/// Replaces the socket's credential by another one of the same principal. The answer is `ok`. After an error the old
+/// one stays.
 #[derive(Debug, Deserialize, ToSchema)]
 pub(crate) struct AuthFrame {
     #[serde(default, rename = "op")]
@@ -196,7 +215,8 @@ pub(crate) struct JoinFrame {
     pub(super) group: String,
     /// The member's name, such as a UUID.
     pub(super) member_id: String,
-    /// The last cursor that the member has processed, from a socket or a poll. It is committed, and the member keeps its partitions.
+    /// The last cursor that the member has processed, from a socket or a poll. It is committed, and the member keeps
+    /// its partitions.
     #[schema(nullable = false)]
     pub(super) cursor: Option<String>,
     /// As in `joinGroup`.
@@ -285,7 +305,8 @@ pub(crate) struct AckFrame {
     pub(super) cursor: String,
 }
 
-/// Pauses, resumes or ends a subscription. With `unsubscribe`, a member leaves its group. With an `id`, the answer is `ok`.
+/// Pauses, resumes or ends a subscription. With `unsubscribe`, a member leaves its group. With an `id`, the answer is
+/// `ok`.
 #[derive(Debug, Deserialize, ToSchema)]
 pub(crate) struct ControlFrame {
     #[serde(default, rename = "op")]
@@ -312,7 +333,8 @@ pub(crate) struct SeekFrame {
     pub(super) to: LiveStart,
 }
 
-/// Writes records, as `produceRecords` does. The answer is `produced`. Each partition writes the frames of a socket in order.
+/// Writes records, as `produceRecords` does. The answer is `produced`. Each partition writes the frames of a socket in
+/// order.
 #[derive(Debug, Deserialize, ToSchema)]
 pub(crate) struct ProduceFrame {
     #[serde(default, rename = "op")]

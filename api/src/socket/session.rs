@@ -53,7 +53,8 @@ impl Flow {
     }
 
     fn grant(&mut self, records: u64, bytes: u64) -> Result<(), Refusal> {
-        let sum = Credit { records: self.left.records.saturating_add(records), bytes: self.left.bytes.saturating_add(bytes) };
+        let sum =
+            Credit { records: self.left.records.saturating_add(records), bytes: self.left.bytes.saturating_add(bytes) };
         if sum.records.max(sum.bytes) > NUMBER_MAX {
             return violation("a credit stays below 2^53");
         }
@@ -64,7 +65,11 @@ impl Flow {
 
     /// What the next frame may take.
     pub(super) fn allowed(&self) -> Credit {
-        if self.is_paused || self.left.bytes < self.needed.max(1) { Credit { records: 0, ..self.left } } else { self.left }
+        if self.is_paused || self.left.bytes < self.needed.max(1) {
+            Credit { records: 0, ..self.left }
+        } else {
+            self.left
+        }
     }
 
     /// Takes a frame's cost, which is within [`Flow::allowed`].
@@ -73,7 +78,8 @@ impl Flow {
         self.needed = 0;
     }
 
-    /// Allows nothing until `bytes` are left. Returns whether a client that only gives back what it has used would wait for ever.
+    /// Allows nothing until `bytes` are left. Returns whether a client that only gives back what it has used would wait
+    /// for ever.
     pub(super) fn wait_for(&mut self, bytes: u64) -> bool {
         self.needed = bytes;
         bytes > self.peak
@@ -117,15 +123,18 @@ impl<F> Session<F> {
             Request::Subscribe(frame) => self.admit_subscription(frame.sub),
             Request::Join(frame) => self.admit_subscription(frame.sub),
             // The node may have ended a subscription while its credit was under way.
-            Request::Credit(frame) => {
-                self.get(frame.sub).map_or(Ok(()), |it| it.flow.grant(frame.records.unwrap_or(0), frame.bytes.unwrap_or(0)))
-            }
+            Request::Credit(frame) => self
+                .get(frame.sub)
+                .map_or(Ok(()), |it| it.flow.grant(frame.records.unwrap_or(0), frame.bytes.unwrap_or(0))),
             Request::Pause(frame) | Request::Resume(frame) => {
                 self.get(frame.sub)?.flow.is_paused = matches!(request, Request::Pause(_));
                 Ok(())
             }
-            Request::Produce(..) | Request::Ack(_) if request.id().is_some() && self.in_flight.len() >= IN_FLIGHT_MAX => {
-                Err(ApiError::new(ErrorCode::TooManyInFlight, "the socket has too many requests without an answer").into())
+            Request::Produce(..) | Request::Ack(_)
+                if request.id().is_some() && self.in_flight.len() >= IN_FLIGHT_MAX =>
+            {
+                Err(ApiError::new(ErrorCode::TooManyInFlight, "the socket has too many requests without an answer")
+                    .into())
             }
             _ => Ok(()),
         }
@@ -190,7 +199,8 @@ mod tests {
     }
 
     proptest! {
-        /// A subscription may send exactly what its client has granted and not yet got, and no record while it is paused.
+        /// A subscription may send exactly what its client has granted and not yet got, and no record while it is
+        /// paused.
         #[test]
         fn credit_is_never_exceeded(steps in prop::collection::vec((0..5_u8, 0..2_u8, 0..9_u64, 0..900_u64), 0..80)) {
             let mut session = subscribed();

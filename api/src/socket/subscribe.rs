@@ -38,7 +38,8 @@ impl Terms {
     }
 
     fn options(&self, filter: FilterFields, shape: Option<ValueShape>) -> Result<ReadOptions, ApiError> {
-        let json = Format::Json(ValueFormat { shape: shape.unwrap_or_default(), json_depth: self.state.limits().json_depth });
+        let json =
+            Format::Json(ValueFormat { shape: shape.unwrap_or_default(), json_depth: self.state.limits().json_depth });
         Ok(ReadOptions {
             gateway: self.state.gateway()?.clone(),
             cache: Arc::clone(self.state.live()),
@@ -51,7 +52,12 @@ impl Terms {
     fn framing(&self, sub: u32, max_records: Option<u32>) -> Result<Framing, ApiError> {
         let max_records = max_records.unwrap_or(u32::MAX);
         require_range("/max_records", max_records, 1, u32::MAX)?;
-        Ok(Framing { sub: Some(sub), max_bytes: self.max_message_bytes, max_records: max_records.into(), is_event: false })
+        Ok(Framing {
+            sub: Some(sub),
+            max_bytes: self.max_message_bytes,
+            max_records: max_records.into(),
+            is_event: false,
+        })
     }
 
     pub(super) async fn subscribe(&self, frame: SubscribeFrame) -> Result<Feed, ApiError> {
@@ -67,8 +73,10 @@ impl Terms {
         let options = self.options(FilterFields { key, key_prefix, contains, header, filter }, frame.encoding)?;
         let framing = self.framing(frame.sub, frame.max_records)?;
         let path = GroupMemberPath {
-            group: GroupId::new(&frame.group).map_err(|error| ApiError::invalid("/group", "group-name", error.to_string()))?,
-            member: MemberId::new(&frame.member_id).map_err(|error| ApiError::invalid("/member_id", "member-name", error.to_string()))?,
+            group: GroupId::new(&frame.group)
+                .map_err(|error| ApiError::invalid("/group", "group-name", error.to_string()))?,
+            member: MemberId::new(&frame.member_id)
+                .map_err(|error| ApiError::invalid("/member_id", "member-name", error.to_string()))?,
         };
         let join = JoinGroup {
             topics: frame.topics,
@@ -93,7 +101,8 @@ impl Terms {
             // The join may take partitions away, and their positions with them.
             gateway.heartbeat(&path.group, &path.member, cursor, true, Duration::ZERO).await?;
         }
-        let joined = gateway.join_group(&path.group, &path.member, subscription, start, cursor.as_ref(), takes_over).await?;
+        let joined =
+            gateway.join_group(&path.group, &path.member, subscription, start, cursor.as_ref(), takes_over).await?;
         let member = Member::new(gateway, path, joined);
         Feed::of_member(options, framing, member)
     }

@@ -1,4 +1,5 @@
-//! The task of a socket. In each round it takes the client's frames, asks the subscriptions for theirs, and writes once.
+//! The task of a socket. In each round it takes the client's frames, asks the subscriptions for theirs, and writes
+//! once.
 
 use std::convert::Infallible;
 use std::future::poll_fn;
@@ -27,8 +28,8 @@ use crate::live::cache::admit_message;
 use crate::live::feed::{Effect, Feed};
 use crate::live::frames;
 use crate::live::schemas::{
-    AckedFrame, CreditNeededFrame, ErrorFrame, LiveLimits, OkFrame, PingFrame, PongFrame, ProducedFrame, ReadyFrame, ReconnectFrame,
-    TokenExpiringFrame,
+    AckedFrame, CreditNeededFrame, ErrorFrame, LiveLimits, OkFrame, PingFrame, PongFrame, ProducedFrame, ReadyFrame,
+    ReconnectFrame, TokenExpiringFrame,
 };
 use crate::state::ApiState;
 
@@ -135,8 +136,12 @@ impl Task {
     fn poll_access(&mut self, context: &mut Context<'_>) -> Result<(), End> {
         let is_due = self.access.poll_rights(context).map_err(|error| self.violation(None, &error))?;
         while is_due
-            && let Some((place, error)) =
-                self.session.subscriptions.iter().enumerate().find_map(|(n, it)| Some((n, it.feed.check_rights().err()?)))
+            && let Some((place, error)) = self
+                .session
+                .subscriptions
+                .iter()
+                .enumerate()
+                .find_map(|(n, it)| Some((n, it.feed.check_rights().err()?)))
         {
             let Some(subscription) = self.session.subscriptions.remove(place) else { break };
             self.end_subscription(subscription, &error)?;
@@ -156,7 +161,11 @@ impl Task {
     /// Queues frames of the subscriptions in turn, until the round is full or none has one.
     fn poll_feeds(&mut self, context: &mut Context<'_>) -> Result<(), End> {
         for _ in 0..self.session.subscriptions.len() {
-            let Some(mut subscription) = self.session.subscriptions.pop_front_if(|_| self.wire.queued_bytes < ROUND_BYTES) else { break };
+            let Some(mut subscription) =
+                self.session.subscriptions.pop_front_if(|_| self.wire.queued_bytes < ROUND_BYTES)
+            else {
+                break;
+            };
             match self.poll_feed(context, &mut subscription) {
                 Ok(()) => self.session.subscriptions.push_back(subscription),
                 Err(error) => self.end_subscription(subscription, &error)?,
@@ -212,11 +221,17 @@ impl Task {
     }
 
     async fn receive(&mut self, received: Received) -> Result<(), End> {
-        self.session.subscriptions.iter_mut().filter_map(|it| it.feed.member()).for_each(|member| member.heard(Instant::now()));
+        self.session
+            .subscriptions
+            .iter_mut()
+            .filter_map(|it| it.feed.member())
+            .for_each(|member| member.heard(Instant::now()));
         let Received::Data { bytes, is_binary } = received else { return Ok(()) };
         let request = match is_binary == self.terms.is_binary {
             true => Request::parse(&bytes, is_binary),
-            false => Err(invalid_frame("tidegate.v1.json has only text messages, and tidegate.v1.bin only binary ones")),
+            false => {
+                Err(invalid_frame("tidegate.v1.json has only text messages, and tidegate.v1.bin only binary ones"))
+            }
         };
         let mut bytes = bytes.len();
         let mut requests = vec![request.map_err(|error| self.violation(None, &error))?];
@@ -280,8 +295,13 @@ impl Task {
                 self.send(&OkFrame { id, sub: Some(frame.sub), cursor });
             }
             Request::Ack(frame) => {
-                let no_member =
-                    || ApiError::invalid("/sub", "not-a-member", "only the member of a group commits; others keep their cursor");
+                let no_member = || {
+                    ApiError::invalid(
+                        "/sub",
+                        "not-a-member",
+                        "only the member of a group commits; others keep their cursor",
+                    )
+                };
                 self.session.get(frame.sub)?.feed.member().ok_or_else(no_member)?.ack(id, frame.cursor)?;
                 self.session.in_flight.extend(id);
             }
@@ -308,7 +328,8 @@ impl Task {
         tracing::debug!(request_id = self.id, client = hello.client, "hello");
         let max_frame_bytes = self.wire.received_bytes_max;
         let max_message_bytes = self.terms.max_message_bytes;
-        let limits = LiveLimits { max_frame_bytes, max_message_bytes, max_subs: SUBSCRIPTIONS_MAX, in_flight: IN_FLIGHT_MAX };
+        let limits =
+            LiveLimits { max_frame_bytes, max_message_bytes, max_subs: SUBSCRIPTIONS_MAX, in_flight: IN_FLIGHT_MAX };
         self.send(&ReadyFrame { id: hello.id, session: self.id.clone(), ping_ms: PING_MS, limits });
         self.timer.as_mut().reset(Instant::now() + Duration::from_millis(PING_MS));
         Ok(())
@@ -336,7 +357,9 @@ impl Task {
     /// Ends the subscriptions and closes the socket. A stopping node first answers the records that it has queued.
     async fn finish(mut self, end: End) {
         // Without its standing the node reaches no coordinator. The client commits through another node.
-        while let Some(number) = self.session.subscriptions.front().map(|it| it.number).filter(|_| end != End::UNCONFIRMED) {
+        while let Some(number) =
+            self.session.subscriptions.front().map(|it| it.number).filter(|_| end != End::UNCONFIRMED)
+        {
             // An acknowledgement with an id has got the error.
             let _ = self.unsubscribe(number, false).await;
         }

@@ -1,7 +1,7 @@
 //! The messages of a WebSocket: their size, their memory, their time, and the close.
 //!
-//! tungstenite runs on a [`Meter`], which sees the bytes of unfinished messages and whether a write makes progress. axum's extractor hides
-//! the connection, so it is not used.
+//! tungstenite runs on a [`Meter`], which sees the bytes of unfinished messages and whether a write makes progress.
+//! axum's extractor hides the connection, so it is not used.
 
 use std::io::{self, Cursor};
 use std::pin::{Pin, pin};
@@ -25,12 +25,13 @@ use tokio_tungstenite::tungstenite::{Error, Message};
 
 /// The size of a client's message, unless bodies have a lower limit.
 const RECEIVED_BYTES_MAX: usize = 4 << 20;
-/// The size of the message of a client that has presented no credential yet. It stays below [`KEPT_BYTES_MAX`], so that such clients cannot
-/// take the memory of others.
+/// The size of the message of a client that has presented no credential yet. It stays below [`KEPT_BYTES_MAX`], so that
+/// such clients cannot take the memory of others.
 const UNKNOWN_BYTES_MAX: usize = 64 << 10;
 /// Each socket has a buffer of this size, and clears it for each read.
 const READ_BUFFER_BYTES: usize = 4 << 10;
-/// tungstenite's buffers never shrink. If they have held more than this, they count in the node's memory until they are replaced.
+/// tungstenite's buffers never shrink. If they have held more than this, they count in the node's memory until they are
+/// replaced.
 const KEPT_BYTES_MAX: usize = 96 << 10;
 /// A client that takes no byte for this time is too slow.
 const STALL: Duration = Duration::from_secs(10);
@@ -92,7 +93,8 @@ struct Arrival {
 }
 
 impl Arrival {
-    /// Returns the size of the largest message that `bytes` belong to, as far as it has arrived. tungstenite refuses wrong frames.
+    /// Returns the size of the largest message that `bytes` belong to, as far as it has arrived. tungstenite refuses
+    /// wrong frames.
     fn add(&mut self, mut bytes: &[u8]) -> usize {
         let mut largest = 0;
         while let [first, rest @ ..] = bytes {
@@ -163,12 +165,23 @@ impl Wire {
         let received_bytes_max = RECEIVED_BYTES_MAX.min(limits.body_bytes);
         let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
         // Only a flush writes, so that all queued messages share a system call.
-        let config =
-            config.write_buffer_size(usize::MAX - 1).max_message_size(Some(received_bytes_max)).max_frame_size(Some(received_bytes_max));
+        let config = config
+            .write_buffer_size(usize::MAX - 1)
+            .max_message_size(Some(received_bytes_max))
+            .max_frame_size(Some(received_bytes_max));
         let meter = Meter::new(Some(TokioIo::new(connection)), gateway.in_flight().clone());
         let socket = WebSocketStream::from_raw_socket(meter, Role::Server, Some(config)).await;
         let message_time = Duration::from_millis(limits.body_idle_timeout_ms);
-        Self { socket, gateway, queued: Vec::new(), queued_bytes: 0, received_bytes_max, message_time, arriving: None, is_drained: true }
+        Self {
+            socket,
+            gateway,
+            queued: Vec::new(),
+            queued_bytes: 0,
+            received_bytes_max,
+            message_time,
+            arriving: None,
+            is_drained: true,
+        }
     }
 
     /// Names the caller in whose share the buffers count; `None` if the client has yet to present a credential.
@@ -196,7 +209,13 @@ impl Wire {
         };
         if !is_unfinished {
             self.arriving = None;
-        } else if self.arriving.get_or_insert_with(|| Box::pin(sleep(self.message_time))).as_mut().poll(context).is_ready() {
+        } else if self
+            .arriving
+            .get_or_insert_with(|| Box::pin(sleep(self.message_time)))
+            .as_mut()
+            .poll(context)
+            .is_ready()
+        {
             return Poll::Ready(Err(End::SLOW));
         }
         received
@@ -218,7 +237,8 @@ impl Wire {
         self.queued.clear();
     }
 
-    /// Writes the queued messages. Nothing is read meanwhile, so the answers to a client that does not read cannot pile up.
+    /// Writes the queued messages. Nothing is read meanwhile, so the answers to a client that does not read cannot pile
+    /// up.
     pub(super) async fn flush(&mut self) -> Result<(), End> {
         let meter = self.socket.get_mut();
         let bytes = std::mem::take(&mut self.queued_bytes);
@@ -243,7 +263,8 @@ impl Wire {
         self.socket.get_mut().count_buffers().map_err(|_| End::OVERLOADED)
     }
 
-    /// Sends what is queued and the close frame. Then discards what still arrives, because unread bytes would reset the connection.
+    /// Sends what is queued and the close frame. Then discards what still arrives, because unread bytes would reset the
+    /// connection.
     pub(super) async fn close(mut self, end: End) {
         match end {
             End::ByClient => self.queued.clear(),
@@ -297,13 +318,19 @@ fn end_of(error: &Error) -> End {
         Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::ByClient,
         Error::Protocol(_) => End::Close(1002, ErrorCode::InvalidFrame),
         Error::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => End::OVERLOADED,
-        Error::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => End::Close(1009, ErrorCode::BodyTooLarge),
+        Error::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            End::Close(1009, ErrorCode::BodyTooLarge)
+        }
         _ => End::ByClient,
     }
 }
 
 impl AsyncRead for Meter {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
         let before = buffer.filled().len();
         ready!(self.io()?.poll_read(context, buffer))?;
         self.peak = self.arrival.add(&buffer.filled()[before..]).max(self.peak);
@@ -334,12 +361,15 @@ impl AsyncWrite for Meter {
 mod tests {
     use super::*;
 
-    /// A message is unfinished from its first byte to the last one of its last fragment. A ping between its fragments does not count.
+    /// A message is unfinished from its first byte to the last one of its last fragment. A ping between its fragments
+    /// does not count.
     #[test]
     fn messages_are_followed_byte_by_byte() {
         let frame = |first: u8, length: u8| [&[first, 0x80 | length, 0, 0, 0, 0][..], &vec![0; length.into()]].concat();
         let mut arrival = Arrival::default();
-        for (bytes, size) in [([frame(0x01, 9), frame(0x89, 5), frame(0x80, 3)].concat(), 12), (frame(0x81, 2), 2), (frame(0x81, 0), 0)] {
+        for (bytes, size) in
+            [([frame(0x01, 9), frame(0x89, 5), frame(0x80, 3)].concat(), 12), (frame(0x81, 2), 2), (frame(0x81, 0), 0)]
+        {
             let steps: Vec<_> = bytes.chunks(1).map(|byte| (arrival.add(byte), arrival.is_unfinished())).collect();
             assert_eq!(steps.iter().position(|step| !step.1), Some(bytes.len() - 1));
             assert_eq!(steps.iter().map(|step| step.0).max(), Some(size));

@@ -59,19 +59,25 @@ impl Tls {
         TlsReplacer(Arc::downgrade(&self.settings))
     }
 
-    /// The handshake of a listener. Returns `None` if the other side closes the connection without a byte, as health checks do. The caller
-    /// limits the time.
+    /// The handshake of a listener. Returns `None` if the other side closes the connection without a byte, as health
+    /// checks do. The caller limits the time.
     ///
     /// # Errors
-    /// The handshake fails, or the other side does not speak TLS. In the second case it gets `advice` as the body of a 400.
-    pub(crate) async fn accept(&self, stream: TcpStream, advice: &str) -> io::Result<Option<server::TlsStream<TcpStream>>> {
+    /// The handshake fails, or the other side does not speak TLS. In the second case it gets `advice` as the body of
+    /// a 400.
+    pub(crate) async fn accept(
+        &self,
+        stream: TcpStream,
+        advice: &str,
+    ) -> io::Result<Option<server::TlsStream<TcpStream>>> {
         let mut first = [0];
         if stream.peek(&mut first).await.unwrap_or(0) == 0 {
             return Ok(None);
         }
         if first != [HANDSHAKE_RECORD] {
             let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain";
-            let _ = close(stream, format!("{head}\r\ncontent-length: {}\r\n\r\n{advice}", advice.len()).as_bytes()).await;
+            let _ =
+                close(stream, format!("{head}\r\ncontent-length: {}\r\n\r\n{advice}", advice.len()).as_bytes()).await;
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the other side does not speak TLS"));
         }
         let caller = stream.peer_addr()?.ip();
@@ -92,9 +98,13 @@ impl Tls {
     /// The host is no valid name, or the handshake fails.
     pub(crate) async fn connect(&self, stream: TcpStream, address: &str) -> io::Result<client::TlsStream<TcpStream>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
-        let name = ServerName::try_from(host.to_owned()).map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;
         let connector = TlsConnector::from(Arc::clone(&self.settings.load().caller));
-        connector.connect(name, stream).await.inspect_err(|error| self.log_refusal(&format!("the node at {address}"), error))
+        connector
+            .connect(name, stream)
+            .await
+            .inspect_err(|error| self.log_refusal(&format!("the node at {address}"), error))
     }
 
     fn log_refusal(&self, other: &str, error: &io::Error) {
@@ -104,8 +114,8 @@ impl Tls {
     }
 }
 
-/// Writes the last bytes, and reads until the other side closes. Closing with unread bytes would reset the connection, and the other side
-/// could lose the response or the TLS alert.
+/// Writes the last bytes, and reads until the other side closes. Closing with unread bytes would reset the connection,
+/// and the other side could lose the response or the TLS alert.
 async fn close(mut stream: TcpStream, last: &[u8]) -> io::Result<u64> {
     stream.write_all(last).await?;
     stream.shutdown().await?;

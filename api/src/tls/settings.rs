@@ -87,16 +87,18 @@ impl TlsSettings {
     /// Checks the files' contents.
     ///
     /// # Errors
-    /// A file has not what it should have, or the key belongs to another certificate. For [`TlsPurpose::Peers`] also if a node with the
-    /// same authorities would refuse the certificate now.
+    /// A file has not what it should have, or the key belongs to another certificate. For [`TlsPurpose::Peers`] also if
+    /// a node with the same authorities would refuse the certificate now.
     pub fn new(purpose: TlsPurpose, pem: &Pem) -> Result<Self, TlsError> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let chain = certificates(&pem.certificate, PemFile::Certificate)?;
-        let (_, own) = X509Certificate::from_der(&chain[0]).map_err(|_| PemFile::Certificate.error("its first certificate is damaged"))?;
+        let (_, own) = X509Certificate::from_der(&chain[0])
+            .map_err(|_| PemFile::Certificate.error("its first certificate is damaged"))?;
         let expires_at = own.validity().not_after.timestamp();
         let usage = own.extended_key_usage().ok().flatten();
         if usage.is_some_and(|usage| !usage.value.server_auth) {
-            return Err(PemFile::Certificate.error("its first certificate is not for servers: the extended key usage lacks serverAuth"));
+            return Err(PemFile::Certificate
+                .error("its first certificate is not for servers: the extended key usage lacks serverAuth"));
         }
         let identity = Arc::new(SingleCertAndKey::from(certified_key(chain.clone(), &pem.key, &provider)?));
         let (roots, verifier) = authorities(purpose, &pem.authorities, &provider)?;
@@ -110,7 +112,9 @@ impl TlsSettings {
             })?;
         }
         let unsupported = |error| PemFile::Key.error(error);
-        let listener = ServerConfig::builder_with_provider(Arc::clone(&provider)).with_protocol_versions(versions).map_err(unsupported)?;
+        let listener = ServerConfig::builder_with_provider(Arc::clone(&provider))
+            .with_protocol_versions(versions)
+            .map_err(unsupported)?;
         let mut listener = listener.with_client_cert_verifier(verifier).with_cert_resolver(Arc::clone(&identity) as _);
         listener.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         if purpose != TlsPurpose::Clients(ClientAuth::None) {
@@ -118,7 +122,8 @@ impl TlsSettings {
             listener.session_storage = Arc::new(NoServerSessionStorage {});
             listener.send_tls13_tickets = 0;
         }
-        let caller = ClientConfig::builder_with_provider(provider).with_protocol_versions(versions).map_err(unsupported)?;
+        let caller =
+            ClientConfig::builder_with_provider(provider).with_protocol_versions(versions).map_err(unsupported)?;
         let caller = caller.with_root_certificates(roots).with_client_cert_resolver(identity);
         Ok(Self { listener: Arc::new(listener), caller: Arc::new(caller), expires_at })
     }
@@ -132,23 +137,28 @@ impl TlsSettings {
 /// Returns at least one certificate.
 fn certificates(pem: &[u8], file: PemFile) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     match CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>() {
-        Ok(found) if found.is_empty() => Err(file.error("it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----")),
+        Ok(found) if found.is_empty() => {
+            Err(file.error("it has no certificate in PEM, which begins with -----BEGIN CERTIFICATE-----"))
+        }
         Ok(found) => Ok(found),
         Err(_) => Err(file.error("it is incomplete or no valid PEM")),
     }
 }
 
-fn certified_key(chain: Vec<CertificateDer<'static>>, pem: &[u8], provider: &CryptoProvider) -> Result<CertifiedKey, TlsError> {
+fn certified_key(
+    chain: Vec<CertificateDer<'static>>,
+    pem: &[u8],
+    provider: &CryptoProvider,
+) -> Result<CertifiedKey, TlsError> {
     // The parser's error can contain a line of the key.
-    let key =
-        PrivateKeyDer::from_pem_slice(pem).map_err(|_| PemFile::Key.error("it has no complete private key in PEM without a password"))?;
+    let key = PrivateKeyDer::from_pem_slice(pem)
+        .map_err(|_| PemFile::Key.error("it has no complete private key in PEM without a password"))?;
     CertifiedKey::from_der(chain, key, provider).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
             PemFile::Key.error("the key does not belong to the first certificate of the certificate file")
         }
-        rustls::Error::InvalidCertificate(error) => {
-            PemFile::Certificate.error(format!("its first certificate is not valid X.509 v3: {}", super::refusal::reason(&error)))
-        }
+        rustls::Error::InvalidCertificate(error) => PemFile::Certificate
+            .error(format!("its first certificate is not valid X.509 v3: {}", super::refusal::reason(&error))),
         _ => PemFile::Key.error("the key is not RSA of 2048 to 4096 bits, ECDSA with P-256 or P-384, or Ed25519"),
     })
 }
@@ -164,10 +174,13 @@ fn authorities(
         return Ok((Arc::new(roots), WebPkiClientVerifier::no_client_auth()));
     }
     for certificate in certificates(pem, PemFile::Authorities)? {
-        roots.add(certificate).map_err(|error| PemFile::Authorities.error(format!("a certificate is damaged: {error}")))?;
+        roots
+            .add(certificate)
+            .map_err(|error| PemFile::Authorities.error(format!("a certificate is damaged: {error}")))?;
     }
     let roots = Arc::new(roots);
     let builder = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(provider));
-    let builder = if purpose == TlsPurpose::Clients(ClientAuth::Requested) { builder.allow_unauthenticated() } else { builder };
+    let builder =
+        if purpose == TlsPurpose::Clients(ClientAuth::Requested) { builder.allow_unauthenticated() } else { builder };
     Ok((roots, builder.build().map_err(|error| PemFile::Authorities.error(error))?))
 }

@@ -1,7 +1,7 @@
 //! The subject of a certificate as text (RFC 4514), which is the name of its principal.
 //!
-//! The text is that of Java's `X500Principal.getName()`, which Kafka uses: `CN=app,OU=shop,O=Example`. There are two differences. Control
-//! characters are escaped, and values in the obsolete string types are written in hexadecimal.
+//! The text is that of Java's `X500Principal.getName()`, which Kafka uses: `CN=app,OU=shop,O=Example`. There are two
+//! differences. Control characters are escaped, and values in the obsolete string types are written in hexadecimal.
 
 use std::fmt::Write as _;
 
@@ -36,7 +36,8 @@ pub(crate) fn subject_of(certificate: &[u8]) -> Option<(String, Timestamp)> {
     Some((text(certificate.subject().as_raw())?, Timestamp::from_millis(end)))
 }
 
-/// The library's parser of names skips what it cannot read, so two subjects could have the same text. This one reads every byte.
+/// The library's parser of names skips what it cannot read, so two subjects could have the same text. This one reads
+/// every byte.
 fn text(name: &[u8]) -> Option<String> {
     let relative = |set: &&[u8]| {
         let attributes = elements(set, Tag::Set)?.into_iter().map(attribute).collect::<Option<Vec<_>>>()?;
@@ -143,7 +144,13 @@ mod tests {
     #[test]
     fn subjects_without_a_name() {
         let extra = der(0x30, &[der(0x06, NAMES[0].0), der(0x0c, b"a"), der(0x0c, b"b")].concat());
-        for sets in [vec![], vec![cn("a"), vec![]], vec![cn("a"), vec![0x30]], vec![extra], vec![cn(&"a".repeat(SUBJECT_BYTES_MAX))]] {
+        for sets in [
+            vec![],
+            vec![cn("a"), vec![]],
+            vec![cn("a"), vec![0x30]],
+            vec![extra],
+            vec![cn(&"a".repeat(SUBJECT_BYTES_MAX))],
+        ] {
             assert_eq!(name(&sets), None, "{sets:?}");
         }
     }

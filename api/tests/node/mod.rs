@@ -60,7 +60,10 @@ impl Answer {
     pub(crate) async fn read(stream: &mut TcpStream) -> Self {
         let mut all = Vec::new();
         let _ = stream.read_to_end(&mut all).await;
-        let end = all.windows(4).position(|w| w == b"\r\n\r\n").unwrap_or_else(|| panic!("no head in {:?}", String::from_utf8_lossy(&all)));
+        let end = all
+            .windows(4)
+            .position(|w| w == b"\r\n\r\n")
+            .unwrap_or_else(|| panic!("no head in {:?}", String::from_utf8_lossy(&all)));
         let head = String::from_utf8(all[..end].to_vec()).unwrap();
         Self { status: head[9..12].parse().unwrap(), head, body: all[end + 4..].to_vec() }
     }
@@ -76,7 +79,9 @@ impl Answer {
         let problem: Value = serde_json::from_slice(&self.body).unwrap();
         assert_eq!(problem["status"], self.status);
         assert_eq!(problem["request_id"].as_str(), self.header("request-id"));
-        assert!(problem["instance"].is_string() && problem["retryable"].is_boolean() && problem["side_effects"].is_string());
+        assert!(
+            problem["instance"].is_string() && problem["retryable"].is_boolean() && problem["side_effects"].is_string()
+        );
         (self.status, problem["code"].as_str().unwrap().to_owned())
     }
 }

@@ -1,4 +1,5 @@
-//! The program's arguments: options that every command takes, the tree of commands, and how flags and the environment name a node.
+//! The program's arguments: options that every command takes, the tree of commands, and how flags and the environment
+//! name a node.
 
 use std::ffi::{OsStr, OsString};
 use std::path::PathBuf;
@@ -129,7 +130,9 @@ pub(crate) enum Command<L: Subcommand> {
     Local(L),
     /// Manage topics
     #[command(subcommand)]
-    #[command(after_help = "Examples:\n  tidegate topic list\n  tidegate topic create orders -p 12\n  tidegate topic describe orders")]
+    #[command(
+        after_help = "Examples:\n  tidegate topic list\n  tidegate topic create orders -p 12\n  tidegate topic describe orders"
+    )]
     Topic(topic::TopicCommand),
     /// Write records to a topic, from lines, JSON, CSV or a whole file
     Produce(produce::Arguments),
@@ -153,7 +156,9 @@ pub(crate) enum Command<L: Subcommand> {
     Node(node::NodeCommand),
     /// List partitions, and move their leaders and replicas
     #[command(subcommand)]
-    #[command(after_help = "Examples:\n  tidegate partition list orders\n  tidegate partition move plan orders --raise 3")]
+    #[command(
+        after_help = "Examples:\n  tidegate partition list orders\n  tidegate partition move plan orders --raise 3"
+    )]
     Partition(crate::partition::PartitionCommand),
     /// Manage contexts: names for servers
     #[command(subcommand)]
@@ -187,7 +192,9 @@ pub(crate) enum Command<L: Subcommand> {
     Acl(acl::AclCommand),
     /// Limit the requests and bytes of principals
     #[command(subcommand)]
-    #[command(after_help = "Examples:\n  tidegate quota set User:shop --requests-per-second 100\n  tidegate quota list")]
+    #[command(
+        after_help = "Examples:\n  tidegate quota set User:shop --requests-per-second 100\n  tidegate quota list"
+    )]
     Quota(quota::QuotaCommand),
     /// List and unbind the names of producers
     #[command(subcommand)]
@@ -241,9 +248,10 @@ pub(crate) fn parse<L: Subcommand>(arguments: &[OsString]) -> Result<(Session, C
     }
     let matches = program.clone().try_get_matches_from(arguments)?;
     let Arguments { common, command } = Arguments::from_arg_matches(&matches)?;
-    let target = target(&common, &matches).map_err(|reason| program.error(clap::error::ErrorKind::ArgumentConflict, reason))?;
-    let given =
-        given_access(&common, &matches, &target).map_err(|reason| program.error(clap::error::ErrorKind::ValueValidation, reason))?;
+    let target =
+        target(&common, &matches).map_err(|reason| program.error(clap::error::ErrorKind::ArgumentConflict, reason))?;
+    let given = given_access(&common, &matches, &target)
+        .map_err(|reason| program.error(clap::error::ErrorKind::ValueValidation, reason))?;
     let is_chosen = matches.value_source("output") != Some(ValueSource::DefaultValue);
     let output = Output::new(common.output, common.quiet, wants_colour(common.no_color)).chosen(is_chosen);
     Ok((Session::new(output, target, given, common.timeout), command))
@@ -261,16 +269,20 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
 fn target(common: &Common, matches: &ArgMatches) -> Result<Target, &'static str> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     match (common.server.clone(), common.context.clone()) {
-        (Some(_), Some(_)) if by_flag("server") && by_flag("context") => Err("--server and --context cannot be used together"),
+        (Some(_), Some(_)) if by_flag("server") && by_flag("context") => {
+            Err("--server and --context cannot be used together")
+        }
         (_, Some(context)) if by_flag("context") => Ok(Target::Context(Named::by("--context", context))),
-        (Some(url), _) => Ok(Target::Server(Named::by(if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" }, url))),
+        (Some(url), _) => {
+            Ok(Target::Server(Named::by(if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" }, url)))
+        }
         (None, Some(context)) => Ok(Target::Context(Named::by("TIDEGATE_CONTEXT", context))),
         (None, None) => Ok(Target::Default),
     }
 }
 
-/// Reads the headers and certificates that flags and variables name. Variables count only for the server that the environment names, if it
-/// names one.
+/// Reads the headers and certificates that flags and variables name. Variables count only for the server that the
+/// environment names, if it names one.
 fn given_access(common: &Common, matches: &ArgMatches, target: &Target) -> Result<GivenAccess, String> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let access = |headers: &[String], counts: &dyn Fn(&str) -> bool| {
@@ -281,7 +293,8 @@ fn given_access(common: &Common, matches: &ArgMatches, target: &Target) -> Resul
     };
     let headers: Vec<String> = common.http_headers.iter().map(|header| header.expose().to_owned()).collect();
     // The environment's key belongs to the environment's certificate.
-    let by_variable = |id: &str| !(by_flag(id) || (id == "cert_key" && by_flag("cert")) || target.is_foreign_to_environment());
+    let by_variable =
+        |id: &str| !(by_flag(id) || (id == "cert_key" && by_flag("cert")) || target.is_foreign_to_environment());
     Ok(GivenAccess { flags: access(&headers, &by_flag)?, variables: access(&[], &by_variable)? })
 }
 
@@ -291,11 +304,13 @@ fn wants_colour(no_color: bool) -> bool {
     !no_color && !is_set("NO_COLOR") && std::env::var_os("TERM").is_none_or(|term| term != "dumb")
 }
 
-/// The output format that unparsable arguments ask for, if it can be found. Programs that ask for JSON get usage errors as JSON, too.
+/// The output format that unparsable arguments ask for, if it can be found. Programs that ask for JSON get usage errors
+/// as JSON, too.
 pub(crate) fn requested_format(arguments: &[OsString]) -> Option<Format> {
     let words: Vec<&str> = arguments.iter().filter_map(|a| a.to_str()).take_while(|a| *a != "--").collect();
-    let attached =
-        |word: &&str| word.strip_prefix("--output=").or_else(|| word.strip_prefix("-o")).map(|v| v.trim_start_matches('=').to_owned());
+    let attached = |word: &&str| {
+        word.strip_prefix("--output=").or_else(|| word.strip_prefix("-o")).map(|v| v.trim_start_matches('=').to_owned())
+    };
     let after = words.windows(2).filter(|pair| matches!(pair[0], "-o" | "--output")).map(|pair| pair[1].to_owned());
     let environment = std::env::var_os("TIDEGATE_OUTPUT").as_deref().and_then(OsStr::to_str).map(str::to_owned);
     let mut texts = after.chain(words.iter().filter_map(attached)).chain(environment);

@@ -1,7 +1,7 @@
 //! `completion`: scripts for shells, and the answers to the calls that these scripts make.
 //!
-//! At each Tab, the shell's script calls this binary with `TIDEGATE_COMPLETE` set. The definitions that parse arguments also complete them.
-//! Functions that complete names stand beside the types of these names.
+//! At each Tab, the shell's script calls this binary with `TIDEGATE_COMPLETE` set. The definitions that parse arguments
+//! also complete them. Functions that complete names stand beside the types of these names.
 
 use std::ffi::{OsStr, OsString};
 use std::io::Write;
@@ -59,8 +59,8 @@ pub(crate) fn script(arguments: &CompletionArguments, output: &Output) -> Result
     })
 }
 
-/// The script for bash. Bash splits words at `=` and `:`, which would break URLs and `KEY=VALUE`; `clap_complete`'s own script does not
-/// join them. This one does, and removes from each reply the part that bash keeps.
+/// The script for bash. Bash splits words at `=` and `:`, which would break URLs and `KEY=VALUE`; `clap_complete`'s own
+/// script does not join them. This one does, and removes from each reply the part that bash keeps.
 const BASH: &str = r#"_tidegate_complete() {
     local rest="${COMP_LINE:0:COMP_POINT}" words=() at word reply
     for ((at = 0; at <= COMP_CWORD; at++)); do
@@ -103,8 +103,8 @@ fn quoted(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
-/// Changes `clap_complete`'s script for zsh in two ways. Zsh loads a file in `fpath` as a function at the first Tab, so the script also has
-/// to complete at once. No space follows a reply that ends in `=`.
+/// Changes `clap_complete`'s script for zsh in two ways. Zsh loads a file in `fpath` as a function at the first Tab, so
+/// the script also has to complete at once. No space follows a reply that ends in `=`.
 fn for_zsh(script: &str) -> String {
     const FUNCTION: &str = "_clap_dynamic_completer_tidegate";
     const OTHERS: &str = "[[ -n $other ]] && _describe -V 'values' other";
@@ -113,7 +113,8 @@ fn for_zsh(script: &str) -> String {
     format!("{script}\nif [[ \"$funcstack[1]\" == _tidegate ]]; then\n    {FUNCTION} \"$@\"\nfi\n")
 }
 
-/// How the script calls this binary: by its name, so that an update takes effect, or by its path if it was called by one.
+/// How the script calls this binary: by its name, so that an update takes effect, or by its path if it was called by
+/// one.
 fn own_name() -> String {
     let called = std::env::args_os().next().map(PathBuf::from).unwrap_or_default();
     let by_path = called.components().count() > 1;
@@ -121,7 +122,8 @@ fn own_name() -> String {
     path.and_then(|path| path.to_str().map(str::to_owned)).unwrap_or_else(|| "tidegate".to_owned())
 }
 
-/// Prints completions if a shell asks for them; otherwise returns false. Errors go to standard error and leave the reply empty.
+/// Prints completions if a shell asks for them; otherwise returns false. Errors go to standard error and leave the
+/// reply empty.
 pub(crate) fn answer(arguments: &[OsString], program: fn() -> clap::Command) -> bool {
     if std::env::var_os(VARIABLE).is_none_or(|shell| shell.is_empty()) {
         return false;

@@ -23,7 +23,8 @@ pub(crate) enum ContextCommand {
         #[arg(add = ArgValueCompleter::new(contexts::complete))]
         name: String,
     },
-    /// Add a context or replace it. It also keeps --token, --http-header, --ca and --cert. The first one becomes the current context
+    /// Add a context or replace it. It also keeps --token, --http-header, --ca and --cert. The first one becomes the
+    /// current context
     #[command(
         after_help = "Examples:\n  tidegate context add staging http://10.0.0.7:8080\n  tidegate context add cloud https://events.example.org --token @token.txt"
     )]
@@ -67,7 +68,9 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
         ContextCommand::List => list(output),
         ContextCommand::Current => {
             let server = session.server()?;
-            output.result(&json!({"server": server.url, "source": server.origin}), |_| format!("{} ({})", server.url, server.origin))
+            output.result(&json!({"server": server.url, "source": server.origin}), |_| {
+                format!("{} ({})", server.url, server.origin)
+            })
         }
         ContextCommand::Use { name } => {
             let mut contexts = Contexts::read()?;
@@ -78,7 +81,9 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
         ContextCommand::Add { name, url, headers, use_it } => {
             let server = match url {
                 Some(url) => url.clone(),
-                None => session.named_server().ok_or_else(|| Failure::Usage(format!("context '{name}' needs the URL of a server")))?,
+                None => session
+                    .named_server()
+                    .ok_or_else(|| Failure::Usage(format!("context '{name}' needs the URL of a server")))?,
             };
             let access = Access::new(headers, None, None).map_err(Failure::Usage)?.and(session.flags());
             access.apply(Client::builder(&server))?.build()?;
@@ -89,7 +94,8 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
             }
             contexts.write()?;
             let is_current = contexts.current().is_some_and(|(current, _)| current == name);
-            let message = format!("context {name} saved{}", if is_current { "; it is the current context" } else { "" });
+            let message =
+                format!("context {name} saved{}", if is_current { "; it is the current context" } else { "" });
             output.change(&contexts.entry(name), &message)
         }
         ContextCommand::Rm { names } => {
@@ -98,7 +104,11 @@ pub(crate) fn run(command: &ContextCommand, session: &Session) -> Result<(), Fai
             names.iter().try_for_each(|name| contexts.remove(name))?;
             contexts.write()?;
             let has_current = contexts.current().is_some() || contexts.iter().next().is_none();
-            let hint = if has_current { "" } else { "; there is no current context now: choose one with `tidegate context use`" };
+            let hint = if has_current {
+                ""
+            } else {
+                "; there is no current context now: choose one with `tidegate context use`"
+            };
             output.change(&removed, &format!("removed: {}{hint}", names.join(", ")))
         }
     }
@@ -123,7 +133,8 @@ fn list(output: &Output) -> Result<(), Failure> {
                 if look.wide {
                     let ca = access.ca.as_ref().map(|path| path.display().to_string());
                     row.extend(
-                        [access.header_names(), ca.unwrap_or_default()].map(|text| if text.is_empty() { "-".into() } else { text.into() }),
+                        [access.header_names(), ca.unwrap_or_default()]
+                            .map(|text| if text.is_empty() { "-".into() } else { text.into() }),
                     );
                 }
                 row

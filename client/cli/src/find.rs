@@ -82,7 +82,9 @@ pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failur
 }
 
 fn no_base64(text: &str) -> String {
-    format!("--key-base64 '{text}' is not base64: that has A-Z, a-z, 0-9, + and /, and = at the end up to a multiple of 4")
+    format!(
+        "--key-base64 '{text}' is not base64: that has A-Z, a-z, 0-9, + and /, and = at the end up to a multiple of 4"
+    )
 }
 
 async fn find(arguments: &Arguments, key: Bytes, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {

@@ -55,8 +55,12 @@ pub use session::{Server, Session};
 use arguments::{Command, parse, requested_format};
 use terminal::output::{Format, Output};
 
-/// Runs the command that `arguments` name; the first argument is the program's name. `local` runs the commands that the binary adds.
-pub fn run<L: Subcommand>(arguments: impl IntoIterator<Item = OsString>, local: fn(&L, &Session) -> Result<(), Failure>) -> ExitCode {
+/// Runs the command that `arguments` name; the first argument is the program's name. `local` runs the commands that the
+/// binary adds.
+pub fn run<L: Subcommand>(
+    arguments: impl IntoIterator<Item = OsString>,
+    local: fn(&L, &Session) -> Result<(), Failure>,
+) -> ExitCode {
     let arguments: Vec<OsString> = arguments.into_iter().collect();
     if completion::answer(&arguments, program::<L>) {
         return ExitCode::SUCCESS;
@@ -78,7 +82,11 @@ fn print_help<L: Subcommand>(arguments: &[OsString], words: Vec<OsString>) -> Ex
     }
 }
 
-fn execute<L: Subcommand>(command: &Command<L>, session: &Session, local: fn(&L, &Session) -> Result<(), Failure>) -> Result<(), Failure> {
+fn execute<L: Subcommand>(
+    command: &Command<L>,
+    session: &Session,
+    local: fn(&L, &Session) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     match command {
         Command::Local(command) => local(command, session),
         Command::Backup(command) => backup::run(command, session),
@@ -127,8 +135,13 @@ fn finish(result: Result<(), Failure>, output: &Output) -> ExitCode {
 
 fn with_tip(arguments: &[OsString], mut error: clap::Error) -> clap::Error {
     let words: Vec<&str> = arguments.iter().filter_map(|a| a.to_str()).collect();
-    let is_header = error.kind() == clap::error::ErrorKind::UnknownArgument && words.iter().any(|word| word.starts_with("--header"));
-    let tip = if is_header { Some("--http-header sets a header of all HTTP requests") } else { consume::tip(&words, error.kind()) };
+    let is_header = error.kind() == clap::error::ErrorKind::UnknownArgument
+        && words.iter().any(|word| word.starts_with("--header"));
+    let tip = if is_header {
+        Some("--http-header sets a header of all HTTP requests")
+    } else {
+        consume::tip(&words, error.kind())
+    };
     if let Some(tip) = tip {
         error.insert(ContextKind::Suggested, ContextValue::StyledStrs(vec![tip.to_owned().into()]));
     }

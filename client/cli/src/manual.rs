@@ -59,7 +59,8 @@ fn find<'c>(program: &'c Command, words: &[String]) -> Result<&'c Command, Failu
 
 /// Writes the page of one command in roff.
 fn page(command: &Command) -> Result<String, Failure> {
-    let man = Man::new(command.clone()).source(concat!("tidegate ", env!("CARGO_PKG_VERSION"))).manual("Tidegate manual");
+    let man =
+        Man::new(command.clone()).source(concat!("tidegate ", env!("CARGO_PKG_VERSION"))).manual("Tidegate manual");
     let mut page = Vec::new();
     man.render_title(&mut page)?;
     man.render_name_section(&mut page)?;

@@ -42,7 +42,9 @@ pub(crate) fn run(command: &NodeCommand, session: &Session) -> Result<(), Failur
                 let nodes = session.watched(session.read_client()?.list_nodes()).await?;
                 output.list(&nodes, |node| node.node_id.to_string(), |look| nodes_table(look, &nodes))
             }
-            NodeCommand::Undrain { node } => show(&session.watched(session.client()?.drain_node(node.into(), false)).await?, output),
+            NodeCommand::Undrain { node } => {
+                show(&session.watched(session.client()?.drain_node(node.into(), false)).await?, output)
+            }
             NodeCommand::Drain { node, wait } => {
                 let client = session.client()?;
                 let node = session.watched(client.drain_node(node.into(), true)).await?;
@@ -52,10 +54,17 @@ pub(crate) fn run(command: &NodeCommand, session: &Session) -> Result<(), Failur
     })
 }
 
-async fn until_drained(client: &Client, mut node: NodeDescription, session: &Session) -> Result<NodeDescription, Failure> {
+async fn until_drained(
+    client: &Client,
+    mut node: NodeDescription,
+    session: &Session,
+) -> Result<NodeDescription, Failure> {
     let deadline = session.timeout().map(|timeout| tokio::time::Instant::now() + timeout);
     if node.leaders > 0 {
-        session.output.note(&format!("waiting: {} partitions of node {} have no other in-sync replica", node.leaders, node.node_id));
+        session.output.note(&format!(
+            "waiting: {} partitions of node {} have no other in-sync replica",
+            node.leaders, node.node_id
+        ));
     }
     while node.leaders > 0 {
         if deadline.is_some_and(|deadline| tokio::time::Instant::now() >= deadline) {
@@ -77,7 +86,8 @@ fn show(node: &NodeDescription, output: &Output) -> Result<(), Failure> {
 /// One row for each node.
 pub(crate) fn nodes_table(look: Look, nodes: &[NodeDescription]) -> String {
     let row = |node: &NodeDescription| {
-        let state = Field::new(if node.state == "online" { CellColor::Good } else { CellColor::Bad }, node.state.as_str());
+        let state =
+            Field::new(if node.state == "online" { CellColor::Good } else { CellColor::Bad }, node.state.as_str());
         let mut row = vec![Field::number(node.node_id), state, node.client_address.as_str().into()];
         if look.wide {
             row.extend([&node.peer_address, &node.rack].map(|text| Field::from(text.as_deref().unwrap_or("-"))));
@@ -86,5 +96,9 @@ pub(crate) fn nodes_table(look: Look, nodes: &[NodeDescription]) -> String {
         row
     };
     let wide = ["NODE", "STATE", "ADDRESS", "PEER ADDRESS", "RACK", "LEADERS", "REPLICAS", "ROLES"];
-    styled_table(look, if look.wide { &wide } else { &["NODE", "STATE", "ADDRESS", "LEADERS", "REPLICAS", "ROLES"] }, nodes.iter().map(row))
+    styled_table(
+        look,
+        if look.wide { &wide } else { &["NODE", "STATE", "ADDRESS", "LEADERS", "REPLICAS", "ROLES"] },
+        nodes.iter().map(row),
+    )
 }

@@ -85,7 +85,8 @@ async fn tail(arguments: &Arguments, session: &Session, show: &mut Show<'_>) -> 
             // Many proxies pass no WebSockets on.
             Err(error) => session.output.note(&format!("no WebSocket ({error}); polling instead")),
         }
-        let spans: Vec<_> = known.iter().map(|k| Span { partition: k.partition, next: k.latest, end: None, end_time: None }).collect();
+        let spans: Vec<_> =
+            known.iter().map(|k| Span { partition: k.partition, next: k.latest, end: None, end_time: None }).collect();
         let options = ReadOptions { follow: true, limit: None, ..options };
         copy(&mut Reader::open(&client, &topic.name, &spans, options).await?, session, show, None).await?;
     }
@@ -101,7 +102,9 @@ async fn follow(mut follower: Follower, session: &Session, show: &mut Show<'_>) 
         let was_retrying = std::mem::replace(&mut is_retrying, followed.is_err());
         match followed {
             Ok(Followed::Records(records)) => records.iter().try_for_each(|record| show.record(record))?,
-            Ok(Followed::Gap { partition, from, to }) => session.output.note(&format!("partition {partition}: {}", gap(from, to))),
+            Ok(Followed::Gap { partition, from, to }) => {
+                session.output.note(&format!("partition {partition}: {}", gap(from, to)))
+            }
             Err(error) if error.may_pass() => {
                 if !was_retrying {
                     session.output.note(&format!("{error}; trying again"));
@@ -113,8 +116,15 @@ async fn follow(mut follower: Follower, session: &Session, show: &mut Show<'_>) 
     }
 }
 
-/// Returns the last `lines` records of all partitions. Partitions are read one after the other, so at most two lists are in memory.
-async fn last(lines: u64, client: &Client, topic: &str, known: &[Known], options: ReadOptions) -> Result<VecDeque<Record>, Failure> {
+/// Returns the last `lines` records of all partitions. Partitions are read one after the other, so at most two lists
+/// are in memory.
+async fn last(
+    lines: u64,
+    client: &Client,
+    topic: &str,
+    known: &[Known],
+    options: ReadOptions,
+) -> Result<VecDeque<Record>, Failure> {
     let spans: Vec<_> = known.iter().filter(|_| lines > 0).map(|known| end_of(*known, lines)).collect();
     let count = usize::try_from(lines).unwrap_or(usize::MAX);
     let mut reader = Reader::open(client, topic, &spans, options).await?;

@@ -106,7 +106,8 @@ impl Client {
         self.send(&Call::new(Method::GET, ["topics", topic, "history"])).await?.json()
     }
 
-    /// Creates a topic if it is missing, and closes it for clients. `topic` needs its number of partitions. The call can be repeated.
+    /// Creates a topic if it is missing, and closes it for clients. `topic` needs its number of partitions. The call
+    /// can be repeated.
     ///
     /// # Errors
     /// A problem `cluster-change-refused` before cluster version 6; else as [`Client::create_topic`].
@@ -137,12 +138,15 @@ impl Client {
         Ok(self.send(&Call::new(Method::GET, ["groups", group, "offsets"])).await?.json::<Offsets>()?.offsets)
     }
 
-    /// As [`Client::commit_offsets`], with the texts. A group with members takes offsets of topics that are being restored.
+    /// As [`Client::commit_offsets`], with the texts. A group with members takes offsets of topics that are being
+    /// restored.
     ///
     /// # Errors
     /// A problem `group-not-empty`; else as any call.
     pub async fn import_offsets(&self, group: &str, offsets: &[SavedOffset]) -> Result<(), Error> {
-        self.send(&Call::new(Method::PUT, ["groups", group, "offsets"]).json(&json!({"offsets": offsets}))?).await.map(drop)
+        self.send(&Call::new(Method::PUT, ["groups", group, "offsets"]).json(&json!({"offsets": offsets}))?)
+            .await
+            .map(drop)
     }
 
     /// Returns all accounts.
@@ -150,11 +154,13 @@ impl Client {
     /// # Errors
     /// A problem `forbidden` unless the caller is an administrator; else as any call.
     pub async fn export_accounts(&self) -> Result<AccountExport, Error> {
-        self.send(&Call::new(Method::POST, ["security", "export"]).bounded(ResponseLimit::Bytes(EXPORT_BYTES_MAX))).await?.json()
+        self.send(&Call::new(Method::POST, ["security", "export"]).bounded(ResponseLimit::Bytes(EXPORT_BYTES_MAX)))
+            .await?
+            .json()
     }
 
-    /// Adds the entries of an export from `first` on, as many as fit into a request. Returns the place of the next entry. The call can be
-    /// repeated.
+    /// Adds the entries of an export from `first` on, as many as fit into a request. Returns the place of the next
+    /// entry. The call can be repeated.
     ///
     /// # Errors
     /// A problem `cluster-change-refused` or `validation-failed`; else as any call.

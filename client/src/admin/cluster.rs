@@ -33,7 +33,8 @@ impl Client {
     /// Checks that the node accepts calls.
     ///
     /// # Errors
-    /// A problem `starting`, `draining` or `leader-unavailable`, whose field `checks` names the failed checks; errors of any call.
+    /// A problem `starting`, `draining` or `leader-unavailable`, whose field `checks` names the failed checks; errors
+    /// of any call.
     pub async fn readiness(&self) -> Result<(), Error> {
         self.send(&Call::unversioned(Method::GET, "readyz")).await.map(|_| ())
     }

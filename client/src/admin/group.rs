@@ -116,7 +116,8 @@ pub enum GroupReset {
 }
 
 impl Client {
-    /// Plans new offsets in `topics`, or without any in all topics of the group. [`Client::commit_offsets`] applies the plan.
+    /// Plans new offsets in `topics`, or without any in all topics of the group. [`Client::commit_offsets`] applies the
+    /// plan.
     ///
     /// # Errors
     /// A problem `group-not-found` or `topic-not-found`; errors of any call.
@@ -133,7 +134,8 @@ impl Client {
             GroupReset::Tail(records) => ("tail", json!(records)),
             GroupReset::Shift(by) => ("shift_by", json!(by)),
         };
-        let call = Call::new(Method::POST, ["groups", group, "offsets", "reset"]).json(&json!({"topics": topics, field: value}))?;
+        let call = Call::new(Method::POST, ["groups", group, "offsets", "reset"])
+            .json(&json!({"topics": topics, field: value}))?;
         Ok(self.send(&call).await?.json::<Plan>()?.offsets)
     }
 

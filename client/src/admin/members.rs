@@ -77,12 +77,15 @@ impl Client {
         self.send(&Call::new(Method::DELETE, ["nodes", &node_id.to_string()])).await.map(|_| ())
     }
 
-    /// Accepts a node with an empty data directory in the place of the node with the same id. `peer_address` is needed if it has changed.
+    /// Accepts a node with an empty data directory in the place of the node with the same id. `peer_address` is needed
+    /// if it has changed.
     ///
     /// # Errors
     /// A problem `node-not-found` or `cluster-change-refused`; else as any call.
     pub async fn replace_node(&self, node_id: u64, peer_address: Option<&str>) -> Result<(), Error> {
-        self.send(&Call::new(Method::POST, ["nodes", &node_id.to_string(), "replace"]).json(&At { peer_address })?).await.map(|_| ())
+        self.send(&Call::new(Method::POST, ["nodes", &node_id.to_string(), "replace"]).json(&At { peer_address })?)
+            .await
+            .map(|_| ())
     }
 
     /// Begins or ends the draining of a node.
@@ -90,7 +93,9 @@ impl Client {
     /// # Errors
     /// A problem `node-not-found` or `cluster-change-refused`; else as any call.
     pub async fn drain_node(&self, node_id: u64, drained: bool) -> Result<NodeDescription, Error> {
-        self.send(&Call::new(Method::POST, ["nodes", &node_id.to_string(), if drained { "drain" } else { "undrain" }])).await?.json()
+        self.send(&Call::new(Method::POST, ["nodes", &node_id.to_string(), if drained { "drain" } else { "undrain" }]))
+            .await?
+            .json()
     }
 
     /// Returns the cluster version and the versions of the nodes.

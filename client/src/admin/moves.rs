@@ -112,12 +112,16 @@ impl Client {
         self.send(&Call::new(Method::DELETE, ["reassignments", &id.to_string()])).await.map(|_| ())
     }
 
-    /// Makes the first replicas the leaders of one partition, or of all. An unclean election instead gives partitions without a leader one
-    /// that may lack acknowledged records.
+    /// Makes the first replicas the leaders of one partition, or of all. An unclean election instead gives partitions
+    /// without a leader one that may lack acknowledged records.
     ///
     /// # Errors
     /// A problem `validation-failed`; else as any call.
-    pub async fn elect_leaders(&self, partition: Option<(&str, u32)>, is_unclean: bool) -> Result<Vec<Election>, Error> {
+    pub async fn elect_leaders(
+        &self,
+        partition: Option<(&str, u32)>,
+        is_unclean: bool,
+    ) -> Result<Vec<Election>, Error> {
         let mut body = json!({"kind": if is_unclean { "unclean" } else { "preferred" }});
         if let Some((topic, partition)) = partition {
             body["partitions"] = json!([{"topic": topic, "partition": partition}]);

@@ -103,7 +103,8 @@ impl Client {
     /// Deletes a partition's records before an offset. Returns the earliest remaining offset. The call can be repeated.
     ///
     /// # Errors
-    /// A problem `topic-not-found`, `partition-not-found`, or `offset-out-of-range` beyond the high watermark; else as any call.
+    /// A problem `topic-not-found`, `partition-not-found`, or `offset-out-of-range` beyond the high watermark; else as
+    /// any call.
     pub async fn trim(&self, topic: &str, partition: u32, before_offset: u64) -> Result<u64, Error> {
         #[derive(Serialize)]
         struct Before {
@@ -114,7 +115,8 @@ impl Client {
             earliest_offset: u64,
         }
         let partition = partition.to_string();
-        let call = Call::new(Method::POST, ["topics", topic, "partitions", &partition, "trim"]).json(&Before { before_offset })?;
+        let call = Call::new(Method::POST, ["topics", topic, "partitions", &partition, "trim"])
+            .json(&Before { before_offset })?;
         let trimmed: Trimmed = self.send(&call).await?.json()?;
         Ok(trimmed.earliest_offset)
     }
@@ -132,12 +134,16 @@ impl Client {
     ///
     /// # Errors
     /// A problem `validation-failed` or `unknown-config`; else as any call.
-    pub async fn alter_cluster_config(&self, config: &BTreeMap<String, Option<String>>) -> Result<BTreeMap<String, ConfigEntry>, Error> {
+    pub async fn alter_cluster_config(
+        &self,
+        config: &BTreeMap<String, Option<String>>,
+    ) -> Result<BTreeMap<String, ConfigEntry>, Error> {
         #[derive(Serialize)]
         struct Change<'c> {
             config: &'c BTreeMap<String, Option<String>>,
         }
-        let configs: Configs = self.send(&Call::new(Method::PATCH, ["cluster", "config"]).json(&Change { config })?).await?.json()?;
+        let configs: Configs =
+            self.send(&Call::new(Method::PATCH, ["cluster", "config"]).json(&Change { config })?).await?.json()?;
         Ok(configs.config)
     }
 

@@ -32,7 +32,13 @@ impl OAuthClient {
     /// Returns a client of the provider's token endpoint. It sends its id and secret as `Authorization: Basic`.
     pub fn new(token_url: &str, id: &str, secret: impl Into<Secret>) -> Self {
         let parameters = vec![("grant_type".to_owned(), "client_credentials".to_owned())];
-        Self { token_url: token_url.to_owned(), id: id.to_owned(), secret: secret.into(), parameters, certificates: Default::default() }
+        Self {
+            token_url: token_url.to_owned(),
+            id: id.to_owned(),
+            secret: secret.into(),
+            parameters,
+            certificates: Default::default(),
+        }
     }
 
     /// Adds a parameter of the token request, such as `scope`, `audience` or `resource`.
@@ -49,15 +55,24 @@ impl OAuthClient {
         self
     }
 
-    /// Returns the source of this client's tokens. No request is sent yet. A refusal by the provider is a problem `token-refused`.
+    /// Returns the source of this client's tokens. No request is sent yet. A refusal by the provider is a problem
+    /// `token-refused`.
     ///
     /// # Errors
     /// [`Error::Input`] if the URL is neither `https://` nor on this machine, or if the authorities are invalid.
     pub fn source(self) -> Result<TokenSource, Error> {
-        let is_safe = |url: &Url| (is_encrypted(url) || url.scheme() == "http" && is_loopback(url)) && !url.authority().contains('@');
-        let wrong = || Error::Input("a token URL begins with https://, or with http:// on this machine, and has no user name".to_owned());
+        let is_safe = |url: &Url| {
+            (is_encrypted(url) || url.scheme() == "http" && is_loopback(url)) && !url.authority().contains('@')
+        };
+        let wrong = || {
+            Error::Input(
+                "a token URL begins with https://, or with http:// on this machine, and has no user name".to_owned(),
+            )
+        };
         let url = Url::parse(&self.token_url).ok().filter(is_safe).ok_or_else(wrong)?;
-        let http = http_builder(std::slice::from_ref(&url), &self.certificates)?.build().map_err(|error| Error::Input(causes(&error)))?;
+        let http = http_builder(std::slice::from_ref(&url), &self.certificates)?
+            .build()
+            .map_err(|error| Error::Input(causes(&error)))?;
         let shared = Arc::new((self, http, url));
         Ok(TokenSource::new(move || {
             let shared = Arc::clone(&shared);
@@ -70,12 +85,15 @@ impl OAuthClient {
 
     async fn fetch(&self, http: &reqwest::Client, url: &Url) -> Result<Token, Error> {
         let escape = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
-        let form: Vec<_> = self.parameters.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))).collect();
+        let form: Vec<_> =
+            self.parameters.iter().map(|(name, value)| format!("{}={}", escape(name), escape(value))).collect();
         let request = http.post(url.clone()).basic_auth(escape(&self.id), Some(escape(self.secret.expose())));
-        let request = request.header(CONTENT_TYPE, "application/x-www-form-urlencoded").header(ACCEPT, "application/json");
+        let request =
+            request.header(CONTENT_TYPE, "application/x-www-form-urlencoded").header(ACCEPT, "application/json");
         let failed = |error: reqwest::Error| {
             let address = url.origin().ascii_serialization();
-            tls::explain(&address, &error).unwrap_or_else(|| Error::Connect { addresses: address, reason: causes(&error.without_url()) })
+            tls::explain(&address, &error)
+                .unwrap_or_else(|| Error::Connect { addresses: address, reason: causes(&error.without_url()) })
         };
         let mut response = request.body(form.join("&")).send().await.map_err(failed)?;
         let mut body = Vec::new();
@@ -96,7 +114,9 @@ fn parse(status: u16, body: &[u8]) -> Result<Token, Error> {
         let seconds = answer["expires_in"].as_u64().or_else(|| answer["expires_in"].as_str()?.parse().ok());
         return Ok(Token { secret: token.into(), expires_in: seconds.map(Duration::from_secs) });
     }
-    let code = answer["error"].as_str().filter(|code| code.len() <= 64 && code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'));
+    let code = answer["error"]
+        .as_str()
+        .filter(|code| code.len() <= 64 && code.bytes().all(|b| b.is_ascii_lowercase() || b == b'_'));
     let detail = format!("the identity provider answers with status {status} and {}", code.unwrap_or("no token"));
     let problem = Problem::local("token-refused", "No token from the identity provider", detail);
     Err(Error::Problem(Box::new(Problem { retryable: matches!(status, 408 | 429 | 500..), ..problem })))
@@ -109,7 +129,9 @@ mod tests {
     /// The lifetime is optional. Only a provider's own failures are temporary.
     #[test]
     fn responses() {
-        for (lifetime, seconds) in [("", None), (r#","expires_in":300"#, Some(300)), (r#","expires_in":"300""#, Some(300))] {
+        for (lifetime, seconds) in
+            [("", None), (r#","expires_in":300"#, Some(300)), (r#","expires_in":"300""#, Some(300))]
+        {
             let token = parse(200, format!(r#"{{"access_token":"abc"{lifetime}}}"#).as_bytes()).unwrap();
             assert_eq!((token.secret.expose(), token.expires_in), ("abc", seconds.map(Duration::from_secs)));
         }

@@ -22,7 +22,12 @@ struct Minted {
 }
 
 /// Returns a source that mints tokens with `lifetime` over `transport`. No other request has the password.
-pub(crate) fn source(transport: Transport, user: &str, password: &Secret, lifetime: Duration) -> Result<TokenSource, Error> {
+pub(crate) fn source(
+    transport: Transport,
+    user: &str,
+    password: &Secret,
+    lifetime: Duration,
+) -> Result<TokenSource, Error> {
     let millis = u64::try_from(lifetime.as_millis()).unwrap_or(u64::MAX);
     let mut call = Call::new(Method::POST, ["security", "tokens"]).json(&json!({"expires_in_ms": millis}))?;
     call.headers.push(("authorization", basic(user, password.expose())?));

@@ -75,17 +75,22 @@ impl std::fmt::Debug for TokenSource {
 }
 
 impl TokenSource {
-    /// Returns a source that calls `fetch` for each token. `fetch` has 30 s, and must not use a client with this source.
+    /// Returns a source that calls `fetch` for each token. `fetch` has 30 s, and must not use a client with this
+    /// source.
     ///
-    /// An error of `fetch` fails the calls that wait for the token, without side effects. Producers and consumers try again if the error is
-    /// temporary, such as [`Error::Connect`]. They stop after [`Error::Input`].
-    pub fn new<F: Future<Output = Result<Token, Error>> + Send + 'static>(fetch: impl Fn() -> F + Send + Sync + 'static) -> Self {
+    /// An error of `fetch` fails the calls that wait for the token, without side effects. Producers and consumers try
+    /// again if the error is temporary, such as [`Error::Connect`]. They stop after [`Error::Input`].
+    pub fn new<F: Future<Output = Result<Token, Error>> + Send + 'static>(
+        fetch: impl Fn() -> F + Send + Sync + 'static,
+    ) -> Self {
         Self(Arc::new(Shared { fetch: Box::new(move || fetch().boxed()), state: Mutex::default() }))
     }
 
     /// Returns the token for a request, which waits for it no longer than `limit`.
     pub(crate) async fn current_within(&self, limit: Duration) -> Result<Arc<Issued>, Error> {
-        tokio::time::timeout(limit, self.token_except(None)).await.unwrap_or_else(|_| Err(without_token(Error::Timeout(limit))))
+        tokio::time::timeout(limit, self.token_except(None))
+            .await
+            .unwrap_or_else(|_| Err(without_token(Error::Timeout(limit))))
     }
 
     /// Returns a token that the source has returned later than `old`. Other calls can use `old` in the meantime.
@@ -130,12 +135,16 @@ impl TokenSource {
     async fn refresh(&self) -> Result<Arc<Issued>, Error> {
         // The lifetime counts from before the request, so the token ends later than assumed, not earlier.
         let start = Instant::now();
-        let fetched = tokio::time::timeout(REFRESH_TIMEOUT, (self.0.fetch)()).await.unwrap_or(Err(Error::Timeout(REFRESH_TIMEOUT)));
+        let fetched = tokio::time::timeout(REFRESH_TIMEOUT, (self.0.fetch)())
+            .await
+            .unwrap_or(Err(Error::Timeout(REFRESH_TIMEOUT)));
         let mut state = self.state();
         state.running = None;
         state.refresh_at = state.refresh_at.map(|at| at.max(Instant::now() + RETRY_AFTER));
         let Token { secret, expires_in } = fetched.map_err(without_token)?;
-        let part = |numerator, denominator| expires_in.map(|lifetime| start + lifetime.min(LIFETIME_MAX) * numerator / denominator);
+        let part = |numerator, denominator| {
+            expires_in.map(|lifetime| start + lifetime.min(LIFETIME_MAX) * numerator / denominator)
+        };
         let token = Arc::new(Issued { header: bearer(secret.expose())?, secret, usable_until: part(9, 10) });
         state.refresh_at = part(2, 3);
         state.token = Some(Arc::clone(&token));

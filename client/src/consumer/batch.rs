@@ -96,8 +96,10 @@ mod tests {
         for codec in Codec::ALL {
             let unpack = |offsets| ConsumedBatch::unpack(&"t".into(), 2, 9, &stored(codec), offsets).unwrap();
             let all = unpack(0..u64::MAX).unwrap().records();
-            let shapes: Vec<_> =
-                all.iter().map(|r| (r.offset, r.timestamp, r.key.clone(), r.value.as_bytes().map(<[u8]>::to_vec))).collect();
+            let shapes: Vec<_> = all
+                .iter()
+                .map(|r| (r.offset, r.timestamp, r.key.clone(), r.value.as_bytes().map(<[u8]>::to_vec)))
+                .collect();
             let want = [
                 (0, 5, Some("k".into()), Some(b"a".to_vec())),
                 (1, 3, Some("".into()), None),
@@ -105,7 +107,10 @@ mod tests {
                 (3, 9, None, Some(vec![0xff])),
             ];
             assert_eq!(shapes, want, "{codec:?}");
-            assert!(matches!((&all[1].value, &all[2].value, &all[3].value), (Value::Tombstone, Value::Json(_), Value::Bytes(_))));
+            assert!(matches!(
+                (&all[1].value, &all[2].value, &all[3].value),
+                (Value::Tombstone, Value::Json(_), Value::Bytes(_))
+            ));
             let some = unpack(1..3).unwrap();
             assert_eq!((some.len(), some.iter().map(|r| r.offset.get()).collect::<Vec<_>>()), (2, vec![1, 2]));
             assert!(unpack(4..9).is_none());

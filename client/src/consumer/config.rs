@@ -16,8 +16,8 @@ pub enum Until {
     Latest,
     /// Before this offset.
     Offset(u64),
-    /// Before the first record with this timestamp or a later one, in milliseconds since 1970. If there was none when reading started, at
-    /// the partition's end at that time.
+    /// Before the first record with this timestamp or a later one, in milliseconds since 1970. If there was none when
+    /// reading started, at the partition's end at that time.
     Timestamp(i64),
 }
 
@@ -30,9 +30,9 @@ pub struct ConsumerConfig {
     pub until: Until,
     /// What happens if an offset does not exist any more, or not yet ([`OffsetReset::Error`]).
     pub reset: OffsetReset,
-    /// Bytes that are fetched ahead for all partitions together, as compressed (16 MiB). Each partition has an equal share. A batch that is
-    /// larger than the share is fetched alone. When partitions are added, responses of the earlier, larger shares can exceed the limit for
-    /// a short time.
+    /// Bytes that are fetched ahead for all partitions together, as compressed (16 MiB). Each partition has an equal
+    /// share. A batch that is larger than the share is fetched alone. When partitions are added, responses of the
+    /// earlier, larger shares can exceed the limit for a short time.
     pub prefetch_bytes: usize,
     /// How long a request waits in the server for new records (10 s).
     pub max_wait: Duration,
@@ -46,8 +46,8 @@ pub struct ConsumerConfig {
     pub metadata_max_age: Duration,
     /// How long requests are repeated after temporary errors (`None`: without end).
     pub retry_timeout: Option<Duration>,
-    /// Reads the existing records, one partition after the other, without waiting for new ones (false). A partition without an end is read
-    /// up to its end at the start. Only the next few partitions are fetched ahead.
+    /// Reads the existing records, one partition after the other, without waiting for new ones (false). A partition
+    /// without an end is read up to its end at the start. Only the next few partitions are fetched ahead.
     pub snapshot: bool,
 }
 

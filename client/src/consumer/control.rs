@@ -11,8 +11,8 @@ impl Consumer {
     }
 
     /// The offset behind the last returned record, where another consumer could continue.
-    /// `None` if the partition is not read, or if its first offset is not known yet (for a moment after a [`Consumer::seek`], and for new
-    /// partitions).
+    /// `None` if the partition is not read, or if its first offset is not known yet (for a moment after a
+    /// [`Consumer::seek`], and for new partitions).
     pub fn position(&self, topic: &str, partition: u32) -> Option<u64> {
         self.reader(topic, partition).ok().and_then(|id| self.readers[id].position())
     }

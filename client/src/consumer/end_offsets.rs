@@ -60,8 +60,11 @@ impl EndOffsets {
 
     /// Wakes the fetchers of partitions whose end has changed, or all of the topic's without a description.
     fn set(&self, topic: &Arc<str>, described: Option<&TopicDescription>) {
-        let ends: HashMap<u32, Option<u64>> =
-            described.iter().flat_map(|topic| &topic.partitions).map(|partition| (partition.partition, partition.latest_offset)).collect();
+        let ends: HashMap<u32, Option<u64>> = described
+            .iter()
+            .flat_map(|topic| &topic.partitions)
+            .map(|partition| (partition.partition, partition.latest_offset))
+            .collect();
         let senders = self.0.lock();
         for (partition, sender) in senders.get(topic).into_iter().flatten() {
             let end = ends.get(partition).copied().flatten().map_or(EndOffset::Unknown, EndOffset::End);
@@ -101,7 +104,11 @@ pub(super) async fn poll_end_offsets(context: Arc<FetcherContext>, end_offsets: 
 }
 
 /// Polls the number of partitions of each topic, and sends the new route if there are more.
-pub(super) async fn poll_partitions(context: Arc<FetcherContext>, mut routes: Vec<Arc<TopicRoute>>, sender: mpsc::Sender<Arc<TopicRoute>>) {
+pub(super) async fn poll_partitions(
+    context: Arc<FetcherContext>,
+    mut routes: Vec<Arc<TopicRoute>>,
+    sender: mpsc::Sender<Arc<TopicRoute>>,
+) {
     loop {
         tokio::time::sleep(context.config.metadata_max_age).await;
         for route in &mut routes {
@@ -125,6 +132,10 @@ mod tests {
     fn fetchers_sleep_at_the_end() {
         assert!(!EndOffset::NotPolled.may_have_more(0));
         assert!(!EndOffset::End(7).may_have_more(7));
-        assert!(EndOffset::End(8).may_have_more(7) && EndOffset::End(6).may_have_more(7) && EndOffset::Unknown.may_have_more(7));
+        assert!(
+            EndOffset::End(8).may_have_more(7)
+                && EndOffset::End(6).may_have_more(7)
+                && EndOffset::Unknown.may_have_more(7)
+        );
     }
 }

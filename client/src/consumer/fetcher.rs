@@ -1,4 +1,5 @@
-//! Fetches one partition: finds the first offset, fetches ahead while the buffer has space, and retries after temporary errors.
+//! Fetches one partition: finds the first offset, fetches ahead while the buffer has space, and retries after temporary
+//! errors.
 //!
 //! ```text
 //!   position known? ──no──> ask for offsets ──> Started
@@ -7,7 +8,8 @@
 //!   end reached? ──yes──> Finished      buffer space? ──> fetch from the position ──> Chunk ──> position = the response's next offset
 //! ```
 //!
-//! If there are more partitions than requests, a fetcher at the end of its partition waits until [`super::end_offsets`] sees new records.
+//! If there are more partitions than requests, a fetcher at the end of its partition waits until [`super::end_offsets`]
+//! sees new records.
 //!
 //! The position moves only after a complete response. A lost response therefore loses and repeats no records.
 
@@ -23,7 +25,9 @@ use super::config::Until;
 use super::context::{FetcherContext, RESPONSES_MAX};
 use super::end_offsets::EndOffset;
 use crate::error::Error;
-use crate::fetch::{Fetch, FetchedBatches, OffsetQuery, OffsetReset, Offsets, StartPosition, batches_call, offsets_call};
+use crate::fetch::{
+    Fetch, FetchedBatches, OffsetQuery, OffsetReset, Offsets, StartPosition, batches_call, offsets_call,
+};
 use crate::transport::backoff::backoff;
 use crate::transport::call::Call;
 
@@ -135,7 +139,11 @@ enum State {
 }
 
 impl Fetcher {
-    pub(super) fn new(context: Arc<FetcherContext>, assignment: Assignment, events: mpsc::UnboundedSender<FetcherEvent>) -> Self {
+    pub(super) fn new(
+        context: Arc<FetcherContext>,
+        assignment: Assignment,
+        events: mpsc::UnboundedSender<FetcherEvent>,
+    ) -> Self {
         let Assignment { reader, topic, partition, until, end_offset } = assignment;
         let space = Arc::new(Semaphore::new(RESPONSES_MAX));
         let state = State::Stopped;
@@ -143,7 +151,21 @@ impl Fetcher {
         let end = None;
         let failures = 0;
         let failing_since = None;
-        Self { context, reader, topic, partition, events, space, generation, state, until, end, failures, failing_since, end_offset }
+        Self {
+            context,
+            reader,
+            topic,
+            partition,
+            events,
+            space,
+            generation,
+            state,
+            until,
+            end,
+            failures,
+            failing_since,
+            end_offset,
+        }
     }
 
     /// Runs until the consumer is dropped.
@@ -207,7 +229,8 @@ impl Fetcher {
             tokio::time::sleep(wait.max(error.retry_after())).await;
             return;
         }
-        let is_out_of_range = error.problem().and_then(|problem| problem.known_code()) == Some(ErrorCode::OffsetOutOfRange);
+        let is_out_of_range =
+            error.problem().and_then(|problem| problem.known_code()) == Some(ErrorCode::OffsetOutOfRange);
         let reset = match self.context.config.reset {
             OffsetReset::Earliest if is_out_of_range => StartPosition::Earliest,
             OffsetReset::Latest if is_out_of_range => StartPosition::Latest,
@@ -243,7 +266,9 @@ impl Fetcher {
         let _request = context.requests.acquire().await;
         let end = match (self.end, self.until) {
             (Some(end), _) => end,
-            (None, Until::Never) if self.context.config.snapshot => self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset,
+            (None, Until::Never) if self.context.config.snapshot => {
+                self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset
+            }
             (None, Until::Never) => u64::MAX,
             (None, Until::Offset(end)) => end,
             (None, Until::Latest) => self.offsets(Some(OffsetQuery::Latest)).await?.latest_offset,
@@ -306,14 +331,22 @@ impl Fetcher {
         let buffer = BufferSpace { context, bytes, _permit: permit };
         let next_offset = fetched.next_offset;
         let high_watermark = fetched.high_watermark;
-        self.send(EventKind::Fetched(Chunk { batches: fetched.batches(), position, next_offset, high_watermark, _buffer: buffer }));
+        self.send(EventKind::Fetched(Chunk {
+            batches: fetched.batches(),
+            position,
+            next_offset,
+            high_watermark,
+            _buffer: buffer,
+        }));
         Ok(())
     }
 
     /// Ends a snapshot after an empty response. It is an error if the partition goes on.
     async fn finish_snapshot(&mut self, position: u64, high_watermark: u64) -> Result<(), Error> {
         if high_watermark > position {
-            let reason = format!("it has no records from offset {position}, although the partition has records up to {high_watermark}");
+            let reason = format!(
+                "it has no records from offset {position}, although the partition has records up to {high_watermark}"
+            );
             return Err(Error::Answer { call: "a fetch of batches".to_owned(), reason });
         }
 

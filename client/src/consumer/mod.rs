@@ -1,4 +1,5 @@
-//! The consumer: reads partitions in order, starting anywhere, and fetches ahead. The server does not store its position.
+//! The consumer: reads partitions in order, starting anywhere, and fetches ahead. The server does not store its
+//! position.
 //!
 //! ```no_run
 //! # use tidegate_client::{Client, Until};
@@ -16,11 +17,12 @@
 //! # Guarantees
 //!
 //! - Within a partition, each record is returned once and in order. There is no order between partitions.
-//! - Memory is bounded: at most `prefetch_bytes` are fetched and not yet returned, compressed as they arrived. A batch that is larger than
-//!   its partition's share is fetched alone. One batch at a time is decompressed, to 32 MiB at most.
+//! - Memory is bounded: at most `prefetch_bytes` are fetched and not yet returned, compressed as they arrived. A batch
+//!   that is larger than its partition's share is fetched alone. One batch at a time is decompressed, to 32 MiB at
+//!   most.
 //! - After a temporary error the request is repeated
-//!   ([`ConsumerMetrics::retries`]). Any other error is returned once by [`Consumer::next`], after the records before it, and stops its
-//!   partition until a [`Consumer::seek`].
+//!   ([`ConsumerMetrics::retries`]). Any other error is returned once by [`Consumer::next`], after the records before
+//!   it, and stops its partition until a [`Consumer::seek`].
 //! - No record is skipped. An incomplete or damaged response is [`Error::Answer`], and none of its records is returned.
 //! - Dropping the consumer cancels its requests.
 //!
@@ -146,13 +148,14 @@ impl Consumer {
             let route = consumer.route(&topic, deadline).await?;
             let count = route.partitions();
             if let Some(missing) = selection.named.keys().find(|partition| **partition >= count) {
-                return Err(Error::Input(format!("topic '{topic}' has {count} partitions, and no partition {missing}")));
+                return Err(Error::Input(format!(
+                    "topic '{topic}' has {count} partitions, and no partition {missing}"
+                )));
             }
             let selected = (0..count).filter(|partition| selection.is_whole || selection.named.contains_key(partition));
-            partitions.extend(
-                selected
-                    .map(|partition| (Arc::clone(&route.name), partition, selection.named.get(&partition).copied().unwrap_or_default())),
-            );
+            partitions.extend(selected.map(|partition| {
+                (Arc::clone(&route.name), partition, selection.named.get(&partition).copied().unwrap_or_default())
+            }));
             if selection.is_whole && !consumer.context.config.snapshot {
                 whole.push(route);
             }
@@ -198,8 +201,13 @@ impl Consumer {
         self.readers.push(Reader::new(Arc::clone(topic), partition, commands));
         self.ids.entry(Arc::clone(topic)).or_default().insert(partition, id);
         self.context.partitions.fetch_max(self.readers.len(), Ordering::Relaxed);
-        let assignment =
-            Assignment { reader: id, topic: Arc::clone(topic), partition, until, end_offset: self.end_offsets.watch(topic, partition) };
+        let assignment = Assignment {
+            reader: id,
+            topic: Arc::clone(topic),
+            partition,
+            until,
+            end_offset: self.end_offsets.watch(topic, partition),
+        };
         let fetcher = Fetcher::new(Arc::clone(&self.context), assignment, self.event_sender.clone());
         self.tasks.spawn(fetcher.run(receiver));
         if !self.context.config.snapshot && self.readers.len() == REQUESTS_MAX + 1 {
@@ -227,12 +235,13 @@ impl Consumer {
         Ok(())
     }
 
-    /// Waits for the next records of any partition. Returns `None` when every partition has reached its end ([`ConsumerConfig::until`]) or
-    /// has stopped. The call can be cancelled.
+    /// Waits for the next records of any partition. Returns `None` when every partition has reached its end
+    /// ([`ConsumerConfig::until`]) or has stopped. The call can be cancelled.
     ///
     /// # Errors
-    /// [`ConsumerError`], once for each partition that stops: its offset does not exist ([`ConsumerConfig::reset`]), its topic was deleted,
-    /// the response is damaged, or the server refuses the request. The next call continues with the other partitions.
+    /// [`ConsumerError`], once for each partition that stops: its offset does not exist ([`ConsumerConfig::reset`]),
+    /// its topic was deleted, the response is damaged, or the server refuses the request. The next call continues with
+    /// the other partitions.
     pub async fn next(&mut self) -> Result<Option<ConsumedBatch>, ConsumerError> {
         loop {
             while let Some(id) = self.first_ready() {
@@ -263,7 +272,8 @@ impl Consumer {
         }
     }
 
-    /// Moves a snapshot on to the next partition if the current one is finished, and starts to fetch another. Returns whether it moved.
+    /// Moves a snapshot on to the next partition if the current one is finished, and starts to fetch another. Returns
+    /// whether it moved.
     fn next_partition(&mut self) -> bool {
         let before = self.current;
         while self.context.config.snapshot && self.readers.get(self.current).is_some_and(Reader::is_over) {
@@ -326,7 +336,8 @@ impl Consumer {
         id.ok_or_else(|| Error::Input(format!("partition {partition} of topic '{topic}' is not read by this consumer")))
     }
 
-    /// The last error after which a request was repeated. [`ConsumerMetrics::retries`] shows whether there was a new one.
+    /// The last error after which a request was repeated. [`ConsumerMetrics::retries`] shows whether there was a new
+    /// one.
     pub fn last_retry(&self) -> Option<String> {
         self.context.last_retry.lock().clone()
     }
@@ -351,14 +362,19 @@ impl ConsumerBuilder {
     /// Starts the consumer. Its tasks run on the current runtime and end with it.
     ///
     /// # Errors
-    /// [`Error::Input`] if no topic is selected or a partition does not exist; a problem `topic-not-found`; other errors after
-    /// `request_timeout`.
+    /// [`Error::Input`] if no topic is selected or a partition does not exist; a problem `topic-not-found`; other
+    /// errors after `request_timeout`.
     pub async fn build(self) -> Result<Consumer, Error> {
         if self.topics.is_empty() {
             return Err(Error::Input("a consumer needs a topic".to_owned()));
         }
-        if self.config.prefetch_bytes == 0 || self.config.request_timeout.is_zero() || self.config.metadata_max_age.is_zero() {
-            return Err(Error::Input("a consumer needs prefetch_bytes, request_timeout and metadata_max_age above 0".to_owned()));
+        if self.config.prefetch_bytes == 0
+            || self.config.request_timeout.is_zero()
+            || self.config.metadata_max_age.is_zero()
+        {
+            return Err(Error::Input(
+                "a consumer needs prefetch_bytes, request_timeout and metadata_max_age above 0".to_owned(),
+            ));
         }
         Consumer::start(self.client, self.topics, self.config).await
     }

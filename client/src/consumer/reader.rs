@@ -101,7 +101,9 @@ impl Reader {
         self.is_over = false;
         self.position = match to {
             StartPosition::Offset(offset) => Some(offset),
-            StartPosition::Earliest | StartPosition::Latest | StartPosition::Timestamp(_) | StartPosition::Tail(_) => None,
+            StartPosition::Earliest | StartPosition::Latest | StartPosition::Timestamp(_) | StartPosition::Tail(_) => {
+                None
+            }
         };
         self.commands.send_modify(|command| {
             command.generation += 1;
@@ -114,8 +116,8 @@ impl Reader {
         self.commands.send_if_modified(|command| std::mem::replace(&mut command.is_paused, is_paused) != is_paused);
     }
 
-    /// Returns the next batch of the first buffered response. `None` if it has no more batches; it is then removed. A buffered error is
-    /// returned once.
+    /// Returns the next batch of the first buffered response. `None` if it has no more batches; it is then removed. A
+    /// buffered error is returned once.
     pub(super) fn next_batch(&mut self) -> Result<Option<ConsumedBatch>, Error> {
         if let Some(error) = self.take_failure() {
             return Err(error);

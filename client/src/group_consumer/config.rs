@@ -62,8 +62,9 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Sets a name that the client keeps when it starts again. After [`leave_for_restart`](super::GroupConsumer::leave_for_restart) it then
-    /// gets the partitions that it had. With `takeover`, its first join also replaces an active member that has the name.
+    /// Sets a name that the client keeps when it starts again. After
+    /// [`leave_for_restart`](super::GroupConsumer::leave_for_restart) it then gets the partitions that it had. With
+    /// `takeover`, its first join also replaces an active member that has the name.
     #[must_use]
     pub fn instance_id(mut self, name: &str, takeover: bool) -> Self {
         self.subscription.instance_id = Some(name.to_owned());
@@ -85,8 +86,8 @@ impl GroupConsumerBuilder {
         self
     }
 
-    /// Commits offsets only with [`commit`](super::GroupConsumer::commit) and [`commit_offsets`](super::GroupConsumer::commit_offsets), not
-    /// with each poll.
+    /// Commits offsets only with [`commit`](super::GroupConsumer::commit) and
+    /// [`commit_offsets`](super::GroupConsumer::commit_offsets), not with each poll.
     #[must_use]
     pub const fn manual_commit(mut self) -> Self {
         self.commits = false;

@@ -39,8 +39,9 @@ const RETRY_AFTER_MAX: Duration = Duration::from_secs(1);
 
 /// A member of a consumer group.
 ///
-/// Each [`GroupConsumer::poll`] commits the records of the poll before. If the program ends between two polls, another member gets the
-/// records of the last one again. A member that is dropped without [`GroupConsumer::leave`] keeps its partitions until its time is over.
+/// Each [`GroupConsumer::poll`] commits the records of the poll before. If the program ends between two polls, another
+/// member gets the records of the last one again. A member that is dropped without [`GroupConsumer::leave`] keeps its
+/// partitions until its time is over.
 #[derive(Debug)]
 pub struct GroupConsumer {
     config: GroupConsumerBuilder,
@@ -95,13 +96,14 @@ impl GroupConsumer {
         &self.positions
     }
 
-    /// Sets how many records each of the next polls returns at most. The limit is 10,000 records for `None` and for larger numbers.
+    /// Sets how many records each of the next polls returns at most. The limit is 10,000 records for `None` and for
+    /// larger numbers.
     pub fn limit_records(&mut self, records: Option<u64>) {
         self.records_max = records;
     }
 
-    /// Commits the records of the last poll, unless the member commits manually, and returns the next ones. Waits for records, or for a
-    /// change of the member's partitions, for at most `max_wait`. Temporary errors can take longer.
+    /// Commits the records of the last poll, unless the member commits manually, and returns the next ones. Waits for
+    /// records, or for a change of the member's partitions, for at most `max_wait`. Temporary errors can take longer.
     ///
     /// If the call fails or is cancelled, the next one returns the same records.
     ///
@@ -187,7 +189,9 @@ impl GroupConsumer {
 
     /// Whether the program knows other partitions than these.
     fn is_changed(&self, assignment: &[GroupPosition]) -> bool {
-        self.has_lost_all || assignment.len() != self.reported.len() || assignment.iter().any(|at| !self.reported.contains(&at.partition))
+        self.has_lost_all
+            || assignment.len() != self.reported.len()
+            || assignment.iter().any(|at| !self.reported.contains(&at.partition))
     }
 
     fn accept(&mut self, polled: Polled) -> GroupPoll {
@@ -224,8 +228,9 @@ impl GroupConsumer {
     /// Commits offsets of the member's partitions: all of them, or none. They can also move back.
     ///
     /// # Errors
-    /// A problem `unknown-member`, `partition-not-assigned` or `offset-changed`, or [`Error::Input`] if the group has removed the member
-    /// and it has not joined again: nothing was committed, and another member may have read on. Errors of any call.
+    /// A problem `unknown-member`, `partition-not-assigned` or `offset-changed`, or [`Error::Input`] if the group has
+    /// removed the member and it has not joined again: nothing was committed, and another member may have read on.
+    /// Errors of any call.
     pub async fn commit_offsets(&self, offsets: &[GroupOffset]) -> Result<(), Error> {
         if offsets.is_empty() {
             return Ok(());
@@ -237,8 +242,8 @@ impl GroupConsumer {
         self.send(&call).await.map(|_| ())
     }
 
-    /// Continues a partition at another offset, from the next poll on, unless the member has lost the partition by then. The committed
-    /// offset moves back only with a [`GroupConsumer::commit`].
+    /// Continues a partition at another offset, from the next poll on, unless the member has lost the partition by
+    /// then. The committed offset moves back only with a [`GroupConsumer::commit`].
     ///
     /// # Errors
     /// [`Error::Input`] if the member does not have the partition.
@@ -250,7 +255,8 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Pauses a partition: polls return none of its records until [`GroupConsumer::resume`], or until the member loses the partition.
+    /// Pauses a partition: polls return none of its records until [`GroupConsumer::resume`], or until the member loses
+    /// the partition.
     ///
     /// # Errors
     /// [`Error::Input`] if the member does not have the partition.
@@ -270,7 +276,8 @@ impl GroupConsumer {
         Ok(())
     }
 
-    /// Leaves the group. Others get the partitions at once. Commits the records of the last poll, unless the member commits manually.
+    /// Leaves the group. Others get the partitions at once. Commits the records of the last poll, unless the member
+    /// commits manually.
     ///
     /// # Errors
     /// Errors of any call.
@@ -286,8 +293,8 @@ impl GroupConsumer {
         self.end(false, false).await
     }
 
-    /// As [`GroupConsumer::leave`], but keeps the partitions for the session timeout. Until then, a member that joins with the same
-    /// [`GroupConsumerBuilder::instance_id`] gets them.
+    /// As [`GroupConsumer::leave`], but keeps the partitions for the session timeout. Until then, a member that joins
+    /// with the same [`GroupConsumerBuilder::instance_id`] gets them.
     ///
     /// # Errors
     /// Errors of any call.
@@ -319,7 +326,11 @@ impl GroupConsumer {
     fn own(&self, topic: &str, partition: u32) -> Result<GroupTopicPartition, Error> {
         let named = GroupTopicPartition { topic: topic.to_owned(), partition };
         let is_own = self.positions.iter().any(|at| at.partition == named);
-        if is_own { Ok(named) } else { Err(Error::Input(format!("the member does not have partition {partition} of {topic}"))) }
+        if is_own {
+            Ok(named)
+        } else {
+            Err(Error::Input(format!("the member does not have partition {partition} of {topic}")))
+        }
     }
 
     fn call(&self, method: Method, what: Option<&str>) -> Call {
@@ -332,8 +343,13 @@ impl GroupConsumer {
         let mut failures = 0;
         loop {
             match self.config.client.send(call).await {
-                Err(error) if error.may_pass() && self.config.retry_timeout.is_none_or(|limit| start.elapsed() < limit) => {
-                    tokio::time::sleep(backoff(RETRY_AFTER, RETRY_AFTER_MAX, failures, fastrand::f64()).max(error.retry_after())).await;
+                Err(error)
+                    if error.may_pass() && self.config.retry_timeout.is_none_or(|limit| start.elapsed() < limit) =>
+                {
+                    tokio::time::sleep(
+                        backoff(RETRY_AFTER, RETRY_AFTER_MAX, failures, fastrand::f64()).max(error.retry_after()),
+                    )
+                    .await;
                     failures += 1;
                 }
                 result => return result,

@@ -23,8 +23,8 @@ pub struct GroupGap {
     pub partition: GroupTopicPartition,
     /// The offset that was next.
     pub from_offset: u64,
-    /// The offset at which the group goes on: a later one after a deletion, an earlier one if the log has lost its end, and the same one
-    /// if compaction has removed later tombstones.
+    /// The offset at which the group goes on: a later one after a deletion, an earlier one if the log has lost its end,
+    /// and the same one if compaction has removed later tombstones.
     pub to_offset: u64,
 }
 
@@ -44,8 +44,9 @@ pub struct GroupPoll {
     pub records: Vec<GroupRecord>,
     /// Partitions that the member reads from now on.
     pub added: Vec<GroupTopicPartition>,
-    /// Partitions that the member no longer reads. Another member gets them after the next poll. If the group has removed this member,
-    /// because it was silent for too long, others may have them already, and a partition can be in both lists.
+    /// Partitions that the member no longer reads. Another member gets them after the next poll. If the group has
+    /// removed this member, because it was silent for too long, others may have them already, and a partition can be in
+    /// both lists.
     pub removed: Vec<GroupTopicPartition>,
     /// Whether the group has removed this member. The offsets of `removed` can then no longer be committed.
     pub is_lost: bool,

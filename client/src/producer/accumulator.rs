@@ -7,8 +7,8 @@
 //! ```
 //!
 //! Every accepted record is completed exactly once: written, failed, or expired
-//! `delivery_timeout` after it was accepted. Until then it counts in the buffer. [`super::batch_results`] decides what happens after a
-//! response, and [`super::sequence`] assigns sequences.
+//! `delivery_timeout` after it was accepted. Until then it counts in the buffer. [`super::batch_results`] decides what
+//! happens after a response, and [`super::sequence`] assigns sequences.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -113,7 +113,8 @@ impl Accumulator {
         })
     }
 
-    /// Adds a record of `bytes` to the partition's open batch, which gets at most `max_batch_bytes`. The caller has checked the space.
+    /// Adds a record of `bytes` to the partition's open batch, which gets at most `max_batch_bytes`. The caller has
+    /// checked the space.
     pub(super) fn append(
         &mut self,
         now: impl FnOnce() -> Duration,
@@ -178,7 +179,10 @@ impl Accumulator {
             self.send_from(key, now, &mut sendings);
             let before = self.queues[key.0].timer;
             self.reset_timer(key);
-            assert!(self.queues[key.0].timer != before || before.is_none_or(|at| at > now), "a polled partition has a later timer");
+            assert!(
+                self.queues[key.0].timer != before || before.is_none_or(|at| at > now),
+                "a polled partition has a later timer"
+            );
         }
         sendings
     }
@@ -221,7 +225,13 @@ impl Accumulator {
             let remaining = batch.created.saturating_add(self.config.delivery_timeout).saturating_sub(now);
             let topic = Arc::clone(&queue.topic);
             let partition = queue.partition;
-            sendings.push(Sending { key, topic, partition, batch, timeout: remaining.min(self.config.request_timeout) });
+            sendings.push(Sending {
+                key,
+                topic,
+                partition,
+                batch,
+                timeout: remaining.min(self.config.request_timeout),
+            });
         }
     }
 

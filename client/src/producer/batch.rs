@@ -1,12 +1,14 @@
-//! A batch of the producer: an open one collects records; a sealed one is encoded once and keeps its bytes over all attempts with the same
-//! stamp.
+//! A batch of the producer: an open one collects records; a sealed one is encoded once and keeps its bytes over all
+//! attempts with the same stamp.
 
 use std::sync::LazyLock;
 use std::time::Duration;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
 use tidegate_types::record::Header as BorrowedHeader;
-use tidegate_types::{BatchBuilder, Codec, Limits, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, StoredBatches, Timestamp};
+use tidegate_types::{
+    BatchBuilder, Codec, Limits, ProducerStamp, RecordBatch, RecordSet, RecordSetBuilder, StoredBatches, Timestamp,
+};
 
 use super::config::ProducerConfig;
 use super::delivery::DeliveryHandle;
@@ -23,12 +25,16 @@ pub(super) const BATCH_OVERHEAD: usize = 1 << 10;
 /// An open batch that cannot be sent accepts records for `delivery_timeout` divided by this.
 const OPEN_SHARE: u32 = 16;
 
-/// The position of a batch in its partition: the batch id, and the index of the first record within the original batch, before any split.
+/// The position of a batch in its partition: the batch id, and the index of the first record within the original batch,
+/// before any split.
 pub(super) type BatchPosition = (u64, u32);
 
 /// The bytes that [`RecordSet::bytes`] will count for `record`. They are never less than it takes in a batch.
 pub(super) fn record_bytes(record: &NewRecord) -> usize {
-    let headers = record.headers.iter().map(|h| prefixed(h.name.len()) + h.value.as_ref().map_or(1, |value| prefixed(value.len())));
+    let headers = record
+        .headers
+        .iter()
+        .map(|h| prefixed(h.name.len()) + h.value.as_ref().map_or(1, |value| prefixed(value.len())));
     let key = record.key.as_ref().map_or(1, |key| prefixed(key.len()));
     let value = record.value.as_bytes().map_or(1, |value| prefixed(value.len()));
     RECORD_OVERHEAD + key + value + varint(record.headers.len()) + headers.sum::<usize>()
@@ -69,7 +75,13 @@ impl OpenBatch {
     pub(super) fn push(&mut self, record: &NewRecord, timestamp: i64, bytes: usize) -> Result<u32, ProducerError> {
         let headers = record.headers.iter().map(|h| BorrowedHeader { name: &h.name, value: h.value.as_deref() });
         self.set
-            .push(Timestamp::from_millis(timestamp), encoding(&record.value), record.key.as_deref(), record.value.as_bytes(), headers)
+            .push(
+                Timestamp::from_millis(timestamp),
+                encoding(&record.value),
+                record.key.as_deref(),
+                record.value.as_bytes(),
+                headers,
+            )
             .map_err(|error| ProducerError::Input(error.to_string()))?;
         self.bytes += bytes;
         Ok(self.deliveries.add())
@@ -169,7 +181,8 @@ impl Body {
     fn split(&self, indexes: &[u32]) -> Result<Vec<RecordSet>, String> {
         let bytes = self.clone().encode(Codec::None, None)?.into_bytes();
         let capacity = bytes.len() / (indexes.len() + 1);
-        let mut parts: Vec<_> = (0..=indexes.len()).map(|_| RecordSetBuilder::with_capacity(&LIMITS, 0, capacity)).collect();
+        let mut parts: Vec<_> =
+            (0..=indexes.len()).map(|_| RecordSetBuilder::with_capacity(&LIMITS, 0, capacity)).collect();
         let batch = StoredBatches::new(bytes).next().ok_or("an empty batch")?.map_err(|error| error.to_string())?;
         for (index, record) in (0_u32..).zip(&batch.records().map_err(|error| error.to_string())?) {
             let record = record.map_err(|error| error.to_string())?;

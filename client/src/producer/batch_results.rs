@@ -16,7 +16,8 @@ use crate::transport::backoff::backoff;
 /// The result of a request.
 #[derive(Debug)]
 pub(super) enum BatchResult {
-    /// Written, from this offset on. `None` without acknowledgements, or for a duplicate whose offset the partition has forgotten.
+    /// Written, from this offset on. `None` without acknowledgements, or for a duplicate whose offset the partition has
+    /// forgotten.
     Written(Option<u64>),
     /// A temporary error.
     Retry(Arc<Error>, SideEffects),
@@ -24,23 +25,37 @@ pub(super) enum BatchResult {
     TooLarge(Arc<Error>),
     /// Nothing was written, because the records at these indexes are invalid. Each has its own error.
     Rejected(Vec<(u32, Arc<Error>)>, Arc<Error>),
-    /// Nothing was written, because the partition misses earlier sequences. Has the expected sequence, if the server names it.
+    /// Nothing was written, because the partition misses earlier sequences. Has the expected sequence, if the server
+    /// names it.
     Gap(Option<i32>, Arc<Error>),
     /// Nothing was written, because another producer has started a later epoch of the producer id.
     Fenced(Arc<Error>),
-    /// The cluster has not assigned the producer id, for example because its data was replaced. No batch with this id is there.
+    /// The cluster has not assigned the producer id, for example because its data was replaced. No batch with this id
+    /// is there.
     UnknownId(Arc<Error>),
     /// A permanent error.
     Failed(Arc<Error>, SideEffects),
 }
 
 impl Accumulator {
-    /// Handles the end of a request. `sent_bytes` is the size of the batch as sent, `jitter` a random number in `[0, 1)`.
-    pub(super) fn finished(&mut self, now: Duration, key: PartitionKey, batch: Batch, result: BatchResult, sent_bytes: usize, jitter: f64) {
+    /// Handles the end of a request. `sent_bytes` is the size of the batch as sent, `jitter` a random number in
+    /// `[0, 1)`.
+    pub(super) fn finished(
+        &mut self,
+        now: Duration,
+        key: PartitionKey,
+        batch: Batch,
+        result: BatchResult,
+        sent_bytes: usize,
+        jitter: f64,
+    ) {
         self.metrics.requests_in_flight -= 1;
         let queue = &mut self.queues[key.0];
         queue.remove_in_flight(&batch);
-        if !matches!(result, BatchResult::Retry(..) | BatchResult::Gap(..) | BatchResult::Fenced(_) | BatchResult::UnknownId(_)) {
+        if !matches!(
+            result,
+            BatchResult::Retry(..) | BatchResult::Gap(..) | BatchResult::Fenced(_) | BatchResult::UnknownId(_)
+        ) {
             queue.reset_failures();
         }
         match result {
@@ -80,7 +95,15 @@ impl Accumulator {
         }
     }
 
-    fn retry(&mut self, now: Duration, key: PartitionKey, mut batch: Batch, error: Arc<Error>, side_effects: SideEffects, jitter: f64) {
+    fn retry(
+        &mut self,
+        now: Duration,
+        key: PartitionKey,
+        mut batch: Batch,
+        error: Arc<Error>,
+        side_effects: SideEffects,
+        jitter: f64,
+    ) {
         self.queues[key.0].back_off(now, &self.config, jitter);
         self.queues[key.0].hold_until(now.saturating_add(error.retry_after()));
         if side_effects == SideEffects::Possible {
@@ -93,9 +116,17 @@ impl Accumulator {
         self.requeue_after(now, key, batch, error);
     }
 
-    /// The partition misses an earlier batch. The batch waits for those before it. If there are none, the missing one may never arrive, and
-    /// the batch may need a new sequence.
-    fn gap(&mut self, now: Duration, key: PartitionKey, mut batch: Batch, expected: Option<i32>, error: Arc<Error>, jitter: f64) {
+    /// The partition misses an earlier batch. The batch waits for those before it. If there are none, the missing one
+    /// may never arrive, and the batch may need a new sequence.
+    fn gap(
+        &mut self,
+        now: Duration,
+        key: PartitionKey,
+        mut batch: Batch,
+        expected: Option<i32>,
+        error: Arc<Error>,
+        jitter: f64,
+    ) {
         let queue = &mut self.queues[key.0];
         if batch.is_oldest {
             if queue.sequence.can_never_be_written(&batch, expected) {
@@ -132,10 +163,15 @@ impl Accumulator {
     /// Completes an expired batch. If it was never sent, its error is that of the batches before it.
     pub(super) fn fail_expired(&mut self, key: PartitionKey, batch: Batch) {
         let queue = &self.queues[key.0];
-        let earlier = if queue.needs_producer_id { self.producer_id.last_error.as_ref() } else { queue.last_error.as_ref() };
+        let earlier =
+            if queue.needs_producer_id { self.producer_id.last_error.as_ref() } else { queue.last_error.as_ref() };
         let side_effects = batch.deliveries.side_effects();
         let last = batch.last_error.clone().or_else(|| earlier.cloned());
-        self.complete_failed(key, batch, ProducerError::Expired { after: self.config.delivery_timeout, side_effects, last });
+        self.complete_failed(
+            key,
+            batch,
+            ProducerError::Expired { after: self.config.delivery_timeout, side_effects, last },
+        );
     }
 
     /// Queues a batch at its old position. If its partition has stopped before it, it fails instead.
@@ -166,9 +202,16 @@ impl Accumulator {
         self.split(key, batch, &indexes, &refused, error);
     }
 
-    /// Splits a batch before the records at `indexes` and queues the parts. Parts that begin with a record in `refused` fail, and so does a
-    /// batch that cannot be split. Both lists are sorted.
-    fn split(&mut self, key: PartitionKey, batch: Batch, indexes: &[u32], refused: &[(u32, Arc<Error>)], error: Arc<Error>) {
+    /// Splits a batch before the records at `indexes` and queues the parts. Parts that begin with a record in `refused`
+    /// fail, and so does a batch that cannot be split. Both lists are sorted.
+    fn split(
+        &mut self,
+        key: PartitionKey,
+        batch: Batch,
+        indexes: &[u32],
+        refused: &[(u32, Arc<Error>)],
+        error: Arc<Error>,
+    ) {
         let start = batch.deliveries.start();
         self.pending.remove(&batch.position());
         if indexes.is_empty() {
@@ -181,7 +224,9 @@ impl Accumulator {
                 for part in parts {
                     let own = refused.binary_search_by_key(&(part.deliveries.start() - start), |(index, _)| *index);
                     match own {
-                        Ok(own) if !self.queues[key.0].is_behind_stop(&part) => self.refuse(key, part, Arc::clone(&refused[own].1)),
+                        Ok(own) if !self.queues[key.0].is_behind_stop(&part) => {
+                            self.refuse(key, part, Arc::clone(&refused[own].1))
+                        }
                         _ => self.requeue(key, part),
                     }
                 }
@@ -197,7 +242,8 @@ impl Accumulator {
     }
 
     fn fail(&mut self, key: PartitionKey, batch: Batch, error: Arc<Error>, side_effects: SideEffects) {
-        let side_effects = if batch.deliveries.side_effects() == SideEffects::Possible { SideEffects::Possible } else { side_effects };
+        let side_effects =
+            if batch.deliveries.side_effects() == SideEffects::Possible { SideEffects::Possible } else { side_effects };
         self.complete_failed(key, batch, ProducerError::Failed { error, side_effects });
     }
 
@@ -233,7 +279,8 @@ impl Accumulator {
 
 /// Requests for producer ids.
 impl Accumulator {
-    /// Whether to request a producer id now. The caller then sends the request and calls [`Accumulator::producer_id_received`].
+    /// Whether to request a producer id now. The caller then sends the request and calls
+    /// [`Accumulator::producer_id_received`].
     pub(super) fn needs_producer_id(&mut self, now: Duration) -> bool {
         let cache = &mut self.producer_id;
         if cache.is_requested || cache.waiting.is_empty() || cache.retry_at.is_some_and(|at| at > now) {
@@ -247,9 +294,14 @@ impl Accumulator {
         self.producer_id.is_requested
     }
 
-    /// Handles the response to a request for a producer id. After a temporary error there is another request later; after any other error
-    /// all waiting batches fail.
-    pub(super) fn producer_id_received(&mut self, now: Duration, response: Result<ProducerIdentity, Error>, jitter: f64) {
+    /// Handles the response to a request for a producer id. After a temporary error there is another request later;
+    /// after any other error all waiting batches fail.
+    pub(super) fn producer_id_received(
+        &mut self,
+        now: Duration,
+        response: Result<ProducerIdentity, Error>,
+        jitter: f64,
+    ) {
         self.producer_id.is_requested = false;
         match response {
             Ok(identity) => {
@@ -257,7 +309,12 @@ impl Accumulator {
                 self.release_waiting();
             }
             Err(error) if error.may_pass() => {
-                let wait = backoff(self.config.retry_backoff, self.config.retry_backoff_max, self.producer_id.failures, jitter);
+                let wait = backoff(
+                    self.config.retry_backoff,
+                    self.config.retry_backoff_max,
+                    self.producer_id.failures,
+                    jitter,
+                );
                 self.producer_id.failures = self.producer_id.failures.saturating_add(1);
                 self.producer_id.retry_at = Some(now.saturating_add(wait.max(error.retry_after())));
                 self.producer_id.last_error = Some(Arc::new(error));
@@ -288,7 +345,11 @@ impl Accumulator {
     fn fail_all(&mut self, key: PartitionKey, error: &Arc<Error>) {
         self.seal(key);
         while let Some(batch) = self.queues[key.0].sealed.pop_front() {
-            self.complete_failed(key, batch, ProducerError::Failed { error: Arc::clone(error), side_effects: SideEffects::None });
+            self.complete_failed(
+                key,
+                batch,
+                ProducerError::Failed { error: Arc::clone(error), side_effects: SideEffects::None },
+            );
         }
     }
 }

@@ -13,18 +13,20 @@ use crate::produce::Acks;
 /// The configuration of a [`Producer`](super::Producer). Defaults are in brackets.
 #[derive(Debug, Clone)]
 pub struct ProducerConfig {
-    /// The size of a full batch before compression (256 KiB), which is sent at once. The topic's `max.message.bytes` is the upper limit.
+    /// The size of a full batch before compression (256 KiB), which is sent at once. The topic's `max.message.bytes` is
+    /// the upper limit.
     pub batch_bytes: usize,
     /// The longest time that a batch waits for more records (5 ms).
     pub linger: Duration,
-    /// The size of the buffer (32 MiB): all records without a result, and 1 KiB for each of their batches. If it is full,
-    /// [`Producer::send`](super::Producer::send) waits.
+    /// The size of the buffer (32 MiB): all records without a result, and 1 KiB for each of their batches. If it is
+    /// full, [`Producer::send`](super::Producer::send) waits.
     pub buffer_bytes: usize,
-    /// How long [`Producer::send`](super::Producer::send) waits for space in the buffer and for the topic's partitions (60 s).
+    /// How long [`Producer::send`](super::Producer::send) waits for space in the buffer and for the topic's partitions
+    /// (60 s).
     pub max_block: Duration,
-    /// How long after [`Producer::send`](super::Producer::send) a record is sent and repeated (120 s). Then its delivery fails. All records
-    /// of a batch expire with the first one, so later records have less time: by at most `linger`, or by a sixteenth of this if that is
-    /// longer.
+    /// How long after [`Producer::send`](super::Producer::send) a record is sent and repeated (120 s). Then its
+    /// delivery fails. All records of a batch expire with the first one, so later records have less time: by at most
+    /// `linger`, or by a sixteenth of this if that is longer.
     pub delivery_timeout: Duration,
     /// The time limit of one request (30 s).
     pub request_timeout: Duration,
@@ -32,29 +34,32 @@ pub struct ProducerConfig {
     pub retry_backoff: Duration,
     /// … up to this (1 s). All pauses vary by up to a fifth.
     pub retry_backoff_max: Duration,
-    /// Concurrent requests for one partition (5, which is the maximum for an idempotent producer). If the producer is idempotent or this is
-    /// 1, the records of a partition are written in the order of [`Producer::send`](super::Producer::send). Otherwise a batch that is
-    /// repeated can be overtaken by fewer batches than this.
+    /// Concurrent requests for one partition (5, which is the maximum for an idempotent producer). If the producer is
+    /// idempotent or this is 1, the records of a partition are written in the order of
+    /// [`Producer::send`](super::Producer::send). Otherwise a batch that is repeated can be overtaken by fewer batches
+    /// than this.
     pub max_in_flight: usize,
-    /// Whether each record is written once and in order, even if requests are repeated (`true`). The producer requests an id from the
-    /// cluster, and its batches have sequences, so that partitions recognise duplicates. This needs [`Acks::All`] and `resend_in_doubt`;
-    /// without them it is off, unless it was set with [`ProducerBuilder::idempotent`], which is an error then. Servers that do not know
-    /// producer ids refuse the records; set this to `false` for them.
+    /// Whether each record is written once and in order, even if requests are repeated (`true`). The producer requests
+    /// an id from the cluster, and its batches have sequences, so that partitions recognise duplicates. This needs
+    /// [`Acks::All`] and `resend_in_doubt`; without them it is off, unless it was set with
+    /// [`ProducerBuilder::idempotent`], which is an error then. Servers that do not know producer ids refuse the
+    /// records; set this to `false` for them.
     ///
-    /// Partitions remember a producer for a day after its last batch (`producer.id.expiration.ms`). `delivery_timeout` should be shorter
-    /// than that.
+    /// Partitions remember a producer for a day after its last batch (`producer.id.expiration.ms`). `delivery_timeout`
+    /// should be shorter than that.
     pub idempotent: bool,
     /// Whether a batch with an unknown outcome is sent again
-    /// (`true`). The outcome is unknown after a timeout, a broken connection or a gateway's error. A producer that is not `idempotent` can
-    /// then write records twice. With `false` it never does: the batch fails with [`tidegate_types::SideEffects::Possible`]. Batches that
-    /// were certainly not written are still repeated until
+    /// (`true`). The outcome is unknown after a timeout, a broken connection or a gateway's error. A producer that is
+    /// not `idempotent` can then write records twice. With `false` it never does: the batch fails with
+    /// [`tidegate_types::SideEffects::Possible`]. Batches that were certainly not written are still repeated until
     /// `delivery_timeout`. The batches behind a failed one are sent, unless `stop_at_failure` is set.
     pub resend_in_doubt: bool,
     /// Whether a partition stops at its first failed record
-    /// (`false`). The records behind it are not sent: they fail with [`super::ProducerError::Stopped`], like every later
-    /// `send` to the partition until [`Producer::resume`](super::Producer::resume). Records before it are still sent, and other partitions
-    /// continue. With `max_in_flight` 1, the partition then has exactly the records before the failed one, and the failed one itself if it
-    /// has possible side effects. With more requests in flight, records behind it may also have been written; their deliveries say so.
+    /// (`false`). The records behind it are not sent: they fail with [`super::ProducerError::Stopped`], like every
+    /// later `send` to the partition until [`Producer::resume`](super::Producer::resume). Records before it are still
+    /// sent, and other partitions continue. With `max_in_flight` 1, the partition then has exactly the records before
+    /// the failed one, and the failed one itself if it has possible side effects. With more requests in flight, records
+    /// behind it may also have been written; their deliveries say so.
     pub stop_at_failure: bool,
     /// The compression of batches (none).
     pub codec: Codec,
@@ -203,15 +208,22 @@ mod tests {
     #[tokio::test]
     async fn idempotent_by_default() {
         let client = Client::new("http://127.0.0.1:1").unwrap();
-        let is_idempotent = |builder: ProducerBuilder| builder.build().map(|producer| producer.config().idempotent).ok();
+        let is_idempotent =
+            |builder: ProducerBuilder| builder.build().map(|producer| producer.config().idempotent).ok();
         let new = || client.producer();
         assert_eq!(is_idempotent(new()), Some(true));
-        assert_eq!(is_idempotent(new().config(ProducerConfig { acks: Acks::None, ..ProducerConfig::default() })), Some(false));
+        assert_eq!(
+            is_idempotent(new().config(ProducerConfig { acks: Acks::None, ..ProducerConfig::default() })),
+            Some(false)
+        );
         for builder in [new().acks(Acks::Leader), new().acks(Acks::None), new().resend_in_doubt(false)] {
             assert_eq!(is_idempotent(builder.clone()), Some(false));
             assert_eq!(is_idempotent(builder.clone().idempotent(false)), Some(false));
             assert_eq!(is_idempotent(builder.idempotent(true)), None);
         }
-        assert_eq!((is_idempotent(new().max_in_flight(6)), is_idempotent(new().max_in_flight(6).idempotent(false))), (None, Some(false)));
+        assert_eq!(
+            (is_idempotent(new().max_in_flight(6)), is_idempotent(new().max_in_flight(6).idempotent(false))),
+            (None, Some(false))
+        );
     }
 }

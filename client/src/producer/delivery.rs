@@ -27,8 +27,8 @@ pub struct Delivery {
 }
 
 impl Future for Delivery {
-    /// The record's position. The offset is [`RecordPosition::NO_OFFSET`] with [`crate::Acks::None`], and for a duplicate whose offset the
-    /// partition has forgotten.
+    /// The record's position. The offset is [`RecordPosition::NO_OFFSET`] with [`crate::Acks::None`], and for a
+    /// duplicate whose offset the partition has forgotten.
     type Output = Result<RecordPosition, ProducerError>;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
@@ -75,7 +75,8 @@ impl State {
     fn result(&self, index: u32) -> Option<Result<u64, ProducerError>> {
         let behind = self.completed.partition_point(|range| range.start <= index);
         let range = self.completed[..behind].last().filter(|range| index < range.end)?;
-        let at = |base: &Option<u64>| base.map_or(RecordPosition::NO_OFFSET, |base| base + u64::from(index - range.start));
+        let at =
+            |base: &Option<u64>| base.map_or(RecordPosition::NO_OFFSET, |base| base + u64::from(index - range.start));
         Some(range.result.as_ref().map(at).map_err(Clone::clone))
     }
 
@@ -185,7 +186,12 @@ impl DeliveryHandle {
     /// Keeps the first `count` records and returns the others.
     pub(super) fn split_off(&mut self, count: u32) -> Self {
         let middle = self.start + count.min(self.len());
-        let rest = Self { completion: Arc::clone(&self.completion), start: middle, end: self.end, side_effects: self.side_effects };
+        let rest = Self {
+            completion: Arc::clone(&self.completion),
+            start: middle,
+            end: self.end,
+            side_effects: self.side_effects,
+        };
         self.end = middle;
         rest
     }
@@ -232,7 +238,10 @@ mod tests {
         let last = middle.split_off(1);
         assert!(poll(&completion, 0).is_pending());
         last.complete(Ok(Some(100)));
-        assert!(matches!(poll(&completion, 4), Poll::Ready(Ok(RecordPosition { partition: 3, offset: 101, timestamp: 7 }))));
+        assert!(matches!(
+            poll(&completion, 4),
+            Poll::Ready(Ok(RecordPosition { partition: 3, offset: 101, timestamp: 7 }))
+        ));
         middle.complete(Err(ProducerError::TooLarge { actual: 2, limit: 1 }));
         assert!(matches!(poll(&completion, 2), Poll::Ready(Err(ProducerError::TooLarge { .. }))));
         assert!(poll(&completion, 1).is_pending());
@@ -250,7 +259,8 @@ mod tests {
         }
     }
 
-    /// A delivery is woken once, when its own record has a result. Those who wait for all records are woken after the last one.
+    /// A delivery is woken once, when its own record has a result. Those who wait for all records are woken after the
+    /// last one.
     #[test]
     fn wakers() {
         let mut first = DeliveryHandle::new(0);
@@ -265,7 +275,9 @@ mod tests {
         let count = |n: usize| wakes[n].0.load(std::sync::atomic::Ordering::SeqCst);
         let mut last = first.split_off(2);
         let middle = first.split_off(1);
-        let mut poll = |n: usize| Pin::new(&mut deliveries[n]).poll(&mut Context::from_waker(&Arc::clone(&wakes[n]).into())).is_ready();
+        let mut poll = |n: usize| {
+            Pin::new(&mut deliveries[n]).poll(&mut Context::from_waker(&Arc::clone(&wakes[n]).into())).is_ready()
+        };
         assert!(!poll(0) && !poll(1) && !poll(2));
         assert!(Pin::new(&mut all).poll(&mut Context::from_waker(&Arc::clone(&wakes[3]).into())).is_pending());
         first.complete(Ok(Some(0)));

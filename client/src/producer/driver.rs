@@ -1,4 +1,5 @@
-//! The producer's task: sends the batches that the accumulator returns, and reports the responses to it. It also requests producer ids.
+//! The producer's task: sends the batches that the accumulator returns, and reports the responses to it. It also
+//! requests producer ids.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -67,7 +68,9 @@ pub(super) async fn drive(shared: Arc<Shared>) {
         }
         if needs_producer_id {
             let shared = Arc::clone(&shared);
-            requests.spawn(async move { Finished::ProducerId(shared.client.init_producer_within(shared.config.request_timeout).await) });
+            requests.spawn(async move {
+                Finished::ProducerId(shared.client.init_producer_within(shared.config.request_timeout).await)
+            });
         }
         let until = next_wake.map(|at| deadline(at.saturating_sub(shared.now())));
         let first = tokio::select! {
@@ -124,7 +127,8 @@ impl Shared {
     async fn request(&self, sending: Sending) -> Produced {
         let Sending { key, topic, partition, mut batch, timeout } = sending;
         let earlier = batch.deliveries.side_effects();
-        let body = match encode(std::mem::replace(&mut batch.body, Body::empty()), self.config.codec, batch.stamp).await {
+        let body = match encode(std::mem::replace(&mut batch.body, Body::empty()), self.config.codec, batch.stamp).await
+        {
             Ok(body) => body,
             Err(reason) => {
                 let result = BatchResult::Failed(Arc::new(Error::Input(reason)), SideEffects::None);
@@ -138,7 +142,9 @@ impl Shared {
         batch.deliveries.set_side_effects(SideEffects::Possible);
         let options = ProduceOptions { acks: self.config.acks, timeout: self.server_timeout };
         let path = ["topics", &topic, "partitions", &partition.to_string(), "batches"];
-        let call = options.on(Call::new(Method::POST, path).body(MEDIA_TYPE, body)).within(timeout.max(Duration::from_millis(1)));
+        let call = options
+            .on(Call::new(Method::POST, path).body(MEDIA_TYPE, body))
+            .within(timeout.max(Duration::from_millis(1)));
         let answer = self.client.router().send_to_leader(&topic, partition, &call).await;
         let records = Some(u64::from(batch.deliveries.len()));
         let appended = answer.and_then(|answer| AppendedBatches::read(&answer, self.config.acks, records));
@@ -162,10 +168,12 @@ fn is_unknown_partition(result: &BatchResult) -> bool {
 /// Encodes a batch. Compression runs on a blocking thread, because it would delay other tasks.
 async fn encode(body: Body, codec: Codec, stamp: Option<ProducerStamp>) -> Result<RecordBatch, String> {
     match body {
-        Body::Records(_) if codec != Codec::None => match tokio::task::spawn_blocking(move || body.encode(codec, stamp)).await {
-            Ok(encoded) => encoded,
-            Err(error) => Err(error.to_string()),
-        },
+        Body::Records(_) if codec != Codec::None => {
+            match tokio::task::spawn_blocking(move || body.encode(codec, stamp)).await {
+                Ok(encoded) => encoded,
+                Err(error) => Err(error.to_string()),
+            }
+        }
         Body::Records(_) | Body::Encoded(_) => body.encode(codec, stamp),
     }
 }
@@ -187,7 +195,11 @@ fn batch_result(answer: Result<AppendedBatches, Error>, is_stamped: bool) -> Bat
     if let Some(problem) = error.problem() {
         match problem.known_code() {
             Some(ErrorCode::SequenceGap) if is_stamped => {
-                let expected = problem.extras.get("expected_seq").and_then(Value::as_i64).and_then(|expected| expected.try_into().ok());
+                let expected = problem
+                    .extras
+                    .get("expected_seq")
+                    .and_then(Value::as_i64)
+                    .and_then(|expected| expected.try_into().ok());
                 return BatchResult::Gap(expected, Arc::new(error));
             }
             Some(ErrorCode::ProducerFenced) if is_stamped => return BatchResult::Fenced(Arc::new(error)),
@@ -202,7 +214,11 @@ fn batch_result(answer: Result<AppendedBatches, Error>, is_stamped: bool) -> Bat
             _ => {}
         }
     }
-    if error.may_pass() { BatchResult::Retry(Arc::new(error), side_effects) } else { BatchResult::Failed(Arc::new(error), side_effects) }
+    if error.may_pass() {
+        BatchResult::Retry(Arc::new(error), side_effects)
+    } else {
+        BatchResult::Failed(Arc::new(error), side_effects)
+    }
 }
 
 /// The invalid records that the server lists, each with its own error.
@@ -261,21 +277,36 @@ mod tests {
             [batch_result(gap()), batch_result(fenced()), batch_result(unknown())],
             [BatchResult::Failed(..), BatchResult::Failed(..), BatchResult::Failed(..)]
         ));
-        assert!(matches!(batch_result(problem("overloaded", 503, &json!({}))), BatchResult::Retry(_, SideEffects::None)));
+        assert!(matches!(
+            batch_result(problem("overloaded", 503, &json!({}))),
+            BatchResult::Retry(_, SideEffects::None)
+        ));
         assert!(matches!(batch_result(Error::Broken(String::new())), BatchResult::Retry(_, SideEffects::Possible)));
         assert!(matches!(batch_result(problem("record-too-large", 413, &json!({}))), BatchResult::TooLarge(_)));
         let errors = json!([{"index": 7, "detail": "no"}, {"index": 3, "detail": "never"}, {}, {"index": -1}, {"index": 1_u64 << 32}, 5]);
         let rejected = batch_result(problem("record-rejected", 422, &json!({"errors": errors})));
         let BatchResult::Rejected(refused, _) = rejected else { panic!("{rejected:?}") };
         let errors: Vec<_> = refused.iter().map(|(index, error)| (*index, error.to_string())).collect();
-        assert_eq!(errors, [(7, "record 7: no (record-rejected)".to_owned()), (3, "record 3: never (record-rejected)".to_owned())]);
+        assert_eq!(
+            errors,
+            [(7, "record 7: no (record-rejected)".to_owned()), (3, "record 3: never (record-rejected)".to_owned())]
+        );
         assert!(matches!(
             batch_result(problem("record-rejected", 422, &json!({"errors": [{"detail": "x"}]}))),
             BatchResult::Failed(_, SideEffects::None)
         ));
-        assert!(matches!(batch_result(problem("topic-not-found", 404, &json!({}))), BatchResult::Failed(_, SideEffects::None)));
-        assert!(matches!(batch_result(problem(Problem::FOREIGN, 502, &json!({}))), BatchResult::Retry(_, SideEffects::Possible)));
-        assert!(matches!(batch_result(problem(Problem::FOREIGN, 500, &json!({}))), BatchResult::Failed(_, SideEffects::Possible)));
+        assert!(matches!(
+            batch_result(problem("topic-not-found", 404, &json!({}))),
+            BatchResult::Failed(_, SideEffects::None)
+        ));
+        assert!(matches!(
+            batch_result(problem(Problem::FOREIGN, 502, &json!({}))),
+            BatchResult::Retry(_, SideEffects::Possible)
+        ));
+        assert!(matches!(
+            batch_result(problem(Problem::FOREIGN, 500, &json!({}))),
+            BatchResult::Failed(_, SideEffects::Possible)
+        ));
         let answer = Error::Answer { call: String::new(), reason: String::new() };
         assert!(matches!(batch_result(answer), BatchResult::Failed(_, SideEffects::Possible)));
     }
@@ -288,7 +319,10 @@ mod tests {
         let node = std::thread::spawn(move || {
             let (mut stream, _) = listener.accept().unwrap();
             let body = r#"{"base_offset":7,"last_offset":7,"durability":"fsync"}"#;
-            let answer = format!("HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+            let answer = format!(
+                "HTTP/1.1 200 OK\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n{body}",
+                body.len()
+            );
             assert!(stream.read(&mut [0; 4096]).unwrap() > 0);
             stream.write_all(answer.as_bytes()).unwrap();
             stream

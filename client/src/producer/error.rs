@@ -50,8 +50,8 @@ pub enum ProducerError {
         /// Whether this request or an earlier one may have written the record.
         side_effects: SideEffects,
     },
-    /// An earlier record of the partition has failed, and the partition has stopped ([`super::ProducerConfig::stop_at_failure`]) until
-    /// [`super::Producer::resume`].
+    /// An earlier record of the partition has failed, and the partition has stopped
+    /// ([`super::ProducerConfig::stop_at_failure`]) until [`super::Producer::resume`].
     #[error("partition {partition} of topic '{topic}' has stopped at a record that failed; this one comes after it")]
     Stopped {
         /// The topic.
@@ -86,7 +86,11 @@ impl ProducerError {
         match self {
             Self::BufferFull(_) | Self::Expired { .. } => true,
             Self::Unroutable { reason, .. } => reason.is_retryable(),
-            Self::TooLarge { .. } | Self::Input(_) | Self::Failed { .. } | Self::Stopped { .. } | Self::Closed { .. } => false,
+            Self::TooLarge { .. }
+            | Self::Input(_)
+            | Self::Failed { .. }
+            | Self::Stopped { .. }
+            | Self::Closed { .. } => false,
         }
     }
 
@@ -95,7 +99,11 @@ impl ProducerError {
         match self {
             Self::Unroutable { reason: error, .. } | Self::Failed { error, .. } => Some(error),
             Self::Expired { last, .. } => last.as_deref(),
-            Self::BufferFull(_) | Self::TooLarge { .. } | Self::Input(_) | Self::Stopped { .. } | Self::Closed { .. } => None,
+            Self::BufferFull(_)
+            | Self::TooLarge { .. }
+            | Self::Input(_)
+            | Self::Stopped { .. }
+            | Self::Closed { .. } => None,
         }
     }
 }

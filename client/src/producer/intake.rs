@@ -1,4 +1,5 @@
-//! Accepts records: chooses the partition and adds the record to its open batch, or waits for the topic's route or for space in the buffer.
+//! Accepts records: chooses the partition and adds the record to its open batch, or waits for the topic's route or for
+//! space in the buffer.
 
 use std::sync::Arc;
 
@@ -101,7 +102,13 @@ impl Shared {
         }
         let partitions = topic.route.partitions();
         let chosen = partition.unwrap_or_else(|| {
-            let choice = PartitionChoice { topic: name, partitions, sticky: topic.sticky, count: topic.count, random: fastrand::u64(..) };
+            let choice = PartitionChoice {
+                topic: name,
+                partitions,
+                sticky: topic.sticky,
+                count: topic.count,
+                random: fastrand::u64(..),
+            };
             self.config.partitioner.partition(record, &choice)
         });
         if chosen >= partitions {
@@ -111,13 +118,15 @@ impl Shared {
             return Err(ProducerError::Input(format!("the partitioner chose partition {chosen} of {partitions}")));
         }
         let partition = chosen;
-        let key = *topic.keys[partition as usize].get_or_insert_with(|| state.accumulator.key_of(&topic.route.name, partition));
+        let key = *topic.keys[partition as usize]
+            .get_or_insert_with(|| state.accumulator.key_of(&topic.route.name, partition));
         let appended = state.accumulator.append(|| self.now(), key, record, timestamp, bytes, limit)?;
         topic.count = topic.count.wrapping_add(1);
         if appended.is_batch_closed && partition == topic.sticky {
             topic.change_sticky();
         }
-        let is_old = appended.needs_poll && !topic.is_refreshing && topic.route.learned.elapsed() > self.config.metadata_max_age;
+        let is_old =
+            appended.needs_poll && !topic.is_refreshing && topic.route.learned.elapsed() > self.config.metadata_max_age;
         if is_old {
             topic.is_refreshing = true;
             let shared = Arc::clone(self);
@@ -131,7 +140,8 @@ impl Shared {
         Ok(Attempt::Accepted(appended.delivery))
     }
 
-    /// Asks the servers for a topic's route once. After a temporary error it waits before it returns, so that the caller can try again.
+    /// Asks the servers for a topic's route once. After a temporary error it waits before it returns, so that the
+    /// caller can try again.
     async fn refresh_until(
         &self,
         topic: &str,
@@ -146,22 +156,27 @@ impl Shared {
                 Some(old) => self.client.router().refresh(topic, Some(old)).await,
             }
         };
-        let refreshed = tokio::time::timeout_at(deadline, refresh).await.unwrap_or(Err(Error::Timeout(self.config.max_block)));
+        let refreshed =
+            tokio::time::timeout_at(deadline, refresh).await.unwrap_or(Err(Error::Timeout(self.config.max_block)));
         match refreshed {
             Ok(route) => {
                 let partitions = route.partitions();
                 self.lock().set_route(route);
                 match partition.filter(|partition| *partition >= partitions) {
                     None => Ok(()),
-                    Some(missing) => {
-                        Err(ProducerError::Input(format!("topic '{topic}' has {partitions} partitions, and no partition {missing}")))
-                    }
+                    Some(missing) => Err(ProducerError::Input(format!(
+                        "topic '{topic}' has {partitions} partitions, and no partition {missing}"
+                    ))),
                 }
             }
             Err(error) if error.may_pass() && tokio::time::Instant::now() < deadline => {
-                let pause = backoff(self.config.retry_backoff, self.config.retry_backoff_max, *failures, fastrand::f64());
+                let pause =
+                    backoff(self.config.retry_backoff, self.config.retry_backoff_max, *failures, fastrand::f64());
                 *failures += 1;
-                tokio::time::sleep_until(crate::transport::backoff::deadline(pause.max(error.retry_after())).min(deadline)).await;
+                tokio::time::sleep_until(
+                    crate::transport::backoff::deadline(pause.max(error.retry_after())).min(deadline),
+                )
+                .await;
                 Ok(())
             }
             Err(error) => Err(ProducerError::Unroutable { topic: topic.into(), reason: Arc::new(error) }),

@@ -1,4 +1,5 @@
-//! The producer: collects records into batches, sends them to the partitions' leaders, and repeats requests after temporary errors.
+//! The producer: collects records into batches, sends them to the partitions' leaders, and repeats requests after
+//! temporary errors.
 //!
 //! ```no_run
 //! # use tidegate_client::{Client, NewRecord, ProducerError};
@@ -14,22 +15,25 @@
 //!
 //! # Guarantees
 //!
-//! - **Exactly once, within `delivery_timeout`.** A batch is sent until it is acknowledged, fails for good, or expires. All attempts have
-//!   the same bytes, producer id, epoch and sequence, so the partition recognises duplicates. A record that failed with side effects
-//!   `Possible` was written once or not at all. If the caller sends it again, it is another record.
-//! - **In order.** The records of a partition are written in the order of [`Producer::send`], with up to five requests in flight. If a
-//!   batch fails for good, the batches behind it continue in a new epoch, but only when the outcome of all requests in flight is known.
-//!   There is no order between partitions. Deliveries complete as responses arrive, so a later one may complete first.
-//! - Both need servers that support idempotent producers; older ones refuse the records. With `idempotent(false)` a batch whose response
-//!   was lost may be written twice, and records are in order only with `max_in_flight = 1`. With `resend_in_doubt(false)` such a batch
-//!   fails instead, so each record is written at most once.
+//! - **Exactly once, within `delivery_timeout`.** A batch is sent until it is acknowledged, fails for good, or expires.
+//!   All attempts have the same bytes, producer id, epoch and sequence, so the partition recognises duplicates. A
+//!   record that failed with side effects `Possible` was written once or not at all. If the caller sends it again, it
+//!   is another record.
+//! - **In order.** The records of a partition are written in the order of [`Producer::send`], with up to five requests
+//!   in flight. If a batch fails for good, the batches behind it continue in a new epoch, but only when the outcome of
+//!   all requests in flight is known. There is no order between partitions. Deliveries complete as responses arrive, so
+//!   a later one may complete first.
+//! - Both need servers that support idempotent producers; older ones refuse the records. With `idempotent(false)` a
+//!   batch whose response was lost may be written twice, and records are in order only with `max_in_flight = 1`. With
+//!   `resend_in_doubt(false)` such a batch fails instead, so each record is written at most once.
 //! - With `stop_at_failure(true)` no record behind a failed one is sent to its partition.
-//! - **Bounded memory.** Records count from `send` until their result, and each batch 1 KiB. `send` waits while `buffer_bytes` is reached.
-//!   A growing batch reserves up to twice its size, and a batch that is being encoded exists twice, so memory stays below three times the
-//!   buffer.
-//! - **An invalid record fails alone.** A batch that is too large is split, and a refused record is removed from its batch.
-//! - **The producer replaces its id** if the cluster does not know it or another producer has fenced it. Batches that may have been written
-//!   with a fenced id fail with side effects `Possible`.
+//! - **Bounded memory.** Records count from `send` until their result, and each batch 1 KiB. `send` waits while
+//!   `buffer_bytes` is reached. A growing batch reserves up to twice its size, and a batch that is being encoded exists
+//!   twice, so memory stays below three times the buffer.
+//! - **An invalid record fails alone.** A batch that is too large is split, and a refused record is removed from its
+//!   batch.
+//! - **The producer replaces its id** if the cluster does not know it or another producer has fenced it. Batches that
+//!   may have been written with a fenced id fail with side effects `Possible`.
 //!
 //! | module | subject |
 //! |---|---|
@@ -104,7 +108,8 @@ impl Drop for CloseOnDrop {
 impl Producer {
     fn start(client: Client, config: ProducerConfig) -> Result<Self, Error> {
         config.check()?;
-        let runtime = Runtime::try_current().map_err(|_| Error::Input("a producer needs a tokio runtime around it".to_owned()))?;
+        let runtime = Runtime::try_current()
+            .map_err(|_| Error::Input("a producer needs a tokio runtime around it".to_owned()))?;
         let shared = Arc::new(Shared {
             client,
             server_timeout: driver::server_timeout(config.request_timeout),
@@ -120,13 +125,14 @@ impl Producer {
         Ok(Self { _guard: Arc::new(CloseOnDrop(Arc::clone(&shared))), shared })
     }
 
-    /// Accepts a record for a topic. The record names its partition, or the partitioner chooses one. The call waits for space in the
-    /// buffer, `max_block` at most. The returned delivery waits for the record's result. A record without a timestamp gets the current
-    /// time.
+    /// Accepts a record for a topic. The record names its partition, or the partitioner chooses one. The call waits for
+    /// space in the buffer, `max_block` at most. The returned delivery waits for the record's result. A record without
+    /// a timestamp gets the current time.
     ///
     /// # Errors
-    /// [`ProducerError::BufferFull`], [`ProducerError::TooLarge`], [`ProducerError::Input`], [`ProducerError::Unroutable`],
-    /// [`ProducerError::Stopped`] or [`ProducerError::Closed`]; the record was not accepted.
+    /// [`ProducerError::BufferFull`], [`ProducerError::TooLarge`], [`ProducerError::Input`],
+    /// [`ProducerError::Unroutable`], [`ProducerError::Stopped`] or [`ProducerError::Closed`]; the record was not
+    /// accepted.
     pub async fn send(&self, topic: &str, record: NewRecord) -> Result<Delivery, ProducerError> {
         let partition = record.partition;
         self.shared.accept(topic, partition, record).await
@@ -140,8 +146,8 @@ impl Producer {
         self.shared.accept(topic, Some(partition), record).await
     }
 
-    /// Sends all batches without waiting for more records, and waits for the results of all records accepted so far. This takes at most
-    /// `delivery_timeout`.
+    /// Sends all batches without waiting for more records, and waits for the results of all records accepted so far.
+    /// This takes at most `delivery_timeout`.
     ///
     /// # Errors
     /// The first failure among these records. Each delivery has its own result.
@@ -166,8 +172,8 @@ impl Producer {
     }
 
     /// Lets a partition that has stopped at a failed record
-    /// ([`ProducerConfig::stop_at_failure`]) accept records again. Call [`Producer::flush`] before, because records that were in flight
-    /// beside the failed one may still be repeated.
+    /// ([`ProducerConfig::stop_at_failure`]) accept records again. Call [`Producer::flush`] before, because records
+    /// that were in flight beside the failed one may still be repeated.
     pub fn resume(&self, topic: &str, partition: u32) {
         self.shared.lock().accumulator.resume(topic, partition);
     }

@@ -73,7 +73,8 @@ impl PartitionQueue {
 
     /// When a batch can be sent, has to be sealed, or expires.
     pub(super) fn next_wake(&self, config: &ProducerConfig) -> Option<Duration> {
-        let oldest = self.sealed.front().map(|batch| batch.created).or_else(|| self.open.as_ref().map(|open| open.created))?;
+        let oldest =
+            self.sealed.front().map(|batch| batch.created).or_else(|| self.open.as_ref().map(|open| open.created))?;
         let expiry = oldest.saturating_add(config.delivery_timeout);
         let closing = self.open.as_ref().map_or(expiry, |open| open.closes_at(config));
         if !self.may_send(config) || self.waits_for_capacity || self.needs_producer_id {
@@ -98,7 +99,8 @@ impl PartitionQueue {
         self.sequence.prepare(now, &self.in_flight, &mut self.sealed)
     }
 
-    /// Takes the next batch to send from a queue that is ready. If only the open batch is left, it is sealed with the id from `next_id`.
+    /// Takes the next batch to send from a queue that is ready. If only the open batch is left, it is sealed with the
+    /// id from `next_id`.
     pub(super) fn take_ready(&mut self, config: &ProducerConfig, next_id: impl FnOnce() -> u64) -> Option<Batch> {
         self.retry_at = None;
         let mut batch = self.sealed.pop_front().or_else(|| self.seal(next_id))?;
@@ -117,11 +119,13 @@ impl PartitionQueue {
     }
 
     /// Whether the batches in flight allow another one. A new batch is sent only within
-    /// `max_in_flight` of the oldest one that is not completed, so a batch is overtaken by fewer than `max_in_flight` others.
+    /// `max_in_flight` of the oldest one that is not completed, so a batch is overtaken by fewer than `max_in_flight`
+    /// others.
     fn may_send(&self, config: &ProducerConfig) -> bool {
         let next = self.sealed.front();
         let is_retry = next.is_some_and(|batch| batch.send_order.is_some());
-        let distance = self.in_flight.iter().map(|batch| batch.send_order).min().map_or(0, |oldest| self.next_order - oldest);
+        let distance =
+            self.in_flight.iter().map(|batch| batch.send_order).min().map_or(0, |oldest| self.next_order - oldest);
         self.in_flight.len() < config.max_in_flight
             && (is_retry || distance < config.max_in_flight as u64)
             && (!config.idempotent || self.sequence.may_send(next, &self.in_flight))

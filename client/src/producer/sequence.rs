@@ -6,21 +6,22 @@
 //!   epoch 1:              [0..4]    [5..9]   …      the batches behind it get new stamps when the old ones can no longer be written
 //! ```
 //!
-//! **A record never has two stamps that may both be written.** A batch gets a new stamp only if it was not written with the old one and
-//! never will be. This holds if no request of the partition is in flight, and one of these is true:
+//! **A record never has two stamps that may both be written.** A batch gets a new stamp only if it was not written with
+//! the old one and never will be. This holds if no request of the partition is in flight, and one of these is true:
 //!
 //! - Every attempt was answered, and none wrote the batch.
-//! - The batch is behind another one of which this is true. A late copy of it finds the gap before it, and later the new epoch.
-//! - The partition misses earlier sequences that can no longer arrive: a server has refused one of these records, or all were acknowledged
-//!   and the partition has lost them in a power failure.
+//! - The batch is behind another one of which this is true. A late copy of it finds the gap before it, and later the
+//!   new epoch.
+//! - The partition misses earlier sequences that can no longer arrive: a server has refused one of these records, or
+//!   all were acknowledged and the partition has lost them in a power failure.
 //!
 //! This assumes that a request does not arrive a second time after it was refused, nor after its node has lost power.
 //!
 //! A batch that may have been written keeps its stamp until it is acknowledged or expires.
 //!
-//! The first batch of an epoch is sent alone until it is acknowledged. A partition that does not know the producer accepts any sequence: if
-//! the second batch arrived first, the first would be taken for a duplicate. Partitions forget inactive producers, so a partition without
-//! requests starts a new epoch after [`SILENCE_MAX`].
+//! The first batch of an epoch is sent alone until it is acknowledged. A partition that does not know the producer
+//! accepts any sequence: if the second batch arrived first, the first would be taken for a duplicate. Partitions forget
+//! inactive producers, so a partition without requests starts a new epoch after [`SILENCE_MAX`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -47,7 +48,8 @@ pub(super) struct Sequence {
     first_failed: Option<BatchPosition>,
     /// The position of the first batch that was certainly not written. Nothing behind it can be written.
     first_unwritten: Option<BatchPosition>,
-    /// The position of the first record that a server has refused. An earlier attempt may still have written it on another server.
+    /// The position of the first record that a server has refused. An earlier attempt may still have written it on
+    /// another server.
     refused: Option<BatchPosition>,
     /// The producer id cannot be used any more: another producer has its next epoch, or the cluster does not know it.
     is_id_lost: bool,
@@ -58,8 +60,8 @@ impl Sequence {
     fn keeps(&self, batch: &Batch) -> bool {
         let position = batch.position();
         let is_before = self.first_failed.is_none_or(|failed| position < failed);
-        let is_uncertain =
-            batch.deliveries.side_effects() == SideEffects::Possible && self.first_unwritten.is_none_or(|unwritten| position <= unwritten);
+        let is_uncertain = batch.deliveries.side_effects() == SideEffects::Possible
+            && self.first_unwritten.is_none_or(|unwritten| position <= unwritten);
         batch.stamp.is_some() && (is_before || is_uncertain)
     }
 
@@ -69,14 +71,16 @@ impl Sequence {
             return true;
         }
         let is_in_order = match next {
-            Some(batch) if self.keeps(batch) => !batch.waits_for_earlier || in_flight.iter().all(|other| other.position > batch.position()),
+            Some(batch) if self.keeps(batch) => {
+                !batch.waits_for_earlier || in_flight.iter().all(|other| other.position > batch.position())
+            }
             _ => self.first_failed.is_none(),
         };
         self.acknowledged_at.is_some() && is_in_order
     }
 
-    /// Starts a new epoch if the next batch needs one, and removes the stamps of all sealed batches then. Returns whether a producer id is
-    /// missing.
+    /// Starts a new epoch if the next batch needs one, and removes the stamps of all sealed batches then. Returns
+    /// whether a producer id is missing.
     pub(super) fn prepare(&mut self, now: Duration, in_flight: &[InFlightBatch], sealed: &mut VecDeque<Batch>) -> bool {
         // The partition would refuse batches in flight after the first one of a new epoch.
         if !in_flight.is_empty() || sealed.front().is_some_and(|batch| self.keeps(batch)) {
@@ -141,14 +145,19 @@ impl Sequence {
         self.refused = first(self.refused, position);
     }
 
-    /// Whether the batch was not written and never will be. Its partition misses earlier sequences, expects `expected`, and all earlier
-    /// batches are completed.
+    /// Whether the batch was not written and never will be. Its partition misses earlier sequences, expects `expected`,
+    /// and all earlier batches are completed.
     pub(super) fn can_never_be_written(&self, batch: &Batch, expected: Option<i32>) -> bool {
         let position = batch.position();
-        // If the partition expects a later sequence, it has started behind this batch. The batches that it has must keep their stamps.
-        let missing = expected.zip(batch.stamp).and_then(|(expected, stamp)| sequences_behind(expected, stamp.sequence));
-        let is_lost = missing.is_some_and(|records| records > 0) && self.first_failed.is_none_or(|failed| position < failed);
-        is_lost || batch.deliveries.side_effects() == SideEffects::None || self.refused.is_some_and(|refused| refused < position)
+        // If the partition expects a later sequence, it has started behind this batch. The batches that it has must
+        // keep their stamps.
+        let missing =
+            expected.zip(batch.stamp).and_then(|(expected, stamp)| sequences_behind(expected, stamp.sequence));
+        let is_lost =
+            missing.is_some_and(|records| records > 0) && self.first_failed.is_none_or(|failed| position < failed);
+        is_lost
+            || batch.deliveries.side_effects() == SideEffects::None
+            || self.refused.is_some_and(|refused| refused < position)
     }
 
     /// The producer id cannot be used any more.
@@ -183,12 +192,14 @@ mod tests {
         batch
     }
 
-    /// Behind a failed batch that may have been written, uncertain batches keep their stamps. All others get new ones, but only when
-    /// nothing is in flight.
+    /// Behind a failed batch that may have been written, uncertain batches keep their stamps. All others get new ones,
+    /// but only when nothing is in flight.
     #[test]
     fn uncertain_batches_keep_their_stamps() {
         use SideEffects::{None as Certain, Possible};
-        let stamps = |sealed: &VecDeque<Batch>| sealed.iter().map(|batch| batch.stamp.map(|stamp| stamp.sequence)).collect::<Vec<_>>();
+        let stamps = |sealed: &VecDeque<Batch>| {
+            sealed.iter().map(|batch| batch.stamp.map(|stamp| stamp.sequence)).collect::<Vec<_>>()
+        };
         let waiting = || VecDeque::from([batch(2, Possible), batch(3, Certain), batch(4, Possible)]);
         let in_flight = [InFlightBatch { send_order: 0, position: (2, 0) }];
         for failure in [Possible, Certain] {
@@ -205,7 +216,10 @@ mod tests {
             }
             assert!(!sequence.may_send(sealed.front(), &in_flight) && !sequence.may_send(None, &in_flight));
             assert!(sequence.may_send(sealed.front(), &[]) && !sequence.prepare(Duration::ZERO, &[], &mut sealed));
-            assert!(sealed.iter().all(|batch| batch.stamp.is_none() && batch.deliveries.side_effects() == Certain), "{failure:?}");
+            assert!(
+                sealed.iter().all(|batch| batch.stamp.is_none() && batch.deliveries.side_effects() == Certain),
+                "{failure:?}"
+            );
             assert_eq!(sequence.take(1), Some(ProducerStamp { id: 9, epoch: 1, sequence: 0 }));
             assert!(!sequence.may_send(None, &in_flight), "the first batch of an epoch is sent alone");
         }
@@ -220,24 +234,30 @@ mod tests {
         assert_eq!([take(3), take(most - 5), take(4), take(10), take(1)], [0, 3, i32::MAX - 2, 1, 11]);
     }
 
-    /// Behind a gap, a batch can never be written if all its attempts were refused, or if a refused record is missing. The latter ends with
-    /// the epoch.
+    /// Behind a gap, a batch can never be written if all its attempts were refused, or if a refused record is missing.
+    /// The latter ends with the epoch.
     #[test]
     fn gap_behind_a_refused_record() {
         use SideEffects::{None as Certain, Possible};
         let mut sequence = started(0);
-        assert_eq!([Certain, Possible].map(|doubt| sequence.can_never_be_written(&batch(5, doubt), None)), [true, false]);
+        assert_eq!(
+            [Certain, Possible].map(|doubt| sequence.can_never_be_written(&batch(5, doubt), None)),
+            [true, false]
+        );
         for position in [(4, 7), (6, 0)] {
             sequence.refused(position);
             sequence.failed(position, Possible);
         }
-        assert_eq!([3, 4, 5, 6].map(|id| sequence.can_never_be_written(&batch(id, Possible), None)), [false, false, true, true]);
+        assert_eq!(
+            [3, 4, 5, 6].map(|id| sequence.can_never_be_written(&batch(id, Possible), None)),
+            [false, false, true, true]
+        );
         assert!(!sequence.prepare(Duration::ZERO, &[], &mut VecDeque::new()));
         assert!(!sequence.can_never_be_written(&batch(7, Possible), None));
     }
 
-    /// If the partition has lost acknowledged records, the batches behind them can never be written. This does not hold if the partition
-    /// has started behind the batch, or if an earlier batch may still arrive.
+    /// If the partition has lost acknowledged records, the batches behind them can never be written. This does not hold
+    /// if the partition has started behind the batch, or if an earlier batch may still arrive.
     #[test]
     fn gap_of_acknowledged_records() {
         let mut sequence = started(0);
@@ -252,7 +272,8 @@ mod tests {
         assert_eq!(can_never_be_written(&sequence), [false; 5]);
     }
 
-    /// Each failure starts a new epoch. After the last epoch, or if another producer has fenced the id, a new id is needed.
+    /// Each failure starts a new epoch. After the last epoch, or if another producer has fenced the id, a new id is
+    /// needed.
     #[test]
     fn new_epochs_and_ids() {
         let mut sequence = started(i16::MAX - 1);

@@ -33,7 +33,8 @@ impl Shared {
         self.state.lock()
     }
 
-    /// The time since a fixed moment. It includes the time while the machine sleeps, because partitions forget producers meanwhile.
+    /// The time since a fixed moment. It includes the time while the machine sleeps, because partitions forget
+    /// producers meanwhile.
     #[cfg(any(target_os = "linux", target_os = "android"))]
     pub(super) fn now(&self) -> Duration {
         Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::Boottime)).unwrap_or_default()

@@ -45,7 +45,12 @@ fn error() -> Arc<Error> {
 fn values(batch: &super::batch::Batch) -> Vec<u64> {
     let bytes = batch.body.clone().encode(Codec::None, None).unwrap().into_bytes();
     let stored = StoredBatches::new(bytes).next().unwrap().unwrap();
-    stored.records().unwrap().iter().map(|record| String::from_utf8_lossy(record.unwrap().value.unwrap()).parse().unwrap()).collect()
+    stored
+        .records()
+        .unwrap()
+        .iter()
+        .map(|record| String::from_utf8_lossy(record.unwrap().value.unwrap()).parse().unwrap())
+        .collect()
 }
 
 /// What happens to a request.
@@ -74,8 +79,13 @@ impl World {
 
     /// A producer that never repeats a batch with an unknown outcome and, if `stops`, stops at a failure.
     fn at_most_once(max_in_flight: usize, stops: bool, refused: Vec<u64>, records_max: u32) -> Self {
-        let config =
-            ProducerConfig { max_in_flight, buffer_bytes: 20_000, resend_in_doubt: false, stop_at_failure: stops, ..Default::default() };
+        let config = ProducerConfig {
+            max_in_flight,
+            buffer_bytes: 20_000,
+            resend_in_doubt: false,
+            stop_at_failure: stops,
+            ..Default::default()
+        };
         Self::with(config, refused, records_max)
     }
 
@@ -158,7 +168,8 @@ impl World {
             assert_eq!(before.into_bytes(), bytes, "all attempts have the same bytes");
         }
         let log = &mut self.logs[sending.partition as usize];
-        let refused: Vec<u32> = (0..).zip(&written).filter(|(_, value)| self.refused.contains(value)).map(|(index, _)| index).collect();
+        let refused: Vec<u32> =
+            (0..).zip(&written).filter(|(_, value)| self.refused.contains(value)).map(|(index, _)| index).collect();
         let result = match response {
             Response::Dropped => BatchResult::Retry(error(), SideEffects::None),
             Response::Failed => BatchResult::Failed(error(), SideEffects::None),
@@ -213,7 +224,9 @@ impl World {
                     assert_eq!(position.partition, *partition);
                     assert_eq!(log[usize::try_from(position.offset).unwrap()], *value);
                 }
-                Err(error) if error.side_effects() == SideEffects::None => assert!(!log.contains(value), "{value}: {error}"),
+                Err(error) if error.side_effects() == SideEffects::None => {
+                    assert!(!log.contains(value), "{value}: {error}")
+                }
                 Err(_) => {}
             }
         }
@@ -239,8 +252,8 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 }
 
 proptest! {
-    /// Every record gets one correct result, the limits of the buffer and of requests hold, and all attempts of a batch have the same
-    /// bytes.
+    /// Every record gets one correct result, the limits of the buffer and of requests hold, and all attempts of a batch
+    /// have the same bytes.
     #[test]
     fn results_are_correct(
         steps in steps(),
@@ -313,8 +326,8 @@ proptest! {
         world.check();
     }
 
-    /// With `stop_at_failure` a partition has all records before the failed batch, none behind it, and all or none of that batch. The
-    /// deliveries say so: first written, then uncertain, then failed records.
+    /// With `stop_at_failure` a partition has all records before the failed batch, none behind it, and all or none of
+    /// that batch. The deliveries say so: first written, then uncertain, then failed records.
     #[test]
     fn a_stop_leaves_a_prefix(steps in steps(), refused in prop::collection::vec(0_u64..100, 0..3), records_max in 1_u32..12) {
         let mut world = World::at_most_once(1, true, refused, records_max);
@@ -382,7 +395,10 @@ fn records_expire() {
         }
         assert_eq!(world.now, Duration::from_millis(5_000));
         let result = World::result(world.deliveries[0].2.as_mut().unwrap());
-        assert!(matches!(&result, Err(ProducerError::Expired { side_effects, last: Some(_), .. }) if *side_effects == doubt), "{result:?}");
+        assert!(
+            matches!(&result, Err(ProducerError::Expired { side_effects, last: Some(_), .. }) if *side_effects == doubt),
+            "{result:?}"
+        );
     }
     // The second batch is never sent, because the first one has no response.
     let mut world = World::new(1, 100_000, Vec::new(), 100);
@@ -392,7 +408,10 @@ fn records_expire() {
     world.step(Step::Wait(5_000));
     assert_eq!(world.in_flight.len(), 1);
     let result = World::result(world.deliveries[1].2.as_mut().unwrap());
-    assert!(matches!(result, Err(ProducerError::Expired { side_effects: SideEffects::None, last: None, .. })), "{result:?}");
+    assert!(
+        matches!(result, Err(ProducerError::Expired { side_effects: SideEffects::None, last: None, .. })),
+        "{result:?}"
+    );
 }
 
 /// A batch is sent when it is full or after `linger`. The time limit of its request ends with its records.
@@ -429,7 +448,8 @@ fn records_fail_alone() {
 #[test]
 fn record_sizes() {
     for length in [0, 1, 63, 64, 65, 127, 128, 8_191, 8_192, 70_000] {
-        let record = NewRecord::text("v".repeat(length)).key("k".repeat(length % 60_000)).header("h", vec![0; length % 100]);
+        let record =
+            NewRecord::text("v".repeat(length)).key("k".repeat(length % 60_000)).header("h", vec![0; length % 100]);
         let mut open = super::batch::OpenBatch::new(0, Duration::ZERO);
         open.push(&record, 1 << 50, record_bytes(&record)).unwrap();
         let batch = open.seal(1);
@@ -446,7 +466,8 @@ fn all_records_are_sent() {
     let _inside = runtime.enter();
     for codec in Codec::ALL {
         let client = Client::new("http://127.0.0.1:1").unwrap();
-        let producer = client.producer().idempotent(false).buffer_bytes(1 << 30).linger(Duration::from_secs(60)).build().unwrap();
+        let producer =
+            client.producer().idempotent(false).buffer_bytes(1 << 30).linger(Duration::from_secs(60)).build().unwrap();
         producer.shared.lock().set_route(Arc::new(crate::transport::routing::TopicRoute::made_up("t", 4)));
         let value = bytes::Bytes::from(vec![b'x'; 100]);
         for _ in 0..COUNT {

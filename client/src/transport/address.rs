@@ -13,14 +13,15 @@ pub(crate) fn parse_server(address: &str) -> Result<Url, Error> {
     let refuse = |reason: &str| Error::Address { address: without_password(address), reason: reason.to_owned() };
     let has_scheme = address.contains("://");
     let whole = if has_scheme { address.to_owned() } else { format!("http://{address}") };
-    let url = Url::parse(&whole).map_err(|error| refuse(&format!("{error}; an address looks like http://127.0.0.1:8080")))?;
+    let url =
+        Url::parse(&whole).map_err(|error| refuse(&format!("{error}; an address looks like http://127.0.0.1:8080")))?;
     match url.scheme() {
-        "http" | "https" if !url.username().is_empty() || url.password().is_some() => {
-            Err(refuse("it has a user name or password, which every list of addresses would show; send a header 'Authorization' instead"))
-        }
-        "http" | "https" if url.query().is_some() || url.fragment().is_some() => {
-            Err(refuse("it has a query or a fragment, which an address cannot have; an address looks like http://127.0.0.1:8080"))
-        }
+        "http" | "https" if !url.username().is_empty() || url.password().is_some() => Err(refuse(
+            "it has a user name or password, which every list of addresses would show; send a header 'Authorization' instead",
+        )),
+        "http" | "https" if url.query().is_some() || url.fragment().is_some() => Err(refuse(
+            "it has a query or a fragment, which an address cannot have; an address looks like http://127.0.0.1:8080",
+        )),
         "http" | "https" if url.has_host() => Ok(url),
         "http" | "https" => Err(refuse("it has no host")),
         other => Err(refuse(&format!("it begins with '{other}:', but this client supports only http and https"))),
@@ -40,10 +41,13 @@ pub(crate) fn is_encrypted(url: &Url) -> bool {
     url.scheme() == "https"
 }
 
-/// Whether a client of `servers` may call `node` directly. Between a client and its servers there can be a proxy: it encrypts, or has the
-/// path prefix. Then requests and their headers must not go past it to an address that a node has given, unless that is encrypted, too.
+/// Whether a client of `servers` may call `node` directly. Between a client and its servers there can be a proxy: it
+/// encrypts, or has the path prefix. Then requests and their headers must not go past it to an address that a node has
+/// given, unless that is encrypted, too.
 pub(crate) fn is_direct(servers: &[Url], node: &Url) -> bool {
-    servers.iter().all(|server| is_encrypted(server) == is_encrypted(node) && (is_encrypted(node) || server.path() == "/"))
+    servers
+        .iter()
+        .all(|server| is_encrypted(server) == is_encrypted(node) && (is_encrypted(node) || server.path() == "/"))
 }
 
 pub(crate) fn is_loopback(url: &Url) -> bool {
@@ -82,7 +86,18 @@ mod tests {
     /// Invalid addresses are refused with a reason. `host:port` is a valid address.
     #[test]
     fn addresses_are_checked() {
-        for bad in ["", "ftp://x", "http://", "http://x:99999", "x y:1", "http://x/?a=b", "http://x/#a", "https:x", ":80", "::1"] {
+        for bad in [
+            "",
+            "ftp://x",
+            "http://",
+            "http://x:99999",
+            "x y:1",
+            "http://x/?a=b",
+            "http://x/#a",
+            "https:x",
+            ":80",
+            "::1",
+        ] {
             assert!(matches!(parse_server(bad), Err(Error::Address { .. })), "{bad}");
         }
         for (given, wanted) in [
@@ -122,9 +137,12 @@ mod tests {
             is_direct(&servers, &parse_server(node).unwrap())
         };
         assert!(is_direct(&["a:1", "http://b:1/"], "c:1") && is_direct(&["https://a", "https://b/c"], "https://d"));
-        for (servers, node) in
-            [(&["https://a"][..], "b:1"), (&["a:1", "http://a/b"], "c:1"), (&["a:1"], "https://b"), (&["a:1", "https://a"], "b:1")]
-        {
+        for (servers, node) in [
+            (&["https://a"][..], "b:1"),
+            (&["a:1", "http://a/b"], "c:1"),
+            (&["a:1"], "https://b"),
+            (&["a:1", "https://a"], "b:1"),
+        ] {
             assert!(!is_direct(servers, node), "{servers:?} {node}");
         }
     }

@@ -12,8 +12,8 @@ pub(crate) fn deadline(after: Duration) -> Instant {
     Instant::now() + after.min(FOREVER)
 }
 
-/// Returns the pause after `failures` earlier failures in a row: `first` doubled each time, at most `longest`. It varies by up to a fifth
-/// with `jitter`, a random number in `[0, 1)`.
+/// Returns the pause after `failures` earlier failures in a row: `first` doubled each time, at most `longest`. It
+/// varies by up to a fifth with `jitter`, a random number in `[0, 1)`.
 pub(crate) fn backoff(first: Duration, longest: Duration, failures: u32, jitter: f64) -> Duration {
     let doubled = first.saturating_mul(1_u32.checked_shl(failures.min(31)).unwrap_or(u32::MAX));
     doubled.min(longest).min(FOREVER).mul_f64(jitter.clamp(0.0, 1.0).mul_add(0.4, 0.8))
@@ -26,7 +26,9 @@ mod tests {
     /// Pauses double up to their maximum and vary by at most a fifth.
     #[test]
     fn pauses() {
-        let millis = |failures, jitter| backoff(Duration::from_millis(100), Duration::from_secs(1), failures, jitter).as_millis();
+        let millis = |failures, jitter| {
+            backoff(Duration::from_millis(100), Duration::from_secs(1), failures, jitter).as_millis()
+        };
         assert_eq!([0, 1, 2, 3, 4, 40, u32::MAX].map(|n| millis(n, 0.5)), [100, 200, 400, 800, 1_000, 1_000, 1_000]);
         assert_eq!((millis(0, 0.0), millis(9, 1.0)), (80, 1_200));
         let endless = backoff(Duration::MAX, Duration::MAX, u32::MAX, 1.0);

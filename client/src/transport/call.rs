@@ -130,19 +130,22 @@ pub(crate) struct Answer {
 
 impl Answer {
     pub(crate) fn json<T: DeserializeOwned>(&self) -> Result<T, Error> {
-        serde_json::from_slice(&self.body).map_err(|error| self.unexpected(&self.foreign().unwrap_or_else(|| error.to_string())))
+        serde_json::from_slice(&self.body)
+            .map_err(|error| self.unexpected(&self.foreign().unwrap_or_else(|| error.to_string())))
     }
 
     /// The reason for a response that is not JSON. It probably comes from another kind of server.
     fn foreign(&self) -> Option<String> {
-        let kind = self.headers.get(CONTENT_TYPE).map_or("without a content type", |value| value.to_str().unwrap_or_default());
+        let kind =
+            self.headers.get(CONTENT_TYPE).map_or("without a content type", |value| value.to_str().unwrap_or_default());
         (!kind.contains("json")).then(|| format!("it is {kind}, not JSON; is the server a Tidegate node?"))
     }
 
     /// Parses a required header.
     pub(crate) fn header<T: std::str::FromStr>(&self, name: &str) -> Result<T, Error> {
         let text = self.headers.get(name).and_then(|value| value.to_str().ok());
-        text.and_then(|text| text.parse().ok()).ok_or_else(|| self.unexpected(&format!("its header '{name}' is missing or unreadable")))
+        text.and_then(|text| text.parse().ok())
+            .ok_or_else(|| self.unexpected(&format!("its header '{name}' is missing or unreadable")))
     }
 
     pub(crate) fn unexpected(&self, reason: &str) -> Error {

@@ -33,14 +33,16 @@ impl RequestHeaders {
     /// Sets a header, and replaces one of the same name.
     ///
     /// # Errors
-    /// [`Error::Input`] for an invalid name or value, and for headers that the client sets itself. It does not contain the value.
+    /// [`Error::Input`] for an invalid name or value, and for headers that the client sets itself. It does not contain
+    /// the value.
     pub fn set(&mut self, name: &str, value: &str) -> Result<(), Error> {
         let refuse = |reason: &str| Error::Input(format!("the header '{}' {reason}", name.escape_debug()));
         let parsed = HeaderName::from_bytes(name.as_bytes()).map_err(|_| refuse("has an invalid name"))?;
         if RESERVED.contains(&parsed.as_str()) {
             return Err(refuse("cannot be set for all requests"));
         }
-        let mut value = HeaderValue::from_bytes(value.trim().as_bytes()).map_err(|_| refuse("has a value with control characters"))?;
+        let mut value = HeaderValue::from_bytes(value.trim().as_bytes())
+            .map_err(|_| refuse("has a value with control characters"))?;
         value.set_sensitive(true);
         self.0.insert(parsed, value);
         Ok(())
@@ -49,7 +51,8 @@ impl RequestHeaders {
     /// Sets the header `Authorization` to `Bearer` and a token.
     ///
     /// # Errors
-    /// [`Error::Input`] if the token is empty or has characters other than visible ASCII. It does not contain the token.
+    /// [`Error::Input`] if the token is empty or has characters other than visible ASCII. It does not contain the
+    /// token.
     pub fn set_token(&mut self, token: &str) -> Result<(), Error> {
         self.0.insert(AUTHORIZATION, bearer(token)?);
         Ok(())
@@ -64,7 +67,8 @@ impl RequestHeaders {
 pub(crate) fn bearer(token: &str) -> Result<HeaderValue, Error> {
     let is_valid = !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
     let value = HeaderValue::from_str(&format!("Bearer {token}")).ok().filter(|_| is_valid);
-    let mut value = value.ok_or_else(|| Error::Input("a token has one or more visible ASCII characters, without spaces".to_owned()))?;
+    let mut value = value
+        .ok_or_else(|| Error::Input("a token has one or more visible ASCII characters, without spaces".to_owned()))?;
     value.set_sensitive(true);
     Ok(value)
 }
@@ -93,7 +97,9 @@ mod tests {
             (&b"secret2"[..], &b"Bearer secret3"[..])
         );
         assert!(!format!("{headers:?}").contains("secret"));
-        for (name, value) in [("", "secret"), ("a b", "secret"), ("X", "secret\r\nY: 1"), ("Content-Length", "secret"), ("TE", "secret")] {
+        for (name, value) in
+            [("", "secret"), ("a b", "secret"), ("X", "secret\r\nY: 1"), ("Content-Length", "secret"), ("TE", "secret")]
+        {
             let error = headers.set(name, value).unwrap_err();
             assert!(matches!(&error, Error::Input(text) if !text.contains("secret")), "{error}");
         }

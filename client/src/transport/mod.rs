@@ -1,9 +1,10 @@
 //! Sends requests to the servers of a client and reads their responses.
 //!
-//! A request is sent once. If no connection can be made, nothing was sent, and the next server is tried. If a server accepts the connection
-//! and fails then, the call fails, and the next call starts with another server.
+//! A request is sent once. If no connection can be made, nothing was sent, and the next server is tried. If a server
+//! accepts the connection and fails then, the call fails, and the next call starts with another server.
 //!
-//! One response leads to a second request: after a 401, the call is repeated once if the token source has another token.
+//! One response leads to a second request: after a 401, the call is repeated once if the token source has another
+//! token.
 
 pub(crate) mod address;
 pub(crate) mod backoff;
@@ -42,10 +43,12 @@ const RESERVED_BYTES_MAX: usize = 1 << 20;
 pub(crate) struct Transport {
     http: reqwest::Client,
     servers: Vec<Url>,
-    /// The index of the server that gets the next call: the last one that answered, or the one behind it if that failed.
+    /// The index of the server that gets the next call: the last one that answered, or the one behind it if that
+    /// failed.
     current: Arc<AtomicUsize>,
     timeout: Duration,
-    /// The highest `Metadata-Version` of a response, and when that has arrived. A node waits for this version before it answers.
+    /// The highest `Metadata-Version` of a response, and when that has arrived. A node waits for this version before it
+    /// answers.
     metadata_version: Arc<Mutex<Option<(u64, Instant)>>>,
     tokens: Option<TokenSource>,
 }
@@ -75,7 +78,9 @@ impl Transport {
     ) -> Result<Self, Error> {
         let servers = addresses.iter().map(|address| parse_server(address)).collect::<Result<Vec<_>, _>>()?;
         let http = http_builder(&servers, certificates)?.default_headers(headers.map().clone()).timeout(timeout);
-        let http = http.build().map_err(|error| Error::Input(format!("the HTTP client cannot be created: {}", causes(&error))))?;
+        let http = http
+            .build()
+            .map_err(|error| Error::Input(format!("the HTTP client cannot be created: {}", causes(&error))))?;
         Ok(Self { http, servers, current: Arc::default(), timeout, metadata_version: Arc::default(), tokens: None })
     }
 
@@ -100,7 +105,9 @@ impl Transport {
                 Some(source) => Some(source.current_within(limit).await?),
                 None => None,
             };
-            if let Some((_, error)) = refused.take_if(|(old, _)| token.as_ref().is_some_and(|token| token.secret == old.secret)) {
+            if let Some((_, error)) =
+                refused.take_if(|(old, _)| token.as_ref().is_some_and(|token| token.secret == old.secret))
+            {
                 return Err(error);
             }
             match (attempt(token.clone()).await, self.tokens.as_ref().zip(token)) {
@@ -132,14 +139,20 @@ impl Transport {
 
     /// Sends a `call` that asks for another protocol, and returns the connection and its token.
     pub(crate) async fn upgrade(&self, call: &Call) -> Result<(reqwest::Upgraded, Option<Arc<Issued>>), Error> {
-        self.with_token(call, |token| async move { Ok((self.upgrade_once(call, token.as_deref()).await?, token)) }).await
+        self.with_token(call, |token| async move { Ok((self.upgrade_once(call, token.as_deref()).await?, token)) })
+            .await
     }
 
     async fn upgrade_once(&self, call: &Call, token: Option<&Issued>) -> Result<reqwest::Upgraded, Error> {
         let (index, response) = self.open(call, token).await?;
         let error = match response {
-            Ok(response) if response.status() == 101 => return response.upgrade().await.map_err(|error| self.broken(call, &error)),
-            Ok(response) => self.read(call, response).await.map_or_else(|error| error, |answer| answer.unexpected("it is no upgrade")),
+            Ok(response) if response.status() == 101 => {
+                return response.upgrade().await.map_err(|error| self.broken(call, &error));
+            }
+            Ok(response) => self
+                .read(call, response)
+                .await
+                .map_or_else(|error| error, |answer| answer.unexpected("it is no upgrade")),
             Err(error) => error,
         };
         if is_server_failure(&error) {
@@ -159,19 +172,25 @@ impl Transport {
         self.with_token(call, |token| self.send_once_to(server, call, false, token)).await
     }
 
-    async fn send_once_to(&self, server: &Url, call: &Call, is_direct: bool, token: Option<Arc<Issued>>) -> Result<Answer, Error> {
+    async fn send_once_to(
+        &self,
+        server: &Url,
+        call: &Call,
+        is_direct: bool,
+        token: Option<Arc<Issued>>,
+    ) -> Result<Answer, Error> {
         let request = self.request(server, call, token.as_deref())?;
         let request = if is_direct { request.header("route", "direct") } else { request };
         let answer = match request.send().await {
             Ok(response) => self.read(call, response).await,
-            Err(error) if error.is_connect() => Err(tls::explain(server.as_str(), &error)
-                .unwrap_or_else(|| Error::Connect { addresses: server.to_string(), reason: causes(&error.without_url()) })),
+            Err(error) if error.is_connect() => Err(tls::explain(server.as_str(), &error).unwrap_or_else(|| {
+                Error::Connect { addresses: server.to_string(), reason: causes(&error.without_url()) }
+            })),
             Err(error) => Err(self.broken(call, &error)),
         };
-        if answer
-            .as_ref()
-            .is_err_and(|error| is_server_failure(error) || matches!(error, Error::Connect { .. } | Error::Certificate { .. }))
-        {
+        if answer.as_ref().is_err_and(|error| {
+            is_server_failure(error) || matches!(error, Error::Connect { .. } | Error::Certificate { .. })
+        }) {
             self.skip_server(Some(server));
         }
         answer
@@ -215,13 +234,17 @@ impl Transport {
         if is_success {
             return Ok(Answer { call: call.describe(), status, headers, body });
         }
-        let is_problem = headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/problem+json"));
+        let is_problem =
+            headers.get(CONTENT_TYPE).is_some_and(|value| value.as_bytes().starts_with(b"application/problem+json"));
         let problem: Option<Problem> = if is_problem { serde_json::from_slice(&body).ok() } else { None };
         let location = headers.get(LOCATION).and_then(|value| value.to_str().ok());
         let mut problem = problem.unwrap_or_else(|| Problem::foreign(status, location));
         problem.status.get_or_insert(status);
         // A 503 always asks for a second. A client that waited that long would find a new leader late.
-        if let Some(seconds) = headers.get(RETRY_AFTER).filter(|_| status == 429).and_then(|value| value.to_str().ok()?.parse::<u64>().ok())
+        if let Some(seconds) = headers
+            .get(RETRY_AFTER)
+            .filter(|_| status == 429)
+            .and_then(|value| value.to_str().ok()?.parse::<u64>().ok())
         {
             problem.extras.insert(RETRY_AFTER_FIELD.to_owned(), seconds.into());
         }
@@ -248,8 +271,8 @@ impl Transport {
         Ok(body.freeze())
     }
 
-    /// Sends `call` to the first server that accepts a connection, starting with the current one. Returns the index of the server and the
-    /// start of its response.
+    /// Sends `call` to the first server that accepts a connection, starting with the current one. Returns the index of
+    /// the server and the start of its response.
     async fn open(&self, call: &Call, token: Option<&Issued>) -> Result<(usize, Result<Response, Error>), Error> {
         let servers = &self.servers;
         let first = self.current.load(Ordering::Relaxed);
@@ -321,7 +344,11 @@ fn is_server_failure(error: &Error) -> bool {
     match error {
         Error::Timeout(_) | Error::Broken(_) => true,
         Error::Problem(problem) => matches!(problem.status, Some(502..=504)),
-        Error::Address { .. } | Error::Input(_) | Error::Connect { .. } | Error::Certificate { .. } | Error::Answer { .. } => false,
+        Error::Address { .. }
+        | Error::Input(_)
+        | Error::Connect { .. }
+        | Error::Certificate { .. }
+        | Error::Answer { .. } => false,
     }
 }
 
@@ -360,7 +387,9 @@ mod tests {
         bound.bind(([127, 0, 0, 1], 0).into()).unwrap();
         let closed = bound.local_addr().unwrap();
         let addresses = [format!("http://{closed}"), format!("http://{closed}/2")];
-        let transport = Transport::new(&addresses, &RequestHeaders::default(), &Certificates::default(), Duration::from_secs(5)).unwrap();
+        let transport =
+            Transport::new(&addresses, &RequestHeaders::default(), &Certificates::default(), Duration::from_secs(5))
+                .unwrap();
         let error = transport.send(&Call::new(Method::GET, ["topics"])).await.unwrap_err();
         assert!(matches!(&error, Error::Connect { addresses, .. } if addresses.contains("/2")), "{error}");
         assert_eq!(error.side_effects(), tidegate_types::SideEffects::None);

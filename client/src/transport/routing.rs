@@ -1,4 +1,5 @@
-//! Finds the leader of each partition: from the descriptions of the topic and the nodes, which are kept until they prove wrong.
+//! Finds the leader of each partition: from the descriptions of the topic and the nodes, which are kept until they
+//! prove wrong.
 //!
 //! ```text
 //!   leader known  ──> the leader's address ──(no connection, not-leader)──> refresh ──> the new leader, or any server
@@ -6,8 +7,8 @@
 //!   one node, or leader unknown ────────────────────────────────────────────────────> any server
 //! ```
 //!
-//! A cluster of one node is always called at the address that the caller has configured, not at the one that the node advertises. The same
-//! holds if there can be a proxy in between: [`is_direct`].
+//! A cluster of one node is always called at the address that the caller has configured, not at the one that the node
+//! advertises. The same holds if there can be a proxy in between: [`is_direct`].
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -29,7 +30,8 @@ use crate::transport::Transport;
 
 /// A route younger than this is not refreshed.
 const REFRESH_PAUSE: Duration = Duration::from_millis(200);
-/// The time that a server has to describe a topic while others can still be asked. The last one has the time limit of a call.
+/// The time that a server has to describe a topic while others can still be asked. The last one has the time limit of a
+/// call.
 const DESCRIBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long reads go to the leader after a follower has failed.
 const AVOID_TIME: Duration = Duration::from_secs(300);
@@ -59,17 +61,28 @@ impl TopicRoute {
         self.leaders.get(partition as usize)?.as_ref()
     }
 
-    fn new(name: &Arc<str>, topic: &TopicDescription, cluster: &[NodeDescription], servers: &[Url], rack: Option<&str>) -> Self {
+    fn new(
+        name: &Arc<str>,
+        topic: &TopicDescription,
+        cluster: &[NodeDescription],
+        servers: &[Url],
+        rack: Option<&str>,
+    ) -> Self {
         let mut nodes = HashMap::new();
         if cluster.len() > 1 {
             // Calls to a node without a usable address go to any server.
-            let address = |node: &NodeDescription| parse_server(&node.client_address).ok().filter(|url| is_direct(servers, url));
+            let address =
+                |node: &NodeDescription| parse_server(&node.client_address).ok().filter(|url| is_direct(servers, url));
             nodes.extend(cluster.iter().filter_map(|node| Some((node.node_id, address(node)?))));
         }
         let leaders = topic.partitions.iter().map(|partition| nodes.get(&partition.leader?).cloned()).collect();
-        let is_near = |id: &&u64| rack.is_some() && cluster.iter().any(|node| node.node_id == **id && node.rack.as_deref() == rack);
+        let is_near = |id: &&u64| {
+            rack.is_some() && cluster.iter().any(|node| node.node_id == **id && node.rack.as_deref() == rack)
+        };
         let far = topic.partitions.iter().filter(|partition| partition.leader.iter().all(|leader| !is_near(&leader)));
-        let followers = far.filter_map(|of| Some((of.partition, nodes.get(of.in_sync_replicas.iter().find(is_near)?)?.clone()))).collect();
+        let followers = far
+            .filter_map(|of| Some((of.partition, nodes.get(of.in_sync_replicas.iter().find(is_near)?)?.clone())))
+            .collect();
         let limit = topic.config.get("max.message.bytes").and_then(|entry| entry.value.parse().ok());
         Self {
             name: Arc::clone(name),
@@ -96,7 +109,13 @@ pub(crate) struct Router {
 
 impl Router {
     pub(crate) fn new(transport: Transport, rack: Option<String>) -> Self {
-        Self { transport, rack, avoided: Mutex::default(), topics: RwLock::default(), refreshing: tokio::sync::Mutex::default() }
+        Self {
+            transport,
+            rack,
+            avoided: Mutex::default(),
+            topics: RwLock::default(),
+            refreshing: tokio::sync::Mutex::default(),
+        }
     }
 
     pub(crate) const fn transport(&self) -> &Transport {
@@ -124,13 +143,23 @@ impl Router {
         self.refresh_within(topic, old, Duration::MAX).await
     }
 
-    async fn refresh_within(&self, topic: &str, old: Option<&Arc<TopicRoute>>, timeout: Duration) -> Result<Arc<TopicRoute>, Error> {
+    async fn refresh_within(
+        &self,
+        topic: &str,
+        old: Option<&Arc<TopicRoute>>,
+        timeout: Duration,
+    ) -> Result<Arc<TopicRoute>, Error> {
         let end = deadline(timeout);
         let late = |_| Error::Timeout(timeout);
         tokio::time::timeout_at(end, self.refresh_until(topic, old, end)).await.map_err(late)?
     }
 
-    async fn refresh_until(&self, topic: &str, old: Option<&Arc<TopicRoute>>, end: Deadline) -> Result<Arc<TopicRoute>, Error> {
+    async fn refresh_until(
+        &self,
+        topic: &str,
+        old: Option<&Arc<TopicRoute>>,
+        end: Deadline,
+    ) -> Result<Arc<TopicRoute>, Error> {
         let _guard = self.refreshing.lock().await;
         if let Some(known) = self.known(topic)
             && (known.learned.elapsed() < REFRESH_PAUSE || old.is_none_or(|old| old.learned < known.learned))
@@ -152,13 +181,18 @@ impl Router {
             return Err(Error::Answer { call: format!("GET /v1/topics/{topic}"), reason: reason.to_owned() });
         }
         let name: Arc<str> = old.map_or_else(|| topic.into(), |old| Arc::clone(&old.name));
-        let route = Arc::new(TopicRoute::new(&name, &described, &cluster, self.transport.servers(), self.rack.as_deref()));
+        let route =
+            Arc::new(TopicRoute::new(&name, &described, &cluster, self.transport.servers(), self.rack.as_deref()));
         self.topics.write().insert(Arc::clone(&route.name), Arc::clone(&route));
         Ok(route)
     }
 
     /// Asks one server after the other for the descriptions of the topic and the nodes, until one answers.
-    async fn describe_anywhere(&self, topic: &str, end: Deadline) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
+    async fn describe_anywhere(
+        &self,
+        topic: &str,
+        end: Deadline,
+    ) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
         let mut others = self.transport.servers().len() - 1;
         loop {
             let timeout = if others > 0 { DESCRIBE_TIMEOUT.min(share(end, others)) } else { Duration::MAX };
@@ -169,7 +203,11 @@ impl Router {
         }
     }
 
-    async fn describe(&self, topic: &str, timeout: Duration) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
+    async fn describe(
+        &self,
+        topic: &str,
+        timeout: Duration,
+    ) -> Result<(TopicDescription, Vec<NodeDescription>), Error> {
         let limited = |call: Call| {
             let limit = self.transport.timeout_of(&call).min(timeout / 2);
             call.within(limit)
@@ -182,8 +220,9 @@ impl Router {
 
     /// Sends `call` to the partition's leader, or to any server if the leader is not known.
     ///
-    /// If the leader cannot be reached or leads no more, nothing was done, and the call is sent once more to the new leader. If the leader
-    /// does not answer, the call fails, and the next call refreshes the route first. All this stays within the time limit of the call.
+    /// If the leader cannot be reached or leads no more, nothing was done, and the call is sent once more to the new
+    /// leader. If the leader does not answer, the call fails, and the next call refreshes the route first. All this
+    /// stays within the time limit of the call.
     pub(crate) async fn send_to_leader(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
         let limit = self.transport.timeout_of(call);
         let end = deadline(limit);
@@ -207,7 +246,9 @@ impl Router {
             Reaction::Redirect => {}
         }
         // If the refresh fails, the first error is more useful.
-        let Ok(fresh) = self.refresh_within(topic, Some(&route), end - Deadline::now()).await else { return Err(error) };
+        let Ok(fresh) = self.refresh_within(topic, Some(&route), end - Deadline::now()).await else {
+            return Err(error);
+        };
         let Some(server) = redirect(&error, leader, fresh.leader(partition)) else { return Err(error) };
         self.send_until(end, server, call).await
     }
@@ -216,9 +257,13 @@ impl Router {
     pub(crate) async fn send_to_replica(&self, topic: &str, partition: u32, call: &Call) -> Result<Answer, Error> {
         let avoided = || self.avoided.lock();
         let follower = self.known(topic).and_then(|route| route.followers.get(&partition).cloned());
-        if let Some(follower) = follower.filter(|follower| avoided().get(follower).is_none_or(|since| since.elapsed() > AVOID_TIME)) {
+        if let Some(follower) =
+            follower.filter(|follower| avoided().get(follower).is_none_or(|since| since.elapsed() > AVOID_TIME))
+        {
             match self.transport.send_to_follower(&follower, call).await {
-                Err(error) if reaction(&error, true) != Reaction::Fail => _ = avoided().insert(follower, Instant::now()),
+                Err(error) if reaction(&error, true) != Reaction::Fail => {
+                    _ = avoided().insert(follower, Instant::now())
+                }
                 answer => return answer,
             }
         }
@@ -253,8 +298,14 @@ fn reaction(error: &Error, had_leader: bool) -> Reaction {
     match error {
         // A client behind a proxy may not trust the authority of the nodes.
         Error::Connect { .. } | Error::Certificate { .. } if had_leader => Reaction::Redirect,
-        Error::Problem(problem) if problem.status == Some(421) || problem.known_code() == Some(ErrorCode::NotLeader) => Reaction::Redirect,
-        Error::Problem(problem) if had_leader && problem.known_code() == Some(ErrorCode::NodeUnconfirmed) => Reaction::Redirect,
+        Error::Problem(problem)
+            if problem.status == Some(421) || problem.known_code() == Some(ErrorCode::NotLeader) =>
+        {
+            Reaction::Redirect
+        }
+        Error::Problem(problem) if had_leader && problem.known_code() == Some(ErrorCode::NodeUnconfirmed) => {
+            Reaction::Redirect
+        }
         // An overloaded leader still leads.
         Error::Problem(problem) if problem.known_code() == Some(ErrorCode::Overloaded) => Reaction::Fail,
         Error::Problem(problem) if had_leader && matches!(problem.status, Some(502..=504)) => Reaction::FailAndRefresh,
@@ -270,8 +321,8 @@ fn reaction(error: &Error, had_leader: bool) -> Reaction {
     }
 }
 
-/// The server for a redirected call: the new leader, or any server if the leader is the same and cannot be reached. `None` if the same
-/// leader has refused the call.
+/// The server for a redirected call: the new leader, or any server if the leader is the same and cannot be reached.
+/// `None` if the same leader has refused the call.
 fn redirect<'u>(error: &Error, before: Option<&'u Url>, now: Option<&'u Url>) -> Option<Option<&'u Url>> {
     match (before == now, error) {
         (false, _) => Some(now),
@@ -315,13 +366,15 @@ mod tests {
             partition
         };
         let partitions: Vec<_> = leaders.iter().enumerate().map(partition).collect();
-        let topic =
-            json!({"name": "t", "topic_id": "x", "partitions": partitions, "replication_factor": 1, "config": config, "internal": false});
+        let topic = json!({"name": "t", "topic_id": "x", "partitions": partitions, "replication_factor": 1, "config": config, "internal": false});
         serde_json::from_value(topic).unwrap()
     }
 
     fn cluster(nodes: &[(u64, &str)]) -> Vec<NodeDescription> {
-        nodes.iter().map(|(id, address)| serde_json::from_value(json!({"node_id": id, "client_address": address})).unwrap()).collect()
+        nodes
+            .iter()
+            .map(|(id, address)| serde_json::from_value(json!({"node_id": id, "client_address": address})).unwrap())
+            .collect()
     }
 
     /// Calls go to the leader's address if that is known and the cluster has several nodes.
@@ -362,8 +415,8 @@ mod tests {
             (Error::Answer { call: String::new(), reason: String::new() }, Reaction::Fail, Reaction::Fail),
         ] {
             assert_eq!((reaction(&error, true), reaction(&error, false)), (with_leader, without), "{error:?}");
-            let is_certain =
-                error.side_effects() == tidegate_types::SideEffects::None || matches!(&error, Error::Problem(p) if p.status == Some(421));
+            let is_certain = error.side_effects() == tidegate_types::SideEffects::None
+                || matches!(&error, Error::Problem(p) if p.status == Some(421));
             assert!(reaction(&error, true) != Reaction::Redirect || is_certain, "{error:?}");
         }
     }

@@ -59,8 +59,8 @@ struct Renewal {
 }
 
 impl Renewal {
-    /// A renewal after half of the token's remaining time. A node announces the end of a short token at once, so an immediate renewal would
-    /// be an endless loop.
+    /// A renewal after half of the token's remaining time. A node announces the end of a short token at once, so an
+    /// immediate renewal would be an endless loop.
     fn before(token_end: Instant) -> Self {
         Self { at: deadline(((token_end - Instant::now()) / 2).max(RENEWAL_PAUSE)), token_end }
     }
@@ -76,8 +76,12 @@ impl std::fmt::Debug for Socket {
 impl Socket {
     pub(crate) async fn open(transport: &Transport) -> Result<Self, Error> {
         let mut call = Call::new(Method::GET, ["ws"]);
-        let headers =
-            [("connection", "upgrade"), ("upgrade", "websocket"), ("sec-websocket-version", "13"), ("sec-websocket-key", &generate_key())];
+        let headers = [
+            ("connection", "upgrade"),
+            ("upgrade", "websocket"),
+            ("sec-websocket-version", "13"),
+            ("sec-websocket-key", &generate_key()),
+        ];
         call.headers.extend(headers.map(|(name, value)| (name, value.to_owned())));
         let (connection, token) = transport.upgrade(&call).await?;
         let stream = WebSocketStream::from_raw_socket(connection, Role::Client, None).await;
@@ -88,7 +92,8 @@ impl Socket {
         self.stream.send(Message::text(frame.to_string())).await.map_err(|error| Error::Broken(error.to_string()))
     }
 
-    /// Whether a socket with a new token helps after `error`. It does not if this socket `is_reopened` itself and has ended at once.
+    /// Whether a socket with a new token helps after `error`. It does not if this socket `is_reopened` itself and has
+    /// ended at once.
     pub(crate) fn can_be_reopened(&self, error: &Error, is_reopened: bool) -> bool {
         self.token.is_some() && error.is_unauthenticated() && !(is_reopened && self.opened.elapsed() < RENEWAL_PAUSE)
     }
@@ -101,7 +106,9 @@ impl Socket {
                 // If the node refuses a new token, the old one stays until its end.
                 _ if frame.id == Some(AUTH_ID) => {}
                 Some(problem) => return Err(Error::Problem(Box::new(problem))),
-                None if frame.op == "token_expiring" => self.renewal = Some(Renewal::before(deadline(Duration::from_millis(frame.in_ms)))),
+                None if frame.op == "token_expiring" => {
+                    self.renewal = Some(Renewal::before(deadline(Duration::from_millis(frame.in_ms))))
+                }
                 None => return Ok(frame),
             }
         }
@@ -153,5 +160,6 @@ fn closed(close: &CloseFrame) -> Error {
 }
 
 pub(crate) fn parse<T: serde::de::DeserializeOwned>(json: &str) -> Result<T, Error> {
-    serde_json::from_str(json).map_err(|error| Error::Answer { call: "GET /v1/ws".to_owned(), reason: error.to_string() })
+    serde_json::from_str(json)
+        .map_err(|error| Error::Answer { call: "GET /v1/ws".to_owned(), reason: error.to_string() })
 }

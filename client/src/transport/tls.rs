@@ -26,13 +26,18 @@ pub(crate) struct Certificates {
     pub(crate) own: Option<(Vec<u8>, Secret)>,
 }
 
-/// Returns the configuration of connections with HTTP/1.1. The system's authorities are read only if a server `needs_tls`.
+/// Returns the configuration of connections with HTTP/1.1. The system's authorities are read only if a server
+/// `needs_tls`.
 pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<ClientConfig, Error> {
     let refuse = |error: rustls::Error| Error::Input(format!("TLS cannot be set up: {error}"));
     let provider = Arc::new(rustls::crypto::ring::default_provider());
-    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider)).with_safe_default_protocol_versions().map_err(refuse)?;
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()
+        .map_err(refuse)?;
     let builder = match &certificates.authorities {
-        Some(pem) => builder.dangerous().with_custom_certificate_verifier(Arc::new(GivenAuthorities::new(pem, provider)?)),
+        Some(pem) => {
+            builder.dangerous().with_custom_certificate_verifier(Arc::new(GivenAuthorities::new(pem, provider)?))
+        }
         None if needs_tls => builder.with_platform_verifier().map_err(refuse)?,
         None => builder.with_root_certificates(RootCertStore::empty()),
     };
@@ -54,16 +59,21 @@ pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<Cli
 
 /// The errors do not have the parser's message, which can contain a line of the key.
 fn parse_own(chain: &[u8], key: &Secret) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), Error> {
-    let chain = CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>().ok().filter(|chain| !chain.is_empty());
+    let chain =
+        CertificateDer::pem_slice_iter(chain).collect::<Result<Vec<_>, _>>().ok().filter(|chain| !chain.is_empty());
     let chain = chain.ok_or_else(|| Error::Input("the client's certificate is not in PEM format".to_owned()))?;
     let key = PrivateKeyDer::from_pem_slice(key.expose().as_bytes());
-    Ok((chain, key.map_err(|_| Error::Input("the client's key is not an unencrypted private key in PEM format".to_owned()))?))
+    Ok((
+        chain,
+        key.map_err(|_| Error::Input("the client's key is not an unencrypted private key in PEM format".to_owned()))?,
+    ))
 }
 
 /// Accepts certificates that a given authority has signed, and the given certificates themselves.
 ///
-/// `openssl req -x509` marks the certificates that it makes as those of authorities. Web PKI does not allow servers to use them. It also
-/// refuses a certificate that an authority signed which is not given. But the user has named exactly this certificate.
+/// `openssl req -x509` marks the certificates that it makes as those of authorities. Web PKI does not allow servers to
+/// use them. It also refuses a certificate that an authority signed which is not given. But the user has named exactly
+/// this certificate.
 #[derive(Debug)]
 struct GivenAuthorities {
     web_pki: Arc<WebPkiServerVerifier>,
@@ -72,20 +82,27 @@ struct GivenAuthorities {
 
 impl GivenAuthorities {
     fn new(pem: &[u8], provider: Arc<CryptoProvider>) -> Result<Self, Error> {
-        let refuse = |reason: &dyn std::fmt::Display| Error::Input(format!("the certificates of the authorities are not valid: {reason}"));
-        let given: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|error| refuse(&error))?;
+        let refuse = |reason: &dyn std::fmt::Display| {
+            Error::Input(format!("the certificates of the authorities are not valid: {reason}"))
+        };
+        let given: Vec<_> =
+            CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|error| refuse(&error))?;
         if given.is_empty() {
-            return Err(refuse(&"there is no certificate in PEM format, which begins with -----BEGIN CERTIFICATE-----"));
+            return Err(refuse(
+                &"there is no certificate in PEM format, which begins with -----BEGIN CERTIFICATE-----",
+            ));
         }
         let mut roots = RootCertStore::empty();
         given.iter().try_for_each(|certificate| roots.add(certificate.clone())).map_err(|error| refuse(&error))?;
-        let web_pki = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build().map_err(|error| refuse(&error))?;
+        let web_pki = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+            .build()
+            .map_err(|error| refuse(&error))?;
         Ok(Self { web_pki, given })
     }
 }
 
-/// Whether only the origin of the certificate is wrong: a server uses that of an authority, or an unknown authority signed it. The dates
-/// were checked before.
+/// Whether only the origin of the certificate is wrong: a server uses that of an authority, or an unknown authority
+/// signed it. The dates were checked before.
 fn is_about_origin(error: &rustls::Error) -> bool {
     match error {
         rustls::Error::InvalidCertificate(CertificateError::UnknownIssuer) => true,
@@ -166,8 +183,8 @@ fn reason(error: &CertificateError) -> String {
     }
 }
 
-/// Returns the error for a server that has refused the client's certificate. With TLS 1.3 the client learns of it after it has sent a
-/// request, which the server has not read.
+/// Returns the error for a server that has refused the client's certificate. With TLS 1.3 the client learns of it after
+/// it has sent a request, which the server has not read.
 pub(crate) fn refusal(error: &(dyn std::error::Error + 'static)) -> Option<Error> {
     use AlertDescription as Alert;
     let rustls::Error::AlertReceived(alert) = find(error)? else { return None };
@@ -237,15 +254,21 @@ z3nuVPxebHOr11QCIHGuwxcwCZLjRmFtlS1Iey5ytBGxDno+m6fhlOXHmcDf
 ",
     ];
 
-    /// A server's own certificate is accepted if an unknown authority signed it, but not after its last day or for another name.
+    /// A server's own certificate is accepted if an unknown authority signed it, but not after its last day or for
+    /// another name.
     #[test]
     fn a_certificate_of_an_unknown_authority() {
-        let given = GivenAuthorities::new(SIGNED[0].as_bytes(), Arc::new(rustls::crypto::ring::default_provider())).unwrap();
+        let given =
+            GivenAuthorities::new(SIGNED[0].as_bytes(), Arc::new(rustls::crypto::ring::default_provider())).unwrap();
         let verify = |pem: &str, name: &'static str, second| {
             let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
             let name = ServerName::try_from(name).unwrap();
             let now = UnixTime::since_unix_epoch(Duration::from_secs(second));
-            given.verify_server_cert(&certificate, &[], &name, &[], now).err().map(|error| error.to_string()).unwrap_or_default()
+            given
+                .verify_server_cert(&certificate, &[], &name, &[], now)
+                .err()
+                .map(|error| error.to_string())
+                .unwrap_or_default()
         };
         let valid = 1_798_100_000;
         let expired = 1_801_000_000;

@@ -115,7 +115,8 @@ pub(crate) async fn read_request(stream: &mut TcpStream) -> Option<(String, Vec<
         }
     };
     let text = String::from_utf8(bytes[..head].to_vec()).unwrap().to_ascii_lowercase();
-    let length = text.split("content-length: ").nth(1).map_or(0, |rest| rest.lines().next().unwrap().trim().parse().unwrap());
+    let length =
+        text.split("content-length: ").nth(1).map_or(0, |rest| rest.lines().next().unwrap().trim().parse().unwrap());
     while bytes.len() < head + length {
         stream.read_buf(&mut bytes).await.ok()?;
     }
@@ -124,8 +125,7 @@ pub(crate) async fn read_request(stream: &mut TcpStream) -> Option<(String, Vec<
 
 /// A topic `t` whose partitions are all led by `leader`.
 pub(crate) fn topic_of(partitions: u32, leader: u64) -> Value {
-    let partition =
-        |index| json!({"partition": index, "leader": leader, "leader_epoch": 0, "replicas": [1, 2], "in_sync_replicas": [1, 2]});
+    let partition = |index| json!({"partition": index, "leader": leader, "leader_epoch": 0, "replicas": [1, 2], "in_sync_replicas": [1, 2]});
     let partitions: Vec<_> = (0..partitions).map(partition).collect();
     json!({"name": "t", "topic_id": "x", "partitions": partitions, "replication_factor": 2, "config": {}, "internal": false})
 }
@@ -136,7 +136,10 @@ pub(crate) fn cluster(nodes: &[(u64, String)]) -> Value {
 }
 
 pub(crate) fn offsets(latest: u64) -> Says {
-    Says::Json(200, json!({"partition": 0, "earliest_offset": 0, "latest_offset": latest, "last_stable_offset": latest, "leader_epoch": 0}))
+    Says::Json(
+        200,
+        json!({"partition": 0, "earliest_offset": 0, "latest_offset": latest, "last_stable_offset": latest, "leader_epoch": 0}),
+    )
 }
 
 pub(crate) fn problem(status: u16, code: &str, is_retryable: bool, side_effects: &str) -> Says {

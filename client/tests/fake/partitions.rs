@@ -1,4 +1,5 @@
-//! A simulated node that follows the protocol for idempotent producers. It refuses early requests at once instead of holding them.
+//! A simulated node that follows the protocol for idempotent producers. It refuses early requests at once instead of
+//! holding them.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 
@@ -68,7 +69,8 @@ impl Part {
         assert_eq!(batch.header.total_bytes(), body.len(), "one batch a request");
         let stamp = batch.header.producer().expect("a batch says who wrote it");
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-        let values: Vec<String> = batch.records().unwrap().iter().map(|record| text(record.unwrap().value.unwrap())).collect();
+        let values: Vec<String> =
+            batch.records().unwrap().iter().map(|record| text(record.unwrap().value.unwrap())).collect();
         let errors = (0..values.len()).filter(|index| refused.contains(&values[*index]));
         let errors: Vec<_> = errors.take(1_000).map(|index| json!({"index": index, "code": "rule-broken"})).collect();
         if !errors.is_empty() {
@@ -92,10 +94,13 @@ impl Part {
             if sequences_behind(stamp.sequence, known.next).is_none() {
                 return problem(409, "sequence-gap", false, "none");
             }
-            let same = known.last.iter().find(|(sequence, count, _)| (*sequence, *count) == (stamp.sequence, values.len()));
+            let same =
+                known.last.iter().find(|(sequence, count, _)| (*sequence, *count) == (stamp.sequence, values.len()));
             let duplicate = |answer| Says::With(("producer-duplicate", "true".to_owned()), 200, answer);
             return duplicate(match same {
-                Some((_, count, base)) => json!({"base_offset": base, "last_offset": base + *count as u64 - 1, "durability": "fsync"}),
+                Some((_, count, base)) => {
+                    json!({"base_offset": base, "last_offset": base + *count as u64 - 1, "durability": "fsync"})
+                }
                 None => json!({"durability": "fsync"}),
             });
         }

@@ -1,5 +1,5 @@
-//! Wakes subscriptions only for the changes of the metadata that concern them. A node has many thousand subscriptions, and each minted
-//! token is a change.
+//! Wakes subscriptions only for the changes of the metadata that concern them. A node has many thousand subscriptions,
+//! and each minted token is a change.
 
 use std::sync::Arc;
 

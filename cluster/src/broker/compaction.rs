@@ -28,7 +28,8 @@ impl Broker {
             let partition = candidate.partition.id().partition;
 
             let tombstones_from = self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await;
-            let announce = move |last| broker.clone().announce_floor(Arc::clone(&topic), partition, tombstones_from, last);
+            let announce =
+                move |last| broker.clone().announce_floor(Arc::clone(&topic), partition, tombstones_from, last);
             self.partitions().compact(&candidate, tombstones_from, announce).await;
         }
     }
@@ -36,7 +37,9 @@ impl Broker {
     /// The offset from which the other online replicas still need the tombstones of a partition.
     async fn first_needed_tombstone(&self, of: PartitionRef) -> Offset {
         let image = self.metadata().image;
-        let Some(state) = image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition)) else { return Offset::ZERO };
+        let Some(state) = image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition)) else {
+            return Offset::ZERO;
+        };
 
         let mut first = Offset::MAX;
         for node in state.replicas.iter().copied().filter(|node| image.online_since(*node).is_some()) {
@@ -53,9 +56,15 @@ impl Broker {
         first
     }
 
-    /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader pass a removed
-    /// tombstone without a gap.
-    async fn announce_floor(self, topic: Arc<Topic>, partition: PartitionIndex, tombstones_from: Offset, last: Removal) -> bool {
+    /// Raises the tombstone floor of a partition. Returns whether all online nodes know it, so that none lets a reader
+    /// pass a removed tombstone without a gap.
+    async fn announce_floor(
+        self,
+        topic: Arc<Topic>,
+        partition: PartitionIndex,
+        tombstones_from: Offset,
+        last: Removal,
+    ) -> bool {
         let image = self.metadata().image;
         if image.cluster_version < version::OWNERS || topic.name.is_internal() {
             return true;
@@ -64,10 +73,13 @@ impl Broker {
         let last = Tombstone { epoch: last.epoch, offset: last.offset };
         if image.topic(topic.name.as_str()).is_none_or(|now| !now.history.covers(partition, last)) {
             // A replica may have returned since the run began.
-            if self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await <= last.offset && last.offset < tombstones_from {
+            if self.first_needed_tombstone(PartitionRef::new(&topic, partition)).await <= last.offset
+                && last.offset < tombstones_from
+            {
                 return false;
             }
-            let command = Command::AlterHistory { id: topic.id, change: HistoryChange::RemoveTombstones { partition, last } };
+            let command =
+                Command::AlterHistory { id: topic.id, change: HistoryChange::RemoveTombstones { partition, last } };
             if !matches!(self.propose(command).await, Ok(Ok(_))) {
                 return false;
             }

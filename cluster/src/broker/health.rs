@@ -1,4 +1,5 @@
-//! The health of the cluster: the faults of this node, those that the other nodes report, and those that the metadata shows.
+//! The health of the cluster: the faults of this node, those that the other nodes report, and those that the metadata
+//! shows.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -29,11 +30,15 @@ impl Broker {
         let (mut faults, _) = self.all_faults();
         faults.retain(|fault| match &fault.partition {
             Some(partition) => partition.topic == topic.name,
-            None => matches!(fault.kind, FaultKind::NoController | FaultKind::NodeSilent) || fault.node.is_some_and(has_replica),
+            None => {
+                matches!(fault.kind, FaultKind::NoController | FaultKind::NodeSilent)
+                    || fault.node.is_some_and(has_replica)
+            }
         });
 
         // The faults that another node has not listed may be of this topic.
-        let others = self.reports().into_iter().filter(|(node, _)| *node != self.config().node_id && has_replica(*node));
+        let others =
+            self.reports().into_iter().filter(|(node, _)| *node != self.config().node_id && has_replica(*node));
         Health::of(faults, others.fold(0, |sum: usize, (_, report)| sum.saturating_add(report.unlisted_faults)))
     }
 
@@ -44,7 +49,9 @@ impl Broker {
         let mut unlisted = 0_usize;
         for (_, report) in self.reports().into_iter().filter(|(node, _)| *node != self.config().node_id) {
             unlisted = unlisted.saturating_add(report.unlisted_faults);
-            let exists = |fault: &Fault| fault.partition.as_ref().is_none_or(|partition| image.topic(partition.topic.as_str()).is_some());
+            let exists = |fault: &Fault| {
+                fault.partition.as_ref().is_none_or(|partition| image.topic(partition.topic.as_str()).is_some())
+            };
             faults.extend(report.faults.into_iter().filter(exists));
         }
         (faults, unlisted)
@@ -59,9 +66,15 @@ impl Broker {
             faults.set(FaultKind::MetadataDiffers, controller.why_metadata_differs());
 
             let is_alone = self.metadata().image.nodes.len() <= 1;
-            faults.set(FaultKind::NoController, (!is_alone && !controller.is_answered()).then(|| controller.why_unanswered()));
+            faults.set(
+                FaultKind::NoController,
+                (!is_alone && !controller.is_answered()).then(|| controller.why_unanswered()),
+            );
             let silent = controller.silent();
-            faults.set(FaultKind::NodeSilent, (!silent.is_empty()).then(|| format!("it gets no answer from {}", name_nodes(&silent))));
+            faults.set(
+                FaultKind::NodeSilent,
+                (!silent.is_empty()).then(|| format!("it gets no answer from {}", name_nodes(&silent))),
+            );
 
             let reports = controller.reports();
             let mut cut = controller.unreachable();
@@ -87,7 +100,9 @@ impl Broker {
         while let Some(controller) = self.controller() {
             let mut own = self.local_faults();
             // Each node sees a silent one by itself, and a report of that would be old when it arrives.
-            own.retain(|fault| fault.node.is_some() && !matches!(fault.kind, FaultKind::NoController | FaultKind::NodeSilent));
+            own.retain(|fault| {
+                fault.node.is_some() && !matches!(fault.kind, FaultKind::NoController | FaultKind::NodeSilent)
+            });
             let Health { mut faults, fault_count } = Health::of(own, 0);
             for fault in &mut faults {
                 fault.detail = fault.detail.chars().take(DETAIL_CHARACTERS_MAX).collect();

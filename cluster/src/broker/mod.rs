@@ -101,12 +101,12 @@ struct Inner {
 }
 
 impl Broker {
-    /// Registers the node, opens and checks all of its partitions, and puts the node online. If the cluster has other nodes, this waits
-    /// until it has a controller.
+    /// Registers the node, opens and checks all of its partitions, and puts the node online. If the cluster has other
+    /// nodes, this waits until it has a controller.
     ///
     /// # Errors
-    /// [`Error::Quorum`] if the node cannot be registered, [`Error::Storage`] if the data directory cannot be used. A damaged log stops
-    /// only its own partition.
+    /// [`Error::Quorum`] if the node cannot be registered, [`Error::Storage`] if the data directory cannot be used. A
+    /// damaged log stops only its own partition.
     pub fn start(parts: BrokerParts) -> BoxFuture<'static, Result<Self, Error>> {
         Box::pin(Self::assemble(parts))
     }
@@ -130,7 +130,9 @@ impl Broker {
         let fetch_context = Arc::new(FetchContext {
             in_flight,
             leaders: Arc::clone(&leaders),
-            standing: controller.as_ref().map_or_else(|| Arc::new(Standing::new()), |controller| Arc::clone(controller.standing())),
+            standing: controller
+                .as_ref()
+                .map_or_else(|| Arc::new(Standing::new()), |controller| Arc::clone(controller.standing())),
             draining,
             clock: Arc::clone(&clock),
             metadata: metadata.clone(),
@@ -177,7 +179,8 @@ impl Broker {
         Ok(broker)
     }
 
-    /// Refuses new appends, answers fetches that wait, finishes the appends that were admitted, syncs and closes every log.
+    /// Refuses new appends, answers fetches that wait, finishes the appends that were admitted, syncs and closes every
+    /// log.
     pub async fn stop(&self) {
         self.drain();
         self.inner.groups.stop();
@@ -248,7 +251,8 @@ impl Broker {
         &self.inner.fetch_context.standing
     }
 
-    /// Waits briefly until all online nodes have the metadata of `version`. A client can then use a change through any node.
+    /// Waits briefly until all online nodes have the metadata of `version`. A client can then use a change through any
+    /// node.
     pub(crate) async fn spread(&self, version: u64) {
         self.partitions().wait_for_version(version).await;
         if let Some(controller) = self.controller() {
@@ -368,10 +372,15 @@ impl Broker {
     /// Finds an open partition that this node leads.
     ///
     /// # Errors
-    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not be opened.
+    /// [`Error::PartitionNotFound`], [`Error::NotLeader`], [`Error::LeaderUnavailable`], or why the partition could not
+    /// be opened.
     pub(crate) fn partition(&self, topic: &Topic, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
         let Some(state) = topic.partition(partition) else {
-            return Err(Error::PartitionNotFound { topic: topic.name.clone(), partition, partitions: topic.partition_count() });
+            return Err(Error::PartitionNotFound {
+                topic: topic.name.clone(),
+                partition,
+                partitions: topic.partition_count(),
+            });
         };
         match state.leader {
             Some(leader) if leader == self.inner.config.node_id => self.inner.partitions.get(topic.id, partition),
@@ -380,7 +389,8 @@ impl Broker {
         }
     }
 
-    /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was rejected.
+    /// Proposes a change of the metadata. Returns the metadata version that contains it, or why the change was
+    /// rejected.
     pub(crate) async fn propose(&self, command: Command) -> Result<Result<u64, CommandRejection>, Error> {
         match self.inner.quorum.propose(command).await? {
             CommandResult::Done { version } => Ok(Ok(version)),

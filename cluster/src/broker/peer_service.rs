@@ -38,7 +38,9 @@ impl PeerService {
             (Kind::Replicate, Some(broker)) => return Ok(broker.answer_peer(&request).await),
             (Kind::Partition | Kind::Group, Some(broker)) => Box::pin(broker.answer_for_client(&request)).await,
             // The caller expects the store of the partitions, which is not open yet.
-            (Kind::Replicate | Kind::Partition | Kind::Group, None) => PeerResponse { from, result: Err(PeerError::NotMe) },
+            (Kind::Replicate | Kind::Partition | Kind::Group, None) => {
+                PeerResponse { from, result: Err(PeerError::NotMe) }
+            }
             _ => PeerResponse { from, result: Box::pin(self.controller.answer(&request)).await },
         };
         Ok(response.encode().into())

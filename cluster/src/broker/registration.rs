@@ -1,5 +1,5 @@
-//! The commands that a broker proposes about itself: its registration, going online, the state of its replicas, and its controlled
-//! shutdown.
+//! The commands that a broker proposes about itself: its registration, going online, the state of its replicas, and its
+//! controlled shutdown.
 
 use std::time::Duration;
 
@@ -26,13 +26,19 @@ const RESIGN_INTERVAL: Duration = Duration::from_millis(500);
 const STOP_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Broker {
-    /// Has other in-sync replicas take over the partitions that this node leads, and takes it out of the in-sync replicas. Call this
-    /// before [`Broker::drain`]. Without a controller it gives up after some seconds.
+    /// Has other in-sync replicas take over the partitions that this node leads, and takes it out of the in-sync
+    /// replicas. Call this before [`Broker::drain`]. Without a controller it gives up after some seconds.
     pub async fn hand_over(&self) {
-        let Some(Node { node_id, broker_epoch, .. }) = self.own_node().filter(|_| self.metadata().image.nodes.len() > 1) else { return };
+        let Some(Node { node_id, broker_epoch, .. }) =
+            self.own_node().filter(|_| self.metadata().image.nodes.len() > 1)
+        else {
+            return;
+        };
         let proposing = self.propose_patiently(Command::StopNode { node_id, broker_epoch });
         let Ok(Ok(decision)) = timeout(STOP_TIMEOUT, proposing).await else {
-            return tracing::warn!("no controller has moved the leaders of this node; that happens when the node is fenced");
+            return tracing::warn!(
+                "no controller has moved the leaders of this node; that happens when the node is fenced"
+            );
         };
 
         let Ok(version) = decision else { return };
@@ -57,7 +63,9 @@ impl Broker {
         self.propose_patiently(command).await?.map_err(refused)?;
         let image = self.metadata().image;
         if image.cluster_version < version::NODES && !image.topics.is_empty() {
-            self.propose(Command::RaiseLeaderEpochs { leader: config.node_id, above: LeaderEpoch::ZERO }).await?.map_err(refused)?;
+            self.propose(Command::RaiseLeaderEpochs { leader: config.node_id, above: LeaderEpoch::ZERO })
+                .await?
+                .map_err(refused)?;
         }
         if image.cluster_version >= version::OWNERS && image.nodes.len() == 1 && !image.topics.is_empty() {
             self.propose_patiently(Command::AgeLeaderEpochs { now: self.now() }).await?.map_err(refused)?;
@@ -86,7 +94,8 @@ impl Broker {
         Ok(())
     }
 
-    /// Returns when the node is not fenced. A node that sees its own fencing has current metadata, and reaches the controller.
+    /// Returns when the node is not fenced. A node that sees its own fencing has current metadata, and reaches the
+    /// controller.
     async fn unfence(&self, lost: Vec<PartitionId>) -> Result<(), Error> {
         while let Some(node) = self.own_node().filter(|node| node.state == NodeState::Fenced) {
             if node.process.as_ref() != Some(&self.inner.process) {
@@ -96,7 +105,9 @@ impl Broker {
             }
             let lost = lost.clone();
             let failed = self.partitions().failed();
-            let _ = self.propose_patiently(Command::UnfenceNode { node_id: node.node_id, since: node.since, lost, failed }).await?;
+            let _ = self
+                .propose_patiently(Command::UnfenceNode { node_id: node.node_id, since: node.since, lost, failed })
+                .await?;
         }
         Ok(())
     }
@@ -105,7 +116,11 @@ impl Broker {
     async fn stay_online(self) {
         let mut metadata = self.inner.metadata.clone();
         let node_id = self.config().node_id;
-        while metadata.wait_for(|now| now.image.nodes.get(&node_id).is_some_and(|node| node.state == NodeState::Fenced)).await.is_ok() {
+        while metadata
+            .wait_for(|now| now.image.nodes.get(&node_id).is_some_and(|node| node.state == NodeState::Fenced))
+            .await
+            .is_ok()
+        {
             if self.is_draining() {
                 return;
             }
@@ -195,7 +210,8 @@ impl Broker {
         self.partitions().remove_damaged_files().await;
         let partitions = self.partitions().close_damaged().await;
         if !partitions.is_empty()
-            && let Ok(Ok(version)) = self.propose(Command::DiscardReplicas { node_id: self.config().node_id, partitions }).await
+            && let Ok(Ok(version)) =
+                self.propose(Command::DiscardReplicas { node_id: self.config().node_id, partitions }).await
         {
             self.partitions().wait_for_version(version).await;
         }

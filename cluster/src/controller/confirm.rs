@@ -1,4 +1,5 @@
-//! Asks the other members for the versions of their metadata, and keeps the standing of this node. Members answer from memory.
+//! Asks the other members for the versions of their metadata, and keeps the standing of this node. Members answer from
+//! memory.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -94,7 +95,9 @@ impl Controller {
 
         // A node that starts is fenced, which is no news.
         match (was_lost, is_lost, self.has_started()) {
-            (false, true, true) => tracing::warn!("the voters do not confirm this node; it serves no requests until they do"),
+            (false, true, true) => {
+                tracing::warn!("the voters do not confirm this node; it serves no requests until they do")
+            }
             (true, false, true) => tracing::info!("the voters confirm this node"),
             _ => {}
         }
@@ -123,9 +126,11 @@ impl Controller {
         }
 
         let own = self.hash.lock().clone();
-        let hashes_differ =
-            |reply: &ConfirmReply| Some(reply.hash.as_ref().filter(|_| reply.version == own.version)? != own.hash.as_ref()?);
-        let differs = if self.has_same_program(member.node_id) { reply.as_ref().and_then(hashes_differ) } else { Some(false) };
+        let hashes_differ = |reply: &ConfirmReply| {
+            Some(reply.hash.as_ref().filter(|_| reply.version == own.version)? != own.hash.as_ref()?)
+        };
+        let differs =
+            if self.has_same_program(member.node_id) { reply.as_ref().and_then(hashes_differ) } else { Some(false) };
         let answer = reply.map(|reply| Answer { asked_at: at, version: reply.version });
         self.confirmations().add(member, answer, differs, Instant::now());
     }
@@ -133,7 +138,8 @@ impl Controller {
     /// Another release may encode the same metadata in other bytes.
     fn has_same_program(&self, node: NodeId) -> bool {
         let image = self.metadata().image;
-        let program = |node| image.nodes.get(&node)?.process.as_ref().map(|process| (&process.release, process.versions));
+        let program =
+            |node| image.nodes.get(&node)?.process.as_ref().map(|process| (&process.release, process.versions));
         program(node) == program(self.identity().node_id)
     }
 
@@ -144,10 +150,15 @@ impl Controller {
 
         let version = self.metadata().version;
         let hashed = self.hash.lock();
-        ConfirmReply { version, hash: hashed.hash.clone().filter(|_| hashed.version == version), stamp: self.quorum.stamps().own() }
+        ConfirmReply {
+            version,
+            hash: hashed.hash.clone().filter(|_| hashed.version == version),
+            stamp: self.quorum.stamps().own(),
+        }
     }
 
-    /// Hashes each version of the metadata that has lasted for a heartbeat interval. The time for that grows with the metadata.
+    /// Hashes each version of the metadata that has lasted for a heartbeat interval. The time for that grows with the
+    /// metadata.
     pub(super) async fn keep_hash(self: Arc<Self>) {
         let mut metadata = self.quorum.watch();
         loop {
@@ -156,7 +167,8 @@ impl Controller {
 
             if metadata.has_changed().is_ok_and(|has_changed| !has_changed) && published.image.nodes.len() > 1 {
                 let VersionedImage { version, image } = published;
-                let hash = move || image.secret.map(|secret| secret.hash_of_snapshot(&MetadataState::snapshot_of(&image)));
+                let hash =
+                    move || image.secret.map(|secret| secret.hash_of_snapshot(&MetadataState::snapshot_of(&image)));
                 let hash = tokio::task::spawn_blocking(hash).await.ok().flatten();
                 *self.hash.lock() = Hashed { version, hash };
             }
@@ -166,7 +178,8 @@ impl Controller {
         }
     }
 
-    /// Renews the stamps from now on, while this node is a voter. Its process must be registered, so that its store is not old.
+    /// Renews the stamps from now on, while this node is a voter. Its process must be registered, so that its store is
+    /// not old.
     pub(crate) fn begin_stamps(self: &Arc<Self>) {
         self.spawn(Arc::clone(self).keep_stamps());
     }
@@ -197,9 +210,11 @@ impl Controller {
     pub(crate) async fn spread(&self, version: u64) -> bool {
         let image = self.metadata().image;
         let call = ConfirmCall { awaited: Some(version) };
-        let others = image.nodes.keys().filter(|node| **node != self.identity().node_id && image.online_since(**node).is_some());
+        let others =
+            image.nodes.keys().filter(|node| **node != self.identity().node_id && image.online_since(**node).is_some());
         let clients: Vec<_> = others.filter_map(|node| self.quorum.client(*node)).collect();
-        let calls: Vec<_> = clients.iter().map(|client| client.call_json::<ConfirmReply>(Kind::Confirm, &call, SPREAD_WAIT)).collect();
+        let calls: Vec<_> =
+            clients.iter().map(|client| client.call_json::<ConfirmReply>(Kind::Confirm, &call, SPREAD_WAIT)).collect();
         join_all(calls).await.iter().all(|reply| reply.as_ref().is_ok_and(|reply| reply.version >= version))
     }
 
@@ -209,7 +224,8 @@ impl Controller {
             return Some("the controller lacks changes of the metadata that this node has applied".to_owned());
         }
         let nodes: BTreeSet<_> = self.confirmations().differing();
-        (!nodes.is_empty()).then(|| format!("{} had other metadata at the same version", crate::faults::name_nodes(&nodes)))
+        (!nodes.is_empty())
+            .then(|| format!("{} had other metadata at the same version", crate::faults::name_nodes(&nodes)))
     }
 
     pub(super) fn confirmations(&self) -> parking_lot::MutexGuard<'_, Confirmations> {

@@ -1,4 +1,5 @@
-//! What the other members have answered when this node asked for the versions of their metadata. This module has no clock and does no I/O.
+//! What the other members have answered when this node asked for the versions of their metadata. This module has no
+//! clock and does no I/O.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
@@ -45,10 +46,22 @@ pub(super) struct Confirmations {
 
 impl Confirmations {
     /// Sets the other members. One that was online and silent for `patience` is unreachable until it answers.
-    pub(super) fn track(&mut self, members: &[NodeIdentity], is_online: impl Fn(NodeId) -> bool, patience: Duration, now: Instant) {
+    pub(super) fn track(
+        &mut self,
+        members: &[NodeIdentity],
+        is_online: impl Fn(NodeId) -> bool,
+        patience: Duration,
+        now: Instant,
+    ) {
         self.members.retain(|_, member| members.contains(&member.identity));
         for identity in members.iter().copied() {
-            let new = || Member { identity, answers: VecDeque::new(), differs: false, silent_since: now, is_unreachable: false };
+            let new = || Member {
+                identity,
+                answers: VecDeque::new(),
+                differs: false,
+                silent_since: now,
+                is_unreachable: false,
+            };
             let member = self.members.entry(identity.node_id).or_insert_with(new);
             if !is_online(identity.node_id) {
                 member.silent_since = now;
@@ -57,7 +70,8 @@ impl Confirmations {
         }
     }
 
-    /// Notes that a member has answered. An older program has no `answer`. `differs` is known if both had hashed the same version.
+    /// Notes that a member has answered. An older program has no `answer`. `differs` is known if both had hashed the
+    /// same version.
     pub(super) fn add(&mut self, from: NodeIdentity, answer: Option<Answer>, differs: Option<bool>, now: Instant) {
         let Some(member) = self.members.get_mut(&from.node_id).filter(|member| member.identity == from) else { return };
         member.silent_since = now;
@@ -70,14 +84,15 @@ impl Confirmations {
         }
     }
 
-    /// The lease that `voters` give a node whose metadata has `version`. `own_vote` is its id, if it is a member with its present store.
-    /// A voter confirms it for `time` after each question whose answer had no later version.
+    /// The lease that `voters` give a node whose metadata has `version`. `own_vote` is its id, if it is a member with
+    /// its present store. A voter confirms it for `time` after each question whose answer had no later version.
     pub(super) fn lease(&self, voters: &[NodeId], own_vote: Option<NodeId>, version: u64, time: Duration) -> Lease {
         let lease_of = |voter: &NodeId| {
             if Some(*voter) == own_vote {
                 return Lease::Endless;
             }
-            let answers = self.members.get(voter).filter(|member| !member.differs).into_iter().flat_map(|member| &member.answers);
+            let answers =
+                self.members.get(voter).filter(|member| !member.differs).into_iter().flat_map(|member| &member.answers);
             let reached = answers.filter(|answer| answer.version <= version);
             reached.map(|answer| Lease::Until(answer.asked_at + time)).max().unwrap_or(Lease::None)
         };
@@ -138,7 +153,11 @@ mod tests {
             }
 
             let voters: Vec<_> = voters.iter().copied().map(NodeId::new).collect();
-            assert_eq!(confirmations.lease(&voters, Some(NodeId::new(1)), 10, TIME), expected, "{voters:?} {answers:?}");
+            assert_eq!(
+                confirmations.lease(&voters, Some(NodeId::new(1)), 10, TIME),
+                expected,
+                "{voters:?} {answers:?}"
+            );
         }
     }
 

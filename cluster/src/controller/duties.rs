@@ -1,4 +1,5 @@
-//! What the active controller does by itself. The duties begin when this node becomes the controller, and end when it no longer is.
+//! What the active controller does by itself. The duties begin when this node becomes the controller, and end when it
+//! no longer is.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -48,7 +49,13 @@ impl Controller {
             // The previous controller has probably died.
             self.metadata().image.nodes.keys().for_each(|node| self.reported.add(*node));
             let duties = async {
-                tokio::join!(self.end_sessions(), self.probe_suspects(), self.watch_links(), self.keep_members(), self.keep_partitions())
+                tokio::join!(
+                    self.end_sessions(),
+                    self.probe_suspects(),
+                    self.watch_links(),
+                    self.keep_members(),
+                    self.keep_partitions()
+                )
             };
             tokio::select! {
                 _ = Box::pin(duties) => {}
@@ -63,11 +70,19 @@ impl Controller {
             let image = self.metadata().image;
             let now = Instant::now();
             let session_timeout = image.controller_config.session_timeout;
-            let nodes: BTreeSet<_> = self.quorum.membership().members.into_keys().chain(image.nodes.keys().copied()).collect();
+            let nodes: BTreeSet<_> =
+                self.quorum.membership().members.into_keys().chain(image.nodes.keys().copied()).collect();
             let others = nodes.into_iter().filter(|node| *node != self.identity().node_id);
-            self.sessions().track(others.map(|node| (node, image.nodes.get(&node).map_or(0, |node| node.since))), session_timeout, now);
-            let expired: Vec<_> = self.sessions().expired(session_timeout, now).filter(|(node, _)| is_unfenced(&image, *node)).collect();
-            if !expired.is_empty() && self.sessions().lacks_majority(&self.quorum.membership().voters, session_timeout / 2, now) {
+            self.sessions().track(
+                others.map(|node| (node, image.nodes.get(&node).map_or(0, |node| node.since))),
+                session_timeout,
+                now,
+            );
+            let expired: Vec<_> =
+                self.sessions().expired(session_timeout, now).filter(|(node, _)| is_unfenced(&image, *node)).collect();
+            if !expired.is_empty()
+                && self.sessions().lacks_majority(&self.quorum.membership().voters, session_timeout / 2, now)
+            {
                 // Otherwise a node that can call the others, and cannot be called, would fence all of them.
                 tracing::warn!("most voters send no heartbeats to this controller; it lets them elect another one");
                 self.quorum.step_aside();
@@ -106,16 +121,20 @@ impl Controller {
         }
     }
 
-    /// Fences one end of a link that has been reported as cut for a session timeout. That node stays fenced until the link works.
+    /// Fences one end of a link that has been reported as cut for a session timeout. That node stays fenced until the
+    /// link works.
     async fn watch_links(&self) {
         let mut suspect: Option<(NodeId, Instant)> = None;
         loop {
             let image = self.metadata().image;
             let config = image.controller_config;
-            let worst = worst_linked(&self.reports(), self.identity().node_id, |node| image.online_since(node).is_some());
+            let worst =
+                worst_linked(&self.reports(), self.identity().node_id, |node| image.online_since(node).is_some());
             suspect = worst.map(|node| suspect.filter(|(known, _)| *known == node).unwrap_or((node, Instant::now())));
 
-            if let Some((node, _)) = suspect.take_if(|(_, since)| image.has_evidence() && since.elapsed() >= config.session_timeout) {
+            if let Some((node, _)) =
+                suspect.take_if(|(_, since)| image.has_evidence() && since.elapsed() >= config.session_timeout)
+            {
                 self.fence(node, image.nodes[&node].since, "its link to another node is cut").await;
             }
             sleep(config.heartbeat_interval).await;
@@ -130,7 +149,8 @@ impl Controller {
 
     /// Proposes a command. Returns whether it was applied. If not, the next check finds the same need.
     async fn decide(&self, command: Command) -> bool {
-        self.quorum.check_leading().is_ok() && matches!(self.quorum.propose(command).await, Ok(CommandResult::Done { .. }))
+        self.quorum.check_leading().is_ok()
+            && matches!(self.quorum.propose(command).await, Ok(CommandResult::Done { .. }))
     }
 
     async fn keep_members(&self) {
@@ -153,13 +173,17 @@ impl Controller {
         }
         let voters = membership.voters.iter().copied().collect();
         let config = image.controller_config;
-        let next = next_voters(&voters, self.identity().node_id, &self.fit_members(&image, &membership), config.quorum_size);
+        let next =
+            next_voters(&voters, self.identity().node_id, &self.fit_members(&image, &membership), config.quorum_size);
         if next != voters {
             self.quorum.set_voters(&next, true).await?;
             tracing::info!("the voters are now {}", next.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "));
             return Ok(());
         }
-        let dead = self.sessions().expired(config.learner_timeout, Instant::now()).find(|(node, _)| membership.learners.contains(node));
+        let dead = self
+            .sessions()
+            .expired(config.learner_timeout, Instant::now())
+            .find(|(node, _)| membership.learners.contains(node));
         if let Some((node, _)) = dead.filter(|(node, _)| !is_unfenced(&image, *node)) {
             self.quorum.remove_learner(node).await?;
             tracing::warn!("node {node} does not answer and gets no metadata any more; it joins again when it returns");
@@ -170,8 +194,12 @@ impl Controller {
     /// The members that are fit to vote.
     pub(super) fn fit_members<'a>(&self, image: &'a MetadataImage, membership: &QuorumMembership) -> Vec<Fit<'a>> {
         let needed = self.quorum.metrics().last_log_index.unwrap_or(0).saturating_sub(VOTER_LAG_MAX);
-        let has_log = |node: NodeId| membership.members.get(&node).is_some_and(|member| member.matched_index >= Some(needed));
-        let fit = image.nodes.values().filter(|node| node.roles().controller && node.state == NodeState::Online && has_log(node.node_id));
+        let has_log =
+            |node: NodeId| membership.members.get(&node).is_some_and(|member| member.matched_index >= Some(needed));
+        let fit = image
+            .nodes
+            .values()
+            .filter(|node| node.roles().controller && node.state == NodeState::Online && has_log(node.node_id));
         fit.map(|node| Fit { node_id: node.node_id, rack: node.rack.as_deref() }).collect()
     }
 
@@ -192,7 +220,12 @@ impl Controller {
                 };
                 checked_version = if is_done { published.version } else { 0 };
             }
-            if published.image.controller_config.rebalance_interval.is_some_and(|interval| balanced_at.elapsed() >= interval) {
+            if published
+                .image
+                .controller_config
+                .rebalance_interval
+                .is_some_and(|interval| balanced_at.elapsed() >= interval)
+            {
                 balanced_at = Instant::now();
                 if is_unbalanced(&published.image) {
                     self.decide(Command::ElectLeaders { kind: RequestedElection::Preferred, partitions: None }).await;
@@ -209,19 +242,25 @@ fn is_unfenced(image: &MetadataImage, node: NodeId) -> bool {
 /// Whether a preferred leader could lead its partition and does not.
 fn is_unbalanced(image: &MetadataImage) -> bool {
     image.partitions().any(|(.., partition)| {
-        let preferred = partition.replicas.first().filter(|node| partition.leader != Some(**node) && partition.in_sync.contains(node));
+        let preferred = partition
+            .replicas
+            .first()
+            .filter(|node| partition.leader != Some(**node) && partition.in_sync.contains(node));
         preferred.and_then(|node| image.nodes.get(node)).is_some_and(|node| node.is_available())
     })
 }
 
-/// The reassignment that gives the partitions of one internal topic the default replication factor, if one has fewer replicas.
+/// The reassignment that gives the partitions of one internal topic the default replication factor, if one has fewer
+/// replicas.
 fn raise_internal_topics(image: &MetadataImage) -> Option<Command> {
     let available = u16::try_from(image.brokers().filter(|node| node.is_available()).count()).unwrap_or(u16::MAX);
     let wanted = image.default_replication_factor().min(available);
     let topic = image.topics.values().find(|topic| topic.name.is_internal() && topic.replication_factor < wanted)?;
     let mut placement = Placement::new(image, Some(topic.id));
-    let short =
-        image.partitions().filter(|(of, _, state)| of.id == topic.id && state.moving.is_none() && state.replicas.len() < wanted.into());
-    let moves: Vec<_> = short.map(|(_, index, state)| ((topic.id, index), placement.extend(state.replicas.clone(), wanted))).collect();
+    let short = image
+        .partitions()
+        .filter(|(of, _, state)| of.id == topic.id && state.moving.is_none() && state.replicas.len() < wanted.into());
+    let moves: Vec<_> =
+        short.map(|(_, index, state)| ((topic.id, index), placement.extend(state.replicas.clone(), wanted))).collect();
     (!moves.is_empty()).then_some(Command::Reassign { moves, throttle: None })
 }

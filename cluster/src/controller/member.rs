@@ -1,7 +1,8 @@
 //! What each node does to be a member: it sends heartbeats, and asks to join as long as they are not answered.
 //!
-//! A node with an empty store founds a cluster only if it is the first founder and all other founders answer that they have none. So nodes
-//! that have lost their stores never found a second cluster beside a node that still has the first one.
+//! A node with an empty store founds a cluster only if it is the first founder and all other founders answer that they
+//! have none. So nodes that have lost their stores never found a second cluster beside a node that still has the first
+//! one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -60,16 +61,22 @@ impl Controller {
         }
     }
 
-    /// Returns whether the controller has answered. A node whose address has changed sends no heartbeat, because it has to join again.
+    /// Returns whether the controller has answered. A node whose address has changed sends no heartbeat, because it has
+    /// to join again.
     async fn heartbeat(&self, leader: Option<NodeId>, heartbeat: &Heartbeat) -> bool {
         let me = self.identity();
-        let is_known =
-            self.quorum.client(me.node_id).is_some_and(|known| known.to == me && known.address.as_ref() == Some(&self.config.peer_address));
+        let is_known = self
+            .quorum
+            .client(me.node_id)
+            .is_some_and(|known| known.to == me && known.address.as_ref() == Some(&self.config.peer_address));
         match leader.filter(|_| is_known && self.metadata().image.cluster_id.is_some()) {
             None => false,
             Some(leader) if leader == me.node_id => self.take_heartbeat(leader, heartbeat).is_ok(),
             Some(leader) => {
-                let Ok(reports) = self.quorum.pass_on::<Option<Reports>>(leader, Kind::Heartbeat, heartbeat).await else { return false };
+                let Ok(reports) = self.quorum.pass_on::<Option<Reports>>(leader, Kind::Heartbeat, heartbeat).await
+                else {
+                    return false;
+                };
                 let reports = reports.into_iter().flatten().map(|(node, report)| (node, (report, Instant::now())));
                 *self.reports.lock() = reports.collect();
                 true
@@ -80,7 +87,8 @@ impl Controller {
     pub(super) async fn stay_member(self: Arc<Self>) {
         loop {
             if !self.is_answered() {
-                let status = Box::pin(self.join()).await.unwrap_or_else(|error| Some(MemberStatus::Waiting(error.to_string())));
+                let status =
+                    Box::pin(self.join()).await.unwrap_or_else(|error| Some(MemberStatus::Waiting(error.to_string())));
                 if let Some(status) = status.filter(|_| !self.is_answered()) {
                     self.set_status(status);
                 }
@@ -98,7 +106,8 @@ impl Controller {
         self.answered_at.lock().is_some_and(|at| at.elapsed() < session_timeout)
     }
 
-    /// Asks all known addresses. Returns the node's status, unless it is accepted: then its next heartbeat will be answered.
+    /// Asks all known addresses. Returns the node's status, unless it is accepted: then its next heartbeat will be
+    /// answered.
     async fn join(self: &Arc<Self>) -> Result<Option<MemberStatus>, QuorumError> {
         let me = self.introduction().await?;
         if self.quorum.check_leading().is_ok() {
@@ -114,7 +123,9 @@ impl Controller {
             // A node of another cluster may have got the address of a member. It must not end a node that has data.
             let may_refuse = me.is_empty || self.quorum.client(from.node_id).is_some_and(|known| known.to == from);
             Ok(match reply {
-                Ok(JoinReply::Refused(reason)) if !may_refuse => (from.node_id, Ok(JoinReply::Wait(format!("{address}: {reason}")))),
+                Ok(JoinReply::Refused(reason)) if !may_refuse => {
+                    (from.node_id, Ok(JoinReply::Wait(format!("{address}: {reason}"))))
+                }
                 reply => (from.node_id, reply),
             })
         };
@@ -131,7 +142,12 @@ impl Controller {
     fn addresses(&self, me: &Introduction) -> BTreeMap<String, Option<NodeId>> {
         let seeds = self.config.seeds.iter().map(|address| (address.clone(), None));
         let founders = self.config.founders.iter().map(|(node, address)| (address.clone(), Some(*node)));
-        let members = self.quorum.membership().members.into_iter().filter_map(|(node, member)| Some((member.peer_address?, Some(node))));
+        let members = self
+            .quorum
+            .membership()
+            .members
+            .into_iter()
+            .filter_map(|(node, member)| Some((member.peer_address?, Some(node))));
         seeds
             .chain(founders)
             .chain(members)
@@ -140,7 +156,9 @@ impl Controller {
     }
 
     fn may_found(&self, me: &Introduction, replies: &[Asked]) -> bool {
-        let has_none = |node: &NodeId| replies.iter().any(|reply| matches!(reply, Ok((from, Ok(JoinReply::NoCluster))) if from == node));
+        let has_none = |node: &NodeId| {
+            replies.iter().any(|reply| matches!(reply, Ok((from, Ok(JoinReply::NoCluster))) if from == node))
+        };
         let knows_cluster = replies.iter().flatten().any(|(_, reply)| *reply != Ok(JoinReply::NoCluster));
         let mut founders = self.config.founders.keys();
         me.is_empty && !knows_cluster && founders.next() == Some(&me.node.node_id) && founders.all(has_none)
@@ -177,9 +195,13 @@ fn status_after<'a>(
             Ok((_, Ok(JoinReply::Accepted))) => return None,
             Ok((_, Ok(JoinReply::Refused(reason)))) => refusal = Some(reason.clone()),
             Ok((_, Ok(JoinReply::Wait(reason)))) => advice = Some(reason.clone()),
-            Ok((node, Ok(JoinReply::NoCluster))) => others.push(format!("node {node} at {address} has an empty metadata store")),
+            Ok((node, Ok(JoinReply::NoCluster))) => {
+                others.push(format!("node {node} at {address} has an empty metadata store"))
+            }
             Ok((node, Err(_))) => others.push(format!("node {node} at {address} reaches no controller")),
-            Err(CallError::Unreachable(error)) if error.failure == CallFailure::Rejected => rejected.push(format!("{address}: {error}")),
+            Err(CallError::Unreachable(error)) if error.failure == CallFailure::Rejected => {
+                rejected.push(format!("{address}: {error}"))
+            }
             Err(error) => others.push(format!("{address}: {error}")),
         }
     }

@@ -1,8 +1,9 @@
-//! Changes of the members: nodes that join, and an operator's `add`, `remove` and `replace`. The controller makes one at a time.
+//! Changes of the members: nodes that join, and an operator's `add`, `remove` and `replace`. The controller makes one
+//! at a time.
 //!
-//! A node is known by its id together with the id of its metadata store. A node with another store has forgotten its votes and the
-//! entries that it has acknowledged. It is never accepted in the place of the old one: the old one is removed, and the new one is added as
-//! a learner.
+//! A node is known by its id together with the id of its metadata store. A node with another store has forgotten its
+//! votes and the entries that it has acknowledged. It is never accepted in the place of the old one: the old one is
+//! removed, and the new one is added as a learner.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -39,7 +40,9 @@ impl Controller {
         match self.quorum.on_leader(by).await? {
             ChangeReply::Done { node_id, version } => {
                 let mut metadata = self.quorum.watch();
-                let _ = tokio::time::timeout(SHOWN_TIMEOUT, metadata.wait_for(|published| published.version >= version)).await;
+                let _ =
+                    tokio::time::timeout(SHOWN_TIMEOUT, metadata.wait_for(|published| published.version >= version))
+                        .await;
                 Ok(node_id)
             }
             ChangeReply::NodeNotFound(node_id) => Err(Error::NodeNotFound(node_id)),
@@ -63,7 +66,11 @@ impl Controller {
     }
 
     /// Answers a node that asks to join. `caller` is that node, or a member that passes its call on to the controller.
-    pub(super) async fn answer_join(self: &Arc<Self>, caller: NodeIdentity, node: Introduction) -> Result<JoinReply, QuorumError> {
+    pub(super) async fn answer_join(
+        self: &Arc<Self>,
+        caller: NodeIdentity,
+        node: Introduction,
+    ) -> Result<JoinReply, QuorumError> {
         if self.quorum.is_empty().await? {
             return Ok(JoinReply::NoCluster);
         }
@@ -97,7 +104,8 @@ impl Controller {
             return Ok(objection);
         }
         let is_registered = self.metadata().image.nodes.contains_key(&node_id);
-        let may_join = is_by_operator || (node.joins_itself && (self.config.has_secret || self.config.founders.contains_key(&node_id)));
+        let may_join = is_by_operator
+            || (node.joins_itself && (self.config.has_secret || self.config.founders.contains_key(&node_id)));
         match known {
             Some(known) if known.to != *identity => {
                 return Ok(JoinReply::Wait(format!(
@@ -111,7 +119,9 @@ impl Controller {
                 )));
             }
             None if node.is_empty && !may_join => {
-                return Ok(JoinReply::Wait(format!("the node does not join by itself; run: tidegate cluster add {address}")));
+                return Ok(JoinReply::Wait(format!(
+                    "the node does not join by itself; run: tidegate cluster add {address}"
+                )));
             }
             None if self.quorum.membership().members.len() >= MEMBERS_MAX => {
                 return Ok(JoinReply::Wait(format!("the cluster has {MEMBERS_MAX} nodes, which is the limit")));
@@ -119,7 +129,9 @@ impl Controller {
             Some(_) | None => {}
         }
         if !self.hello(Some(node_id), address).await.is_ok_and(|found| found.node == *identity) {
-            return Ok(JoinReply::Wait(format!("the controller does not reach node {node_id} at {address}; check advertised.listeners")));
+            return Ok(JoinReply::Wait(format!(
+                "the controller does not reach node {node_id} at {address}; check advertised.listeners"
+            )));
         }
         self.quorum.set_member(*identity, Some(address.clone())).await?;
         tracing::info!("node {node_id} at {address} is a member of the cluster");
@@ -131,7 +143,9 @@ impl Controller {
         let image = self.metadata().image;
         let node_id = node.node.node_id;
         if let Some((own, other)) = image.cluster_id.zip(node.cluster_id).filter(|(own, other)| own != other) {
-            return Some(JoinReply::Refused(format!("node {node_id} belongs to cluster {other}, but this is cluster {own}")));
+            return Some(JoinReply::Refused(format!(
+                "node {node_id} belongs to cluster {other}, but this is cluster {own}"
+            )));
         }
         if image.config.is_none() {
             return Some(JoinReply::Wait("the cluster is being founded".to_owned()));
@@ -142,14 +156,17 @@ impl Controller {
         if !node.versions.contains(image.cluster_version) {
             let versions = node.versions;
             let version = image.cluster_version;
-            return Some(JoinReply::Refused(format!("node {node_id} supports cluster versions {versions}, but the cluster has {version}")));
+            return Some(JoinReply::Refused(format!(
+                "node {node_id} supports cluster versions {versions}, but the cluster has {version}"
+            )));
         }
         let known = self.quorum.client(node_id)?;
         let address = known.address.filter(|address| *address != node.peer_address)?;
         let running = self.hello(Some(node_id), &address).await.ok().filter(|running| running.node == known.to)?;
         // The node itself may answer at its old address too.
-        (running.peer_address != node.peer_address)
-            .then(|| JoinReply::Refused(format!("node.id {node_id} is in use: another node with this id runs at {address}")))
+        (running.peer_address != node.peer_address).then(|| {
+            JoinReply::Refused(format!("node.id {node_id} is in use: another node with this id runs at {address}"))
+        })
     }
 
     async fn add(&self, address: &str) -> Result<ChangeReply, QuorumError> {
@@ -176,7 +193,8 @@ impl Controller {
         let others: BTreeSet<_> = membership.voters.iter().copied().filter(|voter| *voter != node_id).collect();
         let mut fit = self.fit_members(&image, &membership);
         fit.retain(|fit| fit.node_id != node_id);
-        let has_majority = |voters: &BTreeSet<_>| 2 * fit.iter().filter(|fit| voters.contains(&fit.node_id)).count() > voters.len();
+        let has_majority =
+            |voters: &BTreeSet<_>| 2 * fit.iter().filter(|fit| voters.contains(&fit.node_id)).count() > voters.len();
         // The number of voters stays odd.
         let voters = voters::fill(others.clone(), &fit, others.len() | 1).filter(has_majority);
         let is_voter = others.len() < membership.voters.len();
@@ -207,7 +225,12 @@ impl Controller {
         let address = address.or(known_address).unwrap_or_default();
         let node = match self.hello(Some(node_id), &address).await {
             Ok(node) if node.node.node_id == node_id => node,
-            Ok(other) => return Ok(ChangeReply::Refused(format!("node {} runs at {address}, not node {node_id}", other.node.node_id))),
+            Ok(other) => {
+                return Ok(ChangeReply::Refused(format!(
+                    "node {} runs at {address}, not node {node_id}",
+                    other.node.node_id
+                )));
+            }
             Err(error) => return Ok(ChangeReply::Refused(format!("start node {node_id} first; {address}: {error}"))),
         };
         if known.is_some_and(|known| known.to != node.node) {

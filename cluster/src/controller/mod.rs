@@ -1,5 +1,5 @@
-//! The tasks that make several nodes a cluster. Each node with a peer listener runs them; the leader of the metadata quorum is the active
-//! controller. They only propose commands: [`crate::metadata::state`] decides.
+//! The tasks that make several nodes a cluster. Each node with a peer listener runs them; the leader of the metadata
+//! quorum is the active controller. They only propose commands: [`crate::metadata::state`] decides.
 //!
 //! | module | runs on | subject |
 //! |---|---|---|
@@ -57,9 +57,11 @@ pub struct MemberConfig {
     pub peer_address: String,
     /// The cluster that the node is configured for, or that its data directory belongs to.
     pub cluster_id: Option<ClusterId>,
-    /// The id and the secret of a cluster that this node founds. `None` if its data directory has belonged to a cluster.
+    /// The id and the secret of a cluster that this node founds. `None` if its data directory has belonged to a
+    /// cluster.
     pub new_cluster: Option<(ClusterId, ClusterSecret)>,
-    /// The nodes that found a cluster together, with their peer addresses. The first one founds it when all have empty stores.
+    /// The nodes that found a cluster together, with their peer addresses. The first one founds it when all have empty
+    /// stores.
     pub founders: BTreeMap<NodeId, String>,
     /// Peer addresses of other nodes of the cluster.
     pub seeds: Vec<String>,
@@ -152,7 +154,9 @@ impl Controller {
             Kind::Hello => Ok(json(&self.introduction().await.map_err(stopped)?)),
             Kind::Confirm => Ok(json(&self.answer_confirm(parse(&request.body)?).await)),
             Kind::Join => Ok(json(&self.answer_join(request.from, parse(&request.body)?).await)),
-            Kind::Heartbeat | Kind::ChangeMembers if !self.quorum.is_member(request.from) => Err(PeerError::UnknownStore),
+            Kind::Heartbeat | Kind::ChangeMembers if !self.quorum.is_member(request.from) => {
+                Err(PeerError::UnknownStore)
+            }
             Kind::Heartbeat => Ok(json(&self.take_heartbeat(request.from.node_id, &parse(&request.body)?))),
             Kind::ChangeMembers => Ok(json(&self.change_here(parse(&request.body)?).await)),
             _ => self.quorum.answer(request).await,
@@ -249,7 +253,10 @@ impl Controller {
     }
 
     /// Runs a task until it ends or the node stops. It does not end with its caller.
-    fn spawn<T: Send + 'static>(&self, task: impl Future<Output = T> + Send + 'static) -> tokio::task::JoinHandle<Option<T>> {
+    fn spawn<T: Send + 'static>(
+        &self,
+        task: impl Future<Output = T> + Send + 'static,
+    ) -> tokio::task::JoinHandle<Option<T>> {
         let stopped = self.stopped.clone();
         let task = Box::pin(task);
         self.tasks.spawn(async move { stopped.run_until_cancelled(task).await })

@@ -1,7 +1,7 @@
 //! The sessions of the nodes, as the active controller keeps them in memory. This module has no clock and does no I/O.
 //!
-//! A new controller gives every node a full session. The previous controller gets three quarters of one, because it was silent during
-//! the election.
+//! A new controller gives every node a full session. The previous controller gets three quarters of one, because it was
+//! silent during the election.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -35,7 +35,8 @@ impl Sessions {
         Self { sessions: BTreeMap::new(), checked_at: now, previous }
     }
 
-    /// Takes the heartbeat of a node that has `applied` the metadata up to a version, while the controller has `version`.
+    /// Takes the heartbeat of a node that has `applied` the metadata up to a version, while the controller has
+    /// `version`.
     pub(super) fn heard(&mut self, node: NodeId, applied: u64, version: u64, now: Instant) {
         if let Some(session) = self.sessions.get_mut(&node) {
             session.heard_at = now;
@@ -44,8 +45,8 @@ impl Sessions {
         }
     }
 
-    /// Sets the nodes, each with its `since`. Call this at short intervals: if half of `timeout` has passed since the last call, this node
-    /// was paused and has missed heartbeats, and all sessions begin again.
+    /// Sets the nodes, each with its `since`. Call this at short intervals: if half of `timeout` has passed since the
+    /// last call, this node was paused and has missed heartbeats, and all sessions begin again.
     pub(super) fn track(&mut self, nodes: impl IntoIterator<Item = (NodeId, u64)>, timeout: Duration, now: Instant) {
         let mut known = std::mem::take(&mut self.sessions);
         if now > self.checked_at + timeout / 2 {
@@ -54,21 +55,31 @@ impl Sessions {
         self.checked_at = now;
         for (node, since) in nodes {
             let session = known.remove(&node).filter(|session| session.since == since);
-            let heard_at = self.previous.take_if(|previous| *previous == node).and_then(|_| now.checked_sub(timeout / 4)).unwrap_or(now);
+            let heard_at = self
+                .previous
+                .take_if(|previous| *previous == node)
+                .and_then(|_| now.checked_sub(timeout / 4))
+                .unwrap_or(now);
             self.sessions.insert(node, session.unwrap_or(Session { since, heard_at, behind: None }));
         }
     }
 
     /// Whether at least half of the voters have sent no heartbeat for `time`.
     pub(super) fn lacks_majority(&self, voters: &[NodeId], time: Duration, now: Instant) -> bool {
-        let silent = voters.iter().filter_map(|voter| self.sessions.get(voter)).filter(|session| now > session.heard_at + time).count();
+        let silent = voters
+            .iter()
+            .filter_map(|voter| self.sessions.get(voter))
+            .filter(|session| now > session.heard_at + time)
+            .count();
         silent > 0 && 2 * silent >= voters.len()
     }
 
     /// The nodes that have sent no heartbeat for `timeout`, or whose metadata is stale, each with its `since`.
     pub(super) fn expired(&self, timeout: Duration, now: Instant) -> impl Iterator<Item = (NodeId, u64)> {
-        let is_stale = move |session: &Session| session.behind.is_some_and(|(_, since)| now > since + STALE_SESSIONS * timeout);
-        let expired = self.sessions.iter().filter(move |(_, session)| now > session.heard_at + timeout || is_stale(session));
+        let is_stale =
+            move |session: &Session| session.behind.is_some_and(|(_, since)| now > since + STALE_SESSIONS * timeout);
+        let expired =
+            self.sessions.iter().filter(move |(_, session)| now > session.heard_at + timeout || is_stale(session));
         expired.map(|(node, session)| (*node, session.since))
     }
 }
@@ -80,7 +91,8 @@ mod tests {
     const NODE: NodeId = NodeId::new(2);
     const TIMEOUT: Duration = Duration::from_secs(2);
 
-    /// The first time in ms at which the node has expired, if the controller checks every 100 ms unless `step` returns false.
+    /// The first time in ms at which the node has expired, if the controller checks every 100 ms unless `step` returns
+    /// false.
     fn expires_at(mut step: impl FnMut(&mut Sessions, u64, Instant) -> Option<u64>) -> Option<u64> {
         let start = Instant::now();
         let mut sessions = Sessions::new(start, None);
@@ -92,7 +104,8 @@ mod tests {
         })
     }
 
-    /// A session ends after the timeout, counted from the last heartbeat, from the last change of the node, or from the controller's start.
+    /// A session ends after the timeout, counted from the last heartbeat, from the last change of the node, or from the
+    /// controller's start.
     #[test]
     fn silent_nodes_expire() {
         assert_eq!(expires_at(|_, _, _| Some(1)), Some(2_100));
@@ -128,7 +141,8 @@ mod tests {
         assert_eq!(expires_at(|_, ms, _| (!(1_000..9_000).contains(&ms)).then_some(1)), Some(11_100));
     }
 
-    /// A node that receives no metadata expires although it sends heartbeats. A node that is always a little behind does not.
+    /// A node that receives no metadata expires although it sends heartbeats. A node that is always a little behind
+    /// does not.
     #[test]
     fn stale_nodes_expire() {
         let with_applied = |applied: fn(u64) -> u64| {

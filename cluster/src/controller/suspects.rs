@@ -1,4 +1,5 @@
-//! Notices nodes whose connections are refused or reset, so that the controller need not wait for the end of their sessions.
+//! Notices nodes whose connections are refused or reset, so that the controller need not wait for the end of their
+//! sessions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

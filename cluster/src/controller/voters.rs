@@ -13,8 +13,8 @@ pub(super) struct Fit<'a> {
 
 /// The voters that the quorum should have next. `size` is `controller.quorum.size`.
 ///
-/// Voters stay unless there are more than `size`; a voter that is down is not exchanged. The number is even only after a voter was removed
-/// to be replaced, and until a learner is fit.
+/// Voters stay unless there are more than `size`; a voter that is down is not exchanged. The number is even only after
+/// a voter was removed to be replaced, and until a learner is fit.
 pub(super) fn next_voters(voters: &BTreeSet<NodeId>, leader: NodeId, fit: &[Fit<'_>], size: usize) -> BTreeSet<NodeId> {
     if voters.len() > size {
         let fit_voters: Vec<_> = fit.iter().copied().filter(|fit| voters.contains(&fit.node_id)).collect();
@@ -24,11 +24,15 @@ pub(super) fn next_voters(voters: &BTreeSet<NodeId>, leader: NodeId, fit: &[Fit<
     odd_sizes.into_iter().find_map(|size| fill(voters.clone(), fit, size)).unwrap_or_else(|| voters.clone())
 }
 
-/// Adds fit members to `chosen` until there are `size`, first from racks with the fewest voters. `None` if there are too few.
+/// Adds fit members to `chosen` until there are `size`, first from racks with the fewest voters. `None` if there are
+/// too few.
 pub(super) fn fill(mut chosen: BTreeSet<NodeId>, fit: &[Fit<'_>], size: usize) -> Option<BTreeSet<NodeId>> {
     while chosen.len() < size {
-        let in_rack =
-            |rack| fit.iter().filter(|other| chosen.contains(&other.node_id) && other.rack.is_some() && other.rack == rack).count();
+        let in_rack = |rack| {
+            fit.iter()
+                .filter(|other| chosen.contains(&other.node_id) && other.rack.is_some() && other.rack == rack)
+                .count()
+        };
         let next = fit.iter().filter(|fit| !chosen.contains(&fit.node_id)).min_by_key(|fit| in_rack(fit.rack))?;
         chosen.insert(next.node_id);
     }
@@ -41,8 +45,10 @@ mod tests {
 
     fn next(voters: &[u64], fit: &[u64], size: usize) -> Vec<u64> {
         let racks = ["a", "a", "b", "b", "c", "c"];
-        let fit: Vec<_> =
-            fit.iter().map(|id| Fit { node_id: NodeId::new(*id), rack: Some(racks[usize::try_from(*id).unwrap() - 1]) }).collect();
+        let fit: Vec<_> = fit
+            .iter()
+            .map(|id| Fit { node_id: NodeId::new(*id), rack: Some(racks[usize::try_from(*id).unwrap() - 1]) })
+            .collect();
         let voters: BTreeSet<_> = voters.iter().copied().map(NodeId::new).collect();
         next_voters(&voters, *voters.last().unwrap(), &fit, size).into_iter().map(NodeId::get).collect()
     }

@@ -81,12 +81,16 @@ impl FaultKind {
     /// What an operator can do about the fault.
     pub const fn advice(self) -> &'static str {
         match self {
-            Self::NodeUnconfirmed => "use another node; check the network of this one, and that a majority of the voters runs",
+            Self::NodeUnconfirmed => {
+                "use another node; check the network of this one, and that a majority of the voters runs"
+            }
             Self::MetadataDiffers => {
                 "copy all data directories first, because the node that differs may be the only one with the latest changes; see the guide on clusters"
             }
             Self::NoController => "check that a majority of the voters runs, and their disks and network",
-            Self::NodeSilent => "check that node and its network; the controller fences it, and other replicas take over",
+            Self::NodeSilent => {
+                "check that node and its network; the controller fences it, and other replicas take over"
+            }
             Self::PartitionOffline => {
                 "repair the file that the detail names (for a damaged log, run `tidegate log repair` on the stopped node); a running node retries every 30 seconds"
             }
@@ -99,12 +103,18 @@ impl FaultKind {
             Self::ReplicaDiverged => {
                 "copy the partition's directory on that node if you need its records; `tidegate partition elect TOPIC PARTITION --unclean` removes them"
             }
-            Self::ReplicaDamaged => "check the disk and the kernel's log; the node copies the replica anew when another one is in sync",
-            Self::LinkCut => "check the network between the two nodes; the controller fences one of them until they reach each other",
+            Self::ReplicaDamaged => {
+                "check the disk and the kernel's log; the node copies the replica anew when another one is in sync"
+            }
+            Self::LinkCut => {
+                "check the network between the two nodes; the controller fences one of them until they reach each other"
+            }
             Self::PartitionReadOnly => {
                 "check the disk and the kernel's log; the node copies the partition's last segment, and then accepts records again"
             }
-            Self::DiskStalled => "check the disk and the kernel's log; the replica catches up when the write has finished",
+            Self::DiskStalled => {
+                "check the disk and the kernel's log; the replica catches up when the write has finished"
+            }
             Self::DiskFull => {
                 "free space on the disk: lower retention, trim or delete topics, or grow the disk; records are taken again by themselves"
             }
@@ -232,7 +242,12 @@ impl Faults {
 
     /// The partitions that have a fault of this kind.
     pub(crate) fn partitions_with(&self, kind: FaultKind) -> Vec<(TopicId, PartitionIndex)> {
-        self.lock().partitions.keys().filter(|(of, ..)| *of == kind).map(|(_, topic, partition)| (*topic, *partition)).collect()
+        self.lock()
+            .partitions
+            .keys()
+            .filter(|(of, ..)| *of == kind)
+            .map(|(_, topic, partition)| (*topic, *partition))
+            .collect()
     }
 
     /// Sets the cause of a fault of the whole node; `None` if the node does not have it.
@@ -246,7 +261,8 @@ impl Faults {
     pub(crate) fn set_shown_by(&self, image: &MetadataImage) {
         let now = self.clock.wall();
         let mut state = self.lock();
-        let before: BTreeMap<_, _> = state.partitions.extract_if(.., |(kind, ..), _| is_shown_by_metadata(*kind)).collect();
+        let before: BTreeMap<_, _> =
+            state.partitions.extract_if(.., |(kind, ..), _| is_shown_by_metadata(*kind)).collect();
 
         for (topic, index, of) in image.partitions() {
             let needed = of.in_sync_min(&topic.config);
@@ -259,9 +275,10 @@ impl Faults {
             };
             let key = (kind, topic.id, index);
             let since = before.get(&key).map_or(now, |entry| entry.since);
-            state
-                .partitions
-                .insert(key, Entry { partition: TopicPartition { topic: topic.name.clone(), partition: index }, since, detail });
+            state.partitions.insert(
+                key,
+                Entry { partition: TopicPartition { topic: topic.name.clone(), partition: index }, since, detail },
+            );
         }
     }
 
@@ -280,14 +297,17 @@ impl Faults {
     pub(crate) fn list(&self, image: &MetadataImage, me: NodeId) -> Vec<Fault> {
         let state = self.lock();
         // Compaction may report a fault of a topic that was deleted meanwhile.
-        let exists = |id: TopicId, entry: &Entry| image.topic(entry.partition.topic.as_str()).is_some_and(|topic| topic.id == id);
-        let of_partitions = state.partitions.iter().filter(|((_, id, _), entry)| exists(*id, entry)).map(|((kind, ..), entry)| Fault {
-            kind: *kind,
-            node: Some(me).filter(|_| !is_shown_by_metadata(*kind)),
-            partition: Some(entry.partition.clone()),
-            since: entry.since,
-            detail: entry.detail.clone(),
-        });
+        let exists = |id: TopicId, entry: &Entry| {
+            image.topic(entry.partition.topic.as_str()).is_some_and(|topic| topic.id == id)
+        };
+        let of_partitions =
+            state.partitions.iter().filter(|((_, id, _), entry)| exists(*id, entry)).map(|((kind, ..), entry)| Fault {
+                kind: *kind,
+                node: Some(me).filter(|_| !is_shown_by_metadata(*kind)),
+                partition: Some(entry.partition.clone()),
+                since: entry.since,
+                detail: entry.detail.clone(),
+            });
         let of_node = state.node.iter().map(|(kind, (since, cause))| Fault {
             kind: *kind,
             node: Some(me),
@@ -302,7 +322,8 @@ impl Faults {
     pub(crate) fn count(&self, image: &MetadataImage) -> [(Availability, usize); 3] {
         let topics = || image.topics.values();
         let all: usize = topics().map(|topic| topic.partitions.len()).sum();
-        let leaderless = topics().flat_map(|topic| &topic.partitions).filter(|partition| partition.leader.is_none()).count();
+        let leaderless =
+            topics().flat_map(|topic| &topic.partitions).filter(|partition| partition.leader.is_none()).count();
         let ids: BTreeSet<_> = topics().map(|topic| topic.id).collect();
         let state = self.lock();
         let with = |kind| state.partitions.keys().filter(|(of, topic, _)| *of == kind && ids.contains(topic)).count();
@@ -328,7 +349,11 @@ fn why_no_leader(image: &MetadataImage, partition: &PartitionState) -> String {
             Verdict::Gone => Vec::new(),
         };
     }
-    if awaited.is_empty() { "no replica has all records".to_owned() } else { format!("it waits for {}", name_nodes(&awaited)) }
+    if awaited.is_empty() {
+        "no replica has all records".to_owned()
+    } else {
+        format!("it waits for {}", name_nodes(&awaited))
+    }
 }
 
 /// "node 2", or "nodes 2, 3".
@@ -351,8 +376,11 @@ impl Reporter {
         let since = self.faults.clock.wall();
         let mut state = self.faults.lock();
         let key = (kind, self.topic, self.partition.partition);
-        let entry =
-            state.partitions.entry(key).or_insert_with(|| Entry { partition: self.partition.clone(), since, detail: String::new() });
+        let entry = state.partitions.entry(key).or_insert_with(|| Entry {
+            partition: self.partition.clone(),
+            since,
+            detail: String::new(),
+        });
         let is_new = entry.detail != detail;
         entry.detail = detail;
         is_new

@@ -24,16 +24,19 @@ fn topic(name: &str, id: u128) -> Arc<Topic> {
     })
 }
 
-/// The worst fault comes first, with the time when it was found. Faults beyond the limit are counted. A deleted topic has no faults.
+/// The worst fault comes first, with the time when it was found. Faults beyond the limit are counted. A deleted topic
+/// has no faults.
 #[test]
 fn the_worst_comes_first_and_the_rest_is_counted() {
     let clock = Arc::new(ManualClock::at(Timestamp::from_millis(5)));
     let faults = Faults::new(Arc::clone(&clock) as Arc<dyn Clock>);
     let a = topic("a", 1);
     let gone = topic("gone", 2);
-    let image = MetadataImage { topics: BTreeMap::from([(a.name.clone(), Arc::clone(&a))]), ..MetadataImage::default() };
-    let reporter =
-        |topic: &Topic, n| faults.reporter(topic.id, TopicPartition { topic: topic.name.clone(), partition: PartitionIndex::new(n) });
+    let image =
+        MetadataImage { topics: BTreeMap::from([(a.name.clone(), Arc::clone(&a))]), ..MetadataImage::default() };
+    let reporter = |topic: &Topic, n| {
+        faults.reporter(topic.id, TopicPartition { topic: topic.name.clone(), partition: PartitionIndex::new(n) })
+    };
     for n in 0..150 {
         reporter(&a, n).raise(FaultKind::PartitionReadOnly, "sync failed".to_owned());
     }

@@ -43,11 +43,15 @@ impl OwnPartitions {
             PartitionCall::Watch { of, generation, log_start, high_watermark } => {
                 reply(self.watch(&of, generation, log_start, high_watermark).await)
             }
-            PartitionCall::Read { of, generation, from, to, max_bytes } => match self.read(&of, generation, from, to, max_bytes).await {
-                Ok(Some((batches, next))) => encode(&Ok::<_, RemoteError>(Some(next)), &[batches]),
-                other => reply(other.map(|_| None::<Offset>)),
-            },
-            PartitionCall::Search { of, search: wanted, end } => reply(async { search(&*self.get(&of)?, wanted, end).await }.await),
+            PartitionCall::Read { of, generation, from, to, max_bytes } => {
+                match self.read(&of, generation, from, to, max_bytes).await {
+                    Ok(Some((batches, next))) => encode(&Ok::<_, RemoteError>(Some(next)), &[batches]),
+                    other => reply(other.map(|_| None::<Offset>)),
+                }
+            }
+            PartitionCall::Search { of, search: wanted, end } => {
+                reply(async { search(&*self.get(&of)?, wanted, end).await }.await)
+            }
             PartitionCall::Append { of, appends, .. } => reply(self.append(&of, &appends, batches, wait).await),
             PartitionCall::Lookup { of, stamps } => reply(async { self.get(&of)?.find_duplicate(stamps).await }.await),
             PartitionCall::FindKey { of, partitions, partition_count, ids } => {
@@ -65,7 +69,12 @@ impl OwnPartitions {
     /// [`Error::LeaderUnavailable`] unless this node leads the partition, or why it could not be opened.
     pub(super) fn get(&self, of: &PartitionRef) -> Result<Arc<Partition>, Error> {
         // A replaced leader takes its next role late if it hands over, or if its disk stalls.
-        let leader = self.metadata.borrow().image.topic(of.topic.as_str()).and_then(|topic| topic.partition(of.partition)?.leader);
+        let leader = self
+            .metadata
+            .borrow()
+            .image
+            .topic(of.topic.as_str())
+            .and_then(|topic| topic.partition(of.partition)?.leader);
         if leader != Some(self.registry.links().node().node_id) {
             return Err(Error::LeaderUnavailable);
         }
@@ -78,7 +87,13 @@ impl OwnPartitions {
         if self.get(of)?.epoch() == state.epoch { Ok(state) } else { Err(Error::LeaderUnavailable) }
     }
 
-    async fn watch(&self, of: &PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset) -> Result<LogState, Error> {
+    async fn watch(
+        &self,
+        of: &PartitionRef,
+        generation: Generation,
+        log_start: Offset,
+        high_watermark: Offset,
+    ) -> Result<LogState, Error> {
         let partition = self.get(of)?;
         let has_news = |now: &PartitionOffsets| {
             !is_of(now, generation) || now.high_watermark > high_watermark || partition.reader().log_start() > log_start
@@ -97,7 +112,11 @@ impl OwnPartitions {
     ) -> Result<Option<(Bytes, Offset)>, Error> {
         let max_bytes = max_bytes.min(READ_BYTES_MAX);
         let Ok(partition) = self.get(of) else {
-            return self.read_replica(of, generation.0, from, to, max_bytes).await.map(Some).ok_or(Error::LeaderUnavailable);
+            return self
+                .read_replica(of, generation.0, from, to, max_bytes)
+                .await
+                .map(Some)
+                .ok_or(Error::LeaderUnavailable);
         };
         let to = to.min(partition.marks().high_watermark);
         let found = partition.read(from, to, max_bytes, &self.in_flight).await;
@@ -105,7 +124,8 @@ impl OwnPartitions {
         if is_of(&self.get(of)?.marks(), generation) { found } else { Err(Error::LeaderUnavailable) }
     }
 
-    /// Reads from this node's replica, if that has the records. The leader of `epoch` has reported a high watermark of at least `to`.
+    /// Reads from this node's replica, if that has the records. The leader of `epoch` has reported a high watermark of
+    /// at least `to`.
     pub(super) async fn read_replica(
         &self,
         of: &PartitionRef,
@@ -114,7 +134,8 @@ impl OwnPartitions {
         to: Offset,
         max_bytes: usize,
     ) -> Option<(Bytes, Offset)> {
-        let replica = self.registry.replica(of.id, of.partition).filter(|replica| replica.marks().has_records(epoch, to))?;
+        let replica =
+            self.registry.replica(of.id, of.partition).filter(|replica| replica.marks().has_records(epoch, to))?;
         let found = replica.read::<Bytes>(from, to, max_bytes, &self.in_flight).await.ok()??;
         let found = replica.marks().has_records(epoch, to).then_some(found)?;
         if replica.marks().role.refusal().is_some() {
@@ -135,9 +156,14 @@ impl OwnPartitions {
         let mut stored = StoredBatches::new(bytes);
         let mut payloads = Vec::new();
         for head in heads {
-            let batches = stored.by_ref().take(head.batches).map(|batch| RecordBatch::from_peer(&batch?, head.are_copies));
-            let batches = batches.collect::<Result<Vec<_>, _>>().ok().filter(|batches| batches.len() == head.batches.max(1));
-            payloads.push((head, batches.ok_or_else(|| Error::Internal("another node has sent damaged batches".to_owned()))?));
+            let batches =
+                stored.by_ref().take(head.batches).map(|batch| RecordBatch::from_peer(&batch?, head.are_copies));
+            let batches =
+                batches.collect::<Result<Vec<_>, _>>().ok().filter(|batches| batches.len() == head.batches.max(1));
+            payloads.push((
+                head,
+                batches.ok_or_else(|| Error::Internal("another node has sent damaged batches".to_owned()))?,
+            ));
         }
         let mut pending = Vec::new();
         let mut refusal = None;
@@ -157,13 +183,20 @@ impl OwnPartitions {
         let deadline = Instant::now() + wait;
         let mut results = Vec::new();
         for append in pending {
-            results.push(append.wait(deadline.saturating_duration_since(Instant::now())).await.map_err(RemoteError::from));
+            results
+                .push(append.wait(deadline.saturating_duration_since(Instant::now())).await.map_err(RemoteError::from));
         }
         refusal.into_iter().for_each(|refusal| results.resize(heads.len(), Err(refusal)));
         Ok(results)
     }
 
-    async fn find_key(&self, mut of: PartitionRef, partitions: &[PartitionIndex], count: u32, ids: &[i64]) -> Result<Option<i64>, Error> {
+    async fn find_key(
+        &self,
+        mut of: PartitionRef,
+        partitions: &[PartitionIndex],
+        count: u32,
+        ids: &[i64],
+    ) -> Result<Option<i64>, Error> {
         if self.metadata.borrow().image.topic(of.topic.as_str()).is_none_or(|topic| topic.partition_count() < count) {
             return Err(Error::LeaderUnavailable);
         }
@@ -190,7 +223,11 @@ fn is_of(offsets: &PartitionOffsets, (epoch, repairs): Generation) -> bool {
 }
 
 /// Searches a log on a thread that may wait for the disk.
-pub(super) async fn search(partition: &Partition, search: Search, end: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
+pub(super) async fn search(
+    partition: &Partition,
+    search: Search,
+    end: Offset,
+) -> Result<Option<(Offset, Timestamp)>, Error> {
     let reader = partition.reader().clone();
     let find = move || match search {
         Search::Timestamp(millis) => reader.find_timestamp(Timestamp::from_millis(millis), end),

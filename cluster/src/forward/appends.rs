@@ -1,9 +1,10 @@
 //! Appends for partitions that this node does not lead.
 //!
-//! Each partition has one queue, and one call at a time with all appends that have gathered. So appends keep their order. Nothing is on any
-//! disk while an append waits here: the client is answered only with the leader's receipt.
+//! Each partition has one queue, and one call at a time with all appends that have gathered. So appends keep their
+//! order. Nothing is on any disk while an append waits here: the client is answered only with the leader's receipt.
 //!
-//! An append whose producer has a later sequence in the queue gets a queue of its own, because the leader holds the later one until then.
+//! An append whose producer has a later sequence in the queue gets a queue of its own, because the leader holds the
+//! later one until then.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
@@ -29,7 +30,8 @@ const WAITING_MAX: usize = 65_536;
 const CALL_APPENDS_MAX: usize = 256;
 /// Bytes of one call, unless its only append is larger.
 const CALL_BYTES_MAX: usize = 4 << 20;
-/// An append is given up this long before its request ends, at most, so that the client learns that nothing was written.
+/// An append is given up this long before its request ends, at most, so that the client learns that nothing was
+/// written.
 const DEADLINE_MARGIN: Duration = Duration::from_millis(100);
 
 /// A partition, and the first sequence of an append that has been overtaken.
@@ -41,7 +43,8 @@ pub(crate) struct AppendQueues {
     leaders: Arc<Leaders>,
     /// Half of the node's limit. The rest stays free for the appends that other nodes forward to this one.
     all: Room,
-    /// The share of each leader, so that one that does not answer leaves room for the others. Partitions without a leader have one share.
+    /// The share of each leader, so that one that does not answer leaves room for the others. Partitions without a
+    /// leader have one share.
     shares: Mutex<BTreeMap<Option<NodeId>, Room>>,
     bytes_max: usize,
     /// Each share has room for an append of this size.
@@ -148,7 +151,9 @@ impl Forward {
     pub(crate) fn reserve(self, bytes: usize) -> Result<Slot, Error> {
         let queues = &self.queues;
         let leader = queues.leaders.of(&self.of).ok().map(|(node, _)| node);
-        let share = queues.admit_for(leader, bytes).map_err(|error| if leader.is_some() { error } else { Error::LeaderUnavailable })?;
+        let share = queues
+            .admit_for(leader, bytes)
+            .map_err(|error| if leader.is_some() { error } else { Error::LeaderUnavailable })?;
 
         let mut admitted = vec![queues.leaders.own.in_flight.admit(bytes)?];
         admitted.extend(share.into_iter().chain(queues.all.admit(bytes)?));
@@ -159,20 +164,36 @@ impl Forward {
         let numbered = payload.stamps().next().map(|(stamp, _)| stamp).filter(|stamp| !stamp.is_idempotency_key());
         let are_copies = payload.required_offset().is_some();
         let batches = payload.into_batches();
-        let attempts = Attempts { is_repeatable: batches.iter().all(|batch| batch.producer().is_some()), may_be_written: false };
-        let head = AppendHead { acks: reply.acks, batches: batches.len(), are_copies, known_partitions: self.known_partitions };
+        let attempts =
+            Attempts { is_repeatable: batches.iter().all(|batch| batch.producer().is_some()), may_be_written: false };
+        let head = AppendHead {
+            acks: reply.acks,
+            batches: batches.len(),
+            are_copies,
+            known_partitions: self.known_partitions,
+        };
         let batches = batches.into_iter().map(RecordBatch::into_bytes).collect();
         let mut queues = self.queues.queues.lock();
         let mut id = (self.of, None);
-        id.1 =
-            numbered.filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp))).map(|stamp| (stamp.id, stamp.sequence));
+        id.1 = numbered
+            .filter(|stamp| queues.get(&id).is_some_and(|queue| queue.has_later(*stamp)))
+            .map(|stamp| (stamp.id, stamp.sequence));
         let start = |id: &QueueId| {
             tokio::spawn(Arc::clone(&self.queues).forward(id.clone()));
             Queue::default()
         };
         let queue = queues.entry(id).or_insert_with_key(start);
         queue.latest.extend(numbered.map(|stamp| (stamp.id, stamp)));
-        queue.unsent.push_back(Queued { head, batches, bytes, numbered, attempts, end: self.end, deadline: self.deadline, reply });
+        queue.unsent.push_back(Queued {
+            head,
+            batches,
+            bytes,
+            numbered,
+            attempts,
+            end: self.end,
+            deadline: self.deadline,
+            reply,
+        });
     }
 }
 
@@ -184,7 +205,8 @@ impl Redirect for Forward {
 
 impl Queue {
     fn has_later(&self, stamp: ProducerStamp) -> bool {
-        let is_later = |latest: &ProducerStamp| sequences_behind(stamp.sequence, latest.sequence).is_some_and(|behind| behind > 0);
+        let is_later =
+            |latest: &ProducerStamp| sequences_behind(stamp.sequence, latest.sequence).is_some_and(|behind| behind > 0);
         self.latest.get(&stamp.id).is_some_and(|latest| latest.epoch == stamp.epoch && is_later(latest))
     }
 }
@@ -200,26 +222,42 @@ impl AppendQueues {
         Arc::new(Self { leaders, all, shares: Mutex::default(), bytes_max, append_bytes_max, queues: Mutex::default() })
     }
 
-    /// Takes room in the share of a leader. The appends for a node that has died fill its share, and then the one without a leader.
+    /// Takes room in the share of a leader. The appends for a node that has died fill its share, and then the one
+    /// without a leader.
     fn admit_for(&self, leader: Option<NodeId>, bytes: usize) -> Result<[Permit; 2], Error> {
         let parts = if leader.is_some() { 2 } else { 4 };
         let new = || Room {
             appends: Admission::new("requests waiting for the partition's leader", WAITING_MAX / parts),
-            bytes: Admission::new("bytes waiting for the partition's leader", self.append_bytes_max.max(self.bytes_max / parts)),
+            bytes: Admission::new(
+                "bytes waiting for the partition's leader",
+                self.append_bytes_max.max(self.bytes_max / parts),
+            ),
         };
         self.shares.lock().entry(leader).or_insert_with(new).admit(bytes)
     }
 
-    /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the leader.
+    /// Whether appends wait for a partition. Later ones have to queue behind them, also if this node has become the
+    /// leader.
     pub(crate) fn has(&self, of: PartitionRef) -> bool {
         self.queues.lock().contains_key(&(of, None))
     }
 
     /// The way for an append whose request ends after `timeout`.
-    pub(crate) fn to(self: &Arc<Self>, of: PartitionRef, timeout: Option<Duration>, known_partitions: Option<u32>) -> Forward {
+    pub(crate) fn to(
+        self: &Arc<Self>,
+        of: PartitionRef,
+        timeout: Option<Duration>,
+        known_partitions: Option<u32>,
+    ) -> Forward {
         let timeout = timeout.unwrap_or(LEADER_WAIT);
         let end = Instant::now() + timeout;
-        Forward { queues: Arc::clone(self), of, end, deadline: end - DEADLINE_MARGIN.min(timeout / 10), known_partitions }
+        Forward {
+            queues: Arc::clone(self),
+            of,
+            end,
+            deadline: end - DEADLINE_MARGIN.min(timeout / 10),
+            known_partitions,
+        }
     }
 
     async fn forward(self: Arc<Self>, id: QueueId) {
@@ -262,7 +300,8 @@ impl AppendQueues {
         }
         let mut bytes: usize = sending.iter().map(|queued| queued.bytes).sum();
         while sending.len() < CALL_APPENDS_MAX
-            && let Some(next) = queue.unsent.pop_front_if(|next| sending.is_empty() || bytes + next.bytes <= CALL_BYTES_MAX)
+            && let Some(next) =
+                queue.unsent.pop_front_if(|next| sending.is_empty() || bytes + next.bytes <= CALL_BYTES_MAX)
         {
             bytes += next.bytes;
             sending.push(next);
@@ -277,10 +316,16 @@ impl AppendQueues {
     async fn send(&self, of: &PartitionRef, sending: &[Queued]) -> Vec<Result<AppendReceipt, Error>> {
         let Some(end) = sending.iter().map(|queued| queued.end).max() else { return Vec::new() };
         let timeout_ms = u32::try_from((end - Instant::now()).as_millis()).ok();
-        let call = PartitionCall::Append { of: of.clone(), appends: sending.iter().map(|queued| queued.head).collect(), timeout_ms };
+        let call = PartitionCall::Append {
+            of: of.clone(),
+            appends: sending.iter().map(|queued| queued.head).collect(),
+            timeout_ms,
+        };
         let batches: Vec<_> = sending.iter().flat_map(|queued| queued.batches.iter().cloned()).collect();
         match self.leaders.call_once::<Vec<Result<AppendReceipt, RemoteError>>>(of, call, &batches).await {
-            Ok((results, _)) if results.len() == sending.len() => results.into_iter().map(|result| result.map_err(Error::from)).collect(),
+            Ok((results, _)) if results.len() == sending.len() => {
+                results.into_iter().map(|result| result.map_err(Error::from)).collect()
+            }
             other => vec![Err(other.err().unwrap_or(Error::WriteTimeout)); sending.len()],
         }
     }
@@ -292,7 +337,8 @@ mod tests {
 
     use super::*;
 
-    /// An append that may be written is sent again only if its leader recognises it, and is never reported as not written.
+    /// An append that may be written is sent again only if its leader recognises it, and is never reported as not
+    /// written.
     #[test]
     fn appends_are_sent_again_only_if_that_is_safe() {
         let absent = || Error::LeaderUnavailable;
@@ -310,7 +356,11 @@ mod tests {
             let mut attempts = Attempts { is_repeatable, may_be_written: false };
             let (last, earlier) = errors.split_last().unwrap();
             assert!(earlier.iter().all(|error| attempts.settle(Err(error.clone()), false).is_none()), "{errors:?}");
-            assert_eq!(attempts.settle(Err(last.clone()), is_late).map(|result| result.unwrap_err().code()), answer, "{errors:?}");
+            assert_eq!(
+                attempts.settle(Err(last.clone()), is_late).map(|result| result.unwrap_err().code()),
+                answer,
+                "{errors:?}"
+            );
         }
     }
 }

@@ -57,7 +57,8 @@ impl Retry {
         Self { deadline: None, pause: PAUSE_MIN }
     }
 
-    /// Waits until another attempt may succeed. Returns false at once if there is none: the time is over, or the node is alone or stops.
+    /// Waits until another attempt may succeed. Returns false at once if there is none: the time is over, or the node
+    /// is alone or stops.
     pub(crate) async fn again(&mut self, leaders: &Leaders) -> bool {
         let deadline = *self.deadline.get_or_insert_with(|| Instant::now() + LEADER_WAIT);
         let is_worthwhile = Instant::now() < deadline && !leaders.is_alone() && !leaders.is_stopping();
@@ -98,7 +99,8 @@ impl Leaders {
         self.draining.is_cancelled()
     }
 
-    /// Whether a reader goes on waiting for a partition whose leader has not answered. Its other partitions go on meanwhile.
+    /// Whether a reader goes on waiting for a partition whose leader has not answered. Its other partitions go on
+    /// meanwhile.
     pub(super) fn may_return(&self, of: &PartitionRef) -> bool {
         !self.is_alone() && !self.is_stopping() && state_in(&self.metadata.borrow().image, of).is_ok()
     }
@@ -111,7 +113,8 @@ impl Leaders {
     /// [`Error::TopicNotFound`].
     pub(super) fn find(&self, partition: &TopicPartition) -> Result<PartitionRef, Error> {
         let topic = partition.topic.as_str();
-        let found = self.metadata.borrow().image.topic(topic).map(|topic| PartitionRef::new(topic, partition.partition));
+        let found =
+            self.metadata.borrow().image.topic(topic).map(|topic| PartitionRef::new(topic, partition.partition));
         found.ok_or_else(|| Error::TopicNotFound(topic.to_owned()))
     }
 
@@ -123,12 +126,17 @@ impl Leaders {
         leader_in(&self.metadata.borrow().image, partition)
     }
 
-    /// Calls the leader of a partition, which may be this node. While nothing is done because there is no leader, the call is repeated.
-    /// `is_repeatable` says that it is also repeated if its answer is lost.
+    /// Calls the leader of a partition, which may be this node. While nothing is done because there is no leader, the
+    /// call is repeated. `is_repeatable` says that it is also repeated if its answer is lost.
     ///
     /// # Errors
     /// As [`Leaders::of`] and [`Leaders::call_node`].
-    pub(crate) async fn call<T: DeserializeOwned>(&self, of: &PartitionRef, call: PartitionCall, is_repeatable: bool) -> Result<T, Error> {
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        of: &PartitionRef,
+        call: PartitionCall,
+        is_repeatable: bool,
+    ) -> Result<T, Error> {
         let mut retry = Retry::new();
         let mut last = Error::LeaderUnavailable;
         loop {
@@ -148,7 +156,12 @@ impl Leaders {
     ///
     /// # Errors
     /// As [`Leaders::call`].
-    pub(crate) async fn find_key(&self, topic: &Topic, partitions: Vec<PartitionIndex>, ids: &[i64]) -> Result<Option<i64>, Error> {
+    pub(crate) async fn find_key(
+        &self,
+        topic: &Topic,
+        partitions: Vec<PartitionIndex>,
+        ids: &[i64],
+    ) -> Result<Option<i64>, Error> {
         let mut retry = Retry::new();
         loop {
             let mut by_leader = BTreeMap::<_, Vec<_>>::new();
@@ -159,8 +172,12 @@ impl Leaders {
 
             let ask = async |partitions: Vec<PartitionIndex>| {
                 let of = PartitionRef::new(topic, partitions[0]);
-                let call =
-                    PartitionCall::FindKey { of: of.clone(), partitions, partition_count: topic.partition_count(), ids: ids.to_vec() };
+                let call = PartitionCall::FindKey {
+                    of: of.clone(),
+                    partitions,
+                    partition_count: topic.partition_count(),
+                    ids: ids.to_vec(),
+                };
                 self.call_once::<Option<i64>>(&of, call, &[]).await.map(|(found, _)| found)
             };
             let answers = join_all(Vec::from_iter(by_leader.into_values().map(ask))).await;
@@ -194,7 +211,8 @@ impl Leaders {
     /// Calls another node, until it answers or leads the partition no more.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if nothing was done, [`Error::WriteTimeout`] if the answer is lost, or the leader's error.
+    /// [`Error::LeaderUnavailable`] if nothing was done, [`Error::WriteTimeout`] if the answer is lost, or the leader's
+    /// error.
     pub(crate) async fn call_node<T: DeserializeOwned>(
         &self,
         of: &PartitionRef,
@@ -220,7 +238,9 @@ impl Leaders {
         let body = encode(&Envelope { version: metadata.borrow().version, call }, batches);
         let replaced = async {
             let _ = metadata.wait_for(|now| leader_in(&now.image, of).ok() != Some(leader)).await;
-            let is_fenced = |now: &VersionedImage| now.image.nodes.get(&leader.0).is_none_or(|node| node.state == NodeState::Fenced);
+            let is_fenced = |now: &VersionedImage| {
+                now.image.nodes.get(&leader.0).is_none_or(|node| node.state == NodeState::Fenced)
+            };
             let _ = timeout(HAND_OVER_MAX, metadata.wait_for(is_fenced)).await;
             sleep(FORMER_LEADER_WAIT).await;
         };
@@ -238,13 +258,18 @@ impl Leaders {
     }
 
     /// Calls a follower. `None` if it has no answer in time, and the leader has to be asked.
-    pub(crate) async fn ask_follower<T: DeserializeOwned>(&self, node: NodeId, call: &PartitionCall) -> Option<(T, Bytes)> {
+    pub(crate) async fn ask_follower<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        call: &PartitionCall,
+    ) -> Option<(T, Bytes)> {
         let body = encode(&Envelope { version: self.metadata.borrow().version, call }, &[]);
         let client = self.own.registry.links().client(node).ok()?;
         read_reply(&Box::pin(client.call(Kind::Partition, body, FOLLOWER_TIMEOUT)).await.ok()?).ok()
     }
 
-    /// Reads from the in-sync followers, one after the other, because the leader's log is damaged. `None` if none has the records.
+    /// Reads from the in-sync followers, one after the other, because the leader's log is damaged. `None` if none has
+    /// the records.
     pub(super) async fn read_from_followers(&self, of: &PartitionRef, read: &PartitionCall) -> Option<(Bytes, Offset)> {
         let state = state_in(&self.metadata.borrow().image, of).ok()?.clone();
         for node in state.in_sync.into_iter().filter(|node| Some(*node) != state.leader && !self.is_me(*node)) {
@@ -255,7 +280,8 @@ impl Leaders {
         None
     }
 
-    /// Reads the call of another node. Returns when this node has the caller's metadata, or has waited long enough for it.
+    /// Reads the call of another node. Returns when this node has the caller's metadata, or has waited long enough for
+    /// it.
     ///
     /// # Errors
     /// [`PeerError::NotMe`], [`PeerError::Malformed`]; [`PeerError::OldSession`] if the caller is fenced.
@@ -283,9 +309,15 @@ impl Leaders {
 }
 
 pub(super) fn state_in<'i>(image: &'i MetadataImage, of: &PartitionRef) -> Result<&'i PartitionState, Error> {
-    let topic =
-        image.topic(of.topic.as_str()).filter(|topic| topic.id == of.id).ok_or_else(|| Error::TopicNotFound(of.topic.to_string()))?;
-    let missing = || Error::PartitionNotFound { topic: of.topic.clone(), partition: of.partition, partitions: topic.partition_count() };
+    let topic = image
+        .topic(of.topic.as_str())
+        .filter(|topic| topic.id == of.id)
+        .ok_or_else(|| Error::TopicNotFound(of.topic.to_string()))?;
+    let missing = || Error::PartitionNotFound {
+        topic: of.topic.clone(),
+        partition: of.partition,
+        partitions: topic.partition_count(),
+    };
     topic.partition(of.partition).ok_or_else(missing)
 }
 

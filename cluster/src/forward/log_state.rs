@@ -81,8 +81,8 @@ impl LogState {
         self.high_watermark.since(next.max(self.log_start))
     }
 
-    /// The state that a reader has after it has heard of both; `None` if records that could be read are lost. Descriptions can arrive in
-    /// any order, and the offsets of the result never go back.
+    /// The state that a reader has after it has heard of both; `None` if records that could be read are lost.
+    /// Descriptions can arrive in any order, and the offsets of the result never go back.
     pub(super) fn merge(&self, other: &Self) -> Option<Self> {
         let order = |state: &Self| (state.generation(), state.high_watermark, state.log_end);
         let (earlier, later) = if order(self) <= order(other) { (self, other) } else { (other, self) };
@@ -120,7 +120,13 @@ impl LogStates {
     }
 
     /// As [`LogState::resume_at`]. The offset is unchanged if the log was not described.
-    pub(crate) fn resume_at(&self, topic: &TopicName, partition: PartitionIndex, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
+    pub(crate) fn resume_at(
+        &self,
+        topic: &TopicName,
+        partition: PartitionIndex,
+        next: Offset,
+        epoch: Option<LeaderEpoch>,
+    ) -> Offset {
         self.of(topic, partition).map_or(next, |state| state.resume_at(next, epoch))
     }
 }

@@ -57,7 +57,8 @@ impl Logs {
         Self { leaders, routed: Arc::default() }
     }
 
-    /// Describes logs, with one call to each leader. Every record that was acknowledged before is below [`LogState::known_end`].
+    /// Describes logs, with one call to each leader. Every record that was acknowledged before is below
+    /// [`LogState::known_end`].
     pub(crate) async fn describe(&self, mut wanted: Vec<TopicPartition>, patience: Patience) -> LogStates {
         let mut states = LogStates::default();
         let mut retry = Retry::new();
@@ -67,7 +68,9 @@ impl Logs {
             let missing = states.0.iter().filter(|(_, state)| matches!(state, Err(Error::LeaderUnavailable)));
             wanted = missing.map(|(partition, _)| partition.clone()).collect();
             if patience == Patience::None {
-                let has_leader = |partition: &TopicPartition| self.leaders.find(partition).is_ok_and(|of| self.leaders.of(&of).is_ok());
+                let has_leader = |partition: &TopicPartition| {
+                    self.leaders.find(partition).is_ok_and(|of| self.leaders.of(&of).is_ok())
+                };
                 wanted.retain(|partition| Instant::now() < handed_over && has_leader(partition));
             }
             if wanted.is_empty() || !retry.again(&self.leaders).await {
@@ -80,7 +83,9 @@ impl Logs {
         let mut remote = BTreeMap::<NodeId, (LeaderEpoch, Vec<PartitionRef>)>::new();
         for partition in wanted {
             match self.leaders.find(&partition).and_then(|of| Ok((self.leaders.of(&of)?, of))) {
-                Ok(((node, epoch), of)) if !self.leaders.is_me(node) => remote.entry(node).or_insert((epoch, Vec::new())).1.push(of),
+                Ok(((node, epoch), of)) if !self.leaders.is_me(node) => {
+                    remote.entry(node).or_insert((epoch, Vec::new())).1.push(of)
+                }
                 found => _ = states.0.insert(partition, found.and_then(|(_, of)| self.leaders.own.describe(&of))),
             }
         }
@@ -89,25 +94,54 @@ impl Logs {
     }
 
     /// Asks another node. `leader` is that of the first partition.
-    async fn ask(&self, leader: (NodeId, LeaderEpoch), partitions: Vec<PartitionRef>) -> Vec<(TopicPartition, Result<LogState, Error>)> {
+    async fn ask(
+        &self,
+        leader: (NodeId, LeaderEpoch),
+        partitions: Vec<PartitionRef>,
+    ) -> Vec<(TopicPartition, Result<LogState, Error>)> {
         let call = PartitionCall::Describe { partitions: partitions.clone() };
-        let asked = self.leaders.call_node::<Vec<Result<LogState, RemoteError>>>(&partitions[0], leader, Kind::Partition, &call);
+        let asked = self.leaders.call_node::<Vec<Result<LogState, RemoteError>>>(
+            &partitions[0],
+            leader,
+            Kind::Partition,
+            &call,
+        );
         let mut states = timeout(DESCRIBE_TIMEOUT, asked).await.into_iter().flatten().flat_map(|(states, _)| states);
-        partitions.iter().map(|of| (of.name(), states.next().unwrap_or(Err(RemoteError::NotLeading)).map_err(Error::from))).collect()
+        partitions
+            .iter()
+            .map(|of| (of.name(), states.next().unwrap_or(Err(RemoteError::NotLeading)).map_err(Error::from)))
+            .collect()
     }
 
     /// The log of a partition that this node leads.
     fn local(&self, partition: &TopicPartition) -> Option<Log> {
-        let of = self.leaders.find(partition).ok().filter(|of| self.leaders.of(of).is_ok_and(|(node, _)| self.leaders.is_me(node)))?;
+        let of = self
+            .leaders
+            .find(partition)
+            .ok()
+            .filter(|of| self.leaders.of(of).is_ok_and(|(node, _)| self.leaders.is_me(node)))?;
         self.leaders.own.get(&of).ok().map(Log::Local)
     }
 
     /// Opens logs for one request. Returns the result of each, in their order.
     pub(crate) async fn open(&self, wanted: &[TopicPartition]) -> Vec<Result<Log, Error>> {
         let local: Vec<_> = wanted.iter().map(|partition| self.local(partition)).collect();
-        let others: Vec<_> = wanted.iter().zip(&local).filter(|(_, log)| log.is_none()).map(|(partition, _)| partition.clone()).collect();
-        let states = if others.is_empty() { LogStates::default() } else { Box::pin(self.describe(others, Patience::Wait)).await };
-        wanted.iter().zip(local).map(|(partition, log)| log.map_or_else(|| self.described(partition, &states), Ok)).collect()
+        let others: Vec<_> = wanted
+            .iter()
+            .zip(&local)
+            .filter(|(_, log)| log.is_none())
+            .map(|(partition, _)| partition.clone())
+            .collect();
+        let states = if others.is_empty() {
+            LogStates::default()
+        } else {
+            Box::pin(self.describe(others, Patience::Wait)).await
+        };
+        wanted
+            .iter()
+            .zip(local)
+            .map(|(partition, log)| log.map_or_else(|| self.described(partition, &states), Ok))
+            .collect()
     }
 
     /// Opens a log that has just been described, for one request.
@@ -127,11 +161,14 @@ impl Logs {
         if self.leaders.is_alone() { self.described(partition, &states) } else { self.routed(partition, &states) }
     }
 
-    /// Opens the log of a partition without a leader, and returns the epoch of its last one. The log is empty until it has the next.
-    /// `None` if the partition has a leader.
+    /// Opens the log of a partition without a leader, and returns the epoch of its last one. The log is empty until it
+    /// has the next. `None` if the partition has a leader.
     pub(crate) fn await_leader(&self, partition: &TopicPartition) -> Option<(Log, LeaderEpoch)> {
         let of = self.leaders.find(partition).ok().filter(|_| !self.leaders.is_alone())?;
-        let epoch = state_in(&self.leaders.metadata.borrow().image, &of).ok().filter(|state| state.leader.is_none())?.leader_epoch;
+        let epoch = state_in(&self.leaders.metadata.borrow().image, &of)
+            .ok()
+            .filter(|state| state.leader.is_none())?
+            .leader_epoch;
         Some((Log::Routed(self.routed.begin(&self.leaders, of, &LogState::unknown(epoch))), epoch))
     }
 
@@ -181,10 +218,13 @@ impl Log {
         matches!(self, Self::Routed(log) if log.is_offline_in(image))
     }
 
-    /// A leader epoch and a number of repairs. While they stay the same, each offset keeps its record. `None` if that is not known.
+    /// A leader epoch and a number of repairs. While they stay the same, each offset keeps its record. `None` if that
+    /// is not known.
     pub(crate) fn generation(&self) -> Option<(LeaderEpoch, u32)> {
         match self {
-            Self::Local(partition) => Some(partition.marks()).and_then(|marks| Some((marks.role.epoch()?, marks.repairs))),
+            Self::Local(partition) => {
+                Some(partition.marks()).and_then(|marks| Some((marks.role.epoch()?, marks.repairs)))
+            }
             Self::Routed(log) => log.offsets.has_changed().is_ok().then_some(log.generation),
         }
     }
@@ -251,7 +291,12 @@ impl Log {
 }
 
 /// Reads the records of a damaged log from a follower.
-async fn read_elsewhere(partition: &Partition, range: Range<Offset>, max_bytes: usize, leaders: &Leaders) -> Option<(Bytes, Offset)> {
+async fn read_elsewhere(
+    partition: &Partition,
+    range: Range<Offset>,
+    max_bytes: usize,
+    leaders: &Leaders,
+) -> Option<(Bytes, Offset)> {
     let of = leaders.find(partition.id()).ok()?;
     let generation = (partition.epoch(), partition.marks().repairs);
     let call = PartitionCall::Read { of: of.clone(), generation, from: range.start, to: range.end, max_bytes };

@@ -58,8 +58,8 @@ pub(crate) enum PartitionCall {
     Describe { partitions: Vec<PartitionRef> },
     /// Returns the state of a log when it is ahead of these values, or after some seconds.
     Watch { of: PartitionRef, generation: Generation, log_start: Offset, high_watermark: Offset },
-    /// Returns stored batches and the offset after them, or `null` if `from` has been deleted. A follower that has the records
-    /// answers too.
+    /// Returns stored batches and the offset after them, or `null` if `from` has been deleted. A follower that has the
+    /// records answers too.
     Read { of: PartitionRef, generation: Generation, from: Offset, to: Offset, max_bytes: usize },
     /// Returns the offset and the timestamp of a record below `end`, or `null`.
     Search { of: PartitionRef, search: Search, end: Offset },
@@ -73,8 +73,8 @@ pub(crate) enum PartitionCall {
     },
     /// Returns the receipt of an earlier append with these stamps, or `null`.
     Lookup { of: PartitionRef, stamps: BatchStamps },
-    /// Returns the one of these ids of idempotency keys that one of the partitions has, or `null`. `of` is the first of the partitions.
-    /// The called node must know that their topic has `partition_count` partitions.
+    /// Returns the one of these ids of idempotency keys that one of the partitions has, or `null`. `of` is the first of
+    /// the partitions. The called node must know that their topic has `partition_count` partitions.
     FindKey { of: PartitionRef, partitions: Vec<PartitionIndex>, partition_count: u32, ids: Vec<i64> },
     /// Deletes the records before an offset, and returns the log start.
     Trim { of: PartitionRef, before: u64 },
@@ -156,12 +156,15 @@ mod tests {
             format!(r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":2,"are_copies":false}}]}}}}"#),
             format!(r#"{{"append":{{{of},"appends":[],"timeout_ms":900}}}}"#),
             format!(r#"{{"lookup":{{{of},"stamps":[[{{"id":1,"epoch":0,"sequence":4}},10]]}}}}"#),
-            format!(r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":1,"are_copies":false,"known_partitions":3}}]}}}}"#),
+            format!(
+                r#"{{"append":{{{of},"appends":[{{"acks":"all","batches":1,"are_copies":false,"known_partitions":3}}]}}}}"#
+            ),
             format!(r#"{{"find_key":{{{of},"partitions":[2,4],"partition_count":6,"ids":[1]}}}}"#),
             format!(r#"{{"trim":{{{of},"before":5}}}}"#),
         ] {
             let text = format!(r#"{{"version":8,"call":{call}}}"#);
-            let message = Bytes::from([&u32::try_from(text.len()).unwrap().to_be_bytes(), text.as_bytes(), b"batches"].concat());
+            let message =
+                Bytes::from([&u32::try_from(text.len()).unwrap().to_be_bytes(), text.as_bytes(), b"batches"].concat());
             let (envelope, batches): (Envelope<PartitionCall>, _) = decode(&message).unwrap();
             assert_eq!(encode(&envelope, &[batches]), message);
             assert!((0..4 + text.len()).all(|end| decode::<Envelope<PartitionCall>>(&message.slice(..end)).is_err()));

@@ -1,7 +1,7 @@
 //! Calls to the leader of a partition, so that any node answers any request.
 //!
-//! The node that has received a request validates it, encodes its records and writes its response. Only stored batches and offsets cross
-//! to the leader. A node that answers such a call never passes it on, so there are no loops.
+//! The node that has received a request validates it, encodes its records and writes its response. Only stored batches
+//! and offsets cross to the leader. A node that answers such a call never passes it on, so there are no loops.
 //!
 //! | file | subject |
 //! |---|---|

@@ -50,12 +50,16 @@ impl From<Error> for RemoteError {
         match error {
             // Whether a topic exists is decided by the caller's metadata.
             Error::TopicNotFound(_) | Error::PartitionNotFound { .. } => Self::NotLeading,
-            Error::NotLeader { .. } | Error::LeaderUnavailable | Error::Draining | Error::Unconfirmed => Self::NotLeading,
+            Error::NotLeader { .. } | Error::LeaderUnavailable | Error::Draining | Error::Unconfirmed => {
+                Self::NotLeading
+            }
             Error::WriteTimeout | Error::WriteOutcomeUnknown => Self::OutcomeUnknown,
             Error::Overloaded { .. } => Self::Overloaded,
             Error::IdempotencyKeyReused => Self::KeyReused,
             Error::PartitionsAdded => Self::PartitionsAdded,
-            Error::OffsetOutOfRange { requested, earliest, latest, .. } => Self::OutOfRange { requested, earliest, latest },
+            Error::OffsetOutOfRange { requested, earliest, latest, .. } => {
+                Self::OutOfRange { requested, earliest, latest }
+            }
             Error::SequenceGap { expected, received } => Self::SequenceGap { expected, received },
             Error::ProducerFenced { current } => Self::ProducerFenced { current },
             Error::OffsetMismatch { expected, end } => Self::OffsetMismatch { expected, end },
@@ -103,7 +107,8 @@ mod tests {
         serde_json::from_str::<RemoteError>(&serde_json::to_string(&RemoteError::from(error)).unwrap()).unwrap().into()
     }
 
-    /// A client gets the same problem from any node. Only that the leader is gone, or stops, is no news about the node that answers.
+    /// A client gets the same problem from any node. Only that the leader is gone, or stops, is no news about the node
+    /// that answers.
     #[test]
     fn errors_keep_their_meaning() {
         let earliest = Offset::new(3).unwrap();
@@ -120,7 +125,9 @@ mod tests {
         ] {
             assert_eq!(format!("{:?}", crossed(error.clone())), format!("{error:?}"));
         }
-        for error in [Error::NotLeader { leader: NodeId::new(2) }, Error::Draining, Error::TopicNotFound("t".to_owned())] {
+        for error in
+            [Error::NotLeader { leader: NodeId::new(2) }, Error::Draining, Error::TopicNotFound("t".to_owned())]
+        {
             assert!(matches!(crossed(error), Error::LeaderUnavailable));
         }
         assert_eq!(crossed(Error::UnknownProducerId(7)).code(), ErrorCode::UnknownProducerId);

@@ -1,4 +1,5 @@
-//! A log that is read wherever it is led. All readers of a partition on this node share one, and with it one watch of the leader.
+//! A log that is read wherever it is led. All readers of a partition on this node share one, and with it one watch of
+//! the leader.
 //!
 //! It outlasts its leaders. It is closed if records that could be read are lost.
 
@@ -56,7 +57,12 @@ impl RoutedLogs {
     }
 
     /// A log that its caller shares with nobody.
-    pub(super) fn begin(self: &Arc<Self>, leaders: &Arc<Leaders>, of: PartitionRef, state: &LogState) -> Arc<RoutedLog> {
+    pub(super) fn begin(
+        self: &Arc<Self>,
+        leaders: &Arc<Leaders>,
+        of: PartitionRef,
+        state: &LogState,
+    ) -> Arc<RoutedLog> {
         let (sender, offsets) = watch::channel(offsets_of(state));
         let id = of.name();
         let generation = state.generation();
@@ -121,7 +127,8 @@ impl RoutedLog {
     /// An estimate of the bytes from `next` to the end, by the mean size of a record. It is never 0.
     pub(super) fn bytes_from(&self, next: Offset) -> u64 {
         let state = self.state();
-        let share = u128::from(state.size_bytes) * u128::from(state.unread(next)) / u128::from(state.log_end.since(state.log_start).max(1));
+        let share = u128::from(state.size_bytes) * u128::from(state.unread(next))
+            / u128::from(state.log_end.since(state.log_start).max(1));
         u64::try_from(share).unwrap_or(state.size_bytes).max(1)
     }
 
@@ -135,8 +142,14 @@ impl RoutedLog {
         self.leaders.own.registry.replica(self.of.id, self.of.partition)
     }
 
-    /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the leader.
-    pub(super) async fn read(&self, from: Offset, to: Offset, max_bytes: usize) -> Result<Option<(Bytes, Offset)>, Error> {
+    /// Reads from this node's replica if that has the records, else from a follower in this node's rack, else from the
+    /// leader.
+    pub(super) async fn read(
+        &self,
+        from: Offset,
+        to: Offset,
+        max_bytes: usize,
+    ) -> Result<Option<(Bytes, Offset)>, Error> {
         let in_flight = &self.leaders.own.in_flight;
         let mut retry = Retry::new();
         if from < self.state().log_start {
@@ -145,19 +158,30 @@ impl RoutedLog {
         if let Some(found) = self.leaders.own.read_replica(&self.of, self.state().epoch, from, to, max_bytes).await {
             return Ok(Some(found));
         }
-        let mut permit = in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
+        let mut permit =
+            in_flight.admit(max_bytes.min(usize::try_from(self.bytes_from(from)).unwrap_or(usize::MAX)))?;
         let mut follower = self.follower_in_rack();
         while self.offsets.has_changed().is_ok() {
-            let call = PartitionCall::Read { of: self.of.clone(), generation: self.state().generation(), from, to, max_bytes };
+            let call =
+                PartitionCall::Read { of: self.of.clone(), generation: self.state().generation(), from, to, max_bytes };
             let nearby = match follower.take() {
-                Some(node) => self.leaders.ask_follower::<Option<Offset>>(node, &call).await.filter(|(next, _)| next.is_some()),
+                Some(node) => {
+                    self.leaders.ask_follower::<Option<Offset>>(node, &call).await.filter(|(next, _)| next.is_some())
+                }
                 None => None,
             };
-            let answer = if let Some(answer) = nearby { Ok(answer) } else { self.leaders.call_once(&self.of, call.clone(), &[]).await };
+            let answer = if let Some(answer) = nearby {
+                Ok(answer)
+            } else {
+                self.leaders.call_once(&self.of, call.clone(), &[]).await
+            };
             let answer = match answer {
-                Err(error) if error.is_damage() => {
-                    self.leaders.read_from_followers(&self.of, &call).await.map(|(batches, next)| (Some(next), batches)).ok_or(error)
-                }
+                Err(error) if error.is_damage() => self
+                    .leaders
+                    .read_from_followers(&self.of, &call)
+                    .await
+                    .map(|(batches, next)| (Some(next), batches))
+                    .ok_or(error),
                 answer => answer,
             };
             match answer {

@@ -1,5 +1,5 @@
-//! Where the processor-heavy work of requests runs: on the calling thread, on a thread of its own, or on one of as many threads as the
-//! machine has cores.
+//! Where the processor-heavy work of requests runs: on the calling thread, on a thread of its own, or on one of as many
+//! threads as the machine has cores.
 
 use bytes::Bytes;
 use tidegate_types::{Codec, StoredBatches};
@@ -37,7 +37,11 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::Internal`] if the job panicked.
-    pub async fn compute<T: Send + 'static>(&self, work: Work, job: impl FnOnce() -> T + Send + 'static) -> Result<T, Error> {
+    pub async fn compute<T: Send + 'static>(
+        &self,
+        work: Work,
+        job: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Error> {
         let permit = match work {
             _ if work.is_inline() => return Ok(job()),
             Work::Bytes(_) => None,

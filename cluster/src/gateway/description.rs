@@ -106,7 +106,8 @@ pub struct ClusterDescription {
 /// How this node stands in its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct NodeStanding {
-    /// Whether the voters confirm it. Before cluster version 5: whether it is not fenced, and the controller answers its heartbeats.
+    /// Whether the voters confirm it. Before cluster version 5: whether it is not fenced, and the controller answers
+    /// its heartbeats.
     pub is_online: bool,
     /// The number of its replicas that are not in sync. Replicas that a reassignment is filling do not count.
     pub lagging_replicas: usize,
@@ -117,8 +118,10 @@ impl Gateway {
     pub fn standing(&self) -> NodeStanding {
         let image = self.metadata().image;
         let me = self.broker.config().node_id;
-        let is_answered = image.nodes.len() <= 1 || self.broker.controller().is_none_or(|controller| controller.is_answered());
-        let is_confirmed = if image.has_evidence() { self.is_confirmed_at(std::time::Instant::now()) } else { is_answered };
+        let is_answered =
+            image.nodes.len() <= 1 || self.broker.controller().is_none_or(|controller| controller.is_answered());
+        let is_confirmed =
+            if image.has_evidence() { self.is_confirmed_at(std::time::Instant::now()) } else { is_answered };
         let lags = |state: &PartitionState| state.settled_replicas().contains(&me) && !state.in_sync.contains(&me);
         NodeStanding {
             is_online: is_confirmed && image.nodes.get(&me).is_some_and(|node| node.state != NodeState::Fenced),
@@ -133,7 +136,8 @@ impl Gateway {
         let membership = quorum.membership();
         let partitions = published.image.topics.values().flat_map(|topic| &topic.partitions);
         let sees_all = self.sees_cluster();
-        let known: Vec<_> = published.image.topics.values().filter(|topic| sees_all || self.sees_topic(topic.name.as_str())).collect();
+        let known: Vec<_> =
+            published.image.topics.values().filter(|topic| sees_all || self.sees_topic(topic.name.as_str())).collect();
         let known = known.iter().flat_map(|topic| &topic.partitions);
         let describe = |node: &Node| NodeDescription {
             is_voter: membership.voters.contains(&node.node_id),
@@ -148,8 +152,10 @@ impl Gateway {
             let at = fault.partition.as_ref()?;
             published.image.topic(at.topic.as_str())?.partition(at.partition)?.leader
         };
-        let closed = faults.iter().filter(|fault| fault.kind == FaultKind::PartitionOffline && fault.node == leader_of(fault));
-        let offline_partitions = closed.count() + partitions.clone().filter(|partition| partition.leader.is_none()).count();
+        let closed =
+            faults.iter().filter(|fault| fault.kind == FaultKind::PartitionOffline && fault.node == leader_of(fault));
+        let offline_partitions =
+            closed.count() + partitions.clone().filter(|partition| partition.leader.is_none()).count();
 
         ClusterDescription {
             controller: quorum.metrics().leader,

@@ -16,10 +16,13 @@ use std::time::Duration;
 use tidegate_types::{PartitionIndex, Timestamp, TopicName};
 
 pub use self::cluster::nodes::QuorumDescription;
-pub use self::cluster::replicas::{ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription};
+pub use self::cluster::replicas::{
+    ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription,
+};
 pub use self::cpu::Work;
 pub use self::description::{
-    ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeStanding, PartitionDescription, TopicChange, TopicDescription,
+    ClusterDescription, EnsureOutcome, NewTopic, NodeDescription, NodeStanding, PartitionDescription, TopicChange,
+    TopicDescription,
 };
 pub use self::groups::admin::PartitionLag;
 pub use self::groups::lag::{GroupLag, GroupStats};
@@ -55,8 +58,9 @@ const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
 
 /// All operations of a node, on behalf of one caller. Cheap to clone.
 ///
-/// Operations on topics, groups, the cluster and accounts check the caller's rights, and can fail with [`Error::Access`]. Lists leave out
-/// what the caller may not describe. Functions that return no `Result` check nothing.
+/// Operations on topics, groups, the cluster and accounts check the caller's rights, and can fail with
+/// [`Error::Access`]. Lists leave out what the caller may not describe. Functions that return no `Result` check
+/// nothing.
 #[derive(Debug, Clone)]
 pub struct Gateway {
     broker: Broker,
@@ -66,9 +70,14 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// Creates the gateway of a trusted caller, which may do everything. [`Gateway::on_behalf_of`] makes those of other callers.
+    /// Creates the gateway of a trusted caller, which may do everything. [`Gateway::on_behalf_of`] makes those of other
+    /// callers.
     pub fn new(broker: &Broker, caller: Principal) -> Self {
-        Self { broker: broker.clone(), caller: broker.caller(Identity::new(Method::None, caller, Vec::new(), None), None), request: None }
+        Self {
+            broker: broker.clone(),
+            caller: broker.caller(Identity::new(Method::None, caller, Vec::new(), None), None),
+            request: None,
+        }
     }
 
     /// The caller of the operations.
@@ -104,7 +113,8 @@ impl Gateway {
         (!self.broker.leaders().is_alone()).then(|| self.metadata().version)
     }
 
-    /// Waits for some seconds at most until this node has the metadata of `version`. Returns whether it has, or is alone.
+    /// Waits for some seconds at most until this node has the metadata of `version`. Returns whether it has, or is
+    /// alone.
     pub async fn catch_up(&self, version: u64) -> bool {
         if self.shared_version().is_none_or(|own| own >= version) {
             return true;
@@ -117,7 +127,9 @@ impl Gateway {
     /// [`Error::NotLeader`] if the partition exists and another node leads it.
     pub fn check_leader(&self, topic: &str, partition: PartitionIndex) -> Result<(), Error> {
         let leader = self.topic(topic).ok().and_then(|topic| topic.partition(partition)?.leader);
-        leader.filter(|leader| !self.broker.leaders().is_me(*leader)).map_or(Ok(()), |leader| Err(Error::NotLeader { leader }))
+        leader
+            .filter(|leader| !self.broker.leaders().is_me(*leader))
+            .map_or(Ok(()), |leader| Err(Error::NotLeader { leader }))
     }
 
     /// A partition, if this node leads it; `None` if its calls are forwarded.
@@ -130,7 +142,8 @@ impl Gateway {
         }
     }
 
-    /// The caller's share of the bytes of all requests that the node is handling. Take the bytes of a body before reading it.
+    /// The caller's share of the bytes of all requests that the node is handling. Take the bytes of a body before
+    /// reading it.
     pub fn in_flight(&self) -> &Admission {
         self.pool(Pool::Requests)
     }
@@ -145,8 +158,8 @@ impl Gateway {
         self.broker.standing().is_confirmed_at(now.into())
     }
 
-    /// Makes sure that the node may answer clients. A protocol calls this before it looks at a request or its credential. It waits for
-    /// about a second while the node is in doubt.
+    /// Makes sure that the node may answer clients. A protocol calls this before it looks at a request or its
+    /// credential. It waits for about a second while the node is in doubt.
     ///
     /// # Errors
     /// [`Error::Unconfirmed`].

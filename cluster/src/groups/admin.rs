@@ -127,7 +127,9 @@ pub enum CommitError {
 
 impl Group {
     fn state(&self) -> GroupState {
-        let is_settled = |member| !self.has_news(member) && self.ownerships.get(member).is_some_and(|owned| owned.revoking.is_empty());
+        let is_settled = |member| {
+            !self.has_news(member) && self.ownerships.get(member).is_some_and(|owned| owned.revoking.is_empty())
+        };
         match &self.subscriptions {
             members if members.is_empty() => GroupState::Empty,
             members if members.keys().all(is_settled) => GroupState::Stable,
@@ -149,7 +151,8 @@ impl Coordinator {
             let committed: Vec<_> = group.offsets.iter().collect();
             for of_topic in committed.chunk_by(|((one, _), _), ((other, _), _)| one == other) {
                 let [((topic, _), _), ..] = of_topic else { continue };
-                let positions = of_topic.iter().map(|((_, partition), offset)| (*partition, CursorPosition::from(*offset)));
+                let positions =
+                    of_topic.iter().map(|((_, partition), offset)| (*partition, CursorPosition::from(*offset)));
                 offsets.add(topic.clone(), id.clone(), positions);
             }
         }
@@ -174,10 +177,9 @@ impl Coordinator {
                 is_held: owned.is_held(),
             }
         });
-        let offsets = group
-            .offsets
-            .iter()
-            .map(|((topic, partition), offset)| (TopicPartition { topic: topic.clone(), partition: *partition }, offset.clone()));
+        let offsets = group.offsets.iter().map(|((topic, partition), offset)| {
+            (TopicPartition { topic: topic.clone(), partition: *partition }, offset.clone())
+        });
         Some(GroupDescription {
             summary: summary(id, group),
             epoch: group.epoch.unwrap_or(0),
@@ -189,7 +191,8 @@ impl Coordinator {
     /// Offset 0 for the partitions that `commits` leave out of the topics in which the group has no offsets yet.
     pub(super) fn left_out(&self, id: &GroupId, commits: &[(TopicId, OffsetCommit)]) -> Vec<(TopicId, OffsetCommit)> {
         let group = self.groups.get(id);
-        let mut new_topics: BTreeMap<_, _> = commits.iter().map(|(topic_id, commit)| (*topic_id, &commit.partition.topic)).collect();
+        let mut new_topics: BTreeMap<_, _> =
+            commits.iter().map(|(topic_id, commit)| (*topic_id, &commit.partition.topic)).collect();
         new_topics.retain(|_, name| group.is_none_or(|group| group.offsets_in(name).next().is_none()));
 
         let given: HashSet<_> = commits.iter().map(|(_, commit)| &commit.partition).collect();
@@ -197,15 +200,21 @@ impl Coordinator {
         for (topic_id, name) in new_topics {
             let Some(topic) = self.image.topic(name.as_str()).filter(|topic| topic.id == topic_id) else { continue };
             for partition in topic.partition_names().filter(|partition| !given.contains(partition)) {
-                let start =
-                    OffsetCommit { partition, next_offset: Offset::ZERO, leader_epoch: None, metadata: String::new(), expected: None };
+                let start = OffsetCommit {
+                    partition,
+                    next_offset: Offset::ZERO,
+                    leader_epoch: None,
+                    metadata: String::new(),
+                    expected: None,
+                };
                 left_out.push((topic_id, start));
             }
         }
         left_out
     }
 
-    /// Commits all offsets, or none: those of a member, or of a group without members. `commits` have the ids of their topics.
+    /// Commits all offsets, or none: those of a member, or of a group without members. `commits` have the ids of their
+    /// topics.
     ///
     /// # Errors
     /// [`CommitError`], but not `GroupNotFound`.
@@ -217,7 +226,8 @@ impl Coordinator {
     ) -> Result<(), CommitError> {
         let wall = step.wall;
         // No member reads a topic during its restore.
-        let is_restoring = |name: &TopicName| self.image.topic(name.as_str()).is_some_and(|topic| topic.history.is_restoring);
+        let is_restoring =
+            |name: &TopicName| self.image.topic(name.as_str()).is_some_and(|topic| topic.history.is_restoring);
         let is_restore = commits.iter().all(|(_, commit)| is_restoring(&commit.partition.topic));
         self.change(id, step, |change| {
             match member {
@@ -237,20 +247,28 @@ impl Coordinator {
             for (topic_id, commit) in commits {
                 let topic = &commit.partition.topic;
                 let partition = commit.partition.partition;
-                let position = Position { topic: *topic_id, partition, next_offset: commit.next_offset, leader_epoch: commit.leader_epoch };
+                let position = Position {
+                    topic: *topic_id,
+                    partition,
+                    next_offset: commit.next_offset,
+                    leader_epoch: commit.leader_epoch,
+                };
                 change.commit(topic, position, commit.metadata.clone(), wall);
             }
             Ok(())
         })
     }
 
-    /// Deletes the groups that had no members for the time of `offsets.retention.minutes`, and the offsets of topics that a group has
-    /// not read for that time.
+    /// Deletes the groups that had no members for the time of `offsets.retention.minutes`, and the offsets of topics
+    /// that a group has not read for that time.
     pub(super) fn expire_groups(&mut self, step: &mut Step) {
         let retention = i64::try_from(self.image.offsets_retention().as_millis()).unwrap_or(i64::MAX);
         let latest = step.wall.millis().saturating_sub(retention);
         // The last member that left has changed its group.
-        let old = self.groups.iter().filter(|(_, group)| group.subscriptions.is_empty() && group.changed_at.millis() <= latest);
+        let old = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.subscriptions.is_empty() && group.changed_at.millis() <= latest);
         let old: Vec<_> = old.map(|(id, _)| id.clone()).collect();
         for group in old {
             tracing::info!(%group, "the group had no members for the time of offsets.retention.minutes and is deleted");
@@ -277,7 +295,12 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`CommitError::GroupNotFound`], [`CommitError::TopicInUse`].
-    pub(crate) fn delete_offsets(&mut self, step: &mut Step, id: &GroupId, topic: &TopicName) -> Result<(), CommitError> {
+    pub(crate) fn delete_offsets(
+        &mut self,
+        step: &mut Step,
+        id: &GroupId,
+        topic: &TopicName,
+    ) -> Result<(), CommitError> {
         let Some(group) = self.groups.get(id) else { return Err(CommitError::GroupNotFound(id.clone())) };
         if self.image.topic(topic.as_str()).is_some_and(|topic| group.topics_in_use().contains(&topic.id)) {
             return Err(CommitError::TopicInUse(topic.clone()));
@@ -328,7 +351,8 @@ fn summary(id: &GroupId, group: &Group) -> GroupSummary {
 
 /// A member can also commit offsets of partitions that it has yet to give up.
 fn check_owner(group: &Group, member: &MemberId, commits: &[(TopicId, OffsetCommit)]) -> Result<(), CommitError> {
-    let foreign = commits.iter().find(|(topic, commit)| group.owner(*topic, commit.partition.partition) != Some(member));
+    let foreign =
+        commits.iter().find(|(topic, commit)| group.owner(*topic, commit.partition.partition) != Some(member));
     foreign.map_or(Ok(()), |(_, commit)| Err(CommitError::NotAssigned { partition: commit.partition.clone() }))
 }
 

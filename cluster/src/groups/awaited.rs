@@ -1,5 +1,5 @@
-//! The topics that a group awaits while no member has subscribed to them. The group gets offset 0 in each when it is created, so its
-//! records are in the lag and in a backup, and a member that returns skips none.
+//! The topics that a group awaits while no member has subscribed to them. The group gets offset 0 in each when it is
+//! created, so its records are in the lag and in a backup, and a member that returns skips none.
 
 use tidegate_types::{MemberId, Offset, PartitionIndex, Timestamp, TopicName};
 
@@ -43,7 +43,8 @@ impl GroupChange<'_> {
         self.set_awaited(by_value.into_iter().rev().take(AWAITED_MAX).collect());
     }
 
-    /// Stores the first offset in those of the `new` topics that the group awaits. [`GroupChange::complete_topics`] adds the others.
+    /// Stores the first offset in those of the `new` topics that the group awaits. [`GroupChange::complete_topics`]
+    /// adds the others.
     pub(super) fn begin_awaited(&mut self, new: &[&Topic], wall: Timestamp) {
         if new.is_empty() {
             return;
@@ -54,8 +55,12 @@ impl GroupChange<'_> {
             let is_later = |topic: &Topic| matches!(awaited, AwaitedTopic::Name(_)) || topic.created_at >= since;
             for topic in new.iter().filter(|topic| is_later(topic) && is_match(&topic.name)) {
                 if self.group.offsets_in(&topic.name).next().is_none() {
-                    let start =
-                        Position { topic: topic.id, partition: PartitionIndex::new(0), next_offset: Offset::ZERO, leader_epoch: None };
+                    let start = Position {
+                        topic: topic.id,
+                        partition: PartitionIndex::new(0),
+                        next_offset: Offset::ZERO,
+                        leader_epoch: None,
+                    };
                     self.commit(&topic.name, start, String::new(), wall);
                 }
             }

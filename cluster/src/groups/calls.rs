@@ -134,7 +134,9 @@ impl Coordinator {
                     if takes_over && presented.is_none() {
                         groups.take_over(step, (&group, &member), &subscription)?;
                     }
-                    Ok(GroupReply::Member(groups.join(step, (&group, &member), presented, &subscription, &starts)?.into()))
+                    Ok(GroupReply::Member(
+                        groups.join(step, (&group, &member), presented, &subscription, &starts)?.into(),
+                    ))
                 })?
             }
             GroupCall::Call { group, member, progress, wait } => {
@@ -147,13 +149,20 @@ impl Coordinator {
             }
             GroupCall::Leave { group, member, progress, holds } => {
                 // A member that is fenced has nothing to commit, and another client may go on under its name.
-                let is_fenced = progress.is_some_and(|last| self.progress(step, (&group, &member), &last, Duration::ZERO).is_err());
+                let is_fenced =
+                    progress.is_some_and(|last| self.progress(step, (&group, &member), &last, Duration::ZERO).is_err());
                 let may_leave = !is_fenced || self.is_held(&group, &member);
-                GroupReply::Left(may_leave && if holds { self.hold(step, &group, &member) } else { self.leave(step, &group, &member) })
+                GroupReply::Left(
+                    may_leave
+                        && if holds { self.hold(step, &group, &member) } else { self.leave(step, &group, &member) },
+                )
             }
             GroupCall::Commit { group, member, mut commits, caller } => {
                 commits.extend(self.left_out(&group, &commits));
-                let offsets = commits.iter().map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str())).collect();
+                let offsets = commits
+                    .iter()
+                    .map(|(_, it)| (&it.partition.topic, it.partition.partition, it.metadata.as_str()))
+                    .collect();
                 self.with_room(step, &group, &Addition { caller, member: None, offsets }, |groups, step| {
                     groups.commit_offsets(step, (&group, member.as_ref()), &commits)?;
                     Ok(GroupReply::Done)
@@ -161,7 +170,9 @@ impl Coordinator {
             }
             GroupCall::Describe { group } => GroupReply::Described(self.describe(&group)),
             GroupCall::Delete { group } => self.delete_group(step, &group).map(|()| GroupReply::Done)?,
-            GroupCall::DeleteOffsets { group, topic } => self.delete_offsets(step, &group, &topic).map(|()| GroupReply::Done)?,
+            GroupCall::DeleteOffsets { group, topic } => {
+                self.delete_offsets(step, &group, &topic).map(|()| GroupReply::Done)?
+            }
             GroupCall::List => GroupReply::Listed(self.list()),
             GroupCall::Offsets => GroupReply::Offsets(self.offsets().into_list()),
             GroupCall::OffsetsByTopic => GroupReply::OffsetsByTopic(self.offsets()),

@@ -1,5 +1,5 @@
-//! The cursor of a member: its positions, and what it knows of its partitions. Clients keep it as opaque text, so the node stores no
-//! position of a reader.
+//! The cursor of a member: its positions, and what it knows of its partitions. Clients keep it as opaque text, so the
+//! node stores no position of a reader.
 //!
 //! A repeated request has the same cursor and gets the same records.
 
@@ -54,7 +54,11 @@ impl GroupCursor {
         let entry = |at: LogPosition| {
             (
                 (at.topic, at.partition),
-                CursorPosition { next_offset: at.next_offset, leader_epoch: Some(at.epoch), tombstone_floor: at.tombstone_floor },
+                CursorPosition {
+                    next_offset: at.next_offset,
+                    leader_epoch: Some(at.epoch),
+                    tombstone_floor: at.tombstone_floor,
+                },
             )
         };
         Self { presented: self.presented, positions: positions.map(entry).collect() }
@@ -65,7 +69,8 @@ impl GroupCursor {
         Some(self.presented.revocation).filter(|revocation| *revocation != 0)
     }
 
-    /// Whether acknowledging this cursor also acknowledges `other`: it is nowhere behind, and confirms the same revocation.
+    /// Whether acknowledging this cursor also acknowledges `other`: it is nowhere behind, and confirms the same
+    /// revocation.
     pub fn covers(&self, other: &Self) -> bool {
         let is_reached = |(key, at): (_, &CursorPosition)| match self.positions.get(key) {
             Some(own) => own.next_offset >= at.next_offset,
@@ -114,8 +119,10 @@ impl GroupCursor {
     /// [`InvalidCursor`].
     pub fn decode(bytes: &[u8], group: &GroupId, member: &MemberId) -> Result<Self, InvalidCursor> {
         let fields = unseal(bytes, &owner(group, member))?;
-        let (&version, mut rest) =
-            fields.split_first().filter(|(version, _)| [VERSION, VERSION_WITH_FLOORS].contains(version)).ok_or(InvalidCursor)?;
+        let (&version, mut rest) = fields
+            .split_first()
+            .filter(|(version, _)| [VERSION, VERSION_WITH_FLOORS].contains(version))
+            .ok_or(InvalidCursor)?;
         let rest = &mut rest;
         let presented = Presented { epoch: number(rest)?, revocation: number(rest)? };
         let mut positions = BTreeMap::new();
@@ -126,9 +133,13 @@ impl GroupCursor {
             while !rest.is_empty() {
                 let Some(partition) = number::<u32>(rest)?.checked_sub(1) else { break };
                 let next_offset = Offset::new(take(rest)?).ok_or(InvalidCursor)?;
-                let leader_epoch = number::<i32>(rest)?.checked_sub(1).filter(|epoch| *epoch >= 0).map(LeaderEpoch::new);
+                let leader_epoch =
+                    number::<i32>(rest)?.checked_sub(1).filter(|epoch| *epoch >= 0).map(LeaderEpoch::new);
                 let tombstone_floor = if version == VERSION { Offset::ZERO } else { take_floor(rest, next_offset)? };
-                positions.insert((topic, PartitionIndex::new(partition)), CursorPosition { next_offset, leader_epoch, tombstone_floor });
+                positions.insert(
+                    (topic, PartitionIndex::new(partition)),
+                    CursorPosition { next_offset, leader_epoch, tombstone_floor },
+                );
             }
         }
         Ok(Self { presented, positions })

@@ -14,7 +14,8 @@ const OWNER_BYTES_MAX: usize = BYTES_MAX / 8;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Holdings {
     by_owner: HashMap<Principal, usize>,
-    /// An owner can grow beyond its limit when its topics get partitions. That part does not count, so it blocks no other owner.
+    /// An owner can grow beyond its limit when its topics get partitions. That part does not count, so it blocks no
+    /// other owner.
     total: usize,
 }
 
@@ -32,7 +33,8 @@ impl Holdings {
         self.by_owner.iter().map(|(owner, bytes)| (owner, *bytes))
     }
 
-    /// The bytes that an owner may have, if it has `held` now. Unless the coordinator `is_shared` by users, it may take all that is free.
+    /// The bytes that an owner may have, if it has `held` now. Unless the coordinator `is_shared` by users, it may take
+    /// all that is free.
     pub(crate) fn limit(&self, held: usize, is_shared: bool) -> usize {
         let free = BYTES_MAX.saturating_sub(self.total);
         if is_shared { share(held, free).min(OWNER_BYTES_MAX) } else { held + free }

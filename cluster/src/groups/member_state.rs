@@ -39,7 +39,8 @@ pub(crate) struct MemberState {
     pub(crate) owned: Vec<OwnedPartition>,
     /// The acknowledged positions that were refused, because the member no longer has their partitions.
     pub(crate) rejected: Vec<Position>,
-    /// Changes when the member has to call again: it has to give up a partition, or can get one. `None` on another node.
+    /// Changes when the member has to call again: it has to give up a partition, or can get one. `None` on another
+    /// node.
     #[serde(skip)]
     pub(crate) news: Option<watch::Receiver<()>>,
     /// The number of this call, for [`Coordinator::end_call`](super::coordinator::Coordinator::end_call).

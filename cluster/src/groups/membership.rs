@@ -51,7 +51,8 @@ pub enum MemberError {
 pub(crate) struct Presented {
     /// The epoch that the member knows.
     pub(crate) epoch: i32,
-    /// The last revocation that the member has followed: it no longer uses the partitions of that revocation. 0 if there was none.
+    /// The last revocation that the member has followed: it no longer uses the partitions of that revocation. 0 if
+    /// there was none.
     pub(crate) revocation: i32,
 }
 
@@ -68,12 +69,17 @@ impl GroupChange<'_> {
         self.records.push(record);
     }
 
-    /// Adds a member. If the member exists, another client has taken its name, or the client has started again: requests with the old
-    /// epoch are refused from now on.
+    /// Adds a member. If the member exists, another client has taken its name, or the client has started again:
+    /// requests with the old epoch are refused from now on.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`], [`MemberError::InstanceInUse`].
-    pub(crate) fn join(&mut self, member: &MemberId, subscription: Subscription, image: &MetadataImage) -> Result<(), MemberError> {
+    pub(crate) fn join(
+        &mut self,
+        member: &MemberId,
+        subscription: Subscription,
+        image: &MetadataImage,
+    ) -> Result<(), MemberError> {
         self.succeed(member, &subscription)?;
         if self.group.ownerships.contains_key(member) {
             self.emit(GroupRecord::Ownership { member: member.clone(), value: Some(Ownership::default()) });
@@ -105,7 +111,8 @@ impl GroupChange<'_> {
         Ok(())
     }
 
-    /// Handles a call of a member, in which it may have confirmed a revocation. Afterwards its [`Ownership`] is up to date.
+    /// Handles a call of a member, in which it may have confirmed a revocation. Afterwards its [`Ownership`] is up to
+    /// date.
     ///
     /// # Errors
     /// [`MemberError::Unknown`], [`MemberError::Fenced`].
@@ -154,10 +161,13 @@ impl GroupChange<'_> {
         others.find(|(_, other)| other.instance_id.as_ref() == Some(id)).map(|(other, _)| other)
     }
 
-    /// Replaces the member that has left with the same instance id: the new one gets its share, so nobody else's partitions change.
+    /// Replaces the member that has left with the same instance id: the new one gets its share, so nobody else's
+    /// partitions change.
     fn succeed(&mut self, member: &MemberId, subscription: &Subscription) -> Result<(), MemberError> {
         let before = self.instance(member, subscription).cloned();
-        if let Some(member) = before.as_ref().filter(|before| !self.group.ownerships.get(*before).is_some_and(Ownership::is_held)) {
+        if let Some(member) =
+            before.as_ref().filter(|before| !self.group.ownerships.get(*before).is_some_and(Ownership::is_held))
+        {
             return Err(MemberError::InstanceInUse { member: member.clone() });
         }
         self.check_assignor([Some(member), before.as_ref()], subscription.assignor)?;
@@ -198,7 +208,8 @@ impl GroupChange<'_> {
     /// Computes the targets of all members. If they change, or `is_forced`, a new epoch begins.
     pub(crate) fn retarget(&mut self, image: &MetadataImage, is_forced: bool) {
         let targets = targets(self.group, image);
-        let changed: Vec<_> = targets.into_iter().filter(|(member, target)| self.group.targets.get(member) != Some(target)).collect();
+        let changed: Vec<_> =
+            targets.into_iter().filter(|(member, target)| self.group.targets.get(member) != Some(target)).collect();
         // The log can end between the records of a change.
         let is_complete = self.group.epoch.unwrap_or(0) == self.group.target_epoch;
         if changed.is_empty() && !is_forced && is_complete {
@@ -270,13 +281,19 @@ pub(super) fn subscribed<'i>(
     let matching = subscription.topic_regex.as_ref().map(|pattern| {
         &*patterns.entry(pattern.clone()).or_insert_with(|| {
             let regex = compile(pattern).ok();
-            let is_match = |name: &&TopicName| !name.is_internal() && regex.as_ref().is_some_and(|regex| regex.is_match(name.as_str()));
+            let is_match = |name: &&TopicName| {
+                !name.is_internal() && regex.as_ref().is_some_and(|regex| regex.is_match(name.as_str()))
+            };
             image.topics.keys().filter(is_match).collect()
         })
     });
     let names = subscription.topics.iter().chain(matching.into_iter().flatten().copied());
     // Members get a restored topic when it has all its records, and their group has its offsets.
-    names.filter_map(|name| image.topic(name.as_str())).filter(|topic| !topic.history.is_restoring).map(|topic| topic.id).collect()
+    names
+        .filter_map(|name| image.topic(name.as_str()))
+        .filter(|topic| !topic.history.is_restoring)
+        .map(|topic| topic.id)
+        .collect()
 }
 
 impl Subscription {
@@ -299,19 +316,30 @@ pub(crate) fn compile(pattern: &str) -> Result<regex::Regex, regex::Error> {
 
 fn targets(group: &Group, image: &MetadataImage) -> BTreeMap<MemberId, Assignment> {
     let mut patterns = HashMap::new();
-    let subscribed: BTreeMap<&MemberId, BTreeSet<TopicId>> =
-        group.subscriptions.iter().map(|(member, subscription)| (member, subscribed(subscription, image, &mut patterns))).collect();
+    let subscribed: BTreeMap<&MemberId, BTreeSet<TopicId>> = group
+        .subscriptions
+        .iter()
+        .map(|(member, subscription)| (member, subscribed(subscription, image, &mut patterns)))
+        .collect();
     let wanted: BTreeSet<TopicId> = subscribed.values().flatten().copied().collect();
     let topics = image.topics.values().filter(|topic| wanted.contains(&topic.id));
     let racks: BTreeMap<TopicId, Vec<Vec<&str>>> = topics
         .clone()
         .map(|topic| {
             let rack = |node| image.nodes.get(node)?.rack.as_deref();
-            (topic.id, topic.partitions.iter().map(|partition| partition.replicas.iter().filter_map(rack).collect()).collect())
+            (
+                topic.id,
+                topic.partitions.iter().map(|partition| partition.replicas.iter().filter_map(rack).collect()).collect(),
+            )
         })
         .collect();
     let topics = topics
-        .map(|topic| (topic.id, TopicInput { name: topic.name.as_str(), partitions: topic.partition_count(), racks: &racks[&topic.id] }))
+        .map(|topic| {
+            (
+                topic.id,
+                TopicInput { name: topic.name.as_str(), partitions: topic.partition_count(), racks: &racks[&topic.id] },
+            )
+        })
         .collect();
     let none = Assignment::new();
     let members = group.subscriptions.iter().map(|(member, subscription)| {
@@ -325,5 +353,9 @@ fn targets(group: &Group, image: &MetadataImage) -> BTreeMap<MemberId, Assignmen
     });
     let assignor = group.subscriptions.values().next().map(|subscription| subscription.assignor).unwrap_or_default();
     let mut assigned = assign(assignor, &members.collect(), &topics);
-    group.subscriptions.keys().map(|member| (member.clone(), assigned.remove(member.as_str()).unwrap_or_default())).collect()
+    group
+        .subscriptions
+        .keys()
+        .map(|member| (member.clone(), assigned.remove(member.as_str()).unwrap_or_default()))
+        .collect()
 }

@@ -1,7 +1,7 @@
 //! Consumer groups: their members share the partitions of topics, and commit offsets.
 //!
-//! The state of a group is in one partition of `__consumer_offsets`, in Kafka's format. The leader of that partition is the group's
-//! coordinator.
+//! The state of a group is in one partition of `__consumer_offsets`, in Kafka's format. The leader of that partition is
+//! the group's coordinator.
 //!
 //! | file | subject |
 //! |---|---|
@@ -78,7 +78,11 @@ pub(crate) struct Groups {
 
 impl Groups {
     /// Starts and stops coordinators as the node becomes the leader of their partitions, and loses them.
-    pub(crate) fn start(registry: &Arc<PartitionRegistry>, context: &Arc<FetchContext>, limits: &Limits) -> Result<Self, Error> {
+    pub(crate) fn start(
+        registry: &Arc<PartitionRegistry>,
+        context: &Arc<FetchContext>,
+        limits: &Limits,
+    ) -> Result<Self, Error> {
         let topic = TopicName::new(OFFSETS_TOPIC).map_err(|error| Error::Internal(error.to_string()))?;
         let coordinators = Arc::new(Mutex::new(Coordinators::new()));
         let (changed, changes) = watch::channel(0);

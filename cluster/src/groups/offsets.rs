@@ -1,6 +1,7 @@
 //! The offsets that a group commits, and where it begins in new partitions.
 //!
-//! A group has an offset in all partitions of a topic, or in none. So reading, lag, resets and exports all see the same partitions.
+//! A group has an offset in all partitions of a topic, or in none. So reading, lag, resets and exports all see the same
+//! partitions.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,17 +17,22 @@ use crate::metadata::image::{MetadataImage, Topic};
 use crate::metadata::version;
 
 impl Coordinator {
-    /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it had no members.
+    /// The topics in which a group goes on, or reads all records: it has offsets there, or they were created while it
+    /// had no members.
     pub(crate) fn known_topics(&self, group: &GroupId) -> HashSet<TopicId> {
         let Some(group) = self.groups.get(group) else { return HashSet::new() };
-        // A restored group has had no member. Nothing says which of the restored topics were created after its last one.
+        // A restored group has had no member. Nothing says which of the restored topics were created after its last
+        // one.
         let may_be_later = |topic: &Topic| group.epoch == Some(0) && !topic.history.sources.is_empty();
-        let is_missed = |topic: &Topic| group.subscriptions.is_empty() && (topic.created_at >= group.epoch_at || may_be_later(topic));
+        let is_missed = |topic: &Topic| {
+            group.subscriptions.is_empty() && (topic.created_at >= group.epoch_at || may_be_later(topic))
+        };
         let missed = self.image.topics.values().filter(|topic| is_missed(topic)).map(|topic| topic.id);
         group.offsets.values().map(|offset| offset.topic_id).chain(missed).collect()
     }
 
-    /// Adds the offsets that a group lacks in its topics, unless its owner is at its limit. A missing offset also reads as 0.
+    /// Adds the offsets that a group lacks in its topics, unless its owner is at its limit. A missing offset also reads
+    /// as 0.
     pub(super) fn complete_offsets(&mut self, step: &mut Step, id: &GroupId) {
         let owner = self.groups.get(id).and_then(|group| group.principal.as_ref());
         if self.holdings.has_room(owner, 1, owner.is_some()) {
@@ -58,8 +64,9 @@ impl GroupChange<'_> {
 
     /// Deletes the offsets of deleted topics, and awaits their names.
     pub(super) fn drop_deleted_topics(&mut self, image: &MetadataImage, wall: Timestamp) {
-        let is_stale =
-            |name: &TopicName, offset: &CommittedOffset| image.topic(name.as_str()).is_none_or(|topic| topic.id != offset.topic_id);
+        let is_stale = |name: &TopicName, offset: &CommittedOffset| {
+            image.topic(name.as_str()).is_none_or(|topic| topic.id != offset.topic_id)
+        };
         let mut deleted = self.group.topics_with_offsets();
         deleted.retain(|name| self.group.offsets_in(name).any(|(_, offset)| is_stale(name, offset)));
 
@@ -107,7 +114,9 @@ impl GroupChange<'_> {
     /// Deletes the offsets of the topics that were dropped at `latest` or earlier. Returns these topics.
     pub(super) fn expire_dropped(&mut self, latest: Timestamp) -> Vec<TopicName> {
         let mut expired = self.group.topics_with_offsets();
-        expired.retain(|topic| self.group.offsets_in(topic).all(|(_, offset)| offset.dropped_at.is_some_and(|at| at <= latest)));
+        expired.retain(|topic| {
+            self.group.offsets_in(topic).all(|(_, offset)| offset.dropped_at.is_some_and(|at| at <= latest))
+        });
 
         for topic in &expired {
             self.delete_offsets(topic, |_| true);
@@ -123,10 +132,18 @@ impl GroupChange<'_> {
         }
     }
 
-    /// Commits a position if it is ahead of the committed one. A request can arrive late, and must not undo later acknowledgements.
-    pub(super) fn acknowledge(&mut self, topic: &TopicName, position: Position, resume_at: ResumeAt<'_>, wall: Timestamp) {
+    /// Commits a position if it is ahead of the committed one. A request can arrive late, and must not undo later
+    /// acknowledgements.
+    pub(super) fn acknowledge(
+        &mut self,
+        topic: &TopicName,
+        position: Position,
+        resume_at: ResumeAt<'_>,
+        wall: Timestamp,
+    ) {
         let Position { partition, next_offset, leader_epoch, .. } = position;
-        let committed = self.group.committed(topic, position.topic, partition).map(|at| resume_at(topic, partition, at.into()));
+        let committed =
+            self.group.committed(topic, position.topic, partition).map(|at| resume_at(topic, partition, at.into()));
         if committed < Some(resume_at(topic, partition, CursorPosition::new(next_offset, leader_epoch))) {
             self.commit(topic, position, String::new(), wall);
         }
@@ -135,7 +152,8 @@ impl GroupChange<'_> {
     /// Commits a position.
     pub(super) fn commit(&mut self, topic: &TopicName, position: Position, metadata: String, wall: Timestamp) {
         let Position { topic: topic_id, partition, next_offset, leader_epoch } = position;
-        let value = CommittedOffset { next_offset, leader_epoch, metadata, committed_at: wall, topic_id, dropped_at: None };
+        let value =
+            CommittedOffset { next_offset, leader_epoch, metadata, committed_at: wall, topic_id, dropped_at: None };
         self.emit(GroupRecord::Offset { topic: topic.clone(), partition, value: Some(value) });
     }
 }

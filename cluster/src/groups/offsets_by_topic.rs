@@ -1,4 +1,5 @@
-//! The committed offsets of all groups of one coordinator. Each node asks for them, so they name each topic and group only once.
+//! The committed offsets of all groups of one coordinator. Each node asks for them, so they name each topic and group
+//! only once.
 
 use std::collections::BTreeMap;
 
@@ -28,13 +29,21 @@ impl OffsetsByTopic {
         let mut list = Vec::new();
         for topic in self.topics() {
             for (group, positions) in self.groups(topic) {
-                list.extend(positions.map(|(partition, at)| (group.clone(), TopicPartition { topic: topic.clone(), partition }, at)));
+                list.extend(
+                    positions
+                        .map(|(partition, at)| (group.clone(), TopicPartition { topic: topic.clone(), partition }, at)),
+                );
             }
         }
         list
     }
 
-    pub(super) fn add(&mut self, topic: TopicName, group: GroupId, positions: impl IntoIterator<Item = (PartitionIndex, CursorPosition)>) {
+    pub(super) fn add(
+        &mut self,
+        topic: TopicName,
+        group: GroupId,
+        positions: impl IntoIterator<Item = (PartitionIndex, CursorPosition)>,
+    ) {
         let positions = positions.into_iter().map(|(partition, at)| (partition, at.next_offset, at.leader_epoch));
         self.0.entry(topic).or_default().entry(group).or_default().extend(positions);
     }
@@ -47,8 +56,11 @@ impl OffsetsByTopic {
     pub(crate) fn groups<'a>(
         &'a self,
         topic: &TopicName,
-    ) -> impl Iterator<Item = (&'a GroupId, impl Iterator<Item = (PartitionIndex, CursorPosition)> + use<'a>)> + use<'a> {
-        let position = |&(partition, next_offset, leader_epoch): &Position| (partition, CursorPosition::new(next_offset, leader_epoch));
+    ) -> impl Iterator<Item = (&'a GroupId, impl Iterator<Item = (PartitionIndex, CursorPosition)> + use<'a>)> + use<'a>
+    {
+        let position = |&(partition, next_offset, leader_epoch): &Position| {
+            (partition, CursorPosition::new(next_offset, leader_epoch))
+        };
         self.0.get(topic).into_iter().flatten().map(move |(group, positions)| (group, positions.iter().map(position)))
     }
 }

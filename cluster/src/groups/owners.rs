@@ -1,7 +1,7 @@
 //! Who owns a group, and whether that owner has room for a call.
 //!
-//! A group belongs to the user that has created it, until a member of another user joins it while it is empty. So a group that an
-//! administrator has prepared passes to its reader. Rights do not depend on the owner.
+//! A group belongs to the user that has created it, until a member of another user joins it while it is empty. So a
+//! group that an administrator has prepared passes to its reader. Rights do not depend on the owner.
 
 use tidegate_types::{GroupId, MemberId, PartitionIndex, TopicName};
 
@@ -28,14 +28,15 @@ impl Addition<'_> {
             more += subscription.bytes().saturating_sub(group.subscriptions.get(member).map_or(0, Subscription::bytes));
         }
         for &(topic, partition, metadata) in &self.offsets {
-            let before = group.offsets.get(&(topic.clone(), partition)).map_or(0, |offset| offset_bytes(&offset.metadata));
+            let before =
+                group.offsets.get(&(topic.clone(), partition)).map_or(0, |offset| offset_bytes(&offset.metadata));
             more += offset_bytes(metadata).saturating_sub(before);
         }
         more
     }
 
-    /// Whether the caller becomes the owner. The owner is stored with the epoch, whose time says when the last member has left. Therefore
-    /// a commit does not take over a group that exists.
+    /// Whether the caller becomes the owner. The owner is stored with the epoch, whose time says when the last member
+    /// has left. Therefore a commit does not take over a group that exists.
     fn takes_over(&self, group: &Group) -> bool {
         let is_free = group.principal.is_none() || group.subscriptions.is_empty();
         self.caller.is_some() && (group.is_deleted() || (self.member.is_some() && is_free))
@@ -61,7 +62,8 @@ impl Coordinator {
 
         let is_shared = addition.caller.is_some();
         if !self.holdings.has_room(owner.as_ref(), addition.bytes(group), is_shared) {
-            let what = if is_shared { "the group owner's share of group_bytes" } else { "members and offsets of groups" };
+            let what =
+                if is_shared { "the group owner's share of group_bytes" } else { "members and offsets of groups" };
             return Err(Error::Overloaded { what });
         }
 

@@ -1,4 +1,5 @@
-//! The state of one consumer group. It changes only by [`Group::apply`], so the records in the log give the same state again.
+//! The state of one consumer group. It changes only by [`Group::apply`], so the records in the log give the same state
+//! again.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 
@@ -8,7 +9,8 @@ use tidegate_types::{LeaderEpoch, MemberId, Offset, PartitionIndex, Timestamp, T
 use super::assignor::{Assignment, Assignor};
 use crate::security::principal::Principal;
 
-/// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one more text.
+/// About the memory of a group, a member and an offset, each without the texts whose length varies much; and of one
+/// more text.
 pub(super) const GROUP_BYTES: usize = 1 << 10;
 const MEMBER_BYTES: usize = 3 << 10;
 const OFFSET_BYTES: usize = 200;
@@ -56,8 +58,8 @@ pub(super) const fn offset_bytes(metadata: &str) -> usize {
 
 /// The partitions that a member has, and what it knows of them.
 ///
-/// A partition that is taken from a member stays in `revoking` until the member has confirmed that it no longer uses the partition. Only
-/// then another member gets it.
+/// A partition that is taken from a member stays in `revoking` until the member has confirmed that it no longer uses
+/// the partition. Only then another member gets it.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Ownership {
     /// The epoch of the targets that the member has reached. Its requests name this epoch.
@@ -68,9 +70,11 @@ pub(crate) struct Ownership {
     pub(crate) assigned: Assignment,
     /// The partitions that the member has to give up.
     pub(crate) revoking: Assignment,
-    /// Identifies the revocation that `revoking` belongs to: the epoch of the targets when it began. 0 if there is none.
+    /// Identifies the revocation that `revoking` belongs to: the epoch of the targets when it began. 0 if there is
+    /// none.
     pub(crate) revocation: i32,
-    /// Whether the member is known to process no records of a poll. A new coordinator then waits only for its session timeout.
+    /// Whether the member is known to process no records of a poll. A new coordinator then waits only for its session
+    /// timeout.
     pub(crate) is_idle: bool,
 }
 
@@ -213,7 +217,8 @@ impl Group {
                 set(&mut self.subscriptions, member.clone(), value.as_ref());
             }
             GroupRecord::TargetEpoch { value, awaited } => {
-                let bytes = |all: &AwaitedTopics| all.keys().map(|topic| TEXT_BYTES + topic.text().len()).sum::<usize>();
+                let bytes =
+                    |all: &AwaitedTopics| all.keys().map(|topic| TEXT_BYTES + topic.text().len()).sum::<usize>();
                 self.entry_bytes = self.entry_bytes - bytes(&self.awaited) + bytes(awaited);
                 self.target_epoch = value.unwrap_or(0);
                 self.awaited.clone_from(awaited);
@@ -263,7 +268,9 @@ impl Group {
 
     /// Whether a member has to learn of a change: it has a partition to give up, or can get one.
     pub(super) fn has_news(&self, member: &MemberId) -> bool {
-        let (Some(ownership), Some(target)) = (self.ownerships.get(member), self.targets.get(member)) else { return true };
+        let (Some(ownership), Some(target)) = (self.ownerships.get(member), self.targets.get(member)) else {
+            return true;
+        };
         if ownership.is_held() {
             return false;
         }
@@ -292,7 +299,12 @@ impl Group {
     }
 
     /// The offset that the group has committed for a partition of this very topic.
-    pub(super) fn committed(&self, topic: &TopicName, id: TopicId, partition: PartitionIndex) -> Option<&CommittedOffset> {
+    pub(super) fn committed(
+        &self,
+        topic: &TopicName,
+        id: TopicId,
+        partition: PartitionIndex,
+    ) -> Option<&CommittedOffset> {
         self.offsets.get(&(topic.clone(), partition)).filter(|offset| offset.topic_id == id)
     }
 }

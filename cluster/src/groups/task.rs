@@ -4,8 +4,8 @@
 //!   operations ─> queue ─> all that wait are decided ─> one append ─> high watermark ─> answers
 //! ```
 //!
-//! An answer leaves only when the records that it depends on are acknowledged. If an append fails, the log has another state than the
-//! memory, so the task reads the log again.
+//! An answer leaves only when the records that it depends on are acknowledged. If an append fails, the log has another
+//! state than the memory, so the task reads the log again.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -32,7 +32,8 @@ const QUEUE_MAX: usize = 20_000;
 const STEP_OPERATIONS: usize = 1_000;
 /// After this many records, a step takes no more operations.
 const STEP_RECORDS: usize = 5_000;
-/// The size of a batch, without its last record. Each request of a client fits: after a crash, its offsets are there or not.
+/// The size of a batch, without its last record. Each request of a client fits: after a crash, its offsets are there or
+/// not.
 const BATCH_BYTES: usize = BATCH_BYTES_MAX - (1 << 20);
 /// How long an append may take before the log is read again.
 const APPEND_TIMEOUT: Duration = Duration::from_secs(30);
@@ -53,7 +54,11 @@ pub(crate) struct CoordinatorHandle {
 
 impl CoordinatorHandle {
     /// Starts the task of a partition that this node leads.
-    pub(super) fn start(partition: Arc<Partition>, context: Arc<FetchContext>, limits: Limits) -> (Self, tokio::task::AbortHandle) {
+    pub(super) fn start(
+        partition: Arc<Partition>,
+        context: Arc<FetchContext>,
+        limits: Limits,
+    ) -> (Self, tokio::task::AbortHandle) {
         let (operations, queue) = mpsc::channel(QUEUE_MAX);
         let metadata = context.metadata.clone();
         let task = CoordinatorTask { partition, context, limits, metadata, coordinator: Coordinator::default() };
@@ -63,17 +68,22 @@ impl CoordinatorHandle {
     /// Answers a call when the records that it has made are acknowledged.
     ///
     /// # Errors
-    /// The call's own, [`Error::Overloaded`] and [`Error::LeaderUnavailable`]: nothing was changed. After [`Error::WriteTimeout`] the
-    /// change may have been made.
+    /// The call's own, [`Error::Overloaded`] and [`Error::LeaderUnavailable`]: nothing was changed. After
+    /// [`Error::WriteTimeout`] the change may have been made.
     pub(crate) async fn answer(&self, call: GroupCall) -> Result<GroupReply, Error> {
-        let GroupCall::News { group, member, call, wait } = call else { return self.run(|groups, step| groups.answer(step, call)).await? };
+        let GroupCall::News { group, member, call, wait } = call else {
+            return self.run(|groups, step| groups.answer(step, call)).await?;
+        };
         if let Some(mut news) = self.run(move |groups, _| groups.news(group, member, call)).await? {
             let _ = tokio::time::timeout(wait, news.changed()).await;
         }
         Ok(GroupReply::Done)
     }
 
-    async fn run<T: Send + 'static>(&self, decide: impl FnOnce(&mut Coordinator, &mut Step) -> T + Send + 'static) -> Result<T, Error> {
+    async fn run<T: Send + 'static>(
+        &self,
+        decide: impl FnOnce(&mut Coordinator, &mut Step) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         let (sender, mut result) = oneshot::channel();
         let is_begun = Arc::new(AtomicBool::new(false));
         let begins = Arc::clone(&is_begun);
@@ -86,7 +96,9 @@ impl CoordinatorHandle {
             Some(Box::new(move |written: Result<(), Error>| _ = sender.send(written.map(|()| result))))
         });
         self.operations.try_send(operation).map_err(|error| match error {
-            mpsc::error::TrySendError::Full(_) => Error::Overloaded { what: "requests waiting for the coordinator of the group" },
+            mpsc::error::TrySendError::Full(_) => {
+                Error::Overloaded { what: "requests waiting for the coordinator of the group" }
+            }
             mpsc::error::TrySendError::Closed(_) => Error::LeaderUnavailable,
         })?;
         match tokio::time::timeout(OPERATION_TIMEOUT, &mut result).await {
@@ -173,8 +185,8 @@ impl CoordinatorTask {
         is_written
     }
 
-    /// Appends the records of a step, and waits until the high watermark has passed them. One batch holds all of them, unless it would be
-    /// too large.
+    /// Appends the records of a step, and waits until the high watermark has passed them. One batch holds all of them,
+    /// unless it would be too large.
     async fn write(&self, step: &Step) -> Result<(), Error> {
         let mut pending = Vec::new();
         let mut records = step.records.iter().peekable();
@@ -194,7 +206,10 @@ impl CoordinatorTask {
         }
         for (place, append) in pending.into_iter().enumerate() {
             // A refused batch does not undo the ones before it.
-            append.wait(APPEND_TIMEOUT).await.map_err(|error| if place > 0 { Error::WriteOutcomeUnknown } else { error })?;
+            append
+                .wait(APPEND_TIMEOUT)
+                .await
+                .map_err(|error| if place > 0 { Error::WriteOutcomeUnknown } else { error })?;
         }
         Ok(())
     }
@@ -217,7 +232,8 @@ impl CoordinatorTask {
                     let record = record?;
                     let Some(key) = record.key else { continue };
                     let decoded = decode(key, record.value);
-                    let decoded = decoded.map_err(|error| Error::Internal(format!("the record at offset {}: {error}", record.offset)))?;
+                    let decoded = decoded
+                        .map_err(|error| Error::Internal(format!("the record at offset {}: {error}", record.offset)))?;
                     if let Some((group, entry)) = decoded {
                         coordinator.replay(group, &entry, record.timestamp);
                     }

@@ -49,8 +49,8 @@ fn secret(image: &MetadataImage) -> Result<ClusterSecret, Error> {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct KeyScope {
     pub(crate) topic: TopicId,
-    /// The number of partitions over which the records are spread, unless that is the topic's first number. A partition can then tell
-    /// with which number it has got a key.
+    /// The number of partitions over which the records are spread, unless that is the topic's first number. A partition
+    /// can then tell with which number it has got a key.
     pub(crate) partitions: Option<u32>,
 }
 
@@ -78,14 +78,25 @@ pub(crate) fn stamp_of_key(
 /// # Errors
 /// [`Error::ProducerFenced`] if the name is bound to a later epoch; [`Error::Invalid`] if the epoch was not assigned;
 /// [`Error::LeaderUnavailable`] if the cluster has no secret yet.
-pub(crate) fn stamp_of_name(image: &MetadataImage, name: &str, epoch: i64, sequence: i32) -> Result<ProducerStamp, Error> {
+pub(crate) fn stamp_of_name(
+    image: &MetadataImage,
+    name: &str,
+    epoch: i64,
+    sequence: i32,
+) -> Result<ProducerStamp, Error> {
     let id = match image.producers.get(name) {
         None if epoch < FIRST_ASSIGNED_EPOCH => secret(image)?.id_of_name(name),
         Some(bound) if epoch == bound.epoch => bound.producer_id,
         Some(bound) if epoch < bound.epoch => return Err(Error::ProducerFenced { current: bound.epoch }),
         _ => {
-            let detail = format!("epochs from {FIRST_ASSIGNED_EPOCH} on are given out by PUT /v1/producers/{{name}}, and this one was not");
-            return Err(Error::Invalid(vec![Violation { pointer: "Producer-Epoch".to_owned(), code: "epoch-not-given", detail }]));
+            let detail = format!(
+                "epochs from {FIRST_ASSIGNED_EPOCH} on are given out by PUT /v1/producers/{{name}}, and this one was not"
+            );
+            return Err(Error::Invalid(vec![Violation {
+                pointer: "Producer-Epoch".to_owned(),
+                code: "epoch-not-given",
+                detail,
+            }]));
         }
     };
     Ok(ProducerStamp { id, epoch: epoch_in_batch(epoch), sequence })
@@ -102,7 +113,8 @@ mod tests {
     use super::*;
     use crate::idempotence::producer_ids::id_of_number;
 
-    /// Ids and hashes are equal to those in existing logs. The expected values come from other implementations of both hashes.
+    /// Ids and hashes are equal to those in existing logs. The expected values come from other implementations of both
+    /// hashes.
     #[test]
     fn hashes_never_change() {
         let mut bytes = [0; 32];
@@ -118,7 +130,14 @@ mod tests {
             fields.iter().for_each(|field| hash.field(field));
             hash.finish()
         };
-        assert_eq!([content(&[b"ab"]), content(&[b"a", b"b"]), content(&[&[7; 100_000]])], [1_639_377_544, 226_992_121, 1_076_785_600]);
-        assert_ne!(id_of_number(&secret, 5), id_of_number(&ClusterSecret::new([0; 32]), 5), "another cluster has other ids");
+        assert_eq!(
+            [content(&[b"ab"]), content(&[b"a", b"b"]), content(&[&[7; 100_000]])],
+            [1_639_377_544, 226_992_121, 1_076_785_600]
+        );
+        assert_ne!(
+            id_of_number(&secret, 5),
+            id_of_number(&ClusterSecret::new([0; 32]), 5),
+            "another cluster has other ids"
+        );
     }
 }

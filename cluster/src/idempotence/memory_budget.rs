@@ -1,7 +1,9 @@
-//! The node's limit on the memory in which partitions remember producers and keys. No client can exceed it by writing to many partitions.
+//! The node's limit on the memory in which partitions remember producers and keys. No client can exceed it by writing
+//! to many partitions.
 //!
-//! While the node is below the limit, each partition remembers what its own config allows. When the node exceeds the limit, each partition
-//! above its equal share drops as many bytes as the node is over, but never falls below that share.
+//! While the node is below the limit, each partition remembers what its own config allows. When the node exceeds the
+//! limit, each partition above its equal share drops as many bytes as the node is over, but never falls below that
+//! share.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -72,7 +74,8 @@ pub(crate) struct MemoryShare {
 }
 
 impl MemoryShare {
-    /// The share of a log that was just opened. It has to be checked at once, because all logs together may exceed the limit.
+    /// The share of a log that was just opened. It has to be checked at once, because all logs together may exceed the
+    /// limit.
     pub(crate) fn new(budget: Arc<MemoryBudget>, state: &ProducerState, now: Instant) -> Self {
         let mut share = Self { budget, producers: 0, keys: 0, bytes: 0, next_check: None };
         share.update(state, now);
@@ -85,8 +88,8 @@ impl MemoryShare {
         self.budget.allowed(self.bytes)
     }
 
-    /// Counts what the partition remembers now, after it has dropped expired entries. An idle partition has to do so again at
-    /// [`MemoryShare::next_check`].
+    /// Counts what the partition remembers now, after it has dropped expired entries. An idle partition has to do so
+    /// again at [`MemoryShare::next_check`].
     pub(crate) fn update(&mut self, state: &ProducerState, now: Instant) {
         let (producers, keys) = state.counts();
         self.set(producers, keys, state.bytes());
@@ -126,7 +129,8 @@ impl Drop for MemoryShare {
 mod tests {
     use super::*;
 
-    /// Below the limit no partition has to drop anything. Above it, partitions with more than an equal share drop what the node is over.
+    /// Below the limit no partition has to drop anything. Above it, partitions with more than an equal share drop what
+    /// the node is over.
     #[test]
     fn the_largest_shares_shrink() {
         let budget = MemoryBudget::new(1_000, Duration::ZERO);

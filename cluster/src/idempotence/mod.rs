@@ -1,4 +1,5 @@
-//! Recognises repeated requests: decides whether an append is new, a duplicate, or too early. It knows no log files and no tasks.
+//! Recognises repeated requests: decides whether an append is new, a duplicate, or too early. It knows no log files and
+//! no tasks.
 //!
 //! | file | subject |
 //! |---|---|
@@ -47,8 +48,8 @@ pub(crate) enum Decision {
     Refuse(Error),
 }
 
-/// Decides what to do with an append, given the producers as they are after all appends before it. An append has no stamp, one stamp, or
-/// one for each of its batches. Several stamps are always those of a key.
+/// Decides what to do with an append, given the producers as they are after all appends before it. An append has no
+/// stamp, one stamp, or one for each of its batches. Several stamps are always those of a key.
 pub(crate) fn decide(append: &Append, state: &PlannedState<'_>, bound_epochs: &BoundEpochs) -> Decision {
     // The producer's name may have been bound to a new epoch while the append waited.
     if let Some(current) = append.stamps.last().and_then(|(stamp, _)| bound_epochs.fence(*stamp)) {
@@ -100,7 +101,8 @@ fn decide_all(stamps: &[(ProducerStamp, u32)], state: &PlannedState<'_>) -> Deci
     }
     let written = found.iter().take_while(|batch| batch.is_some()).count();
     // Other records may stand before the batches that were written later.
-    let has_gap = found.windows(2).any(|pair| matches!(pair, [Some((_, last)), Some((first, _))] if last.next() != *first));
+    let has_gap =
+        found.windows(2).any(|pair| matches!(pair, [Some((_, last)), Some((first, _))] if last.next() != *first));
     match (found.first().copied().flatten(), found.last().copied().flatten()) {
         (Some(_), Some((_, last))) if written == found.len() && has_gap => Decision::Forgotten { below: last.next() },
         (Some((first, _)), Some((_, last))) if written == found.len() => Decision::Duplicate(first, last),
@@ -131,16 +133,24 @@ mod tests {
     }
 
     /// Expects a decision on batches of two records each, after the batches in `written`.
-    fn expect(written: &[(ProducerStamp, u64)], stamps: &[ProducerStamp], was_held: bool, epochs: &BoundEpochs, expected: &Decision) {
+    fn expect(
+        written: &[(ProducerStamp, u64)],
+        stamps: &[ProducerStamp],
+        was_held: bool,
+        epochs: &BoundEpochs,
+        expected: &Decision,
+    ) {
         let producers = ProducerState::new(LogConfig::from(&TopicConfig::default()).keys, Moment::default());
         let mut state = producers.plan();
         written.iter().for_each(|(stamp, at)| state.write(*stamp, 2, offset(*at)));
-        let lookup = Append::lookup(stamps.iter().map(|stamp| (*stamp, 2)).collect(), AppendReply::new(Acks::All, Vec::new()).0);
+        let lookup =
+            Append::lookup(stamps.iter().map(|stamp| (*stamp, 2)).collect(), AppendReply::new(Acks::All, Vec::new()).0);
         let decision = decide(&Append { was_held, ..lookup }, &state, epochs);
         assert_eq!(format!("{decision:?}"), format!("{expected:?}"), "{written:?} {stamps:?} {was_held}");
     }
 
-    /// Sequences that follow are written, earlier ones are duplicates, and later ones are held once. A bound epoch fences earlier epochs.
+    /// Sequences that follow are written, earlier ones are duplicates, and later ones are held once. A bound epoch
+    /// fences earlier epochs.
     #[test]
     fn numbered_records_are_written_once_and_in_order() {
         let stamp = |sequence| ProducerStamp { id: NAMED_IDS | 1, epoch: 0, sequence };
@@ -161,7 +171,8 @@ mod tests {
         expect(&[(stamp(0), 4)], &[stamp(2)], false, &epochs, &Decision::Refuse(Error::ProducerFenced { current }));
     }
 
-    /// If a crash has cut a request short, the missing batches are written. If only its first keys have expired, nothing is written.
+    /// If a crash has cut a request short, the missing batches are written. If only its first keys have expired,
+    /// nothing is written.
     #[test]
     fn requests_of_several_batches_are_completed() {
         let stamp = |id: i64| ProducerStamp { id: IDEMPOTENCY_KEY_IDS | id, epoch: 0, sequence: 7 };
@@ -178,6 +189,12 @@ mod tests {
             expect(&written, &[stamp(1), stamp(2), stamp(3)], false, &BoundEpochs::default(), &expected);
         }
         let other = ProducerStamp { sequence: 8, ..stamp(1) };
-        expect(&[(stamp(1), 0)], &[other], false, &BoundEpochs::default(), &Decision::Refuse(Error::IdempotencyKeyReused));
+        expect(
+            &[(stamp(1), 0)],
+            &[other],
+            false,
+            &BoundEpochs::default(),
+            &Decision::Refuse(Error::IdempotencyKeyReused),
+        );
     }
 }

@@ -1,5 +1,5 @@
-//! Assigns producer ids. An id is a number from a block that the node has claimed, with a keyed hash of the number: clients cannot guess
-//! the ids of others, and ids of other clusters are rejected.
+//! Assigns producer ids. An id is a number from a block that the node has claimed, with a keyed hash of the number:
+//! clients cannot guess the ids of others, and ids of other clusters are rejected.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -52,7 +52,8 @@ impl ProducerIds {
     /// Begins the next epoch of a name. Clients that use an earlier epoch of the name are fenced.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if too many names are bound; [`Error::Overloaded`] if other nodes bind the name all the time; [`Error::Quorum`].
+    /// [`Error::Invalid`] if too many names are bound; [`Error::Overloaded`] if other nodes bind the name all the time;
+    /// [`Error::Quorum`].
     pub(crate) async fn bind(&self, name: &str) -> Result<ProducerIdentity, Error> {
         for _ in 0..ATTEMPTS_MAX {
             let image = self.image();
@@ -65,10 +66,19 @@ impl ProducerIds {
                 CommandResult::Done { .. } => return Ok(ProducerIdentity { producer_id, epoch }),
                 CommandResult::Refused(CommandRejection::ProducerChanged) => _ = self.quorum.barrier().await?,
                 CommandResult::Refused(CommandRejection::TooManyProducers) => {
-                    let detail = format!("this user has its share of the {} producer names; unbind some", limits::BOUND_PRODUCERS_MAX);
-                    return Err(Error::Invalid(vec![Violation { pointer: "/name".to_owned(), code: "too-many", detail }]));
+                    let detail = format!(
+                        "this user has its share of the {} producer names; unbind some",
+                        limits::BOUND_PRODUCERS_MAX
+                    );
+                    return Err(Error::Invalid(vec![Violation {
+                        pointer: "/name".to_owned(),
+                        code: "too-many",
+                        detail,
+                    }]));
                 }
-                CommandResult::Refused(rejection) => return Err(Error::Internal(format!("the producer was not bound: {rejection}"))),
+                CommandResult::Refused(rejection) => {
+                    return Err(Error::Internal(format!("the producer was not bound: {rejection}")));
+                }
             }
         }
         Err(Error::Overloaded { what: "bindings of the producer" })
@@ -86,7 +96,9 @@ impl ProducerIds {
             match self.quorum.propose(Command::UnbindProducer { name: name.to_owned(), retired_epoch }).await? {
                 CommandResult::Done { .. } => return Ok(true),
                 CommandResult::Refused(CommandRejection::ProducerChanged) => _ = self.quorum.barrier().await?,
-                CommandResult::Refused(rejection) => return Err(Error::Internal(format!("the producer was not unbound: {rejection}"))),
+                CommandResult::Refused(rejection) => {
+                    return Err(Error::Internal(format!("the producer was not unbound: {rejection}")));
+                }
             }
         }
         Err(Error::Overloaded { what: "bindings of the producer" })
@@ -107,7 +119,9 @@ impl ProducerIds {
                     return unused.next().ok_or_else(|| Error::Internal("an empty block of producer ids".to_owned()));
                 }
                 CommandResult::Refused(CommandRejection::ProducerIdsClaimed { next }) if next != first => first = next,
-                CommandResult::Refused(rejection) => return Err(Error::Internal(format!("no producer ids are left: {rejection}"))),
+                CommandResult::Refused(rejection) => {
+                    return Err(Error::Internal(format!("no producer ids are left: {rejection}")));
+                }
             }
         }
         Err(Error::Quorum("others claim producer ids all the time".to_owned()))
@@ -132,5 +146,9 @@ pub(crate) fn check_assigned(image: &MetadataImage, stamp: ProducerStamp) -> Res
     let secret = image.secret.ok_or(Error::LeaderUnavailable)?;
     let number = number_of(stamp.id);
     let is_assigned = (1..=image.producers.claimed).contains(&number) && stamp.id == id_of_number(&secret, number);
-    if is_assigned && !image.producers.bound_epochs().contains(stamp.id) { Ok(()) } else { Err(Error::UnknownProducerId(stamp.id)) }
+    if is_assigned && !image.producers.bound_epochs().contains(stamp.id) {
+        Ok(())
+    } else {
+        Err(Error::UnknownProducerId(stamp.id))
+    }
 }

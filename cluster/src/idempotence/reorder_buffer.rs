@@ -1,4 +1,5 @@
-//! Holds appends that arrive before earlier ones of their producer: requests on several connections can overtake each other.
+//! Holds appends that arrive before earlier ones of their producer: requests on several connections can overtake each
+//! other.
 
 use std::time::Duration;
 
@@ -61,8 +62,9 @@ impl Held {
 }
 
 impl ReorderBuffer {
-    /// Holds an append until the missing sequence arrives. A retry replaces the copy that is already held. If the producer has too many
-    /// appends here, the one with the highest sequence is refused. A lookup is held only together with a copy of its request.
+    /// Holds an append until the missing sequence arrives. A retry replaces the copy that is already held. If the
+    /// producer has too many appends here, the one with the highest sequence is refused. A lookup is held only together
+    /// with a copy of its request.
     pub(crate) fn hold(&mut self, append: Append, gap: SequenceGap, now: Instant) {
         let is_full = self.held.len() >= ALL_MAX;
         let copy = self.held.iter_mut().find(|held| held.gap.stamp == gap.stamp);
@@ -70,7 +72,9 @@ impl ReorderBuffer {
             (Some(copy), false) => return copy.lookups.push(append),
             (None, false) => return append.reply.send_not_found(),
             // The retry is held no longer than the first copy, or further retries could hold it for ever.
-            (Some(copy), true) => return std::mem::replace(&mut copy.append, append).reply.send(Err(Error::WriteTimeout)),
+            (Some(copy), true) => {
+                return std::mem::replace(&mut copy.append, append).reply.send(Err(Error::WriteTimeout));
+            }
             (None, true) if is_full => {
                 return append.reply.send(Err(Error::Overloaded { what: "requests that wait for those before them" }));
             }
@@ -79,7 +83,8 @@ impl ReorderBuffer {
         let stamp = gap.stamp;
         let of_producer = || self.held.iter().enumerate().filter(|(_, held)| held.gap.stamp.id == stamp.id);
         if of_producer().count() > PER_PRODUCER_MAX
-            && let Some((last, _)) = of_producer().max_by_key(|(_, held)| (held.gap.stamp.epoch, distance(stamp, held.gap.stamp)))
+            && let Some((last, _)) =
+                of_producer().max_by_key(|(_, held)| (held.gap.stamp.epoch, distance(stamp, held.gap.stamp)))
         {
             let last = self.held.remove(last);
             let error = last.gap.into();
@@ -107,7 +112,8 @@ impl ReorderBuffer {
             let is_unknown = first.gap.expected.is_none();
             let mut released = vec![first];
             if is_unknown {
-                // The partition accepts any first sequence of an unknown producer. So the lowest one has to be decided first.
+                // The partition accepts any first sequence of an unknown producer. So the lowest one has to be decided
+                // first.
                 let same = |held: &mut Held| (held.gap.stamp.id, held.gap.stamp.epoch) == (stamp.id, stamp.epoch);
                 released.extend(self.held.extract_if(.., same));
                 released.sort_by_key(|held| distance(stamp, held.gap.stamp));
@@ -123,7 +129,10 @@ impl ReorderBuffer {
     /// Refuses all held appends: the partition is being closed.
     pub(crate) fn refuse_all(&mut self) {
         self.held.drain(..).for_each(|held| {
-            held.lookups.into_iter().chain([held.append]).for_each(|append| append.turn_away(&Error::LeaderUnavailable));
+            held.lookups
+                .into_iter()
+                .chain([held.append])
+                .for_each(|append| append.turn_away(&Error::LeaderUnavailable));
         });
     }
 }

@@ -1,12 +1,13 @@
-//! The encoding of stored values: a version byte and JSON. Unknown fields are ignored, because a newer node may have written them.
+//! The encoding of stored values: a version byte and JSON. Unknown fields are ignored, because a newer node may have
+//! written them.
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::version::Versions;
 
-/// The version of all values but the cluster's own record, which has the cluster version. An older program therefore refuses the
-/// metadata of a cluster whose upgrade was finalized.
+/// The version of all values but the cluster's own record, which has the cluster version. An older program therefore
+/// refuses the metadata of a cluster whose upgrade was finalized.
 const FIRST_VERSION: u8 = 1;
 /// The highest version that this program reads.
 const VERSION: u8 = Versions::SUPPORTED.max;

@@ -1,7 +1,8 @@
 //! The rules that give a partition its in-sync replicas and its leader. They follow KIP-966.
 //!
-//! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the election is unclean.
-//! From cluster version 5 on, an eligible replica that has restarted is elected only by [evidence](super::evidence).
+//! The in-sync replicas and the eligible replicas had all acknowledged records. Only they are elected, unless the
+//! election is unclean. From cluster version 5 on, an eligible replica that has restarted is elected only by
+//! [evidence](super::evidence).
 //!
 //! | election | when | leader |
 //! |---|---|---|
@@ -98,7 +99,11 @@ impl Rules<'_> {
     }
 
     /// Makes a partition follow the rules. Returns the cause if it has a new leader.
-    pub(super) fn settle(&self, partition: &mut PartitionState, requested: Option<RequestedElection>) -> Option<ElectionKind> {
+    pub(super) fn settle(
+        &self,
+        partition: &mut PartitionState,
+        requested: Option<RequestedElection>,
+    ) -> Option<ElectionKind> {
         let has_successor = partition.in_sync.iter().any(|node| self.is_online(*node));
         let leader = partition.leader;
         leave_in_sync(partition, |node| match self.state(node) {
@@ -139,7 +144,8 @@ impl Rules<'_> {
         }
     }
 
-    /// Takes the word of the leader that its in-sync replicas have `tip`. If they are enough, the high watermark moves without the others.
+    /// Takes the word of the leader that its in-sync replicas have `tip`. If they are enough, the high watermark moves
+    /// without the others.
     pub(super) fn confirm(&self, partition: &mut PartitionState, tip: LogTip) {
         if self.has_evidence && partition.in_sync.len() >= partition.in_sync_min(self.config) {
             partition.eligible.clear();
@@ -156,7 +162,8 @@ impl Rules<'_> {
             return;
         }
 
-        // Before cluster version 5, a replica is eligible or not. The last one stays eligible unless records on its disk are gone.
+        // Before cluster version 5, a replica is eligible or not. The last one stays eligible unless records on its
+        // disk are gone.
         let is_last = partition.in_sync.iter().chain(&partition.eligible).all(|complete| *complete == node);
         let stays = partition.replicas == [node] || doubt == Doubt::Restarted || (is_last && doubt == Doubt::Unsure);
         if !stays {
@@ -178,7 +185,11 @@ impl Rules<'_> {
     }
 
     /// The new leader, if there is to be one.
-    fn choose(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<(NodeId, ElectionKind)> {
+    fn choose(
+        &self,
+        partition: &PartitionState,
+        requested: Option<RequestedElection>,
+    ) -> Option<(NodeId, ElectionKind)> {
         let best = self.first_online(partition, &partition.in_sync);
         let Some(leader) = partition.leader.filter(|leader| partition.in_sync.contains(leader)) else {
             let kind = match partition.leader {
@@ -234,8 +245,8 @@ impl Rules<'_> {
     /// The leader that an operator or the topic's config asks for, although it may lack records.
     fn choose_unclean(&self, partition: &PartitionState, requested: Option<RequestedElection>) -> Option<NodeId> {
         let reports = &partition.evidence.reports;
-        let have_reported =
-            !self.has_evidence || partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
+        let have_reported = !self.has_evidence
+            || partition.replicas.iter().all(|node| !self.is_online(*node) || reports.contains_key(node));
         let may_lose = requested == Some(RequestedElection::Unclean) || (self.config.unclean_election && have_reported);
 
         let longest = partition.evidence.longest(&partition.replicas);
@@ -244,7 +255,8 @@ impl Rules<'_> {
 
     /// The first replica among `candidates` that is online. Drained nodes come last.
     fn first_online(&self, partition: &PartitionState, candidates: &[NodeId]) -> Option<NodeId> {
-        let online = partition.replicas.iter().copied().filter(|node| candidates.contains(node) && self.is_online(*node));
+        let online =
+            partition.replicas.iter().copied().filter(|node| candidates.contains(node) && self.is_online(*node));
         online.min_by_key(|node| !self.is_available(*node))
     }
 
@@ -278,8 +290,12 @@ pub(super) fn set_replicas(partition: &mut PartitionState, replicas: Vec<NodeId>
 
 /// Adds a replica to the in-sync replicas, which are in the order of the replicas.
 pub(super) fn join_in_sync(partition: &mut PartitionState, node: NodeId) {
-    partition.in_sync =
-        partition.replicas.iter().copied().filter(|replica| *replica == node || partition.in_sync.contains(replica)).collect();
+    partition.in_sync = partition
+        .replicas
+        .iter()
+        .copied()
+        .filter(|replica| *replica == node || partition.in_sync.contains(replica))
+        .collect();
     partition.eligible.retain(|eligible| *eligible != node);
 }
 

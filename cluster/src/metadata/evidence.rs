@@ -1,7 +1,9 @@
-//! What the metadata knows about the logs of a partition's replicas, and which log leads when no in-sync replica has stayed up.
+//! What the metadata knows about the logs of a partition's replicas, and which log leads when no in-sync replica has
+//! stayed up.
 //!
-//! A replica that has restarted may be an older copy of itself, and may not know that. So its word alone does not count: two replicas
-//! that had all acknowledged records report their logs, and the longer one leads (`docs/decisions/elections-by-evidence.md`).
+//! A replica that has restarted may be an older copy of itself, and may not know that. So its word alone does not
+//! count: two replicas that had all acknowledged records report their logs, and the longer one leads
+//! (`docs/decisions/elections-by-evidence.md`).
 
 use std::collections::BTreeMap;
 
@@ -15,8 +17,8 @@ const WITNESSES: usize = 2;
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Evidence {
-    /// Whether the high watermark stands still until the leader has confirmed its in-sync replicas. An election sets this, and so does a
-    /// replica that leaves them.
+    /// Whether the high watermark stands still until the leader has confirmed its in-sync replicas. An election sets
+    /// this, and so does a replica that leaves them.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub is_unconfirmed: bool,
     /// Whether the leader has too few in-sync replicas, and too few eligible ones are online to change that soon.
@@ -31,7 +33,8 @@ pub struct Evidence {
     /// The eligible replicas that may lack acknowledged records.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub doubts: BTreeMap<NodeId, Doubt>,
-    /// The logs of the online replicas, while the partition has no leader. `None` stands for a log that cannot be opened.
+    /// The logs of the online replicas, while the partition has no leader. `None` stands for a log that cannot be
+    /// opened.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub reports: BTreeMap<NodeId, Option<LogTip>>,
 }
@@ -65,7 +68,8 @@ impl LogTip {
         Self { epoch, end: end.get() }
     }
 
-    /// Whether this log is the better one: by its epoch, then by its end. A log whose records are all deleted has only an end.
+    /// Whether this log is the better one: by its epoch, then by its end. A log whose records are all deleted has only
+    /// an end.
     fn is_ahead_of(self, other: Self) -> bool {
         if self.epoch.is_some() && other.epoch.is_some() { self > other } else { self.end > other.end }
     }
@@ -81,10 +85,11 @@ pub struct Floor {
 }
 
 impl Floor {
-    /// Whether a log has the floor's records. One that ends in an epoch between the two was written by a leader whose records did not
-    /// count: it lacks them, although its epoch is higher.
+    /// Whether a log has the floor's records. One that ends in an epoch between the two was written by a leader whose
+    /// records did not count: it lacks them, although its epoch is higher.
     fn is_reached_by(self, tip: LogTip) -> bool {
-        let is_of_history = tip.epoch.zip(self.tip.epoch).is_none_or(|(own, floor)| own == floor || own >= self.leader_epoch);
+        let is_of_history =
+            tip.epoch.zip(self.tip.epoch).is_none_or(|(own, floor)| own == floor || own >= self.leader_epoch);
         is_of_history && tip.end >= self.tip.end
     }
 }
@@ -109,17 +114,22 @@ impl Evidence {
         *known = doubt.max(*known);
     }
 
-    /// Decides which replica of a partition without in-sync replicas leads. Among equal logs, the first of `replicas` does.
+    /// Decides which replica of a partition without in-sync replicas leads. Among equal logs, the first of `replicas`
+    /// does.
     pub fn verdict(&self, replicas: &[NodeId], eligible: &[NodeId]) -> Verdict {
         let with_doubt = |doubt: Doubt| {
-            let reaches_floor = |node: &NodeId| self.tip(*node).is_some_and(|tip| self.floor.is_none_or(|floor| floor.is_reached_by(tip)));
-            let has_doubt = |node: &NodeId| eligible.contains(node) && *self.doubts.get(node).unwrap_or(&Doubt::Restarted) == doubt;
+            let reaches_floor = |node: &NodeId| {
+                self.tip(*node).is_some_and(|tip| self.floor.is_none_or(|floor| floor.is_reached_by(tip)))
+            };
+            let has_doubt =
+                |node: &NodeId| eligible.contains(node) && *self.doubts.get(node).unwrap_or(&Doubt::Restarted) == doubt;
             Vec::from_iter(replicas.iter().copied().filter(has_doubt).filter(reaches_floor))
         };
         let sound = with_doubt(Doubt::Restarted);
         let missing: Vec<_> = replicas.iter().copied().filter(|node| !self.reports.contains_key(node)).collect();
 
-        // An unsure log that is longer than the sound ones has all their records. It shows that a sound one is an older copy.
+        // An unsure log that is longer than the sound ones has all their records. It shows that a sound one is an older
+        // copy.
         let is_decided = !sound.is_empty() && (sound.len() >= WITNESSES.min(eligible.len()) || missing.is_empty());
         if let Some(best) = self.longest(&[sound, with_doubt(Doubt::Unsure)].concat()).filter(|_| is_decided) {
             return Verdict::Complete(best);

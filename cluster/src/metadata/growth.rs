@@ -1,11 +1,13 @@
 //! The numbers of partitions that a topic had before partitions were added.
 //!
-//! The number decides where a record goes. So a request with an `Idempotency-Key` is retried with the number of its first attempt.
+//! The number decides where a record goes. So a request with an `Idempotency-Key` is retried with the number of its
+//! first attempt.
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::Timestamp;
 
-/// How much longer than the window of keys a number is kept, in ms. Nodes learn of a change late, and their clocks differ.
+/// How much longer than the window of keys a number is kept, in ms. Nodes learn of a change late, and their clocks
+/// differ.
 const MARGIN_MS: i64 = 60_000;
 
 /// The earlier numbers of partitions, oldest first. It begins with the first change in cluster version 5.
@@ -26,7 +28,8 @@ impl EarlierCount {
 }
 
 impl Growth {
-    /// Notes that the topic has had `partitions` until `now`. Forgets the numbers whose keys have expired, but never the first.
+    /// Notes that the topic has had `partitions` until `now`. Forgets the numbers whose keys have expired, but never
+    /// the first.
     pub(super) fn note(&mut self, partitions: u32, now: Timestamp, window_ms: i64) {
         let first = self.first();
         self.0.retain(|earlier| Some(earlier.partitions) == first || earlier.is_recent(now, window_ms));
@@ -59,6 +62,9 @@ mod tests {
         assert_eq!(Vec::from_iter(growth.recent(minute(6), window)), [3]);
 
         growth.note(5, minute(7), window);
-        assert_eq!(serde_json::to_string(&growth).unwrap(), r#"[{"partitions":2,"until":0},{"partitions":5,"until":420000}]"#);
+        assert_eq!(
+            serde_json::to_string(&growth).unwrap(),
+            r#"[{"partitions":2,"until":0},{"partitions":5,"until":420000}]"#
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! What the logs of a topic do not show of their past: removed tombstones, and the logs from which they were restored.
 //!
-//! Readers need it to find out whether their position still means what it did (`docs/decisions/changed-history.md`). These types are
-//! stored in the metadata, so their fields are never renamed.
+//! Readers need it to find out whether their position still means what it did (`docs/decisions/changed-history.md`).
+//! These types are stored in the metadata, so their fields are never renamed.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -127,7 +127,8 @@ impl TopicHistory {
         self.removed.get(&partition).is_some_and(|removed| removed.last_tombstone >= Some(tombstone))
     }
 
-    /// After a log has lost its end, new tombstones can be below the floor. The floor still rises, so that readers notice their removal.
+    /// After a log has lost its end, new tombstones can be below the floor. The floor still rises, so that readers
+    /// notice their removal.
     pub(super) fn remove_tombstones(&mut self, partition: PartitionIndex, last: Tombstone) {
         if !self.covers(partition, last) {
             let floor = last.offset.max(self.tombstone_floor(partition)).checked_add(1).unwrap_or(Offset::MAX);
@@ -143,8 +144,8 @@ impl TopicHistory {
 }
 
 impl SourcePartition {
-    /// Describes a log by the first offsets of its epochs. Beyond `epochs_max`, the oldest epochs count as one that has ended with the
-    /// first of them. So their readers repeat records, and skip none.
+    /// Describes a log by the first offsets of its epochs. Beyond `epochs_max`, the oldest epochs count as one that has
+    /// ended with the first of them. So their readers repeat records, and skip none.
     pub(crate) fn new(starts: &[(LeaderEpoch, Offset)], end: Offset, epochs_max: usize) -> Self {
         let mut epochs: Vec<EpochEnd> = Vec::new();
         for &(begun, start) in starts.iter().filter(|(begun, _)| *begun > LeaderEpoch::ZERO) {
@@ -176,8 +177,13 @@ mod tests {
     fn each_new_removal_raises_the_floor() {
         let partition = PartitionIndex::new(0);
         let mut history = TopicHistory::default();
-        for (epoch, offset, floor) in [(0, 999, 1_000), (0, 999, 1_000), (0, 7, 1_000), (1, 600, 1_001), (1, 600, 1_001)] {
-            history.remove_tombstones(partition, Tombstone { epoch: LeaderEpoch::new(epoch), offset: Offset::new(offset).unwrap() });
+        for (epoch, offset, floor) in
+            [(0, 999, 1_000), (0, 999, 1_000), (0, 7, 1_000), (1, 600, 1_001), (1, 600, 1_001)]
+        {
+            history.remove_tombstones(
+                partition,
+                Tombstone { epoch: LeaderEpoch::new(epoch), offset: Offset::new(offset).unwrap() },
+            );
             assert_eq!(history.tombstone_floor(partition).get(), floor);
         }
     }
@@ -186,9 +192,12 @@ mod tests {
     #[test]
     fn readers_continue_within_their_epoch_and_the_backup() {
         let offset = |number| Offset::new(number).unwrap();
-        let starts = [(0, 0), (1, 10), (3, 10), (4, 20), (7, 30)].map(|(epoch, start)| (LeaderEpoch::new(epoch), offset(start)));
+        let starts =
+            [(0, 0), (1, 10), (3, 10), (4, 20), (7, 30)].map(|(epoch, start)| (LeaderEpoch::new(epoch), offset(start)));
 
-        for (epochs_max, expected) in [(3, [10, 10, 10, 20, 30, 30, 30, 40, 40]), (2, [10, 10, 10, 10, 30, 30, 30, 40, 40])] {
+        for (epochs_max, expected) in
+            [(3, [10, 10, 10, 20, 30, 30, 30, 40, 40]), (2, [10, 10, 10, 10, 30, 30, 30, 40, 40])]
+        {
             let source = SourcePartition::new(&starts, offset(40), epochs_max);
             let resumed = (0..9).map(|epoch| source.resume_at(offset(99), LeaderEpoch::new(epoch)).get());
 

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 use tidegate_types::cluster_config::ControllerConfig;
-use tidegate_types::{ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, cluster_config};
+use tidegate_types::{
+    ClusterId, LeaderEpoch, NodeId, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName, cluster_config,
+};
 
 use super::evidence::Evidence;
 pub use super::growth::Growth;
@@ -87,7 +89,9 @@ impl MetadataImage {
 
     /// All partitions with their topics.
     pub fn partitions(&self) -> impl Iterator<Item = (&Topic, PartitionIndex, &PartitionState)> {
-        self.topics.values().flat_map(|topic| (0..).zip(&topic.partitions).map(|(n, state)| (&**topic, PartitionIndex::new(n), state)))
+        self.topics
+            .values()
+            .flat_map(|topic| (0..).zip(&topic.partitions).map(|(n, state)| (&**topic, PartitionIndex::new(n), state)))
     }
 
     /// The nodes that store partitions.
@@ -100,13 +104,18 @@ impl MetadataImage {
         u16::try_from(self.brokers().count()).unwrap_or(u16::MAX).clamp(1, 3)
     }
 
-    /// The partitions whose replicas are in fewer racks than they could be. A broker without a rack is a rack of its own.
+    /// The partitions whose replicas are in fewer racks than they could be. A broker without a rack is a rack of its
+    /// own.
     pub fn partitions_lacking_racks(&self) -> impl Iterator<Item = (&Topic, PartitionIndex)> {
         let rack_of = |node: &NodeId| self.nodes.get(node).and_then(|node| node.rack.as_deref()).ok_or(*node);
-        let racks: BTreeSet<_> = self.brokers().filter(|node| !node.is_drained).map(|node| rack_of(&node.node_id)).collect();
-        let lacks_racks =
-            move |replicas: &[NodeId]| replicas.iter().map(rack_of).collect::<BTreeSet<_>>().len() < replicas.len().min(racks.len());
-        self.partitions().filter(move |(.., state)| lacks_racks(&state.replicas)).map(|(topic, index, _)| (topic, index))
+        let racks: BTreeSet<_> =
+            self.brokers().filter(|node| !node.is_drained).map(|node| rack_of(&node.node_id)).collect();
+        let lacks_racks = move |replicas: &[NodeId]| {
+            replicas.iter().map(rack_of).collect::<BTreeSet<_>>().len() < replicas.len().min(racks.len())
+        };
+        self.partitions()
+            .filter(move |(.., state)| lacks_racks(&state.replicas))
+            .map(|(topic, index, _)| (topic, index))
     }
 
     /// Whether the cluster version has elections by evidence and the standing of nodes.
@@ -197,8 +206,10 @@ impl Topic {
 
     /// The names of all partitions, in their order.
     pub(crate) fn partition_names(&self) -> impl Iterator<Item = tidegate_types::TopicPartition> {
-        (0..self.partition_count())
-            .map(|index| tidegate_types::TopicPartition { topic: self.name.clone(), partition: PartitionIndex::new(index) })
+        (0..self.partition_count()).map(|index| tidegate_types::TopicPartition {
+            topic: self.name.clone(),
+            partition: PartitionIndex::new(index),
+        })
     }
 }
 
@@ -215,8 +226,8 @@ pub struct PartitionState {
     pub leader_epoch: LeaderEpoch,
     /// The partition epoch. It rises with each change that the controller makes.
     pub partition_epoch: u32,
-    /// The eligible leader replicas (KIP-966): the high watermark has not moved since they left the in-sync replicas. So they had all
-    /// acknowledged records too.
+    /// The eligible leader replicas (KIP-966): the high watermark has not moved since they left the in-sync replicas.
+    /// So they had all acknowledged records too.
     pub eligible: Vec<NodeId>,
     /// The move in progress. Until it ends, `replicas` has the old and the new replicas.
     pub moving: Option<Box<PartitionMove>>,
@@ -230,7 +241,8 @@ impl PartitionState {
         self.moving.as_ref().map_or(&self.replicas, |moving| &moving.origin)
     }
 
-    /// The number of in-sync replicas that an acknowledgement needs: `min.insync.replicas` or the majority, and at most all replicas.
+    /// The number of in-sync replicas that an acknowledgement needs: `min.insync.replicas` or the majority, and at most
+    /// all replicas.
     pub fn in_sync_min(&self, config: &TopicConfig) -> usize {
         let replicas = self.settled_replicas().len();
         config.in_sync_min.unwrap_or(replicas / 2 + 1).min(replicas)

@@ -1,7 +1,7 @@
 //! The cluster's metadata: topics, nodes and configs. Raft replicates it.
 //!
-//! The rest of this crate uses the trait [`MetadataQuorum`](quorum::MetadataQuorum) and the images that it publishes. Only this module
-//! uses openraft.
+//! The rest of this crate uses the trait [`MetadataQuorum`](quorum::MetadataQuorum) and the images that it publishes.
+//! Only this module uses openraft.
 //!
 //! ```text
 //!   broker ── propose(Command) ──> quorum ──> Raft log (synced) ──> state.apply ──> image ── watch ──> broker

@@ -110,9 +110,10 @@ pub struct NodeProcess {
 }
 
 impl NodeProcess {
-    /// Whether writes of the `previous` process that were not synced may be lost. A killed process loses none; a machine that went down
-    /// does.
+    /// Whether writes of the `previous` process that were not synced may be lost. A killed process loses none; a
+    /// machine that went down does.
     pub(super) fn may_lack_unsynced(&self, previous: Option<&Self>) -> bool {
-        !self.after_clean_stop && (self.boot_id.is_none() || previous.is_none_or(|previous| previous.boot_id != self.boot_id))
+        !self.after_clean_stop
+            && (self.boot_id.is_none() || previous.is_none_or(|previous| previous.boot_id != self.boot_id))
     }
 }

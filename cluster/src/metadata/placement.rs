@@ -39,8 +39,12 @@ pub struct Placement<'a> {
 impl<'a> Placement<'a> {
     /// Begins with the replicas of the cluster. `topic` is `None` for a new topic.
     pub fn new(image: &'a MetadataImage, topic: Option<TopicId>) -> Self {
-        let broker = |node| Broker { node, of_topic: Load::default(), of_cluster: Load::default(), seconds: BTreeMap::new() };
-        let mut placement = Self { brokers: image.brokers().map(|node| (node.node_id, broker(node))).collect(), limits: BTreeMap::new() };
+        let broker =
+            |node| Broker { node, of_topic: Load::default(), of_cluster: Load::default(), seconds: BTreeMap::new() };
+        let mut placement = Self {
+            brokers: image.brokers().map(|node| (node.node_id, broker(node))).collect(),
+            limits: BTreeMap::new(),
+        };
         for (of, _, partition) in image.partitions() {
             let replicas = partition.moving.as_ref().map_or(&partition.replicas, |moving| &moving.target);
             (0..replicas.len()).for_each(|place| placement.count(replicas, place, Some(of.id) == topic));
@@ -54,7 +58,8 @@ impl<'a> Placement<'a> {
         Self { limits, ..self }
     }
 
-    /// The replicas of `count` new partitions. A partition gets fewer than `replication_factor` if there are fewer brokers.
+    /// The replicas of `count` new partitions. A partition gets fewer than `replication_factor` if there are fewer
+    /// brokers.
     pub fn partitions(&mut self, count: usize, replication_factor: u16) -> Vec<Vec<NodeId>> {
         (0..count).map(|_| self.extend(Vec::new(), replication_factor)).collect()
     }

@@ -12,7 +12,8 @@ use super::secret::ClusterSecret;
 use crate::security::principal::Principal;
 use crate::share::share;
 
-/// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no spaces.
+/// The name of a producer in the metadata and in the hash of its id. Each principal has its own names. Names have no
+/// spaces.
 pub(crate) fn stored_name<'n>(owner: &Principal, name: &'n str) -> Cow<'n, str> {
     if *owner == Principal::ANONYMOUS { name.into() } else { format!("{owner} {name}").into() }
 }
@@ -37,7 +38,8 @@ pub struct Producer {
 pub struct Producers {
     /// How many producer ids the nodes have claimed.
     pub claimed: i64,
-    /// The highest epoch of the names that were unbound. New bindings begin above it, because such a name may be bound again.
+    /// The highest epoch of the names that were unbound. New bindings begin above it, because such a name may be bound
+    /// again.
     pub retired_epoch: i64,
     names: BTreeMap<String, Producer>,
     bound_epochs: BoundEpochs,
@@ -75,7 +77,8 @@ impl Producers {
         self.counts.get(owner).copied().unwrap_or(0)
     }
 
-    /// How many names an owner may have now. Without `has_owners` (cluster version 6), and without accounts, it may take all.
+    /// How many names an owner may have now. Without `has_owners` (cluster version 6), and without accounts, it may
+    /// take all.
     pub(crate) fn limit_of(&self, owner: &Principal, has_owners: bool) -> usize {
         let held = self.count_of(owner);
         let free = limits::BOUND_PRODUCERS_MAX.saturating_sub(self.names.len());
@@ -95,12 +98,16 @@ impl Producers {
 
     /// Claims the next `count` producer ids. `first` is the number of claimed ids that the caller knows of.
     pub(super) fn claim(&mut self, first: i64, count: u32) -> Result<(), CommandRejection> {
-        let claimed = self.claimed.checked_add(i64::from(count)).filter(|claimed| first == self.claimed && *claimed <= NUMBERS_MAX);
+        let claimed = self
+            .claimed
+            .checked_add(i64::from(count))
+            .filter(|claimed| first == self.claimed && *claimed <= NUMBERS_MAX);
         self.claimed = claimed.ok_or(CommandRejection::ProducerIdsClaimed { next: self.claimed })?;
         Ok(())
     }
 
-    /// Begins the next epoch of a name, which fences all clients that use an earlier one. After 32,768 epochs the name needs another id.
+    /// Begins the next epoch of a name, which fences all clients that use an earlier one. After 32,768 epochs the name
+    /// needs another id.
     pub(super) fn bind(
         &mut self,
         name: &str,
@@ -129,7 +136,12 @@ impl Producers {
     }
 
     /// Removes the binding of a name.
-    pub(super) fn unbind(&mut self, name: &str, retired_epoch: i64, secret: Option<ClusterSecret>) -> Result<(), CommandRejection> {
+    pub(super) fn unbind(
+        &mut self,
+        name: &str,
+        retired_epoch: i64,
+        secret: Option<ClusterSecret>,
+    ) -> Result<(), CommandRejection> {
         let known = self.names.get(name).ok_or(CommandRejection::ProducerChanged)?;
         if retired_epoch < known.epoch.max(self.retired_epoch) {
             return Err(CommandRejection::ProducerChanged);
@@ -141,7 +153,8 @@ impl Producers {
 
     /// Removes all bindings of an owner, and returns their names.
     pub(super) fn unbind_all(&mut self, owner: &Principal, secret: Option<ClusterSecret>) -> Vec<String> {
-        let owned: BTreeMap<_, _> = self.list(Some(owner), "").map(|(name, producer)| (name.clone(), producer)).collect();
+        let owned: BTreeMap<_, _> =
+            self.list(Some(owner), "").map(|(name, producer)| (name.clone(), producer)).collect();
         for (name, producer) in &owned {
             self.remove(name, secret);
             self.retired_epoch = self.retired_epoch.max(producer.epoch);
@@ -171,7 +184,8 @@ impl Producers {
     }
 }
 
-/// The ids that a client may use for a bound name: the assigned id, and the id that is derived from the name, which the binding fences.
+/// The ids that a client may use for a bound name: the assigned id, and the id that is derived from the name, which the
+/// binding fences.
 fn ids(name: &str, producer: Producer, secret: Option<ClusterSecret>) -> impl Iterator<Item = i64> {
     secret.map(|secret| secret.id_of_name(name)).into_iter().chain([producer.producer_id])
 }

@@ -1,5 +1,5 @@
-//! Restores lost metadata of a cluster with one node from its partition directories. Topics keep their ids, so that their partitions
-//! still belong to them.
+//! Restores lost metadata of a cluster with one node from its partition directories. Topics keep their ids, so that
+//! their partitions still belong to them.
 
 use std::sync::Arc;
 
@@ -9,7 +9,9 @@ use tidegate_types::Timestamp;
 
 use super::command::{Command, CommandResult};
 use super::image::ClusterSecret;
-use super::quorum::{Bootstrap, MetadataQuorum as _, QuorumError, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
+use super::quorum::{
+    Bootstrap, MetadataQuorum as _, QuorumError, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts,
+};
 use crate::peer::NoPeers;
 
 /// The configs of restored topics. Their own configs are lost, and the defaults might delete their records.
@@ -19,7 +21,12 @@ pub const CONFIG: [(&str, &str); 3] = [("cleanup.policy", "delete"), ("retention
 ///
 /// # Errors
 /// [`QuorumError`]. The store is closed then too.
-pub async fn rebuild(lost: &LostMetadata, kv: KvStore, secret: ClusterSecret, now: Timestamp) -> Result<(), QuorumError> {
+pub async fn rebuild(
+    lost: &LostMetadata,
+    kv: KvStore,
+    secret: ClusterSecret,
+    now: Timestamp,
+) -> Result<(), QuorumError> {
     let config = RaftConfig {
         peer_address: None,
         first_start: Bootstrap::Found { cluster_id: lost.cluster_id(), secret },

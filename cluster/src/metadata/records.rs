@@ -1,6 +1,8 @@
-//! The stored form of the metadata. It has types of its own, so that a change of the image's types does not change the bytes on disk.
+//! The stored form of the metadata. It has types of its own, so that a change of the image's types does not change the
+//! bytes on disk.
 //!
-//! Each key of `storage::kv` has one record. A snapshot contains all of them. New fields get a default; fields are never renamed.
+//! Each key of `storage::kv` has one record. A snapshot contains all of them. New fields get a default; fields are
+//! never renamed.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -12,7 +14,8 @@ use uuid::Uuid;
 use super::evidence::Evidence;
 use super::history::TopicHistory;
 use super::image::{
-    ClusterSecret, Growth, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer, Reassignment, Topic,
+    ClusterSecret, Growth, MetadataImage, Node, NodeProcess, NodeState, PartitionMove, PartitionState, Producer,
+    Reassignment, Topic,
 };
 use super::version;
 use crate::security::entry::AccountRecord;
@@ -158,17 +161,59 @@ pub(super) fn cluster_record(image: &MetadataImage) -> Option<ClusterRecord> {
 
 impl From<&Node> for NodeRecord {
     fn from(node: &Node) -> Self {
-        let Node { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained } =
-            node.clone();
-        Self { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained }
+        let Node {
+            node_id,
+            client_address,
+            peer_address,
+            rack,
+            directory_id,
+            broker_epoch,
+            process,
+            state,
+            since,
+            is_drained,
+        } = node.clone();
+        Self {
+            node_id,
+            client_address,
+            peer_address,
+            rack,
+            directory_id,
+            broker_epoch,
+            process,
+            state,
+            since,
+            is_drained,
+        }
     }
 }
 
 impl From<NodeRecord> for Node {
     fn from(record: NodeRecord) -> Self {
-        let NodeRecord { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained } =
-            record;
-        Self { node_id, client_address, peer_address, rack, directory_id, broker_epoch, process, state, since, is_drained }
+        let NodeRecord {
+            node_id,
+            client_address,
+            peer_address,
+            rack,
+            directory_id,
+            broker_epoch,
+            process,
+            state,
+            since,
+            is_drained,
+        } = record;
+        Self {
+            node_id,
+            client_address,
+            peer_address,
+            rack,
+            directory_id,
+            broker_epoch,
+            process,
+            state,
+            since,
+            is_drained,
+        }
     }
 }
 
@@ -208,21 +253,23 @@ impl TopicRecord {
 
 impl From<&PartitionState> for PartitionRecord {
     fn from(partition: &PartitionState) -> Self {
-        let PartitionState { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } = partition.clone();
+        let PartitionState { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } =
+            partition.clone();
         Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence }
     }
 }
 
 impl From<PartitionRecord> for PartitionState {
     fn from(record: PartitionRecord) -> Self {
-        let PartitionRecord { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } = record;
+        let PartitionRecord { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence } =
+            record;
         Self { replicas, in_sync, leader, leader_epoch, partition_epoch, eligible, moving, evidence }
     }
 }
 
-/// The typed configs of a topic: its own values, else the values of the cluster. A newer version may have set a value that this version
-/// does not understand. Such a value stays stored, and its default is used here. If it were refused, the state of this node would differ
-/// from that of the others.
+/// The typed configs of a topic: its own values, else the values of the cluster. A newer version may have set a value
+/// that this version does not understand. Such a value stays stored, and its default is used here. If it were refused,
+/// the state of this node would differ from that of the others.
 pub(super) fn typed(defaults: &BTreeMap<String, String>, overrides: &BTreeMap<String, String>) -> TopicConfig {
     let understood = defaults.iter().chain(overrides).filter(|(name, value)| topic_config::check(name, value).is_ok());
     let understood: BTreeMap<_, _> = understood.map(|(name, value)| (name.clone(), value.clone())).collect();

@@ -25,8 +25,8 @@ impl ClusterSecret {
         self.derive_id(NAMED_IDS, &[Principal::ANONYMOUS.name().as_bytes(), name.as_bytes()])
     }
 
-    /// Derives a producer id from `fields`: the bit `kind`, and in the bits below it a SipHash-2-4 with the first half of the secret. Logs
-    /// contain these ids, so the hash must never change.
+    /// Derives a producer id from `fields`: the bit `kind`, and in the bits below it a SipHash-2-4 with the first half
+    /// of the secret. Logs contain these ids, so the hash must never change.
     pub(crate) fn derive_id(&self, kind: i64, fields: &[&[u8]]) -> i64 {
         let (halves, _) = self.0.as_chunks::<16>();
         let mut hasher = SipHasher24::new_with_key(&halves[0]);

@@ -1,7 +1,7 @@
 //! Cluster versions. The version is part of the metadata, and decides which commands and formats the nodes write.
 //!
-//! A program supports a range of versions. A new program writes nothing that its predecessor cannot read until an operator raises the
-//! version, so until then the predecessor can be started again.
+//! A program supports a range of versions. A new program writes nothing that its predecessor cannot read until an
+//! operator raises the version, so until then the predecessor can be started again.
 //!
 //! | version | adds |
 //! |---|---|
@@ -12,7 +12,8 @@
 //! | 5 | elections by evidence; a node serves only while the voters confirm it |
 //! | 6 | owners of what callers store; restored topics and accounts |
 //!
-//! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must reach the same state.
+//! The effect of a command is part of its version. A change of the rules needs a new version, because all nodes must
+//! reach the same state.
 
 use std::fmt;
 

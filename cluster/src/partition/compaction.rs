@@ -1,5 +1,5 @@
-//! Compacting a partition: a thread of its own reads the log and writes new segments. The log task installs them, because only it may
-//! change the list of segments.
+//! Compacting a partition: a thread of its own reads the log and writes new segments. The log task installs them,
+//! because only it may change the list of segments.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -25,10 +25,11 @@ impl Partition {
         Arc::clone(self.tasks.stop_compaction())
     }
 
-    /// Compacts the log. Each replacement of files needs a permit of `turns`. Once polled, the compaction runs to its end, or until the
-    /// partition is closed.
+    /// Compacts the log. Each replacement of files needs a permit of `turns`. Once polled, the compaction runs to its
+    /// end, or until the partition is closed.
     ///
-    /// `announce` gets the last tombstone of a segment before it is removed. If it returns false, the compaction is cancelled.
+    /// `announce` gets the last tombstone of a segment before it is removed. If it returns false, the compaction is
+    /// cancelled.
     pub(crate) async fn compact<F: Future<Output = bool>>(
         self: &Arc<Self>,
         run: CompactionRun,
@@ -53,14 +54,16 @@ impl Partition {
             });
             result.map_err(|error| {
                 // Only the next start can finish a replacement that was interrupted.
-                let is_transient = is_installed && matches!(error.code(), ErrorCode::StorageFull | ErrorCode::TooManyOpenFiles);
+                let is_transient =
+                    is_installed && matches!(error.code(), ErrorCode::StorageFull | ErrorCode::TooManyOpenFiles);
                 CompactionFailure { error, is_transient }
             })
         };
         self.tasks.tracker().spawn_blocking(compact).await.unwrap_or(Ok(CompactionResult::Cancelled))
     }
 
-    /// Replaces segments by a compacted one, and deletes their files. Returns `false` if the log has changed, or is being closed.
+    /// Replaces segments by a compacted one, and deletes their files. Returns `false` if the log has changed, or is
+    /// being closed.
     async fn install(&self, compacted: Compacted, turns: &Semaphore) -> Result<bool, tidegate_storage::Error> {
         let Ok(_turn) = turns.acquire().await else { return Ok(false) };
         match self.with_log(move |log| log.install(compacted)).await {

@@ -1,7 +1,7 @@
 //! Counters for written and read records: the node's metrics of its logs, and the traffic of each topic.
 //!
-//! Handles are looked up once, when the broker starts. The recorder never removes a series, and the series of a deleted topic must end: so
-//! the traffic of topics is counted here.
+//! Handles are looked up once, when the broker starts. The recorder never removes a series, and the series of a deleted
+//! topic must end: so the traffic of topics is counted here.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -48,8 +48,8 @@ impl Counts {
         Self { node: Arc::new(node), topic: Arc::default() }
     }
 
-    /// The counters for a partition of `topic`. All partitions of a topic share its traffic, which continues if a partition is closed and
-    /// opened again.
+    /// The counters for a partition of `topic`. All partitions of a topic share its traffic, which continues if a
+    /// partition is closed and opened again.
     pub(crate) fn of_topic(&self, topic: &TopicName) -> Self {
         let mut topics = self.node.topics.lock();
         let traffic = topics.entry(topic.clone()).or_default();

@@ -1,6 +1,7 @@
 //! Finds damage in a replica's log: when it is read, and in a scan of what nobody reads.
 //!
-//! A damaged replica raises a fault. The node then gives up its leadership and copies it anew (`partitions/mending.rs`).
+//! A damaged replica raises a fault. The node then gives up its leadership and copies it anew
+//! (`partitions/mending.rs`).
 
 use bytes::Bytes;
 use tidegate_types::Offset;
@@ -37,10 +38,15 @@ impl Partition {
         let found = read::<T>(&self.reader, from, to, max_bytes, in_flight).await;
         let has_others = !self.marks().is_sole_replica();
         let found = if has_others { self.verified(found)? } else { found? };
-        Ok(found.map(|(batches, next)| Found { is_verified: has_others && batches.in_memory().is_some(), batches, next }))
+        Ok(found.map(|(batches, next)| Found {
+            is_verified: has_others && batches.in_memory().is_some(),
+            batches,
+            next,
+        }))
     }
 
-    /// Reads and verifies up to `max_bytes` from `from` on, also above the high watermark. `None` if `from` has been deleted.
+    /// Reads and verifies up to `max_bytes` from `from` on, also above the high watermark. `None` if `from` has been
+    /// deleted.
     ///
     /// # Errors
     /// The disk's.
@@ -58,7 +64,8 @@ impl Partition {
         verified.inspect_err(|error| self.note_damage(error))
     }
 
-    /// Marks the replica as damaged if the error says so. The files of a closed partition may have been removed on purpose.
+    /// Marks the replica as damaged if the error says so. The files of a closed partition may have been removed on
+    /// purpose.
     pub(crate) fn note_damage(&self, error: &Error) {
         let is_open = self.offsets.has_changed().is_ok();
         if is_open && error.is_damage() && self.reporter.raise(FaultKind::ReplicaDamaged, error.to_string()) {

@@ -1,6 +1,7 @@
 //! Tasks that work in a partition's directory beside its log task: deletion of files, and compaction.
 //!
-//! Closing the partition waits for them, because another log may then take over the directory. The next start deletes files that were left.
+//! Closing the partition waits for them, because another log may then take over the directory. The next start deletes
+//! files that were left.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,8 +12,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-/// The most deletions of one partition that wait for `file.delete.delay.ms`. Further files are deleted at once: the delay only gives
-/// operators time to look at them.
+/// The most deletions of one partition that wait for `file.delete.delay.ms`. Further files are deleted at once: the
+/// delay only gives operators time to look at them.
 const DELAYED_MAX: usize = 64;
 
 /// The tasks of one partition. Clones share them.
@@ -27,7 +28,12 @@ pub(super) struct DirectoryTasks {
 impl DirectoryTasks {
     pub(super) fn new() -> Self {
         let delayed = Arc::new(Semaphore::new(DELAYED_MAX));
-        Self { tracker: TaskTracker::new(), closing: CancellationToken::new(), stop_compaction: Arc::default(), delayed }
+        Self {
+            tracker: TaskTracker::new(),
+            closing: CancellationToken::new(),
+            stop_compaction: Arc::default(),
+            delayed,
+        }
     }
 
     /// The tracker that each of these tasks has to be spawned with.

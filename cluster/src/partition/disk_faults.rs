@@ -25,8 +25,8 @@ pub(super) struct DiskFaults {
 /// The longest pause before an attempt, as a multiple of the backoff.
 const BACKOFFS_MAX: u32 = 10;
 
-/// The pause after this many failures in a row: short after the first one, since most faults pass; then the backoff, twice the backoff, and
-/// so on.
+/// The pause after this many failures in a row: short after the first one, since most faults pass; then the backoff,
+/// twice the backoff, and so on.
 fn pause(backoff: Duration, failures: u32) -> Duration {
     match failures {
         0 | 1 => backoff / 30,
@@ -37,7 +37,16 @@ fn pause(backoff: Duration, failures: u32) -> Duration {
 impl DiskFaults {
     /// The state of a log that has just been opened.
     pub(super) fn new(reporter: Reporter, backoff: Duration) -> Self {
-        Self { reporter, backoff, has_failed: false, failures: 0, last_failure: None, repair_at: None, stall_at: None, is_stalled: false }
+        Self {
+            reporter,
+            backoff,
+            has_failed: false,
+            failures: 0,
+            last_failure: None,
+            repair_at: None,
+            stall_at: None,
+            is_stalled: false,
+        }
     }
 
     /// When the running job counts as stalled; `None` if the log has a fault already.
@@ -52,10 +61,14 @@ impl DiskFaults {
     /// Reports that the running job is stalled.
     pub(super) fn stalled(&mut self) {
         self.is_stalled = true;
-        self.reporter.raise(FaultKind::DiskStalled, "the disk has not finished a write within replica.lag.time.max.ms".to_owned());
+        self.reporter.raise(
+            FaultKind::DiskStalled,
+            "the disk has not finished a write within replica.lag.time.max.ms".to_owned(),
+        );
     }
 
-    /// Reports a log that takes no more writes. Call this after each job, before any client learns that a write has failed.
+    /// Reports a log that takes no more writes. Call this after each job, before any client learns that a write has
+    /// failed.
     pub(super) fn check(&mut self, log: &PartitionLog) {
         self.stall_at = None;
         if std::mem::take(&mut self.is_stalled) {
@@ -87,7 +100,10 @@ impl DiskFaults {
             }
             Err(error) => {
                 let first = log.failure().unwrap_or_default();
-                self.reporter.raise(FaultKind::PartitionReadOnly, format!("{first}; its last segment could not be written anew: {error}"));
+                self.reporter.raise(
+                    FaultKind::PartitionReadOnly,
+                    format!("{first}; its last segment could not be written anew: {error}"),
+                );
                 self.schedule();
             }
         }
@@ -95,7 +111,8 @@ impl DiskFaults {
 
     fn schedule(&mut self) {
         let now = Instant::now();
-        // After a long time without failures the pauses begin anew. A log that fails repeatedly is copied less and less often.
+        // After a long time without failures the pauses begin anew. A log that fails repeatedly is copied less and less
+        // often.
         if self.last_failure.is_some_and(|last| now.duration_since(last) > 2 * BACKOFFS_MAX * self.backoff) {
             self.failures = 0;
         }
@@ -112,7 +129,8 @@ mod tests {
     /// The first attempt comes after about a second, the next ones after half a minute and more, up to five minutes.
     #[test]
     fn attempts_become_rare() {
-        let pauses: Vec<_> = [1, 2, 3, 4, 5, 6, 40, u32::MAX].map(|failures| pause(Duration::from_secs(30), failures).as_secs()).into();
+        let pauses: Vec<_> =
+            [1, 2, 3, 4, 5, 6, 40, u32::MAX].map(|failures| pause(Duration::from_secs(30), failures).as_secs()).into();
         assert_eq!(pauses, [1, 30, 60, 120, 240, 300, 300, 300]);
     }
 }

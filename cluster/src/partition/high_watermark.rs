@@ -4,8 +4,9 @@
 //!   log_start ≤ high_watermark ≤ log_end
 //! ```
 //!
-//! The high watermark is the smallest end of the logs of all in-sync replicas. With `durability=fsync` the synced end of a log counts,
-//! with `durability=replicated` its end. It does not move while fewer replicas than `min.insync.replicas` are in sync.
+//! The high watermark is the smallest end of the logs of all in-sync replicas. With `durability=fsync` the synced end
+//! of a log counts, with `durability=replicated` its end. It does not move while fewer replicas than
+//! `min.insync.replicas` are in sync.
 
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{LeaderEpoch, NodeId, Offset};
@@ -31,7 +32,8 @@ pub(crate) struct PartitionOffsets {
     pub(crate) repairs: u32,
     /// Whether this follower has removed the records that the leader of its epoch does not have.
     pub(crate) is_matched: bool,
-    /// Whether this leader is replaced while its disk stalls. It cannot hand over, and it cannot take its next role yet.
+    /// Whether this leader is replaced while its disk stalls. It cannot hand over, and it cannot take its next role
+    /// yet.
     pub(crate) is_abandoned: bool,
     /// Whether this node leads, and [`Assignment::is_short`] holds.
     pub(crate) is_short: bool,
@@ -40,8 +42,9 @@ pub(crate) struct PartitionOffsets {
 }
 
 impl PartitionOffsets {
-    /// Whether the role is in effect. A new leader first waits for its followers, until all records can be read that an earlier leader
-    /// has acknowledged. If it has too few of them, it serves the records below the high watermark that it knows.
+    /// Whether the role is in effect. A new leader first waits for its followers, until all records can be read that an
+    /// earlier leader has acknowledged. If it has too few of them, it serves the records below the high watermark that
+    /// it knows.
     pub(crate) fn is_ready(&self) -> bool {
         self.is_complete() || self.is_short
     }
@@ -51,7 +54,8 @@ impl PartitionOffsets {
         !matches!(self.role, RoleChange::Leading { .. }) || self.known_end().is_some()
     }
 
-    /// The high watermark of a leader, if all acknowledged records are below it. A new leader needs enough followers to find that out.
+    /// The high watermark of a leader, if all acknowledged records are below it. A new leader needs enough followers to
+    /// find that out.
     pub(crate) fn known_end(&self) -> Option<Offset> {
         (self.high_watermark >= self.role_start).then_some(self.high_watermark)
     }
@@ -86,8 +90,8 @@ pub(super) struct HighWatermark {
 }
 
 impl HighWatermark {
-    /// The high watermark of a log that is synced up to its end. If there are other replicas, it rises when they have reported their
-    /// logs.
+    /// The high watermark of a log that is synced up to its end. If there are other replicas, it rises when they have
+    /// reported their logs.
     pub(super) fn synced(durability: Durability, assignment: &Assignment, log_start: Offset, log_end: Offset) -> Self {
         let role = assignment.role;
         let role_start = log_end;
@@ -109,8 +113,8 @@ impl HighWatermark {
         high_watermark
     }
 
-    /// Continues after a repair: the log is synced up to its end, which may be earlier than before. A leader with followers
-    /// then resigns.
+    /// Continues after a repair: the log is synced up to its end, which may be earlier than before. A leader with
+    /// followers then resigns.
     pub(super) fn reset(&mut self, log_end: Offset) {
         let high_watermark = self.offsets.high_watermark.min(log_end);
         let role_start = self.offsets.role_start.min(log_end);
@@ -121,13 +125,26 @@ impl HighWatermark {
             role => role,
         };
         let repairs = self.offsets.repairs + u32::from(log_end < self.offsets.log_end);
-        self.offsets = PartitionOffsets { high_watermark, log_end, synced_end: log_end, role, role_start, repairs, ..self.offsets };
+        self.offsets = PartitionOffsets {
+            high_watermark,
+            log_end,
+            synced_end: log_end,
+            role,
+            role_start,
+            repairs,
+            ..self.offsets
+        };
         self.update();
     }
 
     /// Begins another role, or another epoch.
     pub(super) fn begin(&mut self, assignment: &Assignment) {
-        self.offsets = PartitionOffsets { role: assignment.role, role_start: self.offsets.log_end, is_matched: false, ..self.offsets };
+        self.offsets = PartitionOffsets {
+            role: assignment.role,
+            role_start: self.offsets.log_end,
+            is_matched: false,
+            ..self.offsets
+        };
         let log_start = std::mem::take(&mut self.followers).log_start;
         self.followers.log_start = log_start;
         self.set_replicas(assignment);
@@ -171,7 +188,8 @@ impl HighWatermark {
         self.followers.awaited()
     }
 
-    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.
+    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something
+    /// happens before.
     pub(super) fn review(&mut self, review: Review<'_>, has_appends: bool) -> (Option<Proposal>, Option<Instant>) {
         let PartitionOffsets { high_watermark, log_end, role, role_start, .. } = self.offsets;
         if role.refusal().is_some() {
@@ -184,8 +202,8 @@ impl HighWatermark {
         )
     }
 
-    /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated its log. Its
-    /// records before the leader's `log_start` may still be other ones.
+    /// Takes the high watermark of the leader, which this node follows. A follower gets one only after it has truncated
+    /// its log. Its records before the leader's `log_start` may still be other ones.
     pub(super) fn set_leaders(&mut self, log_start: Offset, high_watermark: Offset) {
         self.offsets.is_matched |= self.followers.log_start >= log_start.get();
         self.offsets.high_watermark = self.offsets.high_watermark.max(high_watermark.min(self.offsets.log_end));
@@ -259,7 +277,8 @@ mod tests {
         HighWatermark::synced(durability, &Assignment::sole_leader(LeaderEpoch::ZERO), Offset::ZERO, log_end)
     }
 
-    /// The high watermark waits for each in-sync follower, and for no other node. It never moves back when the leader changes.
+    /// The high watermark waits for each in-sync follower, and for no other node. It never moves back when the leader
+    /// changes.
     #[test]
     fn in_sync_followers_count() {
         let ends = |log_end, synced_end| LogEnds { log_end: offset(log_end), synced_end: offset(synced_end) };
@@ -271,7 +290,10 @@ mod tests {
             replicated.set_replica((follower, 1), FollowerReport { ends, log_start: 0, is_full: false });
             replicated.get().get()
         };
-        assert_eq!([after(two, ends(9, 7)), after(four, ends(9, 9)), after(three, ends(9, 8)), after(two, ends(99, 99))], [5, 5, 7, 8]);
+        assert_eq!(
+            [after(two, ends(9, 7)), after(four, ends(9, 9)), after(three, ends(9, 8)), after(two, ends(99, 99))],
+            [5, 5, 7, 8]
+        );
         replicated.set_replicas(&assignment(RoleChange::Leading { epoch: LeaderEpoch::new(1) }, &[two]));
         assert_eq!(replicated.get(), offset(9));
         replicated.begin(&assignment(RoleChange::Following { leader: Some(two), epoch: LeaderEpoch::new(2) }, &[]));
@@ -288,7 +310,8 @@ mod tests {
         let epoch = LeaderEpoch::new(1);
         let leading = RoleChange::Leading { epoch };
         let resigned = RoleChange::Following { leader: None, epoch };
-        for (followers, log_end, role) in [(&[][..], 5, leading), (&[], 3, resigned), (&[NodeId::new(2)], 5, resigned)] {
+        for (followers, log_end, role) in [(&[][..], 5, leading), (&[], 3, resigned), (&[NodeId::new(2)], 5, resigned)]
+        {
             let mut repaired = alone(Durability::Fsync, offset(5));
             repaired.begin(&assignment(leading, followers));
             repaired.reset(offset(5));
@@ -314,7 +337,8 @@ mod tests {
     }
 
     proptest! {
-        /// The high watermark never decreases and never exceeds the log's end, whatever is written, synced and configured.
+        /// The high watermark never decreases and never exceeds the log's end, whatever is written, synced and
+        /// configured.
         #[test]
         fn the_high_watermark_never_decreases(steps in proptest::collection::vec((0_u64..5, 0_u64..5, any::<bool>()), 0..50)) {
             let mut high_watermark = alone(Durability::Fsync, Offset::ZERO);

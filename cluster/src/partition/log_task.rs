@@ -1,16 +1,17 @@
 //! The task that owns a partition's log. It gives the log to a disk thread for one job at a time: a write, or a job of
-//! [`Partition::with_log`](super::Partition::with_log). While a small write is synced, the next appends gather. After a large one they
-//! are written during the sync, unless the partition has other replicas.
+//! [`Partition::with_log`](super::Partition::with_log). While a small write is synced, the next appends gather. After a
+//! large one they are written during the sync, unless the partition has other replicas.
 //!
 //! | an append is answered | on the disk by then |
 //! |---|---|
 //! | `acks=all`, `durability=fsync` | its records and all before them, in their segment or in the journal, and its directory entry |
 //! | `acks=leader`, or `durability=replicated` | nothing: the records are in the page cache |
 //!
-//! The first sync of a new segment at offset 0 also writes the manifest. If that write fails, the append is still acknowledged.
-//! A crash leaves a prefix of the writes. A write that was cut short ends at its last complete batch.
+//! The first sync of a new segment at offset 0 also writes the manifest. If that write fails, the append is still
+//! acknowledged. A crash leaves a prefix of the writes. A write that was cut short ends at its last complete batch.
 //!
-//! [`Leader`] decides what is written. If another node leads the partition, the [`follower`](super::replication::follower) writes to the log, by jobs.
+//! [`Leader`] decides what is written. If another node leads the partition, the
+//! [`follower`](super::replication::follower) writes to the log, by jobs.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -110,7 +111,9 @@ impl LogTask {
             }
             let review_at = self.review_in_sync();
             let wake_at = match &self.log {
-                LogState::Idle(log) => [self.next_wake_up(log), review_at, self.hand_over.deadline()].into_iter().flatten().min(),
+                LogState::Idle(log) => {
+                    [self.next_wake_up(log), review_at, self.hand_over.deadline()].into_iter().flatten().min()
+                }
                 LogState::Busy(_) => self.stall_at(),
                 LogState::Lost => None,
             };
@@ -138,7 +141,8 @@ impl LogTask {
 
     /// Proposes a change of the in-sync replicas, if one is needed. Returns when to look again.
     fn review_in_sync(&mut self) -> Option<Instant> {
-        let (proposal, review_at) = self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
+        let (proposal, review_at) =
+            self.leader.review_in_sync(Review { now: Instant::now, metadata: &self.context.metadata });
         if let Some(proposal) = proposal {
             let floor = proposal.confirmed.map(|end| LogTip::below(end, &self.reader.epochs()));
             self.context.proposals.add((self.topic, self.id.partition), proposal, floor);
@@ -247,11 +251,14 @@ impl LogTask {
     }
 
     fn take_role(&mut self, now: Instant) {
-        let is_node_fenced = |node| self.context.metadata.borrow().image.nodes.get(&node).is_none_or(|it| it.state == NodeState::Fenced);
+        let is_node_fenced =
+            |node| self.context.metadata.borrow().image.nodes.get(&node).is_none_or(|it| it.state == NodeState::Fenced);
         let is_fenced = |leader: Option<NodeId>| match leader {
             Some(leader) => is_node_fenced(leader),
             None => {
-                self.leader.is_blocked() || is_node_fenced(self.context.links.node().node_id) || self.leader.awaited().any(is_node_fenced)
+                self.leader.is_blocked()
+                    || is_node_fenced(self.context.links.node().node_id)
+                    || self.leader.awaited().any(is_node_fenced)
             }
         };
         if let Some(assignment) = self.hand_over.take(&self.leader.offsets(), is_fenced, now) {
@@ -275,7 +282,8 @@ impl LogTask {
         }
         self.leader.advance(&log);
         self.memory.update(log.producers(), Instant::now());
-        // Before the offsets are updated: with `durability=replicated`, that acknowledges written records, also if their sync has failed.
+        // Before the offsets are updated: with `durability=replicated`, that acknowledges written records, also if
+        // their sync has failed.
         let reply = match done {
             Done::Written(write, written) => {
                 if let Some(error) = written.err().or(synced.err().map(|_| Error::WriteOutcomeUnknown)) {
@@ -321,13 +329,16 @@ impl LogTask {
         self.update_offsets();
     }
 
-    /// Publishes the offsets, then acknowledges the appends below the high watermark, so that a client can read what it has written.
+    /// Publishes the offsets, then acknowledges the appends below the high watermark, so that a client can read what it
+    /// has written.
     fn update_offsets(&mut self) {
         let mut offsets = self.leader.offsets();
         offsets.is_abandoned = self.faults.is_stalled() && self.hand_over.refusal(&offsets).is_some();
         // Also if no offset has changed: the start of the log may have.
         let before = self.offsets.send_replace(offsets);
-        if (before.role, before.is_ready(), before.is_complete()) != (offsets.role, offsets.is_ready(), offsets.is_complete()) {
+        if (before.role, before.is_ready(), before.is_complete())
+            != (offsets.role, offsets.is_ready(), offsets.is_complete())
+        {
             self.context.role_changes.send_modify(|changes| *changes += 1);
         }
         self.leader.release();
@@ -344,7 +355,10 @@ impl LogTask {
     /// When an idle log needs attention without a message: for a sync, a held append, a repair, or expired producers.
     fn next_wake_up(&self, log: &PartitionLog) -> Option<Instant> {
         let flush_at = self.flush_at.filter(|_| log.is_writable());
-        [flush_at, self.leader.next_due(), self.memory.next_check(), self.faults.repair_at()].into_iter().flatten().min()
+        [flush_at, self.leader.next_due(), self.memory.next_check(), self.faults.repair_at()]
+            .into_iter()
+            .flatten()
+            .min()
     }
 
     /// Answers everything that waits for a log that is lost.

@@ -74,8 +74,8 @@ impl Message {
     }
 }
 
-/// Waits for the tasks in the partition's directory. A task may have reserved its place in the inbox before the inbox was closed: its
-/// message is refused, because the task waits for the answer.
+/// Waits for the tasks in the partition's directory. A task may have reserved its place in the inbox before the inbox
+/// was closed: its message is refused, because the task waits for the answer.
 pub(super) async fn finish_tasks(tasks: &DirectoryTasks, inbox: &mut mpsc::Receiver<Message>) {
     let refuse_late = async {
         while let Some(message) = inbox.recv().await {

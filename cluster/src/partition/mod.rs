@@ -79,7 +79,8 @@ pub(crate) struct Partition {
     reader: LogReader,
     compactor: Compactor,
     keys: SharedIdempotencyKeys,
-    /// Each append that is decided or written from now on is checked against at least this number of the topic's partitions.
+    /// Each append that is decided or written from now on is checked against at least this number of the topic's
+    /// partitions.
     checked_partitions: AtomicU32,
     context: PartitionContext,
     tasks: DirectoryTasks,
@@ -89,8 +90,8 @@ pub(crate) struct Partition {
     follower: Mutex<Option<(RoleChange, Option<AbortOnDropHandle<()>>)>>,
 }
 
-/// The room for one append in a partition. Taking it in all partitions of a request before the first append is sent makes sure that the
-/// request is queued everywhere or nowhere.
+/// The room for one append in a partition. Taking it in all partitions of a request before the first append is sent
+/// makes sure that the request is queued everywhere or nowhere.
 #[derive(Debug)]
 pub(crate) struct AppendSlot {
     admitted: Vec<Permit>,
@@ -101,7 +102,8 @@ pub(crate) struct AppendSlot {
     pub(crate) known_partitions: Option<u32>,
 }
 
-/// The room in the mailbox for messages that are not appends. Few can arrive at once, because trims and compactions take turns on a node.
+/// The room in the mailbox for messages that are not appends. Few can arrive at once, because trims and compactions
+/// take turns on a node.
 const MAILBOX_RESERVE: usize = 8;
 
 impl Partition {
@@ -122,7 +124,15 @@ impl Partition {
         let config = watch::Sender::new(config);
         let tasks = DirectoryTasks::new();
         let context = PartitionContext { counts: context.counts.of_topic(&id.topic), ..context };
-        let task = LogTask::new(id.clone(), assignment, log, config.subscribe(), context.clone(), reporter.clone(), tasks.clone());
+        let task = LogTask::new(
+            id.clone(),
+            assignment,
+            log,
+            config.subscribe(),
+            context.clone(),
+            reporter.clone(),
+            tasks.clone(),
+        );
         let offsets = task.offsets();
         tokio::spawn(task.run(inbox));
         let partition = Arc::new(Self {
@@ -155,8 +165,8 @@ impl Partition {
         self.marks().role.epoch().unwrap_or(LeaderEpoch::ZERO)
     }
 
-    /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since then, other records
-    /// have taken those offsets, and the result is the first of them.
+    /// Where a reader continues that had reached `next` during leader epoch `epoch`. If the log has lost its end since
+    /// then, other records have taken those offsets, and the result is the first of them.
     pub(crate) fn resume_at(&self, next: Offset, epoch: Option<LeaderEpoch>) -> Offset {
         let marks = self.marks();
         let ended = epoch.filter(|epoch| Some(*epoch) < marks.role.epoch());
@@ -187,7 +197,8 @@ impl Partition {
         *self.offsets.borrow()
     }
 
-    /// The offsets as they change. The channel also wakes up when the start of the log moves, and is closed together with the log.
+    /// The offsets as they change. The channel also wakes up when the start of the log moves, and is closed together
+    /// with the log.
     pub(crate) fn watch(&self) -> watch::Receiver<PartitionOffsets> {
         self.offsets.clone()
     }
@@ -198,7 +209,12 @@ impl Partition {
     /// [`Error::Overloaded`], or [`Error::LeaderUnavailable`] if the partition is closed.
     pub(crate) fn reserve(&self, bytes: usize, node: &Admission) -> Result<AppendSlot, Error> {
         // The node counts the records until they are written: the client may disconnect before.
-        self.slot(vec![node.admit(bytes)?, self.bytes.admit(bytes)?, self.requests.admit(1)?, self.context.appends.admit(1)?])
+        self.slot(vec![
+            node.admit(bytes)?,
+            self.bytes.admit(bytes)?,
+            self.requests.admit(1)?,
+            self.context.appends.admit(1)?,
+        ])
     }
 
     fn slot(&self, admitted: Vec<Permit>) -> Result<AppendSlot, Error> {
@@ -209,8 +225,8 @@ impl Partition {
         Ok(AppendSlot { admitted, place, redirect: None, known_partitions: None })
     }
 
-    /// Looks for an earlier copy of a request with these stamps. The lookup waits in the same queue as appends. So it also finds a copy
-    /// that is still being written, and returns when that copy is acknowledged.
+    /// Looks for an earlier copy of a request with these stamps. The lookup waits in the same queue as appends. So it
+    /// also finds a copy that is still being written, and returns when that copy is acknowledged.
     ///
     /// Returns `None` if the partition does not have the whole request.
     ///
@@ -224,8 +240,8 @@ impl Partition {
         result.await.unwrap_or(Err(Error::WriteTimeout))
     }
 
-    /// The one of the ids of idempotency keys that the partition has. The node's metadata must give the topic at least `partition_count`
-    /// partitions. If the result is `None`, it stays so: see [`Error::PartitionsAdded`].
+    /// The one of the ids of idempotency keys that the partition has. The node's metadata must give the topic at least
+    /// `partition_count` partitions. If the result is `None`, it stays so: see [`Error::PartitionsAdded`].
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`] if the partition is closed, or the key's records are not safe yet.
@@ -242,16 +258,21 @@ impl Partition {
         }
     }
 
-    /// Runs `job` with the log, on a disk thread, before the next write. Once the job is queued, it runs also if the caller stops
-    /// waiting.
+    /// Runs `job` with the log, on a disk thread, before the next write. Once the job is queued, it runs also if the
+    /// caller stops waiting.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the partition is closed: the job did not run. [`Error::WriteTimeout`] if the job panicked.
-    pub(crate) async fn with_log<T: Send + 'static>(&self, job: impl FnOnce(&mut PartitionLog) -> T + Send + 'static) -> Result<T, Error> {
+    /// [`Error::LeaderUnavailable`] if the partition is closed: the job did not run. [`Error::WriteTimeout`] if the job
+    /// panicked.
+    pub(crate) async fn with_log<T: Send + 'static>(
+        &self,
+        job: impl FnOnce(&mut PartitionLog) -> T + Send + 'static,
+    ) -> Result<T, Error> {
         self.with_log_synced(None, job).await
     }
 
-    /// As [`Partition::with_log`]. With `synced`, the job's records are synced before it returns, and a failed sync is its error.
+    /// As [`Partition::with_log`]. With `synced`, the job's records are synced before it returns, and a failed sync is
+    /// its error.
     async fn with_log_synced<T: Send + 'static>(
         &self,
         synced: Option<SyncedAppend>,

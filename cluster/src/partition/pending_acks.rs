@@ -1,4 +1,5 @@
-//! Appends that wait for the high watermark: their records, or those of an earlier copy, are written but may not be replicated or synced.
+//! Appends that wait for the high watermark: their records, or those of an earlier copy, are written but may not be
+//! replicated or synced.
 
 use std::collections::VecDeque;
 
@@ -23,13 +24,14 @@ impl PendingAcks {
 
     /// Acknowledges the appends whose records all lie below the high watermark.
     pub(super) fn release(&mut self, high_watermark: Offset, key_window_ms: impl Fn() -> i64) {
-        while let Some((reply, receipt)) = self.queue.pop_front_if(|(_, receipt)| receipt.last_offset < high_watermark) {
+        while let Some((reply, receipt)) = self.queue.pop_front_if(|(_, receipt)| receipt.last_offset < high_watermark)
+        {
             reply.send(Ok(receipt.with_key_window(&key_window_ms)));
         }
     }
 
-    /// Fails the appends whose last record lies at or after `from`. If the log, which ends at `log_end`, has a part of their records, they
-    /// may still be replicated.
+    /// Fails the appends whose last record lies at or after `from`. If the log, which ends at `log_end`, has a part of
+    /// their records, they may still be replicated.
     pub(super) fn fail(&mut self, from: Offset, log_end: Offset, error: &Error) {
         let first = self.queue.partition_point(|(_, receipt)| receipt.last_offset < from);
         for (reply, receipt) in self.queue.drain(first..) {
@@ -64,7 +66,8 @@ mod tests {
         result
     }
 
-    /// An append is acknowledged when all of its records lie below the high watermark, in whatever order the appends were added.
+    /// An append is acknowledged when all of its records lie below the high watermark, in whatever order the appends
+    /// were added.
     #[test]
     fn only_whole_appends_are_released() {
         let mut pending = PendingAcks::default();
@@ -75,7 +78,8 @@ mod tests {
         assert_eq!(results.map(|mut result| result.try_recv().is_ok()), [true, false, true, false]);
     }
 
-    /// After a failed write, only an append without any record in the log gets the error itself, which says that nothing was written.
+    /// After a failed write, only an append without any record in the log gets the error itself, which says that
+    /// nothing was written.
     #[test]
     fn records_in_the_log_have_an_unknown_outcome() {
         let mut pending = PendingAcks::default();
@@ -84,6 +88,9 @@ mod tests {
         assert!(results[0].try_recv().is_err(), "it still waits");
         let errors = [1, 2, 3].map(|i| results[i].try_recv().unwrap().unwrap_err());
         let unknown = |error: &Error| matches!(error, Error::WriteOutcomeUnknown);
-        assert!(unknown(&errors[0]) && unknown(&errors[1]) && matches!(errors[2], Error::LeaderUnavailable), "{errors:?}");
+        assert!(
+            unknown(&errors[0]) && unknown(&errors[1]) && matches!(errors[2], Error::LeaderUnavailable),
+            "{errors:?}"
+        );
     }
 }

@@ -34,9 +34,11 @@ impl RoleChange {
         }
     }
 
-    /// Whether the role comes after `other`. A partition that loses its leader keeps its epoch until the next one is elected.
+    /// Whether the role comes after `other`. A partition that loses its leader keeps its epoch until the next one is
+    /// elected.
     pub(crate) fn is_later_than(self, other: Self) -> bool {
-        let order = |role: Self| (role.epoch().map(LeaderEpoch::get), matches!(role, Self::Following { leader: None, .. }));
+        let order =
+            |role: Self| (role.epoch().map(LeaderEpoch::get), matches!(role, Self::Following { leader: None, .. }));
         order(self) > order(other)
     }
 

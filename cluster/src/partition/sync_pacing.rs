@@ -1,7 +1,8 @@
 //! How often a busy node syncs its journal.
 //!
-//! A sync takes as much processor time as two small requests. If many appends are under way, they wait for the processors anyway, and
-//! fewer syncs get them through sooner. With few appends a sync takes longer than the interval, so none is delayed.
+//! A sync takes as much processor time as two small requests. If many appends are under way, they wait for the
+//! processors anyway, and fewer syncs get them through sooner. With few appends a sync takes longer than the interval,
+//! so none is delayed.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -30,7 +31,8 @@ impl SyncObserver for SyncPacing {
     }
 
     fn journal_interval(&self) -> Duration {
-        INTERVAL_MAX.min(INTERVAL_PER_APPEND * u32::try_from(self.appends.used()).unwrap_or(u32::MAX) / self.cores.get())
+        INTERVAL_MAX
+            .min(INTERVAL_PER_APPEND * u32::try_from(self.appends.used()).unwrap_or(u32::MAX) / self.cores.get())
     }
 }
 

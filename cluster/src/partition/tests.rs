@@ -8,7 +8,9 @@ use tidegate_storage::io::{Failure, FaultPlan, Faulty, Operation};
 use tidegate_storage::{DiskPool, Store};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::time::ManualClock;
-use tidegate_types::{Clock, Encoding, NodeId, PartitionIndex, ProducerStamp, RecordSetBuilder, Timestamp, TopicId, TopicName};
+use tidegate_types::{
+    Clock, Encoding, NodeId, PartitionIndex, ProducerStamp, RecordSetBuilder, Timestamp, TopicId, TopicName,
+};
 use uuid::Uuid;
 
 use super::*;
@@ -47,9 +49,17 @@ impl Fixture {
             trims: Arc::new(tokio::sync::Semaphore::new(1)),
             role_changes: watch::Sender::new(0),
         };
-        let reporter = crate::faults::Faults::new(Arc::clone(&clock) as _).reporter(TopicId::new(Uuid::nil()), id.clone());
-        let partition =
-            Partition::start(id, &Assignment::sole_leader(LeaderEpoch::ZERO), log, config, &Limits::default(), context, reporter);
+        let reporter =
+            crate::faults::Faults::new(Arc::clone(&clock) as _).reporter(TopicId::new(Uuid::nil()), id.clone());
+        let partition = Partition::start(
+            id,
+            &Assignment::sole_leader(LeaderEpoch::ZERO),
+            log,
+            config,
+            &Limits::default(),
+            context,
+            reporter,
+        );
         Self { partition, pool, disk, clock, memory }
     }
 
@@ -81,15 +91,18 @@ fn stamp(key: i64) -> ProducerStamp {
     ProducerStamp { id: IDEMPOTENCY_KEY_IDS | key, epoch: 0, sequence: 7 }
 }
 
-/// A lookup finds a copy that is being written and a copy that waits behind it. It returns their offsets only when they are on the disk,
-/// and reports the error if they never get there.
+/// A lookup finds a copy that is being written and a copy that waits behind it. It returns their offsets only when they
+/// are on the disk, and reports the error if they never get there.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lookup_finds_copies_on_their_way_to_the_disk() {
     let fixture = Fixture::start();
     let held = fixture.hold_disk();
     let appends = [fixture.append(1), fixture.append(2)];
     let mut lookups = std::pin::pin!(async { tokio::join!(fixture.find(1), fixture.find(2), fixture.find(3)) });
-    assert!(tokio::time::timeout(Duration::from_millis(20), &mut lookups).await.is_err(), "nothing is acknowledged yet");
+    assert!(
+        tokio::time::timeout(Duration::from_millis(20), &mut lookups).await.is_err(),
+        "nothing is acknowledged yet"
+    );
     drop(held);
     let (first, second, unknown) = lookups.await;
     assert_eq!([first.unwrap(), second.unwrap(), unknown.unwrap()], [Some(0), Some(2), None]);

@@ -1,7 +1,7 @@
 //! Removing a log's oldest records: on request, or because the topic's config no longer keeps them.
 //!
-//! The caller gets the result when the new start of the log is durable. The files are deleted later, because a file system may take long to
-//! free gigabytes.
+//! The caller gets the result when the new start of the log is durable. The files are deleted later, because a file
+//! system may take long to free gigabytes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,12 +14,12 @@ use super::Partition;
 use crate::error::{Error, RangeReason};
 
 impl Partition {
-    /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. `turn` is returned when the
-    /// files are deleted. Once polled, the trim runs to its end, also if the caller stops waiting.
+    /// Removes the records before the offset `before`. Returns the new start of the log, which may be later. `turn` is
+    /// returned when the files are deleted. Once polled, the trim runs to its end, also if the caller stops waiting.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::LeaderUnavailable`] if the partition is closed; the disk's error.
-    /// [`Error::WriteOutcomeUnknown`] if the log may have been trimmed.
+    /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::LeaderUnavailable`] if the partition is closed;
+    /// the disk's error. [`Error::WriteOutcomeUnknown`] if the log may have been trimmed.
     pub(crate) async fn trim(self: &Arc<Self>, before: u64, turn: OwnedSemaphorePermit) -> Result<Offset, Error> {
         let offsets = self.watch();
         let trim = move |log: &mut PartitionLog| {
@@ -34,19 +34,25 @@ impl Partition {
     ///
     /// # Errors
     /// Also [`Error::WriteOutcomeUnknown`] if the leadership ends before: the next leader may still have the records.
-    pub(crate) async fn trim_replicas(self: &Arc<Self>, before: u64, turn: OwnedSemaphorePermit) -> Result<Offset, Error> {
+    pub(crate) async fn trim_replicas(
+        self: &Arc<Self>,
+        before: u64,
+        turn: OwnedSemaphorePermit,
+    ) -> Result<Offset, Error> {
         let role = self.marks().role;
         let mut offsets = self.watch();
         if role.refusal().is_some() {
             return Err(Error::LeaderUnavailable);
         }
         let start = self.trim(before, turn).await?;
-        let ended = offsets.wait_for(|now| now.role != role || now.followers.is_none_or(|followers| followers.log_start >= before)).await;
+        let ended = offsets
+            .wait_for(|now| now.role != role || now.followers.is_none_or(|followers| followers.log_start >= before))
+            .await;
         if ended.is_ok_and(|now| now.role == role) { Ok(start) } else { Err(Error::WriteOutcomeUnknown) }
     }
 
-    /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. `turn` is returned then,
-    /// or when the files are deleted. Once polled, it runs to its end.
+    /// Removes the records that the topic's config no longer keeps. Returns when that is durable, or has failed. `turn`
+    /// is returned then, or when the files are deleted. Once polled, it runs to its end.
     pub(crate) async fn expire(self: &Arc<Self>, turn: OwnedSemaphorePermit) {
         let offsets = self.watch();
         let config = self.config.subscribe();
@@ -80,7 +86,9 @@ impl Partition {
         self.tasks.tracker().spawn(async move {
             let trimmed = partition.with_log(move |log| {
                 let was_writable = log.is_writable();
-                trim(log).map_err(|error| if was_writable && !log.is_writable() { Error::WriteOutcomeUnknown } else { error })
+                trim(log).map_err(
+                    |error| if was_writable && !log.is_writable() { Error::WriteOutcomeUnknown } else { error },
+                )
             });
             let trimmed = trimmed.await.flatten();
             let tasks = partition.tasks.clone();
@@ -103,7 +111,12 @@ impl Partition {
 
 /// The offset to trim a log to: records above the high watermark, which no client could read, are never removed.
 fn trim_target(before: u64, log_start: Offset, high_watermark: Offset) -> Result<Offset, Error> {
-    let beyond = || Error::OffsetOutOfRange { requested: before, earliest: log_start, latest: high_watermark, reason: RangeReason::Future };
+    let beyond = || Error::OffsetOutOfRange {
+        requested: before,
+        earliest: log_start,
+        latest: high_watermark,
+        reason: RangeReason::Future,
+    };
     Offset::new(before).filter(|to| *to <= high_watermark).ok_or_else(beyond)
 }
 

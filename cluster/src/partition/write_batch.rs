@@ -1,6 +1,7 @@
 //! Appends that are written together. Records that arrived while the last write ran share as few batches as possible.
 //!
-//! The records of one append are never split over several writes, and records without a producer never over several batches.
+//! The records of one append are never split over several writes, and records without a producer never over several
+//! batches.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,8 +16,8 @@ use super::counts::Counts;
 use crate::append::{Append, AppendReceipt, AppendReply, Payload};
 use crate::error::Error;
 
-/// The most bytes of one write, unless a single append is larger. That is enough for the disk's full speed, and does not delay later
-/// appends for long.
+/// The most bytes of one write, unless a single append is larger. That is enough for the disk's full speed, and does
+/// not delay later appends for long.
 const WRITE_BYTES_MAX: usize = 4 << 20;
 
 /// After a smaller write the next one waits for the sync: it would be too short to gain anything.
@@ -74,7 +75,8 @@ impl WriteBatch {
         self.start == self.end
     }
 
-    /// Whether `next` may be part of this write. Copied batches are written alone, because they may cover as many offsets as a segment can.
+    /// Whether `next` may be part of this write. Copied batches are written alone, because they may cover as many
+    /// offsets as a segment can.
     pub(super) fn has_room(&self, next: &Append) -> bool {
         let is_copy = || {
             let required_offset = next.payload.as_ref().and_then(Payload::required_offset);
@@ -83,12 +85,14 @@ impl WriteBatch {
         self.is_empty() || (self.bytes + next.bytes <= WRITE_BYTES_MAX && !is_copy())
     }
 
-    /// Adds the records of an append. `following` are the appends behind it, from which the size of a shared batch is estimated.
+    /// Adds the records of an append. `following` are the appends behind it, from which the size of a shared batch is
+    /// estimated.
     ///
     /// # Errors
     /// [`Error::Internal`] if the partition has no offsets left.
     pub(super) fn push(&mut self, payload: Payload, bytes: usize, following: &VecDeque<Append>) -> Result<(), Error> {
-        self.end = self.end.checked_add(payload.offset_count()).ok_or_else(|| Error::Internal(NO_OFFSETS.to_owned()))?;
+        self.end =
+            self.end.checked_add(payload.offset_count()).ok_or_else(|| Error::Internal(NO_OFFSETS.to_owned()))?;
         self.bytes += bytes;
         match payload {
             Payload::Records { set, producer: Some(stamp) } => {
@@ -139,11 +143,13 @@ impl WriteBatch {
     /// Writes the batches. Blocks: for a disk thread.
     ///
     /// # Errors
-    /// [`Error::WriteOutcomeUnknown`] if the log takes no more writes since then: the records may be in it. Otherwise nothing was written.
+    /// [`Error::WriteOutcomeUnknown`] if the log takes no more writes since then: the records may be in it. Otherwise
+    /// nothing was written.
     pub(super) fn run(&mut self, log: &mut PartitionLog, counts: &Counts) -> Result<(), Error> {
         let was_writable = log.is_writable();
         let written = self.write(log, counts);
-        let written = written.map_err(|error| if was_writable && !log.is_writable() { Error::WriteOutcomeUnknown } else { error });
+        let written = written
+            .map_err(|error| if was_writable && !log.is_writable() { Error::WriteOutcomeUnknown } else { error });
         if written.is_ok() {
             let keys = log.producers().keys();
             for (reply, receipt) in self.take_unanswered() {
@@ -170,8 +176,8 @@ impl WriteBatch {
 
 const NO_OFFSETS: &str = "the partition has no offsets left";
 
-/// The bytes of the records in front of the queue that will share a batch, up to `max`. A batch is allocated once, because growing copies
-/// it.
+/// The bytes of the records in front of the queue that will share a batch, up to `max`. A batch is allocated once,
+/// because growing copies it.
 fn bytes_to_share(queue: &VecDeque<Append>, max: usize) -> usize {
     let mut total = 0;
     for next in queue {
@@ -193,7 +199,8 @@ fn sequence(
 ) -> Result<Vec<SequencedBatch>, Error> {
     let mut next = start;
     let mut sequenced = Vec::with_capacity(batches.len());
-    // A compressed batch from a client may be far larger when it is unpacked. Beyond this many bytes, batches keep their codec.
+    // A compressed batch from a client may be far larger when it is unpacked. Beyond this many bytes, batches keep
+    // their codec.
     let mut unpacked_bytes_max = limits::BODY_BYTES_DEFAULT;
     for mut batch in batches {
         if let Some(codec) = config.compression {
@@ -223,7 +230,9 @@ mod tests {
         let records = |count| {
             let limits = Limits::default();
             let mut set = RecordSetBuilder::with_capacity(&limits, count, 0);
-            (0..count).for_each(|_| set.push(Timestamp::from_millis(1), Encoding::Bytes, None, Some(b"v"), [].into_iter()).unwrap());
+            (0..count).for_each(|_| {
+                set.push(Timestamp::from_millis(1), Encoding::Bytes, None, Some(b"v"), [].into_iter()).unwrap()
+            });
             Payload::Records { set: set.finish(), producer: None }
         };
         let last = Offset::MAX.saturating_sub(1);

@@ -1,4 +1,5 @@
-//! The body of an answer to another node. It can have ranges of log files, which a connection sends without reading them.
+//! The body of an answer to another node. It can have ranges of log files, which a connection sends without reading
+//! them.
 
 use std::io;
 
@@ -39,7 +40,9 @@ impl PeerBody {
         for part in self.0 {
             match part {
                 BodyPart::Bytes(bytes) => all.extend_from_slice(&bytes),
-                BodyPart::Files(ranges) => ranges.pieces(u64::MAX).try_for_each(|range| range.read().map(|bytes| all.extend(bytes)))?,
+                BodyPart::Files(ranges) => {
+                    ranges.pieces(u64::MAX).try_for_each(|range| range.read().map(|bytes| all.extend(bytes)))?
+                }
             }
         }
         Ok(all.into())

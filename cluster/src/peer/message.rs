@@ -1,12 +1,13 @@
-//! The encoding of calls between nodes: a small JSON head that both versions of a rolling upgrade can read, and a body whose format
-//! depends on the kind of call.
+//! The encoding of calls between nodes: a small JSON head that both versions of a rolling upgrade can read, and a body
+//! whose format depends on the kind of call.
 //!
 //! ```text
 //!   version (1 byte, = 1) │ length of the head (4, big-endian) │ head (JSON) │ body
 //! ```
 //!
-//! Unknown fields are ignored. An unknown kind of call is answered with [`PeerError::UnknownKind`]. Each head names the caller and the
-//! called node, each with the id of its store: a node whose store was emptied or replaced counts as another node.
+//! Unknown fields are ignored. An unknown kind of call is answered with [`PeerError::UnknownKind`]. Each head names the
+//! caller and the called node, each with the id of its store: a node whose store was emptied or replaced counts as
+//! another node.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::de::DeserializeOwned;
@@ -42,12 +43,14 @@ pub enum MessageError {
 pub struct NodeIdentity {
     /// The id of the node.
     pub node_id: NodeId,
-    /// The id of the store that the call concerns: the metadata store for Raft's calls, the data directory for calls about partitions.
+    /// The id of the store that the call concerns: the metadata store for Raft's calls, the data directory for calls
+    /// about partitions.
     pub store_id: Uuid,
 }
 
 impl NodeIdentity {
-    /// The receiver of a call that any node may answer. `node_id` is the node that is expected at the address, if one is.
+    /// The receiver of a call that any node may answer. `node_id` is the node that is expected at the address, if one
+    /// is.
     pub(crate) fn any(node_id: Option<NodeId>) -> Self {
         Self { node_id: node_id.unwrap_or(NodeId::new(u64::MAX)), store_id: Uuid::nil() }
     }
@@ -113,7 +116,9 @@ pub enum PeerError {
     #[error("another node or store was meant")]
     NotMe,
     /// The caller's store is not the one that the metadata has for the caller.
-    #[error("the caller's store is not the one that the cluster knows: it was emptied or replaced, and the node must be replaced too")]
+    #[error(
+        "the caller's store is not the one that the cluster knows: it was emptied or replaced, and the node must be replaced too"
+    )]
     UnknownStore,
     /// The session is over, or the called node does not know the caller as online.
     #[error("the session is not the current one")]
@@ -247,8 +252,12 @@ mod tests {
     fn messages_arrive_as_sent() {
         let request = request();
         assert_eq!(PeerRequest::decode(&request.encode()), Ok(request));
-        for result in [Ok(Bytes::from_static(b"body")), Ok(Bytes::new()), Err(PeerError::NotMe), Err(PeerError::Malformed("so".to_owned()))]
-        {
+        for result in [
+            Ok(Bytes::from_static(b"body")),
+            Ok(Bytes::new()),
+            Err(PeerError::NotMe),
+            Err(PeerError::Malformed("so".to_owned())),
+        ] {
             let answer = PeerResponse { from: node(2), result };
             assert_eq!(PeerResponse::decode(&answer.encode()), Ok(answer));
         }

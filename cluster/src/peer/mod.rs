@@ -1,4 +1,5 @@
-//! Calls between the nodes of a cluster: their encoding ([`message`]), their client, and the [`Transport`] that carries them.
+//! Calls between the nodes of a cluster: their encoding ([`message`]), their client, and the [`Transport`] that carries
+//! them.
 
 pub mod body;
 pub(crate) mod client;
@@ -18,7 +19,8 @@ pub struct PeerAddress {
     pub node_id: NodeId,
     /// `host:port`.
     pub address: String,
-    /// Whether the call is made for a client. There can be thousands of those at once, and they must not delay the cluster's own.
+    /// Whether the call is made for a client. There can be thousands of those at once, and they must not delay the
+    /// cluster's own.
     pub is_for_client: bool,
 }
 
@@ -39,7 +41,8 @@ pub struct Unreachable {
 pub enum CallFailure {
     /// Nothing listens at the address. The request was not sent.
     Refused,
-    /// The program at the address is no node, has another secret, or has no message version in common. The request was not sent.
+    /// The program at the address is no node, has another secret, or has no message version in common. The request was
+    /// not sent.
     Rejected,
     /// No connection was made, for another reason. The request was not sent.
     NotConnected,
@@ -64,7 +67,11 @@ pub struct NoPeers;
 
 impl Transport for NoPeers {
     fn call<'a>(&'a self, to: &'a PeerAddress, _: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
-        let error = Unreachable { node_id: to.node_id, failure: CallFailure::NotConnected, reason: "this node takes no peers".to_owned() };
+        let error = Unreachable {
+            node_id: to.node_id,
+            failure: CallFailure::NotConnected,
+            reason: "this node takes no peers".to_owned(),
+        };
         Box::pin(std::future::ready(Err(error)))
     }
 }

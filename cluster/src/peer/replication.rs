@@ -1,7 +1,7 @@
 //! The calls with which a follower copies the log of a partition's leader.
 //!
-//! All calls from one node to another share a session. An [`Exchange`] carries the new calls, and returns the results that are ready. The
-//! leader keeps a fetch until it has something to tell, so idle partitions cost no messages.
+//! All calls from one node to another share a session. An [`Exchange`] carries the new calls, and returns the results
+//! that are ready. The leader keeps a fetch until it has something to tell, so idle partitions cost no messages.
 //!
 //! A request is JSON. A response has a JSON head, followed by the stored batches of its results.
 
@@ -26,7 +26,8 @@ pub(crate) const EXCHANGE_BYTES_MAX: usize = 8 << 20;
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Exchange {
     pub(crate) session: SessionId,
-    /// The new calls, each with a number that its result repeats. A call replaces an earlier one for the same partition.
+    /// The new calls, each with a number that its result repeats. A call replaces an earlier one for the same
+    /// partition.
     pub(crate) calls: Vec<(u64, ReplicaRequest)>,
 }
 
@@ -109,7 +110,8 @@ pub(crate) struct LogEnds {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum ReplicaResponse {
-    /// The largest epoch of the leader's log that is not larger than the requested one, and the offset behind its last record.
+    /// The largest epoch of the leader's log that is not larger than the requested one, and the offset behind its last
+    /// record.
     EpochEnd {
         epoch: LeaderEpoch,
         #[serde(deserialize_with = "offset")]

@@ -62,8 +62,8 @@ impl Drop for PlannedPartitions<'_> {
 }
 
 impl PartitionRegistry {
-    /// Reserves capacity for new partitions with these replicas. `limits` has the most partitions of each node. Keep the result until the
-    /// metadata lists them.
+    /// Reserves capacity for new partitions with these replicas. `limits` has the most partitions of each node. Keep
+    /// the result until the metadata lists them.
     ///
     /// # Errors
     /// [`Error::TooManyPartitions`]; [`Error::Invalid`] if `owner` would have more than its share of a node.
@@ -88,9 +88,16 @@ impl PartitionRegistry {
             if have + count > most {
                 return Err(Error::TooManyPartitions { node: *node, have, most });
             }
-            if let Some(owner) = owner.filter(|owner| listed.of(owner) + own_under_way + count > listed.limit(owner, most)) {
-                let detail = format!("the topics of one user may have {} partitions on node {node}", listed.limit(owner, most));
-                return Err(Error::Invalid(vec![Violation { pointer: "/partitions".to_owned(), code: "too-many", detail }]));
+            if let Some(owner) =
+                owner.filter(|owner| listed.of(owner) + own_under_way + count > listed.limit(owner, most))
+            {
+                let detail =
+                    format!("the topics of one user may have {} partitions on node {node}", listed.limit(owner, most));
+                return Err(Error::Invalid(vec![Violation {
+                    pointer: "/partitions".to_owned(),
+                    code: "too-many",
+                    detail,
+                }]));
             }
         }
         for (node, count) in &counts {

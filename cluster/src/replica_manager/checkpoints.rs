@@ -45,7 +45,8 @@ impl PartitionRegistry {
         current
     }
 
-    /// Writes the files whose content has changed since `saved`. Returns what they hold now, or nothing if a write failed.
+    /// Writes the files whose content has changed since `saved`. Returns what they hold now, or nothing if a write
+    /// failed.
     async fn write_checkpoint(&self, saved: SavedOffsets) -> SavedOffsets {
         // No topic may be deleted meanwhile: a new topic of the same name would find the old topic's offsets.
         let _changing = self.changing.lock().await;

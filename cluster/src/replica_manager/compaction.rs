@@ -25,10 +25,14 @@ impl Candidate {
 }
 
 impl PartitionRegistry {
-    /// The logs that need compaction: first those that have reached `max.compaction.lag.ms`, then by their uncompacted share.
+    /// The logs that need compaction: first those that have reached `max.compaction.lag.ms`, then by their uncompacted
+    /// share.
     pub(crate) fn compaction_candidates(&self) -> Vec<Candidate> {
         // An interrupted restore compares the last batch with that of its backup.
-        let compacted = self.all_open().into_iter().filter(|(topic, _)| topic.config.cleanup_policy.compact && !topic.history.is_restoring);
+        let compacted = self
+            .all_open()
+            .into_iter()
+            .filter(|(topic, _)| topic.config.cleanup_policy.compact && !topic.history.is_restoring);
         let candidates: Vec<_> = compacted.map(|(topic, partition)| Candidate { topic, partition }).collect();
         let ids: BTreeSet<_> = candidates.iter().map(Candidate::id).collect();
         let failed = self.faults.retain(FaultKind::CompactionFailed, &ids);
@@ -40,7 +44,8 @@ impl PartitionRegistry {
                 return None;
             }
             let policy = CompactionPolicy::from(&candidate.topic.config);
-            let ratio = candidate.partition.compactor().look(&policy, candidate.partition.marks().high_watermark, now)?;
+            let ratio =
+                candidate.partition.compactor().look(&policy, candidate.partition.marks().high_watermark, now)?;
             Some((ratio, candidate))
         };
         let mut dirty: Vec<(DirtyRatio, Candidate)> = candidates.into_iter().filter_map(dirty_ratio).collect();
@@ -48,7 +53,8 @@ impl PartitionRegistry {
         dirty.into_iter().map(|(_, candidate)| candidate).collect()
     }
 
-    /// Compacts one log, and keeps its tombstones from `tombstones_from` on. `announce` is that of [`Partition::compact`].
+    /// Compacts one log, and keeps its tombstones from `tombstones_from` on. `announce` is that of
+    /// [`Partition::compact`].
     pub(crate) async fn compact<F: Future<Output = bool>>(
         &self,
         candidate: &Candidate,
@@ -58,7 +64,10 @@ impl PartitionRegistry {
         // The topic may have been altered or deleted while other logs were compacted.
         let image = Arc::clone(&self.metadata.borrow().image);
         let topic = image.topic(candidate.topic.name.as_str());
-        let Some(topic) = topic.filter(|topic| topic.id == candidate.topic.id && topic.config.cleanup_policy.compact) else { return };
+        let Some(topic) = topic.filter(|topic| topic.id == candidate.topic.id && topic.config.cleanup_policy.compact)
+        else {
+            return;
+        };
         let run = CompactionRun {
             policy: CompactionPolicy { tombstones_from, ..CompactionPolicy::from(&topic.config) },
             high_watermark: candidate.partition.marks().high_watermark,
@@ -87,7 +96,9 @@ impl PartitionRegistry {
                 }
             }
             Ok(CompactionResult::Cancelled) => tracing::debug!(%partition, "the compaction was cancelled"),
-            Err(CompactionFailure { error, is_transient: true }) => tracing::warn!(%partition, %error, "not compacted; it is tried again"),
+            Err(CompactionFailure { error, is_transient: true }) => {
+                tracing::warn!(%partition, %error, "not compacted; it is tried again")
+            }
             Err(CompactionFailure { error, is_transient: false }) => {
                 tracing::error!(%partition, %error, "not compacted any more until the node is restarted");
                 self.faults.reporter(topic.id, partition.clone()).raise(FaultKind::CompactionFailed, error.to_string());

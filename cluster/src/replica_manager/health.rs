@@ -31,21 +31,28 @@ impl PartitionRegistry {
         *self.disk_space.lock()
     }
 
-    /// The partitions that this node should lead and cannot, with the epochs that should end. A partition with a fault keeps its leader
-    /// unless another replica is in sync.
+    /// The partitions that this node should lead and cannot, with the epochs that should end. A partition with a fault
+    /// keeps its leader unless another replica is in sync.
     pub(crate) fn resignations(&self) -> Vec<(PartitionId, LeaderEpoch)> {
         let is_full = self.store.why_full().is_some();
         let mut resignations = Vec::new();
         for (id, open) in self.topics.load().iter() {
             for (index, slot) in &open.slots {
-                let Some(state) = open.topic.partition(*index).filter(|state| state.leader == Some(self.config.node_id)) else { continue };
+                let Some(state) =
+                    open.topic.partition(*index).filter(|state| state.leader == Some(self.config.node_id))
+                else {
+                    continue;
+                };
                 let resigned = RoleChange::Following { leader: None, epoch: state.leader_epoch };
                 let has_resigned = slot.partition().is_some_and(|partition| partition.marks().role == resigned);
                 let has_fault = |kind| self.faults.has(kind, *id, *index);
                 // A stalled or full log has all records, which the others must be enough to replace.
-                let is_spared =
-                    state.in_sync.len() > state.in_sync_min(&open.topic.config) && (is_full || has_fault(FaultKind::DiskStalled));
-                let is_broken = || self.faults.availability(*id, *index) != Availability::Online || has_fault(FaultKind::ReplicaDamaged);
+                let is_spared = state.in_sync.len() > state.in_sync_min(&open.topic.config)
+                    && (is_full || has_fault(FaultKind::DiskStalled));
+                let is_broken = || {
+                    self.faults.availability(*id, *index) != Availability::Online
+                        || has_fault(FaultKind::ReplicaDamaged)
+                };
                 if has_resigned || is_spared || (state.in_sync.len() > 1 && is_broken()) {
                     resignations.push(((*id, *index), state.leader_epoch));
                 }
@@ -107,11 +114,17 @@ impl PartitionRegistry {
             let nodes = image.nodes.values().filter(|node| node.state == state).count();
             metrics::gauge!("tidegate_cluster_nodes", "state" => state.as_str()).set(nodes as f64);
         }
-        let count = |is_counted: fn(&PartitionState) -> bool| image.partitions().filter(|(.., state)| is_counted(state)).count() as f64;
-        let short = image.partitions().filter(|(topic, _, state)| state.in_sync.len() < state.in_sync_min(&topic.config)).count();
+        let count = |is_counted: fn(&PartitionState) -> bool| {
+            image.partitions().filter(|(.., state)| is_counted(state)).count() as f64
+        };
+        let short = image
+            .partitions()
+            .filter(|(topic, _, state)| state.in_sync.len() < state.in_sync_min(&topic.config))
+            .count();
         metrics::gauge!("tidegate_cluster_under_min_isr_partitions").set(short as f64);
         let is_at_min = |state: &PartitionState, min| state.in_sync.len() == min && state.is_under_replicated();
-        let at_min = image.partitions().filter(|(topic, _, state)| is_at_min(state, state.in_sync_min(&topic.config))).count();
+        let at_min =
+            image.partitions().filter(|(topic, _, state)| is_at_min(state, state.in_sync_min(&topic.config))).count();
         metrics::gauge!("tidegate_cluster_at_min_isr_partitions").set(at_min as f64);
         metrics::gauge!("tidegate_cluster_offline_partitions").set(count(|partition| partition.leader.is_none()));
         metrics::gauge!("tidegate_cluster_under_replicated_partitions").set(count(PartitionState::is_under_replicated));

@@ -1,4 +1,5 @@
-//! The maintenance of the node's [journal](tidegate_storage::journal): settling logs, so that its files can be written again.
+//! The maintenance of the node's [journal](tidegate_storage::journal): settling logs, so that its files can be written
+//! again.
 
 use std::sync::Arc;
 
@@ -12,8 +13,8 @@ use super::registry::PartitionRegistry;
 use crate::error::Error;
 use crate::metadata::version;
 
-/// Logs that are settled at the same time while the journal takes no appends. Otherwise they are settled one by one, which delays the
-/// journal's own syncs least.
+/// Logs that are settled at the same time while the journal takes no appends. Otherwise they are settled one by one,
+/// which delays the journal's own syncs least.
 const URGENT_SETTLING_MAX: usize = 8;
 
 impl PartitionRegistry {

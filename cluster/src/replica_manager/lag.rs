@@ -1,4 +1,5 @@
-//! How far the followers of this node's partitions are behind. The leader measures it, because a follower that is stalled cannot.
+//! How far the followers of this node's partitions are behind. The leader measures it, because a follower that is
+//! stalled cannot.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -8,18 +9,24 @@ use tokio::time::Instant;
 
 use crate::metadata::command::PartitionId;
 
-/// For each partition with a follower that is behind: an end of the leader's log that it has not reached, and since when.
+/// For each partition with a follower that is behind: an end of the leader's log that it has not reached, and since
+/// when.
 #[derive(Debug, Default)]
 pub(super) struct ReplicaLag(HashMap<PartitionId, (Offset, Instant)>);
 
 impl ReplicaLag {
     /// Takes the log end of each leader and of its slowest follower. Returns the largest lag, in records and in time.
-    pub(super) fn sample(&mut self, ends: impl Iterator<Item = (PartitionId, Offset, Offset)>, now: Instant) -> (u64, Duration) {
+    pub(super) fn sample(
+        &mut self,
+        ends: impl Iterator<Item = (PartitionId, Offset, Offset)>,
+        now: Instant,
+    ) -> (u64, Duration) {
         let mut records = 0;
         let before = std::mem::take(&mut self.0);
         for (id, leader, follower) in ends.filter(|(_, leader, follower)| follower < leader) {
             records = records.max(leader.since(follower));
-            self.0.insert(id, before.get(&id).copied().filter(|(target, _)| follower < *target).unwrap_or((leader, now)));
+            self.0
+                .insert(id, before.get(&id).copied().filter(|(target, _)| follower < *target).unwrap_or((leader, now)));
         }
         (records, self.0.values().map(|(_, since)| now - *since).max().unwrap_or_default())
     }

@@ -89,7 +89,8 @@ impl PartitionRegistry {
     pub(crate) async fn remove_damaged_files(&self) {
         let image = Arc::clone(&self.metadata.borrow().image);
         let me = self.config.node_id;
-        let is_copying = || image.partitions().any(|(.., state)| state.replicas.contains(&me) && !state.in_sync.contains(&me));
+        let is_copying =
+            || image.partitions().any(|(.., state)| state.replicas.contains(&me) && !state.in_sync.contains(&me));
         if !self.has_damaged_files.load(Ordering::Relaxed) || is_copying() {
             return;
         }
@@ -116,7 +117,8 @@ impl PartitionRegistry {
         loop {
             sleep(self.config.scan_pause).await;
             // Handles would keep removed partitions open for the whole scan.
-            let ids: Vec<_> = self.all_open().iter().map(|(topic, partition)| (topic.id, partition.id().partition)).collect();
+            let ids: Vec<_> =
+                self.all_open().iter().map(|(topic, partition)| (topic.id, partition.id().partition)).collect();
             for (topic, index) in ids {
                 if let Some(partition) = self.replica(topic, index) {
                     self.scan(&partition).await;
@@ -131,7 +133,8 @@ impl PartitionRegistry {
         let mut next = partition.reader().log_start();
         while next < end {
             let Ok(found) = partition.verify(next, SCAN_STEP_BYTES).await else { return };
-            let (bytes, after) = found.map_or((0, partition.reader().log_start()), |(batches, after)| (batches.len(), after));
+            let (bytes, after) =
+                found.map_or((0, partition.reader().log_start()), |(batches, after)| (batches.len(), after));
             if after <= next {
                 return;
             }
@@ -143,9 +146,10 @@ impl PartitionRegistry {
     }
 }
 
-/// Whether neither the metadata nor a leader counts on the records of a replica that was closed in the epoch `closed_in`.
+/// Whether neither the metadata nor a leader counts on the records of a replica that was closed in the epoch
+/// `closed_in`.
 fn is_given_up(state: &PartitionState, node: NodeId, closed_in: LeaderEpoch) -> bool {
-    let is_trusted =
-        state.in_sync.contains(&node) || (state.eligible.contains(&node) && state.evidence.doubts.get(&node) != Some(&Doubt::Lost));
+    let is_trusted = state.in_sync.contains(&node)
+        || (state.eligible.contains(&node) && state.evidence.doubts.get(&node) != Some(&Doubt::Lost));
     state.leader.is_some() && state.leader_epoch > closed_in && !is_trusted
 }

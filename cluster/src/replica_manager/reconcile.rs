@@ -40,12 +40,13 @@ impl PartitionRegistry {
         let _changing = self.changing.lock().await;
         let before = self.topics.load_full();
         let image = &published.image;
-        let exists = |open: &OpenTopic| image.topics.get(&open.topic.name).is_some_and(|topic| topic.id == open.topic.id);
+        let exists =
+            |open: &OpenTopic| image.topics.get(&open.topic.name).is_some_and(|topic| topic.id == open.topic.id);
         let (kept, deleted): (OpenTopics, OpenTopics) =
             before.iter().map(|(id, open)| (*id, Arc::clone(open))).partition(|(_, open)| exists(open));
         if !deleted.is_empty() {
-            // Deleted topics leave the map first, because no request may find a log that is being removed. They are removed before any
-            // partition is opened, because a new topic of the same name uses the same directories.
+            // Deleted topics leave the map first, because no request may find a log that is being removed. They are
+            // removed before any partition is opened, because a new topic of the same name uses the same directories.
             self.topics.store(Arc::new(kept));
             for open in deleted.values() {
                 self.remove_partitions(&open.topic, &open.slots).await;
@@ -92,12 +93,15 @@ impl PartitionRegistry {
             }
         }
         let mut opening = stream::iter(new)
-            .map(|(index, assignment)| async move { (index, self.open_partition(topic, index, assignment, Attempt::First).await) })
+            .map(|(index, assignment)| async move {
+                (index, self.open_partition(topic, index, assignment, Attempt::First).await)
+            })
             .buffer_unordered(self.config.recovery_threads.max(1));
         let mut opened = Vec::new();
         while let Some((index, slot)) = opening.next().await {
             opened.extend(slot.partition().map(|partition| partition.id().clone()));
-            let _ = self.unopened.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |unopened| unopened.checked_sub(1));
+            let _ =
+                self.unopened.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |unopened| unopened.checked_sub(1));
             slots.insert(index, slot);
         }
         self.note_logs(opened).await;
@@ -118,7 +122,13 @@ impl PartitionRegistry {
         }
     }
 
-    async fn open_partition(&self, topic: &Arc<Topic>, index: PartitionIndex, assignment: Assignment, attempt: Attempt) -> Slot {
+    async fn open_partition(
+        &self,
+        topic: &Arc<Topic>,
+        index: PartitionIndex,
+        assignment: Assignment,
+        attempt: Attempt,
+    ) -> Slot {
         let id = TopicPartition { topic: topic.name.clone(), partition: index };
         let store = Arc::clone(&self.store);
         let opened = Arc::clone(topic);
@@ -132,7 +142,8 @@ impl PartitionRegistry {
                 store.forget(std::slice::from_ref(&path))?;
             }
             let (mut log, report) = store.open_log(&path, opened.id, &opened.config, clock.moment())?;
-            // Later epochs are saved with their first write. So a start needs no sync for each partition, and works on a full disk.
+            // Later epochs are saved with their first write. So a start needs no sync for each partition, and works on
+            // a full disk.
             if let (RoleChange::Leading { epoch }, None) = (role, log.last_epoch()) {
                 log.begin_epoch(epoch)?;
             }
@@ -142,10 +153,13 @@ impl PartitionRegistry {
         let reporter = self.faults.reporter(topic.id, id.clone());
         let has_other_leader = matches!(role, RoleChange::Following { leader: Some(_), .. });
         match result {
-            // Only a start tells the controller of a loss. Without another leader, the controller would count on this log.
+            // Only a start tells the controller of a loss. Without another leader, the controller would count on this
+            // log.
             Ok(Ok((_, report))) if attempt == Attempt::Later && report.lost_records > 0 && !has_other_leader => {
-                let error =
-                    Error::Internal(format!("{} records of {id} are lost; restart the node, which then reports that", report.lost_records));
+                let error = Error::Internal(format!(
+                    "{} records of {id} are lost; restart the node, which then reports that",
+                    report.lost_records
+                ));
                 reporter.raise(FaultKind::PartitionOffline, error.to_string());
                 Slot::Failed(error)
             }
@@ -158,7 +172,8 @@ impl PartitionRegistry {
                 tracing::debug!(partition = %id, ?report, "opened");
                 reporter.clear(FaultKind::PartitionOffline);
                 if report.has_unsure_epochs && !assignment.followers.is_empty() {
-                    reporter.raise(FaultKind::ReplicaDamaged, "the leader epochs of its compacted log are lost".to_owned());
+                    reporter
+                        .raise(FaultKind::ReplicaDamaged, "the leader epochs of its compacted log are lost".to_owned());
                 }
                 let config = topic.config.clone();
                 let limits = &self.config.limits;
@@ -182,8 +197,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// Repeatedly tries to open partitions that could not be opened: the cause may have passed, or an operator may have repaired the
-    /// files.
+    /// Repeatedly tries to open partitions that could not be opened: the cause may have passed, or an operator may have
+    /// repaired the files.
     pub(super) async fn retry_failed(self: Arc<Self>) {
         loop {
             tokio::time::sleep(self.config.mending_backoff).await;
@@ -202,7 +217,10 @@ impl PartitionRegistry {
     /// Tries to open a partition, unless it is open or was deleted. The caller holds `changing`.
     pub(super) async fn reopen(&self, (id, index): PartitionId) {
         let topics = self.topics.load_full();
-        let Some(known) = topics.get(&id).filter(|known| matches!(known.slots.get(&index), Some(Slot::Failed(_)))) else { return };
+        let Some(known) = topics.get(&id).filter(|known| matches!(known.slots.get(&index), Some(Slot::Failed(_))))
+        else {
+            return;
+        };
         let Some(assignment) = self.assignment(&known.topic, index) else { return };
 
         let slot = self.open_partition(&known.topic, index, assignment, Attempt::Later).await;
@@ -227,7 +245,8 @@ impl PartitionRegistry {
 
     /// Closes partitions that were deleted or moved to other nodes, and removes them.
     async fn remove_partitions(&self, topic: &Topic, slots: &HashMap<PartitionIndex, Slot>) {
-        let ids: Vec<_> = slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
+        let ids: Vec<_> =
+            slots.keys().map(|index| TopicPartition { topic: topic.name.clone(), partition: *index }).collect();
         for partition in slots.values().filter_map(Slot::partition) {
             // A failed last sync does not matter, since the log is removed.
             let _ = partition.close().await;
@@ -240,9 +259,11 @@ impl PartitionRegistry {
 
     /// Removes the files of closed partitions and their entries in the checkpoints.
     pub(super) async fn remove_logs(&self, ids: Vec<TopicPartition>) {
-        // A new topic of the same name must not find the old recovery points and log starts. No entry is added once the log is closed.
+        // A new topic of the same name must not find the old recovery points and log starts. No entry is added once the
+        // log is closed.
         if let Err(error) = self.forget(ids.clone(), false).await {
-            // The entries that are left show the next topic of this name that they are not its own, as long as the directory exists.
+            // The entries that are left show the next topic of this name that they are not its own, as long as the
+            // directory exists.
             tracing::warn!(%error, "the checkpoint entries of removed partitions were not removed, so their empty directories stay");
             // Removing the logs may free the disk space that the checkpoints need.
             if self.forget(ids.clone(), true).await.is_err() {

@@ -63,8 +63,8 @@ pub(super) struct OpenTopic {
 
 pub(super) type OpenTopics = HashMap<TopicId, Arc<OpenTopic>>;
 
-/// Records without a key that go to one partition before the next partition is chosen: enough to fill a batch, few enough to spread the
-/// load.
+/// Records without a key that go to one partition before the next partition is chosen: enough to fill a batch, few
+/// enough to spread the load.
 const STICKY_RECORDS: u32 = 256;
 
 /// Idle partitions drop expired producer state at this interval.
@@ -87,8 +87,8 @@ pub(crate) struct PartitionRegistry {
     pub(super) unopened: AtomicUsize,
     /// The replicas of each node that this node is creating, and that the metadata may not list yet.
     pub(super) planned: parking_lot::Mutex<BTreeMap<(NodeId, Option<crate::security::principal::Principal>), usize>>,
-    /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing files loads the
-    /// disk.
+    /// Trims, retention and compaction take turns: the checkpoints of all partitions are in shared files, and removing
+    /// files loads the disk.
     pub(super) trims: Arc<Semaphore>,
     /// The sessions of the nodes that follow partitions of this node.
     pub(super) sessions: Sessions,
@@ -118,7 +118,10 @@ impl PartitionRegistry {
     ) -> Result<Arc<Self>, Error> {
         let counts = Counts::new();
         let appends = Admission::new("appends", usize::MAX);
-        let cores = std::thread::available_parallelism().ok().and_then(|cores| cores.try_into().ok()).unwrap_or(NonZeroU32::MIN);
+        let cores = std::thread::available_parallelism()
+            .ok()
+            .and_then(|cores| cores.try_into().ok())
+            .unwrap_or(NonZeroU32::MIN);
         let pacing = SyncPacing { counts: counts.clone(), appends: appends.clone(), cores };
         let disk = DiskPool::new(config.disk_threads, pacing).map_err(|source| tidegate_storage::Error::Io {
             action: "start disk threads for",
@@ -176,7 +179,8 @@ impl PartitionRegistry {
     /// Finds an open partition that this node leads.
     ///
     /// # Errors
-    /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does not lead yet.
+    /// The reason why the partition could not be opened, or [`Error::LeaderUnavailable`] if it is not open yet, or does
+    /// not lead yet.
     pub(crate) fn get(&self, topic: TopicId, partition: PartitionIndex) -> Result<Arc<Partition>, Error> {
         match self.topics.load().get(&topic).and_then(|open| open.slots.get(&partition)) {
             Some(Slot::Open(partition)) if partition.marks().is_serving() => Ok(Arc::clone(partition)),
@@ -201,7 +205,8 @@ impl PartitionRegistry {
         let count = topics.get(&topic.id).map_or(0, |open| open.keyless_records.fetch_add(1, Ordering::Relaxed));
         let partition_count = topic.partition_count().max(1);
         let nth = |n: u32| PartitionIndex::new((count / STICKY_RECORDS + n) % partition_count);
-        let has_leader = |partition: &PartitionIndex| topic.partition(*partition).is_some_and(|state| state.leader.is_some());
+        let has_leader =
+            |partition: &PartitionIndex| topic.partition(*partition).is_some_and(|state| state.leader.is_some());
         (0..partition_count).map(nth).find(has_leader).unwrap_or(nth(0))
     }
 
@@ -230,7 +235,8 @@ impl PartitionRegistry {
         slots.filter(|(.., slot)| slot.error().is_some()).map(|(id, index, _)| (id, index)).collect()
     }
 
-    /// The partitions whose logs were opened with fewer records than could be read before. `None` after they are reported.
+    /// The partitions whose logs were opened with fewer records than could be read before. `None` after they are
+    /// reported.
     pub(crate) fn unreported_losses(&self) -> parking_lot::MutexGuard<'_, Option<Vec<PartitionId>>> {
         self.lost.lock()
     }

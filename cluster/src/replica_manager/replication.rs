@@ -62,9 +62,10 @@ impl PartitionRegistry {
                 .read_for_follower(ready.request.leader_epoch, ends.log_end, trouble)
                 .await
                 .unwrap_or((ReplicaResponse::Failed, None)),
-            (None, ReplicaCall::Producers, Some(partition)) => {
-                partition.producers_for_follower(ready.request.leader_epoch).await.unwrap_or((ReplicaResponse::Failed, None))
-            }
+            (None, ReplicaCall::Producers, Some(partition)) => partition
+                .producers_for_follower(ready.request.leader_epoch)
+                .await
+                .unwrap_or((ReplicaResponse::Failed, None)),
             (response, ..) => (response.unwrap_or(ReplicaResponse::NotLeading), None),
         }
     }

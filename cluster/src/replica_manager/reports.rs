@@ -11,7 +11,8 @@ use crate::partition::RoleChange;
 const REPORTS_MAX: usize = 2_000;
 
 impl PartitionRegistry {
-    /// As [`PartitionRegistry::missing_reports`], after a look at the last batch of each log. The list of epochs has no checksum.
+    /// As [`PartitionRegistry::missing_reports`], after a look at the last batch of each log. The list of epochs has no
+    /// checksum.
     pub(crate) async fn verified_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
         for LogReport { partition: (topic, index), tip, .. } in self.missing_reports(image) {
             if let Some(partition) = self.replica(topic, index).filter(|_| tip.is_some_and(|tip| tip.end > 0)) {
@@ -22,7 +23,8 @@ impl PartitionRegistry {
         self.missing_reports(image)
     }
 
-    /// The reports that `image` lacks or has wrong. A log counts only when it follows no leader any more, because it cannot grow then.
+    /// The reports that `image` lacks or has wrong. A log counts only when it follows no leader any more, because it
+    /// cannot grow then.
     fn missing_reports(&self, image: &MetadataImage) -> Vec<LogReport> {
         let me = self.config.node_id;
         let topics = self.topics.load();
@@ -32,16 +34,21 @@ impl PartitionRegistry {
             let leader_epoch = state.leader_epoch;
             let tip = match topics.get(&topic.id)?.slots.get(&index)?.partition() {
                 Some(partition) => {
-                    let marks =
-                        Some(partition.marks()).filter(|now| now.role == RoleChange::Following { leader: None, epoch: leader_epoch })?;
+                    let marks = Some(partition.marks())
+                        .filter(|now| now.role == RoleChange::Following { leader: None, epoch: leader_epoch })?;
                     Some(LogTip::below(marks.log_end, &partition.reader().epochs()))
                 }
                 None => None,
             };
             // No log has records of an epoch that has not begun, unless its files are wrong.
             let tip = tip.filter(|tip| tip.epoch <= Some(leader_epoch));
-            let tip = tip.filter(|_| state.eligible.len() <= 1 || !self.faults.has(FaultKind::ReplicaDamaged, topic.id, index));
-            (state.evidence.reports.get(&me) != Some(&tip)).then_some(LogReport { partition: (topic.id, index), leader_epoch, tip })
+            let tip = tip
+                .filter(|_| state.eligible.len() <= 1 || !self.faults.has(FaultKind::ReplicaDamaged, topic.id, index));
+            (state.evidence.reports.get(&me) != Some(&tip)).then_some(LogReport {
+                partition: (topic.id, index),
+                leader_epoch,
+                tip,
+            })
         });
         reports.take(REPORTS_MAX).collect()
     }

@@ -15,8 +15,8 @@ const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 const CLOCK_JUMP_MS: u64 = 1_000;
 
 impl PartitionRegistry {
-    /// Applies retention every `log.retention.check.interval.ms`, and whenever the wall clock has jumped: logs then save the corrected
-    /// arrival times of their records, which a start after a kill needs.
+    /// Applies retention every `log.retention.check.interval.ms`, and whenever the wall clock has jumped: logs then
+    /// save the corrected arrival times of their records, which a start after a kill needs.
     pub(super) async fn run_retention(self: Arc<Self>) {
         let interval = self.config.retention_check_interval;
         let clock = &self.context.clock;
@@ -33,14 +33,22 @@ impl PartitionRegistry {
         }
     }
 
-    /// Checks all partitions once. A partition without expired segments is only read. The others are trimmed one at a time.
+    /// Checks all partitions once. A partition without expired segments is only read. The others are trimmed one at a
+    /// time.
     pub(crate) async fn apply_retention(&self) {
         for (topic, partition) in self.all_open() {
             let offsets = partition.marks();
             let policy = RetentionPolicy::from(&topic.config);
             // A follower removes what its leader has removed.
             let is_leader = matches!(offsets.role, RoleChange::Leading { .. });
-            if is_leader && partition.reader().has_expired(offsets.log_end, offsets.high_watermark, &policy, self.context.clock.moment()) {
+            if is_leader
+                && partition.reader().has_expired(
+                    offsets.log_end,
+                    offsets.high_watermark,
+                    &policy,
+                    self.context.clock.moment(),
+                )
+            {
                 let Ok(turn) = Arc::clone(&self.trims).acquire_owned().await else { return };
                 partition.expire(turn).await;
             }

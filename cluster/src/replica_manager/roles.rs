@@ -11,8 +11,8 @@ use crate::partition::{PartitionOffsets, RoleChange};
 
 /// The roles of a topic's partitions, each reported when it has begun.
 ///
-/// Only the latest role of each partition is reported, so nothing queues up if the caller is slow. A partition is reported as
-/// [`Leading`](RoleChange::Leading) once all records that an earlier leader has acknowledged can be read.
+/// Only the latest role of each partition is reported, so nothing queues up if the caller is slow. A partition is
+/// reported as [`Leading`](RoleChange::Leading) once all records that an earlier leader has acknowledged can be read.
 #[derive(Debug)]
 pub struct RoleChanges {
     registry: Arc<PartitionRegistry>,
@@ -52,7 +52,8 @@ impl RoleChanges {
                 self.reported.remove(&removed);
                 return (removed.1, RoleChange::Removed);
             }
-            let is_new = |(key, now): &(_, PartitionOffsets)| now.is_complete() && self.reported.get(key) != Some(&now.role);
+            let is_new =
+                |(key, now): &(_, PartitionOffsets)| now.is_complete() && self.reported.get(key) != Some(&now.role);
             if let Some((key, now)) = current.into_iter().find(is_new) {
                 self.reported.insert(key, now.role);
                 return (key.1, now.role);

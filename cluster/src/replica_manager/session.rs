@@ -49,7 +49,11 @@ impl Sessions {
     pub(super) fn get(&self, follower: NodeId, id: SessionId) -> Option<Arc<Session>> {
         let mut sessions = self.0.lock();
         if sessions.get(&follower).is_none_or(|(known, _)| *known < id) {
-            let session = Session { follower: (follower, id.online_since), calls: Mutex::default(), changes: watch::Sender::new(()) };
+            let session = Session {
+                follower: (follower, id.online_since),
+                calls: Mutex::default(),
+                changes: watch::Sender::new(()),
+            };
             sessions.insert(follower, (id, Arc::new(session)));
         }
         sessions.get(&follower).filter(|(known, _)| *known == id).map(|(_, session)| Arc::clone(session))

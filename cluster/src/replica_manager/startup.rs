@@ -1,4 +1,5 @@
-//! Opening every log when the node starts, with its progress in the log and the metrics, and closing them when it stops.
+//! Opening every log when the node starts, with its progress in the log and the metrics, and closing them when it
+//! stops.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
@@ -26,8 +27,8 @@ const INTERVALS_PER_LOG_LINE: u32 = 10;
 const CLOSING_MAX: usize = 64;
 
 impl PartitionRegistry {
-    /// Opens the partitions that the metadata assigns to this node, and starts their maintenance. A damaged log stops only its own
-    /// partition. `stored` is the metadata that the node had when it stopped.
+    /// Opens the partitions that the metadata assigns to this node, and starts their maintenance. A damaged log stops
+    /// only its own partition. `stored` is the metadata that the node had when it stopped.
     ///
     /// # Errors
     /// [`Error::Storage`] if the data directory belongs to another cluster, or cannot be read or written.
@@ -64,18 +65,27 @@ impl PartitionRegistry {
     async fn remove_obsolete(&self, stored: &MetadataImage, current: &MetadataImage) -> Result<(), Error> {
         let obsolete = |name: &String| {
             let (topic, index) = name.rsplit_once('-')?;
-            let id = TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(index.parse().ok()?) };
+            let id = TopicPartition {
+                topic: TopicName::new(topic).ok()?,
+                partition: PartitionIndex::new(index.parse().ok()?),
+            };
             // The directory may belong to another topic of the same name.
             let owner = self.store.topic_of(&id)?;
             let is_obsolete = match current.topic(topic).filter(|now| now.id == owner) {
                 Some(now) => now.partition(id.partition).is_some() && self.assignment(now, id.partition).is_none(),
-                None => current.deleted_topics.contains(&owner) || stored.topic(topic).is_some_and(|before| before.id == owner),
+                None => {
+                    current.deleted_topics.contains(&owner)
+                        || stored.topic(topic).is_some_and(|before| before.id == owner)
+                }
             };
             is_obsolete.then_some(id)
         };
         let ids: Vec<_> = self.store.partition_directories()?.iter().filter_map(obsolete).collect();
         if !ids.is_empty() {
-            tracing::info!(partitions = ids.len(), "removing partitions that were deleted or moved while the node was down");
+            tracing::info!(
+                partitions = ids.len(),
+                "removing partitions that were deleted or moved while the node was down"
+            );
             self.remove_logs(ids).await;
         }
         Ok(())
@@ -91,7 +101,8 @@ impl PartitionRegistry {
         }
     }
 
-    /// Warns of partition directories that the metadata does not list. They are kept, because an operator may still need their records.
+    /// Warns of partition directories that the metadata does not list. They are kept, because an operator may still
+    /// need their records.
     fn check_directories(&self, image: &MetadataImage) -> Result<(), Error> {
         let is_known = |name: &str| {
             let (topic, partition) = name.rsplit_once('-')?;
@@ -99,11 +110,14 @@ impl PartitionRegistry {
             image.topic(topic)?.partition(partition)
         };
         let topics: BTreeMap<_, _> = image.topics.values().map(|topic| (topic.id, topic)).collect();
-        let is_here = |log: LogKey| topics.get(&log.topic).is_some_and(|topic| self.assignment(topic, log.partition).is_some());
+        let is_here =
+            |log: LogKey| topics.get(&log.topic).is_some_and(|topic| self.assignment(topic, log.partition).is_some());
         if let Err(error) = self.store.retain_in_journal(is_here) {
             tracing::warn!(%error, "the journal still has records of removed partitions");
         }
-        self.store.retain_notes(|tp| image.topic(tp.topic.as_str()).is_some_and(|topic| topic.partition(tp.partition).is_some()))?;
+        self.store.retain_notes(|tp| {
+            image.topic(tp.topic.as_str()).is_some_and(|topic| topic.partition(tp.partition).is_some())
+        })?;
         for name in self.store.partition_directories()? {
             if is_known(&name).is_none() {
                 tracing::warn!(directory = %name, "the metadata knows no such partition; the directory is left alone");
@@ -116,14 +130,19 @@ impl PartitionRegistry {
         match self.store.last_stop() {
             PreviousShutdown::Never => {}
             PreviousShutdown::Clean => tracing::info!("the node was stopped cleanly"),
-            PreviousShutdown::Killed => tracing::info!("the node was not stopped but killed: what was written is there"),
+            PreviousShutdown::Killed => {
+                tracing::info!("the node was not stopped but killed: what was written is there")
+            }
             PreviousShutdown::MachineDown => {
-                tracing::warn!("the machine went down under the node: what no sync had covered (durability=replicated) may be gone");
+                tracing::warn!(
+                    "the machine went down under the node: what no sync had covered (durability=replicated) may be gone"
+                );
             }
         }
         let start = Instant::now();
-        let assigned =
-            |topic: &Arc<Topic>| (0..topic.partition_count()).filter(|n| self.assignment(topic, PartitionIndex::new(*n)).is_some()).count();
+        let assigned = |topic: &Arc<Topic>| {
+            (0..topic.partition_count()).filter(|n| self.assignment(topic, PartitionIndex::new(*n)).is_some()).count()
+        };
         let total = published.image.topics.values().map(assigned).sum();
         self.unopened.store(total, Ordering::Relaxed);
         let mut opening = pin!(self.reconcile(published));
@@ -154,12 +173,13 @@ impl PartitionRegistry {
         let read_bytes = self.store.recovered_bytes();
         let unopened = self.unopened.load(Ordering::Relaxed);
         metrics::counter!("tidegate_recovery_read_bytes_total").absolute(read_bytes);
-        metrics::gauge!("tidegate_recovery_partitions_remaining").set(f64::from(u32::try_from(unopened).unwrap_or(u32::MAX)));
+        metrics::gauge!("tidegate_recovery_partitions_remaining")
+            .set(f64::from(u32::try_from(unopened).unwrap_or(u32::MAX)));
         (read_bytes, unopened)
     }
 
-    /// Ends the maintenance, finishes the appends that were admitted, syncs and closes every log, and marks the shutdown as clean if all
-    /// of that succeeded.
+    /// Ends the maintenance, finishes the appends that were admitted, syncs and closes every log, and marks the
+    /// shutdown as clean if all of that succeeded.
     pub(crate) async fn stop(&self) {
         self.stopped.cancel();
         self.sessions.clear();
@@ -178,11 +198,13 @@ impl PartitionRegistry {
         }
     }
 
-    /// Closes all logs. Returns the synced end of each, and whether every partition of this node was closed without an error.
+    /// Closes all logs. Returns the synced end of each, and whether every partition of this node was closed without an
+    /// error.
     async fn close_all(&self) -> (BTreeMap<TopicPartition, Offset>, bool) {
         let _changing = self.changing.lock().await;
         let topics = self.topics.load_full();
-        let partitions: Vec<_> = topics.values().flat_map(|open| open.slots.values()).filter_map(Slot::partition).map(Arc::clone).collect();
+        let partitions: Vec<_> =
+            topics.values().flat_map(|open| open.slots.values()).filter_map(Slot::partition).map(Arc::clone).collect();
         let close = |partition: Arc<Partition>| async move {
             match partition.close().await {
                 Ok(synced) => Some((partition.id().clone(), synced)),
@@ -193,8 +215,12 @@ impl PartitionRegistry {
             }
         };
         let count = partitions.len();
-        let synced: BTreeMap<_, _> =
-            stream::iter(partitions).map(close).buffer_unordered(CLOSING_MAX).filter_map(std::future::ready).collect().await;
+        let synced: BTreeMap<_, _> = stream::iter(partitions)
+            .map(close)
+            .buffer_unordered(CLOSING_MAX)
+            .filter_map(std::future::ready)
+            .collect()
+            .await;
         let is_clean = synced.len() == count && self.failed().is_empty();
         (synced, is_clean)
     }

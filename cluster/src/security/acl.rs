@@ -67,7 +67,8 @@ impl Operation {
         if matches!(self, Self::All) { Operations::ALL } else { Operations(1 << self as u16) }
     }
 
-    /// What allowing the operation allows. Each operation implies `describe`, because its response describes the resource.
+    /// What allowing the operation allows. Each operation implies `describe`, because its response describes the
+    /// resource.
     pub(super) fn implied(self) -> Operations {
         let configs = if self == Self::AlterConfigs { Self::DescribeConfigs } else { self };
         self.alone() | configs.alone() | Self::Describe.alone()

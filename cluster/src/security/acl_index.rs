@@ -1,4 +1,5 @@
-//! All ACLs, ordered by principal and resource. A lookup takes logarithmic time, and a copy shares its memory with the original.
+//! All ACLs, ordered by principal and resource. A lookup takes logarithmic time, and a copy shares its memory with the
+//! original.
 
 use std::ops::Bound::{Excluded, Included, Unbounded};
 
@@ -14,7 +15,8 @@ pub struct AclIndex {
     count: usize,
 }
 
-/// The principal, a zero byte, a letter for the resource type, a letter for the pattern type, and the name. The key is on disk.
+/// The principal, a zero byte, a letter for the resource type, a letter for the pattern type, and the name. The key is
+/// on disk.
 pub(super) fn key_of(acl: &Acl) -> Vec<u8> {
     key(&acl.principal, acl.resource_type, acl.pattern_type, &acl.name)
 }
@@ -41,11 +43,16 @@ impl AclIndex {
     }
 
     /// The ACLs that come after `after` in a fixed order; with a principal, only its own.
-    pub fn list<'i>(&'i self, principal: Option<&Principal>, after: Option<&'i Acl>) -> impl Iterator<Item = &'i Acl> + use<'i> {
+    pub fn list<'i>(
+        &'i self,
+        principal: Option<&Principal>,
+        after: Option<&'i Acl>,
+    ) -> impl Iterator<Item = &'i Acl> + use<'i> {
         let head = principal.map(|it| [it.name().as_bytes(), &[0]].concat()).unwrap_or_default();
         let last = after.map(key_of);
         let start = last.clone().unwrap_or_default().max(head.clone());
-        let entries = self.by_key.range((Included(start), Unbounded)).take_while(move |(key, _)| key.starts_with(&head));
+        let entries =
+            self.by_key.range((Included(start), Unbounded)).take_while(move |(key, _)| key.starts_with(&head));
         entries.flat_map(move |(key, acls)| {
             let after = after.filter(|_| last.as_ref() == Some(key));
             acls.iter().filter(move |acl| after.is_none_or(|after| *acl > after))
@@ -84,9 +91,16 @@ impl AclIndex {
     }
 
     /// Visits the ACLs of a principal that match a resource.
-    pub(super) fn matching<'i>(&'i self, principal: &Principal, resource: Resource<'_>, mut visit: impl FnMut(&'i Acl)) {
+    pub(super) fn matching<'i>(
+        &'i self,
+        principal: &Principal,
+        resource: Resource<'_>,
+        mut visit: impl FnMut(&'i Acl),
+    ) {
         if resource.name != ANY_NAME {
-            self.at(&key(principal, resource.resource_type, PatternType::Literal, resource.name)).iter().for_each(&mut visit);
+            self.at(&key(principal, resource.resource_type, PatternType::Literal, resource.name))
+                .iter()
+                .for_each(&mut visit);
         }
         self.covering(principal, resource, visit);
     }
@@ -97,9 +111,11 @@ impl AclIndex {
         let whole = key(principal, prefix.resource_type, PatternType::Prefixed, prefix.name);
         let head = whole.len() - prefix.name.len();
         let mut end = whole.len();
-        // The last key up to `whole[..end]` is its longest prefix, or shares with it all that a shorter prefix can have.
+        // The last key up to `whole[..end]` is its longest prefix, or shares with it all that a shorter prefix can
+        // have.
         while end > head
-            && let Some((key, acls)) = self.by_key.range::<[u8], _>((Excluded(&whole[..head]), Included(&whole[..end]))).next_back()
+            && let Some((key, acls)) =
+                self.by_key.range::<[u8], _>((Excluded(&whole[..head]), Included(&whole[..end]))).next_back()
         {
             end = key.iter().zip(&whole[..end]).take_while(|(a, b)| a == b).count();
             if end == key.len() {
@@ -110,10 +126,16 @@ impl AclIndex {
     }
 
     /// The ACLs of a principal whose names begin with the name of `prefix`.
-    pub(super) fn below<'i>(&'i self, principal: &Principal, prefix: Resource<'_>) -> impl Iterator<Item = &'i Acl> + use<'i> {
-        let heads = [PatternType::Literal, PatternType::Prefixed].map(|pattern| key(principal, prefix.resource_type, pattern, prefix.name));
-        let entries =
-            |head: Vec<u8>| self.by_key.range((Included(head.clone()), Unbounded)).take_while(move |(key, _)| key.starts_with(&head));
+    pub(super) fn below<'i>(
+        &'i self,
+        principal: &Principal,
+        prefix: Resource<'_>,
+    ) -> impl Iterator<Item = &'i Acl> + use<'i> {
+        let heads = [PatternType::Literal, PatternType::Prefixed]
+            .map(|pattern| key(principal, prefix.resource_type, pattern, prefix.name));
+        let entries = |head: Vec<u8>| {
+            self.by_key.range((Included(head.clone()), Unbounded)).take_while(move |(key, _)| key.starts_with(&head))
+        };
         heads.into_iter().flat_map(entries).flat_map(|(_, acls)| acls)
     }
 }

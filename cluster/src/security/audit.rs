@@ -56,12 +56,14 @@ pub struct AuditedRequest {
 }
 
 impl AuditedRequest {
-    /// `describe` returns a JSON object with the fields of a success. It gets the token that the change creates, if any.
+    /// `describe` returns a JSON object with the fields of a success. It gets the token that the change creates, if
+    /// any.
     pub fn new(kind: AuditKind, describe: impl Fn(Option<TokenId>) -> Value + Send + Sync + 'static) -> Self {
         Self { kind, describe: Box::new(describe), is_recorded: AtomicBool::new(false) }
     }
 
-    /// Whether the metadata has the event. If not, the protocol queues one with [`Gateway::audit`](crate::Gateway::audit).
+    /// Whether the metadata has the event. If not, the protocol queues one with
+    /// [`Gateway::audit`](crate::Gateway::audit).
     pub fn is_recorded(&self) -> bool {
         self.is_recorded.load(Ordering::Relaxed)
     }

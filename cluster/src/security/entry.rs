@@ -80,7 +80,9 @@ impl AccountEntry {
     pub(crate) fn is_valid(&self) -> bool {
         let is_principal = |principal: &Principal| Principal::parse(principal.name()).is_some();
         match self {
-            Self::User(user) => is_principal(&user.principal) && user.password.as_ref().is_none_or(Password::has_usual_cost),
+            Self::User(user) => {
+                is_principal(&user.principal) && user.password.as_ref().is_none_or(Password::has_usual_cost)
+            }
             Self::Token(token) => is_principal(&token.principal),
             Self::Acl(acl) => is_principal(&acl.principal) && !acl.name.chars().any(char::is_control),
             Self::Quota(principal, _) => is_principal(principal),

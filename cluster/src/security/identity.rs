@@ -1,7 +1,7 @@
 //! What a credential proves, and what that allows. The functions are pure.
 //!
-//! A super user may do everything. For others a matching ACL must allow the operation, and none may deny it. Internal topics also need
-//! `describe` on the cluster. A scope limits the result.
+//! A super user may do everything. For others a matching ACL must allow the operation, and none may deny it. Internal
+//! topics also need `describe` on the cluster. A scope limits the result.
 
 use std::net::IpAddr;
 
@@ -71,7 +71,10 @@ impl Identity {
     }
 
     pub(crate) fn of_user(user: &User) -> Self {
-        Self { password: user.password.as_ref().map(|it| it.salt), ..Self::new(Method::Password, user.principal.clone(), Vec::new(), None) }
+        Self {
+            password: user.password.as_ref().map(|it| it.salt),
+            ..Self::new(Method::Password, user.principal.clone(), Vec::new(), None)
+        }
     }
 
     /// A used ticket is removed, so its identity ends with the credential that has made it.
@@ -127,13 +130,23 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
-    pub(crate) fn new(identity: &Identity, host: Option<IpAddr>, accounts: &Accounts, super_users: &[Principal]) -> Self {
+    pub(crate) fn new(
+        identity: &Identity,
+        host: Option<IpAddr>,
+        accounts: &Accounts,
+        super_users: &[Principal],
+    ) -> Self {
         let own = || std::iter::once(&identity.principal).chain(identity.all_groups(accounts));
         let has_acls = |principal: &&Principal| accounts.acls().list(Some(principal), None).next().is_some();
         let mut principals: Vec<_> = own().chain([&Principal::ANY_USER]).filter(has_acls).cloned().collect();
         principals.sort_unstable();
         principals.dedup();
-        Self { is_super: own().any(|principal| super_users.contains(principal)), principals, host, scope: identity.scope.clone() }
+        Self {
+            is_super: own().any(|principal| super_users.contains(principal)),
+            principals,
+            host,
+            scope: identity.scope.clone(),
+        }
     }
 
     fn applies(&self, acl: &Acl) -> bool {
@@ -176,8 +189,12 @@ impl Subject {
     /// Whether it may read every topic that begins with `prefix`, whichever topics exist. Internal topics do not count.
     pub(crate) fn reads_all(&self, accounts: &Accounts, prefix: &str) -> bool {
         let pattern = NamePattern::Prefix(prefix.to_owned());
-        let has_all = |scope: &Scope| scope.all_operations().has(Operation::Read) && scope.topics.iter().any(|own| own.covers(&pattern));
-        let counts = |acl: &Acl, permission| acl.permission == permission && self.applies(acl) && acl.operations().has(Operation::Read);
+        let has_all = |scope: &Scope| {
+            scope.all_operations().has(Operation::Read) && scope.topics.iter().any(|own| own.covers(&pattern))
+        };
+        let counts = |acl: &Acl, permission| {
+            acl.permission == permission && self.applies(acl) && acl.operations().has(Operation::Read)
+        };
         let mut is_allowed = false;
         let mut is_denied = false;
         for principal in &self.principals {
@@ -185,16 +202,24 @@ impl Subject {
                 is_allowed |= counts(acl, Permission::Allow);
                 is_denied |= counts(acl, Permission::Deny);
             });
-            is_denied |= accounts.acls().below(principal, Resource::topic(prefix)).any(|acl| counts(acl, Permission::Deny));
+            is_denied |=
+                accounts.acls().below(principal, Resource::topic(prefix)).any(|acl| counts(acl, Permission::Deny));
         }
         self.scope.as_ref().is_none_or(has_all) && (self.is_super || (is_allowed && !is_denied))
     }
 
     /// Whether an ACL and the scope allow writing to any topic. ACLs that deny do not count.
     pub(crate) fn writes_any(&self, accounts: &Accounts) -> bool {
-        let allows = |acl: &Acl| acl.permission == Permission::Allow && self.applies(acl) && acl.operations().has(Operation::Write);
-        let has_acl = || self.principals.iter().any(|principal| accounts.acls().below(principal, Resource::topic("")).any(allows));
-        let is_in_scope = self.scope.as_ref().is_none_or(|scope| scope.all_operations().has(Operation::Write) && !scope.topics.is_empty());
+        let allows = |acl: &Acl| {
+            acl.permission == Permission::Allow && self.applies(acl) && acl.operations().has(Operation::Write)
+        };
+        let has_acl = || {
+            self.principals.iter().any(|principal| accounts.acls().below(principal, Resource::topic("")).any(allows))
+        };
+        let is_in_scope = self
+            .scope
+            .as_ref()
+            .is_none_or(|scope| scope.all_operations().has(Operation::Write) && !scope.topics.is_empty());
         is_in_scope && (self.is_super || has_acl())
     }
 

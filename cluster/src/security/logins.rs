@@ -1,4 +1,5 @@
-//! Limits the speed of guessing passwords. Each pair of address and user has its own counter, so no site can throttle another one.
+//! Limits the speed of guessing passwords. Each pair of address and user has its own counter, so no site can throttle
+//! another one.
 
 use std::collections::{BTreeMap, HashSet};
 use std::net::{IpAddr, Ipv6Addr};
@@ -80,7 +81,8 @@ struct Counter {
 
 impl Counter {
     fn failures(&self, now: Duration) -> u32 {
-        u32::try_from(self.end.saturating_sub(now).as_nanos().div_ceil(FAILURE_INTERVAL.as_nanos())).unwrap_or(FAILURES_MAX)
+        u32::try_from(self.end.saturating_sub(now).as_nanos().div_ceil(FAILURE_INTERVAL.as_nanos()))
+            .unwrap_or(FAILURES_MAX)
     }
 
     fn wait(&self, now: Duration) -> Duration {
@@ -97,8 +99,9 @@ pub(crate) struct Logins {
 }
 
 impl Logins {
-    /// Decides about a guess. It counts as a failure until [`Logins::remember`] says otherwise, so a client that disconnects before its
-    /// check gains nothing. A repetition of the last guess is free, because many connections of one client send the same password.
+    /// Decides about a guess. It counts as a failure until [`Logins::remember`] says otherwise, so a client that
+    /// disconnects before its check gains nothing. A repetition of the last guess is free, because many connections of
+    /// one client send the same password.
     pub(crate) fn attempt(&mut self, login: &Login, guess: &Fingerprint, now: Duration) -> Attempt {
         if now >= self.next_sweep {
             self.counters.retain(|_, counter| counter.end > now);
@@ -109,9 +112,14 @@ impl Logins {
             Some(counter) if counter.last.as_ref() == Some(guess) => return Attempt::Unknown,
             Some(counter) if !counter.wait(now).is_zero() => return Attempt::Throttled(counter.wait(now)),
             Some(counter) => *counter,
-            None if self.counters_of(login.address, 64) >= USERS_PER_ADDRESS => return Attempt::Throttled(FAILURE_INTERVAL),
-            None if self.counters_of(login.address, SITE_BITS) >= COUNTERS_PER_SITE => return Attempt::Throttled(FAILURE_INTERVAL),
-            // A refusal would let many addresses block all others. The guess is not counted, so it always waits for its turn to be hashed.
+            None if self.counters_of(login.address, 64) >= USERS_PER_ADDRESS => {
+                return Attempt::Throttled(FAILURE_INTERVAL);
+            }
+            None if self.counters_of(login.address, SITE_BITS) >= COUNTERS_PER_SITE => {
+                return Attempt::Throttled(FAILURE_INTERVAL);
+            }
+            // A refusal would let many addresses block all others. The guess is not counted, so it always waits for its
+            // turn to be hashed.
             None if self.counters.len() >= COUNTERS_MAX => return Attempt::Unknown,
             None => Counter::default(),
         };
@@ -119,14 +127,18 @@ impl Logins {
             return Attempt::Correct;
         }
 
-        self.counters.insert(login.clone(), Counter { end: now.max(counter.end) + FAILURE_INTERVAL, last: Some(*guess) });
+        self.counters
+            .insert(login.clone(), Counter { end: now.max(counter.end) + FAILURE_INTERVAL, last: Some(*guess) });
         Attempt::Unknown
     }
 
     /// The counters of the network with the first `bits` of an address.
     fn counters_of(&self, address: IpAddr, bits: u32) -> usize {
         let first = network(address, bits);
-        self.counters.range(Login { address: first, user: None }..).take_while(|(login, _)| network(login.address, bits) == first).count()
+        self.counters
+            .range(Login { address: first, user: None }..)
+            .take_while(|(login, _)| network(login.address, bits) == first)
+            .count()
     }
 
     /// Notes that a guess was correct.
@@ -153,7 +165,8 @@ impl Logins {
                 address: first.address,
                 users: of_address.iter().filter_map(|(login, _)| login.user.clone()).collect(),
                 failures: of_address.iter().map(|(_, counter)| counter.failures(now)).sum(),
-                is_throttled: of_address.len() >= USERS_PER_ADDRESS || of_address.iter().any(|(_, counter)| !counter.wait(now).is_zero()),
+                is_throttled: of_address.len() >= USERS_PER_ADDRESS
+                    || of_address.iter().any(|(_, counter)| !counter.wait(now).is_zero()),
             }
         };
         counters.chunk_by(|(one, _), (next, _)| one.address == next.address).map(describe).collect()
@@ -172,7 +185,8 @@ mod tests {
         Login::new(address.parse().unwrap(), Principal::user(&user.to_string()))
     }
 
-    /// Ten guesses pass at once, and then one in six seconds, even if they are never checked. Meanwhile the right password is refused too.
+    /// Ten guesses pass at once, and then one in six seconds, even if they are never checked. Meanwhile the right
+    /// password is refused too.
     #[test]
     fn failures_are_forgotten_slowly() {
         let mut logins = Logins::default();
@@ -187,18 +201,23 @@ mod tests {
             assert_eq!([attempt(100, 0), attempt(guess, 0), attempt(guess, 0)], [Correct, Unknown, Unknown]);
         }
         let refused = Throttled(FAILURE_INTERVAL);
-        assert_eq!([attempt(10, 0), attempt(100, 0), attempt(10, 6), attempt(11, 6)], [refused, refused, Unknown, refused]);
+        assert_eq!(
+            [attempt(10, 0), attempt(100, 0), attempt(10, 6), attempt(11, 6)],
+            [refused, refused, Unknown, refused]
+        );
     }
 
     /// The many addresses of one IPv6 site cannot take all counters.
     #[test]
     fn a_site_has_its_share() {
         let mut logins = Logins::default();
-        let refused = (0..1_000).find(|net| logins.attempt(&login(&format!("2001:db8:0:{net}::1"), 0), &[0; 32], NOW) != Unknown);
+        let refused =
+            (0..1_000).find(|net| logins.attempt(&login(&format!("2001:db8:0:{net}::1"), 0), &[0; 32], NOW) != Unknown);
         assert_eq!(refused, Some(COUNTERS_PER_SITE));
     }
 
-    /// An address has its share of the counters. When all are taken, other addresses still get a check, but no answer without one.
+    /// An address has its share of the counters. When all are taken, other addresses still get a check, but no answer
+    /// without one.
     #[test]
     fn many_guessers_throttle_nobody_else() {
         let mut logins = Logins::default();

@@ -1,4 +1,5 @@
-//! Who may do what. The [`Gateway`](crate::Gateway) asks this module before each operation; protocols only find out who calls.
+//! Who may do what. The [`Gateway`](crate::Gateway) asks this module before each operation; protocols only find out who
+//! calls.
 //!
 //! | module | subject |
 //! |---|---|

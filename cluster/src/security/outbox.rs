@@ -1,6 +1,7 @@
 //! The audit outbox: a part of the metadata with the events that the audit topic does not have yet.
 //!
-//! An event enters it in the same command as its change of the accounts. So no crash keeps the change and loses the event.
+//! An event enters it in the same command as its change of the accounts. So no crash keeps the change and loses the
+//! event.
 
 use rpds::RedBlackTreeMapSync as Map;
 use serde::{Deserialize, Serialize};
@@ -54,7 +55,8 @@ impl WaitingEvent {
     }
 }
 
-/// The waiting events. Each kind has its own limit, so that minted tokens take no room from the changes of administrators.
+/// The waiting events. Each kind has its own limit, so that minted tokens take no room from the changes of
+/// administrators.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct AuditOutbox {
     queues: [Queue; AuditKind::ALL.len()],
@@ -102,7 +104,9 @@ impl AuditOutbox {
     pub(crate) fn has_room_for(&self, event: &AuditEvent) -> bool {
         let queue = &self.queues[event.kind as usize];
         let weight = event.weight();
-        weight <= EVENT_BYTES_MAX && queue.weight_of(&event.owner) + weight <= OWNER_BYTES_MAX && queue.weight + weight <= KIND_BYTES_MAX
+        weight <= EVENT_BYTES_MAX
+            && queue.weight_of(&event.owner) + weight <= OWNER_BYTES_MAX
+            && queue.weight + weight <= KIND_BYTES_MAX
     }
 
     pub(crate) fn insert(&mut self, waiting: WaitingEvent) {

@@ -23,7 +23,8 @@ pub struct Password {
 
 impl Password {
     /// What the password of an unknown user is compared with, so that the check takes as long as for a known one.
-    pub(crate) const UNKNOWN: Self = Self { salt: [0; 16], iterations: ITERATIONS, stored_key: [0; 32], server_key: [0; 32] };
+    pub(crate) const UNKNOWN: Self =
+        Self { salt: [0; 16], iterations: ITERATIONS, stored_key: [0; 32], server_key: [0; 32] };
 
     /// Hashes a password. This takes milliseconds.
     pub(crate) fn new(text: &str, salt: Salt) -> Self {
@@ -44,7 +45,8 @@ impl Password {
         self.iterations <= ITERATIONS
     }
 
-    /// Whether `text` is the password. This takes milliseconds. The time of the comparison depends only on a salted hash.
+    /// Whether `text` is the password. This takes milliseconds. The time of the comparison depends only on a salted
+    /// hash.
     pub(crate) fn matches(&self, text: &str) -> bool {
         Self::derive(text, self.salt, self.iterations).stored_key == self.stored_key
     }

@@ -5,8 +5,8 @@
 //!                           administrator ─┘
 //! ```
 //!
-//! Each lane is first in, first out, and lets one hash at a time into the next lane. So a site with a thousand waiting hashes delays the
-//! login of another site by one hash.
+//! Each lane is first in, first out, and lets one hash at a time into the next lane. So a site with a thousand waiting
+//! hashes delays the login of another site by one hash.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -20,8 +20,8 @@ use super::principal::Principal;
 
 /// The hashes that wait in a first lane.
 const WAITING_MAX: usize = 64;
-/// The checks that wait in any lane: of one address, of one site, and all. An audited request outlasts its connection, so the limit on
-/// connections does not bound them.
+/// The checks that wait in any lane: of one address, of one site, and all. An audited request outlasts its connection,
+/// so the limit on connections does not bound them.
 const ADDRESS_CHECKS_MAX: usize = 256;
 const SITE_CHECKS_MAX: usize = 1_024;
 const CHECKS_MAX: usize = 16_384;
@@ -88,17 +88,27 @@ impl PasswordChecks {
     pub(crate) async fn check(&self, login: Login, check: impl FnOnce() -> bool + Send + 'static) -> Option<bool> {
         let shared = [LaneId::Address(login.address), LaneId::Site(network(login.address, SITE_BITS)), LaneId::Thread];
         let limits = shared.iter().zip([ADDRESS_CHECKS_MAX, SITE_CHECKS_MAX, CHECKS_MAX]);
-        let _admitted = limits.map(|(id, most)| Place::take(&self.admitted, id.clone(), most)).collect::<Option<Vec<_>>>()?;
+        let _admitted =
+            limits.map(|(id, most)| Place::take(&self.admitted, id.clone(), most)).collect::<Option<Vec<_>>>()?;
 
         self.run(LaneId::Login(login), &shared, check).await
     }
 
     /// Runs the hash of a new password in its turn. `None` if too many of the same administrator wait.
-    pub(crate) async fn hash<T: Send + 'static>(&self, administrator: Principal, hash: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    pub(crate) async fn hash<T: Send + 'static>(
+        &self,
+        administrator: Principal,
+        hash: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         self.run(LaneId::Administrator(administrator), &[LaneId::Thread], hash).await
     }
 
-    async fn run<T: Send + 'static>(&self, own: LaneId, shared: &[LaneId], hash: impl FnOnce() -> T + Send + 'static) -> Option<T> {
+    async fn run<T: Send + 'static>(
+        &self,
+        own: LaneId,
+        shared: &[LaneId],
+        hash: impl FnOnce() -> T + Send + 'static,
+    ) -> Option<T> {
         let mut places = vec![self.reach_front(own, WAITING_MAX).await?];
         for id in shared {
             places.push(self.reach_front(id.clone(), usize::MAX).await?);
@@ -128,7 +138,8 @@ mod tests {
 
     use super::*;
 
-    /// Queues the checks of a flood, and then one of `other`. Returns how many ran before that one, and how many were refused.
+    /// Queues the checks of a flood, and then one of `other`. Returns how many ran before that one, and how many were
+    /// refused.
     async fn behind(flood: impl Fn(usize) -> Login, other: Login) -> (usize, usize) {
         let checks = PasswordChecks::default();
         let order = Arc::new(Mutex::new(Vec::new()));
@@ -171,7 +182,8 @@ mod tests {
     /// A flood delays another caller by one hash, whether it has one name, many names, or many addresses of a site.
     #[tokio::test]
     async fn callers_take_turns() {
-        let login = |address: &str, user: usize| Login::new(address.parse().unwrap(), Principal::user(&user.to_string()));
+        let login =
+            |address: &str, user: usize| Login::new(address.parse().unwrap(), Principal::user(&user.to_string()));
         assert_eq!(behind(|_| login("192.0.2.1", 0), login("192.0.2.1", 1)).await, (1, 100 - WAITING_MAX));
         assert_eq!(behind(|n| login("2001:db8::1", n), login("2001:db8:0:1::1", 0)).await, (1, 0));
         assert_eq!(behind(|n| login(&format!("2001:db8:0:{n}::1"), 0), login("192.0.2.2", 0)).await, (1, 0));

@@ -16,8 +16,8 @@ const NAME_BYTES_MAX: usize = 512;
 pub struct Principal(Cow<'static, str>);
 
 impl Principal {
-    /// A caller of a node that needs no credentials. The name is Kafka's. Producer ids in existing logs are hashed with it, so it must not
-    /// change.
+    /// A caller of a node that needs no credentials. The name is Kafka's. Producer ids in existing logs are hashed with
+    /// it, so it must not change.
     pub const ANONYMOUS: Self = Self(Cow::Borrowed("User:ANONYMOUS"));
     /// The node itself. Only the node writes to internal topics.
     pub const NODE: Self = Self(Cow::Borrowed("Node"));
@@ -26,7 +26,8 @@ impl Principal {
     /// The user that the first start creates.
     pub const ADMIN: Self = Self(Cow::Borrowed("User:admin"));
 
-    /// Reads `User:NAME` or `Group:NAME`. `None` for another type, and for a name that is empty, too long or has a control character.
+    /// Reads `User:NAME` or `Group:NAME`. `None` for another type, and for a name that is empty, too long or has a
+    /// control character.
     pub fn parse(text: &str) -> Option<Self> {
         let name = text.strip_prefix(USER).or_else(|| text.strip_prefix(GROUP).filter(|name| *name != "*"))?;
         let is_valid = (1..=NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(char::is_control);
@@ -38,10 +39,11 @@ impl Principal {
         Self::parse(&format!("{USER}{name}")).filter(|user| *user != Self::ANY_USER && *user != Self::ANONYMOUS)
     }
 
-    /// The principal of a user in the metadata: 1 to 64 letters, digits, `.`, `_`, `@` or `-`, not only dots. Names from issuers and
-    /// certificates have `/` or `=`, so they differ from these.
+    /// The principal of a user in the metadata: 1 to 64 letters, digits, `.`, `_`, `@` or `-`, not only dots. Names
+    /// from issuers and certificates have `/` or `=`, so they differ from these.
     pub fn local_user(name: &str) -> Option<Self> {
-        let is_plain = name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte));
+        let is_plain =
+            name.len() <= 64 && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"._@-".contains(&byte));
         Self::user(name).filter(|_| is_plain && name.bytes().any(|byte| byte != b'.'))
     }
 

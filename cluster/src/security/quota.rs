@@ -1,6 +1,7 @@
 //! Rates, and the meters that enforce them on this node.
 //!
-//! Each rate allows a burst of one second. Bytes are counted after a request was admitted, so a large request succeeds and delays the next.
+//! Each rate allows a burst of one second. Bytes are counted after a request was admitted, so a large request succeeds
+//! and delays the next.
 
 use std::collections::HashMap;
 use std::num::NonZeroU64;
@@ -10,7 +11,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// A monotonic time or a duration, in nanoseconds. Each request computes with several, and a `Duration` takes more instructions.
+/// A monotonic time or a duration, in nanoseconds. Each request computes with several, and a `Duration` takes more
+/// instructions.
 type Nanos = u64;
 
 const SECOND: Nanos = 1_000_000_000;
@@ -120,8 +122,8 @@ impl Meter {
     }
 }
 
-/// The meters of one caller: that of its principal, then those of its tokens from parent to child. So the locks are always taken in one
-/// order.
+/// The meters of one caller: that of its principal, then those of its tokens from parent to child. So the locks are
+/// always taken in one order.
 pub(crate) type Chain = Arc<[Arc<Meter>]>;
 
 /// Counts a request in all meters, or in none. With `holds`, it is in flight until the result is dropped.
@@ -133,14 +135,17 @@ pub(crate) fn admit(meters: &Chain, now: Duration, holds: bool) -> Result<InFlig
     Ok(InFlight(holds.then(|| Arc::clone(meters))))
 }
 
-/// The recursion keeps each meter locked until the later ones have decided. `refusal` is the longest one of the earlier meters.
+/// The recursion keeps each meter locked until the later ones have decided. `refusal` is the longest one of the earlier
+/// meters.
 fn count_request(meters: &[Arc<Meter>], now: Nanos, holds: bool, mut refusal: Option<Refusal>) -> Result<(), Refusal> {
     let Some((meter, later)) = meters.split_first() else { return refusal.map_or(Ok(()), Err) };
     let mut used = meter.used.lock();
     let requests = after(used.requests, now, 1, meter.rate.requests_per_second);
     let allowed = now.saturating_add(BURST);
 
-    for (until, quota) in [(requests, QuotaKind::Requests), (used.bytes_in, QuotaKind::BytesIn), (used.bytes_out, QuotaKind::BytesOut)] {
+    for (until, quota) in
+        [(requests, QuotaKind::Requests), (used.bytes_in, QuotaKind::BytesIn), (used.bytes_out, QuotaKind::BytesOut)]
+    {
         if until > allowed {
             refusal = refusal.max(Some((Duration::from_nanos(until - allowed), quota)));
         }
@@ -222,6 +227,8 @@ impl Meters {
             table.meters.retain(|_, meter| Arc::strong_count(meter) > 1 || is_in_debt(&meter.used.lock()));
             table.kept = table.meters.len();
         }
-        Arc::clone(table.meters.entry((owner, rate)).or_insert_with(|| Arc::new(Meter { rate, used: Mutex::default() })))
+        Arc::clone(
+            table.meters.entry((owner, rate)).or_insert_with(|| Arc::new(Meter { rate, used: Mutex::default() })),
+        )
     }
 }

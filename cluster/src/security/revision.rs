@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-/// A mark that the accounts keep while only tokens are minted and tickets are used. Those changes are frequent, and concern no other
-/// caller. Each default value is a new mark. It is not stored.
+/// A mark that the accounts keep while only tokens are minted and tickets are used. Those changes are frequent, and
+/// concern no other caller. Each default value is a new mark. It is not stored.
 #[derive(Debug, Clone, Default)]
 pub struct Revision(Arc<()>);
 

@@ -66,7 +66,9 @@ impl Scope {
 
     /// The field in which `other` allows more than this scope; `None` if `other` is a subset.
     pub fn exceeded_by(&self, other: &Self) -> Option<&'static str> {
-        let covers = |own: &[NamePattern], others: &[NamePattern]| others.iter().all(|other| own.iter().any(|own| own.covers(other)));
+        let covers = |own: &[NamePattern], others: &[NamePattern]| {
+            others.iter().all(|other| own.iter().any(|own| own.covers(other)))
+        };
         let fields = [
             ("actions", self.all_operations().covers(other.all_operations())),
             ("topics", covers(&self.topics, &other.topics)),

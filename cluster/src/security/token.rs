@@ -66,7 +66,8 @@ impl TokenSecret {
         Self(text)
     }
 
-    /// The secret of this token's reusable ticket. Only the token's holder can compute it, and it says nothing about the token.
+    /// The secret of this token's reusable ticket. Only the token's holder can compute it, and it says nothing about
+    /// the token.
     pub(crate) fn ticket_for(&self, path: &str, created_at: Timestamp) -> Self {
         let key = hmac::Key::new(hmac::HMAC_SHA256, self.0.as_bytes());
         let tag = hmac::sign(&key, format!("ticket {} {path}", created_at.millis()).as_bytes());
@@ -191,8 +192,10 @@ impl Token {
 
     /// About its memory, in bytes. All nodes refuse a token by this number, so it is part of the cluster version.
     pub(super) fn weight(&self) -> usize {
-        let patterns = self.scope.iter().flat_map(|scope| scope.topics.iter().chain(&scope.groups)).map(|pattern| pattern.text());
-        let texts = patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(self.kind.path());
+        let patterns =
+            self.scope.iter().flat_map(|scope| scope.topics.iter().chain(&scope.groups)).map(|pattern| pattern.text());
+        let texts =
+            patterns.chain(self.groups.iter().map(Principal::name)).chain(self.name.as_deref()).chain(self.kind.path());
         TOKEN_BYTES + 2 * self.principal.name().len() + texts.map(|text| TEXT_BYTES + text.len()).sum::<usize>()
     }
 }

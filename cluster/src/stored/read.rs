@@ -129,8 +129,8 @@ impl AsRef<[u8]> for CountedBytes {
     }
 }
 
-/// Reads batches, and the offset that follows them; `None` if `start` has been trimmed. Cached batches are read at once, others on a thread
-/// that may wait for the disk.
+/// Reads batches, and the offset that follows them; `None` if `start` has been trimmed. Cached batches are read at
+/// once, others on a thread that may wait for the disk.
 ///
 /// # Errors
 /// [`Error::Overloaded`] if `in_flight` has no room for the bytes; else the disk's.

@@ -31,14 +31,16 @@ pub(super) struct PartitionChanges {
 }
 
 impl PartitionChanges {
-    /// Reports changes of `partition` from now on. Read the partition's offsets after this call, or a change in between is missed.
+    /// Reports changes of `partition` from now on. Read the partition's offsets after this call, or a change in between
+    /// is missed.
     pub(super) fn add(&mut self, index: usize, partition: &Log) {
         let mut offsets = partition.watch();
         offsets.mark_unchanged();
         self.idle.push(Watcher { index, offsets });
     }
 
-    /// Waits for the next change. Cancel safe. Closed partitions are reported once; without partitions it waits for ever.
+    /// Waits for the next change. Cancel safe. Closed partitions are reported once; without partitions it waits for
+    /// ever.
     pub(super) async fn next(&mut self) -> Change {
         self.watched.extend(self.idle.drain(..).map(|mut watcher| {
             let changed = async move {

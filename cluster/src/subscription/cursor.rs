@@ -45,14 +45,20 @@ impl Cursor {
         // The log start is taken before the read: the records lie above it, whatever is trimmed meanwhile.
         let before = self.without_batches(offsets);
         let end = bound.end(offsets);
-        let used_end = max_offsets.and_then(|count| self.next.checked_add(count)).map_or(end, |used_end| used_end.min(end));
+        let used_end =
+            max_offsets.and_then(|count| self.next.checked_add(count)).map_or(end, |used_end| used_end.min(end));
 
         let mut found = self.partition.read(self.next, used_end, max_bytes, leaders).await?;
         // Compaction has removed the batches of these offsets.
         if used_end < end && found.take_if(|found| found.next == self.next).is_some() {
             found = Box::pin(self.partition.read(self.next, end, max_bytes, leaders)).await?;
         }
-        Ok(found.map(|Found { batches, next, is_verified }| Fetched { batches, is_verified, next_offset: next, ..before }))
+        Ok(found.map(|Found { batches, next, is_verified }| Fetched {
+            batches,
+            is_verified,
+            next_offset: next,
+            ..before
+        }))
     }
 
     pub(super) fn without_batches<T: Batches>(&self, offsets: PartitionOffsets) -> Fetched<T> {

@@ -38,7 +38,8 @@ pub struct FetchLimits {
     pub min_bytes: usize,
     /// The time to wait for them.
     pub max_wait: Duration,
-    /// The number of offsets that the caller uses in each partition. Later batches are left out, unless these offsets have none.
+    /// The number of offsets that the caller uses in each partition. Later batches are left out, unless these offsets
+    /// have none.
     pub max_offsets: Option<u64>,
 }
 
@@ -58,7 +59,8 @@ pub struct Fetched<T = Bytes> {
     pub next_offset: Offset,
     /// Records below it can be read.
     pub high_watermark: Offset,
-    /// Whether all acknowledged records are below the high watermark. A new leader with too few replicas may not know that.
+    /// Whether all acknowledged records are below the high watermark. A new leader with too few replicas may not know
+    /// that.
     pub is_end_known: bool,
     /// The earliest offset that the log holds.
     pub log_start: Offset,
@@ -78,8 +80,8 @@ impl<T> Fetched<T> {
 #[error("{error}")]
 pub struct FetchError {
     /// The partition that could not be read. The subscription leaves it out until it changes, or until
-    /// [`Subscription::seek`](super::Subscription::seek). `None` if the reason is the node: it is stopping ([`Error::Draining`]) or has no
-    /// memory left ([`Error::Overloaded`]).
+    /// [`Subscription::seek`](super::Subscription::seek). `None` if the reason is the node: it is stopping
+    /// ([`Error::Draining`]) or has no memory left ([`Error::Overloaded`]).
     pub partition: Option<TopicPartition>,
     /// The reason.
     pub error: Error,

@@ -1,6 +1,8 @@
-//! The offset of the latest record of each key. An index is built in memory when a reader needs it, and later readers only extend it.
+//! The offset of the latest record of each key. An index is built in memory when a reader needs it, and later readers
+//! only extend it.
 //!
-//! A full index covers only a part of its log. The reader then takes one part after the other, and gets a key once in each part.
+//! A full index covers only a part of its log. The reader then takes one part after the other, and gets a key once in
+//! each part.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -42,11 +44,18 @@ pub(crate) struct KeyIndexes {
 }
 
 impl KeyIndexes {
-    /// An index that has the records from `from` on, or can be extended to them. A new one counts in `memory` until it is dropped.
+    /// An index that has the records from `from` on, or can be extended to them. A new one counts in `memory` until it
+    /// is dropped.
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) async fn get(&self, log: LogVersion, log_start: Offset, from: Offset, memory: &Admission) -> Result<SharedIndex, Error> {
+    pub(crate) async fn get(
+        &self,
+        log: LogVersion,
+        log_start: Offset,
+        from: Offset,
+        memory: &Admission,
+    ) -> Result<SharedIndex, Error> {
         let new = |start| Ok::<_, Error>(Arc::new(tokio::sync::Mutex::new(KeyIndex::new(start, INDEX_BYTES, memory)?)));
         let shared = {
             let mut kept = self.kept.lock();
@@ -115,8 +124,14 @@ impl KeyIndex {
     ///
     /// # Errors
     /// [`Error::Overloaded`].
-    pub(crate) fn offsets(&self, from: Offset, with_tombstones: bool, lists: &Admission) -> Result<LatestOffsets, Error> {
-        let wanted = self.latest.values().filter(|(offset, is_tombstone)| *offset >= from && (with_tombstones || !is_tombstone));
+    pub(crate) fn offsets(
+        &self,
+        from: Offset,
+        with_tombstones: bool,
+        lists: &Admission,
+    ) -> Result<LatestOffsets, Error> {
+        let wanted =
+            self.latest.values().filter(|(offset, is_tombstone)| *offset >= from && (with_tombstones || !is_tombstone));
         let mut offsets: Vec<_> = wanted.map(|(offset, _)| *offset).collect();
         offsets.sort_unstable();
         let end = offsets.get(LIST_OFFSETS_MAX).copied().unwrap_or(self.end);
@@ -138,7 +153,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// A reader that applies the latest records part by part has the state of one that applies all, however small an index is.
+        /// A reader that applies the latest records part by part has the state of one that applies all, however small
+        /// an index is.
         #[test]
         fn parts_give_the_same_state(log in prop::collection::vec((0..8_u8, any::<bool>()), 1..60), keys_max in 1..10_usize) {
             let timestamp = Timestamp::from_millis(0);

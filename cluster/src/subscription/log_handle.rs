@@ -26,7 +26,8 @@ pub struct LogVersion {
     partition: PartitionIndex,
     epoch: LeaderEpoch,
     repairs: u32,
-    /// What was read before tombstones were removed may have the values that they delete, so later readers do not share it.
+    /// What was read before tombstones were removed may have the values that they delete, so later readers do not share
+    /// it.
     tombstone_floor: Offset,
     /// The number of holes.
     holes: usize,
@@ -45,13 +46,24 @@ pub struct LogHandle {
 }
 
 impl LogHandle {
-    pub(crate) fn new(topic: &Topic, partition: Log, opened_after: Option<LeaderEpoch>, context: Arc<FetchContext>) -> Self {
+    pub(crate) fn new(
+        topic: &Topic,
+        partition: Log,
+        opened_after: Option<LeaderEpoch>,
+        context: Arc<FetchContext>,
+    ) -> Self {
         let (epoch, repairs) = partition.generation().unwrap_or((partition.epoch(), u32::MAX));
         let index = partition.id().partition;
         let history = Arc::clone(&topic.history);
         let holes = history.holes(index, Offset::ZERO).len();
-        let version =
-            LogVersion { topic: topic.id, partition: index, epoch, repairs, tombstone_floor: history.tombstone_floor(index), holes };
+        let version = LogVersion {
+            topic: topic.id,
+            partition: index,
+            epoch,
+            repairs,
+            tombstone_floor: history.tombstone_floor(index),
+            holes,
+        };
         Self { partition, context, version, history, opened_after }
     }
 
@@ -90,7 +102,8 @@ impl LogHandle {
         LogPosition { topic, partition, next_offset, epoch, tombstone_floor }
     }
 
-    /// The offset after the last tombstone that was removed up to now. A reader compares it with its position after each read.
+    /// The offset after the last tombstone that was removed up to now. A reader compares it with its position after
+    /// each read.
     ///
     /// # Errors
     /// [`Error::TopicRestoring`] during a restore, and after one that has left holes which this handle does not know.
@@ -105,10 +118,12 @@ impl LogHandle {
         Ok(history.tombstone_floor(self.version.partition))
     }
 
-    /// Whether [`LogHandle::tombstone_floor`] can rise. Nodes before cluster version 6 cannot read a cursor with a floor.
+    /// Whether [`LogHandle::tombstone_floor`] can rise. Nodes before cluster version 6 cannot read a cursor with a
+    /// floor.
     pub fn has_tombstone_floor(&self) -> bool {
         let image = &self.context.metadata.borrow().image;
-        let is_compacted = image.topic(self.id().topic.as_str()).is_some_and(|topic| topic.config.cleanup_policy.compact);
+        let is_compacted =
+            image.topic(self.id().topic.as_str()).is_some_and(|topic| topic.config.cleanup_policy.compact);
         is_compacted && image.cluster_version >= version::OWNERS
     }
 
@@ -121,12 +136,16 @@ impl LogHandle {
     /// Where a reader continues. This is below its position if the log has lost its end since.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows. [`Error::Cursor`] if there is no other
-    /// node that could know it.
+    /// [`Error::LeaderUnavailable`] if the reader has had a later leader than this node knows. [`Error::Cursor`] if
+    /// there is no other node that could know it.
     pub fn resume_at(&self, position: LogPosition) -> Result<Offset, Error> {
         if position.epoch > self.partition.epoch() {
             self.readable()?;
-            return Err(if matches!(self.partition, Log::Routed(_)) { Error::LeaderUnavailable } else { InvalidCursor.into() });
+            return Err(if matches!(self.partition, Log::Routed(_)) {
+                Error::LeaderUnavailable
+            } else {
+                InvalidCursor.into()
+            });
         }
         Ok(self.partition.resume_at(position.next_offset, Some(position.epoch)))
     }
@@ -144,17 +163,21 @@ impl LogHandle {
         Ok(start..marks.high_watermark)
     }
 
-    /// The high watermark, if all acknowledged records are below it. A new leader with too few replicas may not know that.
+    /// The high watermark, if all acknowledged records are below it. A new leader with too few replicas may not know
+    /// that.
     pub fn known_end(&self) -> Option<Offset> {
         self.partition.marks().known_end()
     }
 
-    /// The offset that `position` means now. An offset below the log start stays as it is, so that the reader can report the gap.
+    /// The offset that `position` means now. An offset below the log start stays as it is, so that the reader can
+    /// report the gap.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`] for an offset after the log's end, or the disk's.
     pub async fn resolve(&self, position: StartPosition) -> Result<Offset, Error> {
-        match resolve(&self.partition, position, OffsetReset::Error, self.readable()?.end, self.context.clock.wall()).await {
+        match resolve(&self.partition, position, OffsetReset::Error, self.readable()?.end, self.context.clock.wall())
+            .await
+        {
             Err(Error::OffsetOutOfRange { requested, earliest, .. }) if requested < earliest.get() => {
                 Ok(Offset::new(requested).unwrap_or(earliest))
             }
@@ -162,8 +185,8 @@ impl LogHandle {
         }
     }
 
-    /// Reads up to `max_bytes` of acknowledged batches, but at least one, and the offset after them. `None` if `from` has been deleted.
-    /// A read ends before the next hole.
+    /// Reads up to `max_bytes` of acknowledged batches, but at least one, and the offset after them. `None` if `from`
+    /// has been deleted. A read ends before the next hole.
     ///
     /// # Errors
     /// [`Error::Overloaded`], [`Error::TopicNotFound`], [`Error::LeaderUnavailable`], or the disk's.
@@ -172,8 +195,9 @@ impl LogHandle {
         let end = self.readable()?.end.min(hole.map_or(Offset::MAX, |hole| hole.start));
         let found = self.partition.read::<Bytes>(from, end, max_bytes, &self.context.leaders).await;
         // Without batches, compaction has removed all records up to the end.
-        let to_end =
-            |Found { batches, next, .. }: Found<Bytes>| if batches.is_empty() { (batches, end.max(from)) } else { (batches, next) };
+        let to_end = |Found { batches, next, .. }: Found<Bytes>| {
+            if batches.is_empty() { (batches, end.max(from)) } else { (batches, next) }
+        };
         Ok(found.map_err(|error| self.explain(error))?.map(to_end))
     }
 
@@ -185,7 +209,8 @@ impl LogHandle {
     /// Replaces `error` by [`Error::TopicNotFound`] if the topic was deleted, also if another one has its name now.
     pub fn explain(&self, error: Error) -> Error {
         let name = self.id().topic.as_str();
-        let exists = self.context.metadata.borrow().image.topic(name).is_some_and(|topic| topic.id == self.version.topic);
+        let exists =
+            self.context.metadata.borrow().image.topic(name).is_some_and(|topic| topic.id == self.version.topic);
         if exists { self.context.explain(&self.partition, error) } else { Error::TopicNotFound(name.to_owned()) }
     }
 }

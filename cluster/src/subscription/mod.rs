@@ -4,7 +4,8 @@
 //!   a partition changes ─> check its position and the bytes that can be read ─> enough in all partitions ─> read them in turn
 //! ```
 //!
-//! Only partitions that have changed, or were just read, are checked. So a new record costs the same with 1 partition and with 1,000.
+//! Only partitions that have changed, or were just read, are checked. So a new record costs the same with 1 partition
+//! and with 1,000.
 
 mod changes;
 mod context;
@@ -57,7 +58,8 @@ pub struct Subscription {
 }
 
 impl Subscription {
-    /// Finds the offsets of the start positions. `reset` applies whenever a partition's log does not hold the next offset.
+    /// Finds the offsets of the start positions. `reset` applies whenever a partition's log does not hold the next
+    /// offset.
     ///
     /// # Errors
     /// [`Error::OffsetOutOfRange`], or the disk's.
@@ -92,8 +94,9 @@ impl Subscription {
         })
     }
 
-    /// Chooses the partition to read first by the next offsets: the same offsets give the same one. A reader that subscribes anew for each
-    /// request would otherwise begin with the same partition each time, and not reach the others while that one has enough records.
+    /// Chooses the partition to read first by the next offsets: the same offsets give the same one. A reader that
+    /// subscribes anew for each request would otherwise begin with the same partition each time, and not reach the
+    /// others while that one has enough records.
     pub(crate) fn begin_by_offsets(mut self) -> Self {
         let mut hasher = DefaultHasher::new();
         for cursor in &self.cursors {
@@ -104,14 +107,15 @@ impl Subscription {
         self
     }
 
-    /// Waits until `min_bytes` can be read in all partitions together, or `max_wait` has passed; then reads what there is. Partitions take
-    /// turns. Returns one entry for each partition that was read, none if there is nothing to read.
+    /// Waits until `min_bytes` can be read in all partitions together, or `max_wait` has passed; then reads what there
+    /// is. Partitions take turns. Returns one entry for each partition that was read, none if there is nothing to read.
     ///
     /// Cancel safe: the positions move when the call returns.
     ///
     /// # Errors
-    /// Of a partition: [`Error::OffsetOutOfRange`], [`Error::TopicNotFound`] after its deletion, [`Error::LeaderUnavailable`] after it was
-    /// closed, or the disk's. Of the node: [`Error::Overloaded`], or [`Error::Draining`] instead of waiting.
+    /// Of a partition: [`Error::OffsetOutOfRange`], [`Error::TopicNotFound`] after its deletion,
+    /// [`Error::LeaderUnavailable`] after it was closed, or the disk's. Of the node: [`Error::Overloaded`], or
+    /// [`Error::Draining`] instead of waiting.
     pub async fn next(&mut self, limits: FetchLimits) -> Result<Vec<Fetched>, FetchError> {
         self.fetch(limits).await
     }
@@ -132,7 +136,8 @@ impl Subscription {
         }
     }
 
-    /// Reads a subscription's only partition. The result has no batches if there is nothing to read, or the node is stopping.
+    /// Reads a subscription's only partition. The result has no batches if there is nothing to read, or the node is
+    /// stopping.
     ///
     /// # Errors
     /// As [`Subscription::next`], without [`Error::Draining`].
@@ -144,8 +149,8 @@ impl Subscription {
         Ok(fetched.unwrap_or_else(|| self.cursors[0].without_batches(self.cursors[0].partition.marks())))
     }
 
-    /// Reads once, and returns one entry for each partition: first those that were read, in turn, then the others without batches. If the
-    /// node is stopping, none was read.
+    /// Reads once, and returns one entry for each partition: first those that were read, in turn, then the others
+    /// without batches. If the node is stopping, none was read.
     ///
     /// # Errors
     /// As [`Subscription::next`], without [`Error::Draining`].
@@ -191,7 +196,11 @@ impl Subscription {
                 continue;
             }
             if self.context.draining.is_cancelled() {
-                return if self.available > 0 { Ok(()) } else { Err(FetchError { partition: None, error: Error::Draining }) };
+                return if self.available > 0 {
+                    Ok(())
+                } else {
+                    Err(FetchError { partition: None, error: Error::Draining })
+                };
             }
             waiting.get_or_insert_with(FetchWait::begin);
             tokio::select! {
@@ -235,7 +244,8 @@ impl Subscription {
         Ok(())
     }
 
-    /// Moves a cursor to where its position is now, if the log no longer holds its next offset. Returns the bytes that can be read there.
+    /// Moves a cursor to where its position is now, if the log no longer holds its next offset. Returns the bytes that
+    /// can be read there.
     async fn check(&mut self, index: usize) -> Result<u64, Error> {
         #[cfg(test)]
         self.checks.push(index);
@@ -247,7 +257,8 @@ impl Subscription {
             // A repair has shortened the log. A reader that began at the end continues at the new end.
             cursor.next = end;
         } else if cursor.next < log_start || cursor.next > offsets.log_end {
-            cursor.next = resolve(&cursor.partition, cursor.position, self.reset, end, self.context.clock.wall()).await?;
+            cursor.next =
+                resolve(&cursor.partition, cursor.position, self.reset, end, self.context.clock.wall()).await?;
         }
         Ok(if cursor.next < end { cursor.partition.bytes_from(cursor.next) } else { 0 })
     }
@@ -258,7 +269,11 @@ impl Subscription {
         let mut left = limits.max_bytes;
         let mut turn = self.turn;
         for _ in 0..self.readable.len() {
-            let Some(index) = self.readable.range(turn..).next().or(self.readable.first()).copied().filter(|_| left > 0) else { break };
+            let Some(index) =
+                self.readable.range(turn..).next().or(self.readable.first()).copied().filter(|_| left > 0)
+            else {
+                break;
+            };
             match self.cursors[index].read::<T>(self.bound, left, limits.max_offsets, &self.context.leaders).await {
                 // Only deleted records are left below the bound. The partition is read again when it changes.
                 Ok(Some(fetched)) if fetched.batches.length() == 0 => self.set_available(index, 0),

@@ -60,7 +60,8 @@ pub struct OffsetAnswer {
     pub last_stable: Offset,
     /// The epoch of the partition's leader.
     pub leader_epoch: LeaderEpoch,
-    /// The offset that was asked for, with the timestamp of its record if there is one. `None` if no record fits, or nothing was asked.
+    /// The offset that was asked for, with the timestamp of its record if there is one. `None` if no record fits, or
+    /// nothing was asked.
     pub answer: Option<(Offset, Option<Timestamp>)>,
 }
 
@@ -89,7 +90,8 @@ pub(crate) async fn answer(partition: &Log, query: Option<OffsetQuery>) -> Resul
 /// The offset that `position` means now in a log that can be read up to `end`.
 ///
 /// # Errors
-/// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`]; else the disk's.
+/// [`Error::OffsetOutOfRange`] if the log does not hold the offset and `reset` is [`OffsetReset::Error`]; else the
+/// disk's.
 pub(crate) async fn resolve(
     partition: &Log,
     position: StartPosition,
@@ -99,7 +101,8 @@ pub(crate) async fn resolve(
 ) -> Result<Offset, Error> {
     let log_start = partition.log_start();
     // A reader at `latest` gets no record of an earlier leader, even if the new one has yet to make it readable.
-    let latest = || Some(partition.marks()).filter(|marks| marks.known_end().is_none()).map_or(end, |marks| marks.log_end);
+    let latest =
+        || Some(partition.marks()).filter(|marks| marks.known_end().is_none()).map_or(end, |marks| marks.log_end);
     let requested = match position {
         StartPosition::Earliest => return Ok(log_start),
         StartPosition::Latest => return Ok(latest()),
@@ -111,7 +114,9 @@ pub(crate) async fn resolve(
         Some(offset) if offset < log_start => RangeReason::Trimmed,
         Some(offset) if offset <= partition.marks().log_end => return Ok(offset),
         // A former leader has removed its last records, and has not copied those of the new one yet.
-        _ if matches!(partition, Log::Local(local) if !local.marks().is_serving()) => return Err(Error::LeaderUnavailable),
+        _ if matches!(partition, Log::Local(local) if !local.marks().is_serving()) => {
+            return Err(Error::LeaderUnavailable);
+        }
         _ => RangeReason::Future,
     };
     match reset {

@@ -31,7 +31,8 @@ pub(crate) struct NodeArguments {
     /// Address to listen on for other nodes, as host:port (listeners)
     #[arg(long, value_name = "ADDR")]
     peer_listen: Option<String>,
-    /// Join the cluster of the nodes with these peer addresses, separated by commas (controller.quorum.bootstrap.servers)
+    /// Join the cluster of the nodes with these peer addresses, separated by commas
+    /// (controller.quorum.bootstrap.servers)
     #[arg(long, value_name = "ADDRS")]
     join: Option<String>,
     /// Allow an address that other machines can reach, without authentication (insecure.listen)
@@ -56,8 +57,12 @@ fn complete_setting(current: &OsStr) -> Vec<CompletionCandidate> {
 impl NodeArguments {
     /// Loads the configuration from these arguments, the environment and the file.
     pub(super) fn load(&self) -> Result<Loaded, ConfigError> {
-        let listeners: Vec<_> =
-            self.listen.iter().cloned().chain(self.peer_listen.iter().map(|address| format!("PEER://{address}"))).collect();
+        let listeners: Vec<_> = self
+            .listen
+            .iter()
+            .cloned()
+            .chain(self.peer_listen.iter().map(|address| format!("PEER://{address}")))
+            .collect();
         let named = [
             ("--data-dir", "log.dirs", self.data_dir.clone()),
             ("--listen", "listeners", (!listeners.is_empty()).then(|| listeners.join(","))),
@@ -72,7 +77,9 @@ impl NodeArguments {
         load(&Inputs {
             file: self.config.clone(),
             // Variables with other values than UTF-8 cannot be ours.
-            environment: std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect(),
+            environment: std::env::vars_os()
+                .filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?)))
+                .collect(),
             flags: set.chain(named).collect(),
         })
     }
@@ -80,7 +87,8 @@ impl NodeArguments {
 
 /// Loads the configuration from a file and the environment.
 pub(super) fn load_file(file: &std::path::Path) -> Result<Loaded, ConfigError> {
-    let environment = std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect();
+    let environment =
+        std::env::vars_os().filter_map(|(k, v)| Some((k.into_string().ok()?, v.into_string().ok()?))).collect();
     load(&Inputs { file: Some(file.to_owned()), environment, flags: Vec::new() })
 }
 
@@ -93,7 +101,9 @@ pub(crate) enum ConfigCommand {
     )]
     Check(NodeArguments),
     /// Show every key with its value and the source of the value
-    #[command(after_help = "Examples:\n  tidegate config show\n  tidegate config show --config /etc/tidegate.toml -o json")]
+    #[command(
+        after_help = "Examples:\n  tidegate config show\n  tidegate config show --config /etc/tidegate.toml -o json"
+    )]
     Show(NodeArguments),
     /// List every key of topics, cluster and nodes with its type, default and meaning
     Options(options::OptionsArguments),
@@ -109,7 +119,9 @@ pub(super) fn run(command: &ConfigCommand, output: &Output) -> Result<(), Failur
 
 /// Loads the configuration. All errors are in one failure.
 pub(super) fn load_or_fail(arguments: &NodeArguments) -> Result<Loaded, Failure> {
-    arguments.load().map_err(|error| Failure::Local(format!("the configuration is wrong:\n  {}", error.problems.join("\n  "))))
+    arguments
+        .load()
+        .map_err(|error| Failure::Local(format!("the configuration is wrong:\n  {}", error.problems.join("\n  "))))
 }
 
 fn check(loaded: &Loaded, output: &Output) -> Result<(), Failure> {
@@ -185,7 +197,10 @@ mod tests {
             let environment = vec![(variable.clone(), value.to_owned())];
             let config = load(&Inputs { environment, ..Inputs::default() }).unwrap().config;
             assert!(
-                config.settings.iter().any(|setting| setting.value == value && setting.source.to_string().ends_with(&variable)),
+                config
+                    .settings
+                    .iter()
+                    .any(|setting| setting.value == value && setting.source.to_string().ends_with(&variable)),
                 "{flag}"
             );
         }

@@ -91,11 +91,16 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Re
         let file = folder.join("node.toml");
         let log = folder.join("log");
         fs::create_dir_all(&folder).map_err(failed(&folder))?;
-        if !keep_or_write(&file, &configuration(arguments, id, &root))?.contains(&format!("CLIENT://127.0.0.1:{port},")) {
-            return Err(Failure::Usage(format!("{} has another port than {port}; give the --port of the first start", file.display())));
+        if !keep_or_write(&file, &configuration(arguments, id, &root))?.contains(&format!("CLIENT://127.0.0.1:{port},"))
+        {
+            return Err(Failure::Usage(format!(
+                "{} has another port than {port}; give the --port of the first start",
+                file.display()
+            )));
         }
         let mut command = Command::new(std::env::current_exe()?);
-        let key = match load_file(&file).ok().map(|loaded| loaded.config.access).filter(|access| access.auth.is_some()) {
+        let key = match load_file(&file).ok().map(|loaded| loaded.config.access).filter(|access| access.auth.is_some())
+        {
             Some(access) => Some(match access.admin_key {
                 Some(key) => key.reveal().to_owned(),
                 None => supply_key(&root, &mut command, output)?,
@@ -121,7 +126,8 @@ fn supply_key(root: &Path, node: &mut Command, output: &Output) -> Result<String
         output.note(&format!("the API key of the user admin is in {}", file.display()));
     }
 
-    let random = || random_uuid().map(|uuid| uuid.simple().to_string()).map_err(|error| Failure::Local(error.to_string()));
+    let random =
+        || random_uuid().map(|uuid| uuid.simple().to_string()).map_err(|error| Failure::Local(error.to_string()));
     let key = keep_or_write(&file, &format!("tg_{}{:.24}\n", random()?, random()?))?;
     node.env("TIDEGATE_AUTH_ADMIN_TOKEN_FILE", file);
     Ok(key.trim().to_owned())
@@ -162,7 +168,8 @@ fn configuration(arguments: &DevArguments, id: u16, root: &Path) -> String {
 /// Writes a file unless it exists. Returns its content.
 fn keep_or_write(path: &Path, content: &str) -> Result<String, Failure> {
     if !path.exists() {
-        tidegate_storage::io::write_atomically(&tidegate_storage::io::RealIo, path, content.as_bytes()).map_err(failed(path))?;
+        tidegate_storage::io::write_atomically(&tidegate_storage::io::RealIo, path, content.as_bytes())
+            .map_err(failed(path))?;
     }
     fs::read_to_string(path).map_err(failed(path))
 }
@@ -198,7 +205,9 @@ async fn watch(nodes: &mut [Node], output: &Output) -> Result<(), Failure> {
     output.text("ready")?;
     let mut rows = 0;
     loop {
-        for node in nodes.iter_mut().filter_map(|node| node.has_ended().then_some(&*node)).filter(|_| !output.is_screen()) {
+        for node in
+            nodes.iter_mut().filter_map(|node| node.has_ended().then_some(&*node)).filter(|_| !output.is_screen())
+        {
             output.note(&format!("node {} has ended; to start it again: {}", node.id, node.command()));
         }
         if output.is_screen() {
@@ -220,8 +229,15 @@ async fn why_not_ready(nodes: &[Node]) -> Option<String> {
             Ok(cluster) => cluster,
             Err(reason) => return Some(format!("waiting for node {}: {reason}", node.id)),
         };
-        let is_online = |node: &Node| cluster.nodes.iter().any(|known| known.node_id == u64::from(node.id) && known.state != "fenced");
-        let size = node.client.cluster_config().await.ok().and_then(|config| config.get("controller.quorum.size")?.value.parse().ok());
+        let is_online = |node: &Node| {
+            cluster.nodes.iter().any(|known| known.node_id == u64::from(node.id) && known.state != "fenced")
+        };
+        let size = node
+            .client
+            .cluster_config()
+            .await
+            .ok()
+            .and_then(|config| config.get("controller.quorum.size")?.value.parse().ok());
         let voters = ((nodes.len() - 1) / 2 * 2 + 1).min(size.unwrap_or(1));
         if cluster.controller.is_none() || !nodes.iter().all(is_online) || cluster.voters.len() < voters {
             return Some(format!("waiting for the cluster to form; see {}", node.folder.join("log").display()));
@@ -235,9 +251,13 @@ async fn view(nodes: &[Node], output: &Output) -> String {
     let mut hints = String::new();
     for node in nodes {
         match node.describe().await {
-            Ok(seen) if cluster.as_ref().is_none_or(|known| known.metadata_version < seen.metadata_version) => cluster = Some(seen),
+            Ok(seen) if cluster.as_ref().is_none_or(|known| known.metadata_version < seen.metadata_version) => {
+                cluster = Some(seen)
+            }
             Ok(_) => {}
-            Err(_) if node.process().is_none() => hints += &format!("node {} has ended; to start it again: {}\n", node.id, node.command()),
+            Err(_) if node.process().is_none() => {
+                hints += &format!("node {} has ended; to start it again: {}\n", node.id, node.command())
+            }
             Err(reason) => hints += &format!("node {}: {reason}\n", node.id),
         }
     }
@@ -247,7 +267,8 @@ async fn view(nodes: &[Node], output: &Output) -> String {
 
 fn stop(nodes: &mut [Node]) {
     let deadline = Instant::now() + STOP_TIMEOUT;
-    let signal = |nodes: &[Node], signal| nodes.iter().filter_map(Node::process).for_each(|pid| _ = kill_process(pid, signal));
+    let signal =
+        |nodes: &[Node], signal| nodes.iter().filter_map(Node::process).for_each(|pid| _ = kill_process(pid, signal));
     signal(nodes, Signal::TERM);
     // A paused node handles no other signal.
     signal(nodes, Signal::CONT);
@@ -271,7 +292,8 @@ impl Node {
         if let Some(child) = &self.child {
             return Some(Pid::from_child(child));
         }
-        let pid: i32 = fs::read_to_string(self.folder.join("pid")).ok().filter(|_| self.was_ready)?.trim().parse().ok()?;
+        let pid: i32 =
+            fs::read_to_string(self.folder.join("pid")).ok().filter(|_| self.was_ready)?.trim().parse().ok()?;
         // The id may belong to another program by now. The node has the lock of its data directory open.
         let lock = fs::canonicalize(self.folder.join("data/.lock")).ok()?;
         let mut files = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.flatten();

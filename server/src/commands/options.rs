@@ -83,7 +83,11 @@ impl Entry {
         let how = match self.scope {
             Scope::Topic => format!("tidegate topic config set TOPIC {}=VALUE", self.key),
             Scope::Cluster => format!("tidegate cluster config set {}=VALUE", self.key),
-            Scope::Node => format!("{}, or tidegate serve --set {}=VALUE, or a line in the node's file", variable(self.key), self.key),
+            Scope::Node => format!(
+                "{}, or tidegate serve --set {}=VALUE, or a line in the node's file",
+                variable(self.key),
+                self.key
+            ),
         };
         let default = self.default();
         format!(
@@ -152,7 +156,11 @@ fn of_node(definition: &'static Definition) -> Entry {
 
 fn entries() -> impl Iterator<Item = Entry> {
     let cluster = cluster_config::DEFINITIONS.iter().map(of_cluster);
-    topic_config::DEFINITIONS.iter().map(of_topic).chain(cluster).chain(DEFINITIONS.iter().chain(ISSUER_DEFINITIONS).map(of_node))
+    topic_config::DEFINITIONS
+        .iter()
+        .map(of_topic)
+        .chain(cluster)
+        .chain(DEFINITIONS.iter().chain(ISSUER_DEFINITIONS).map(of_node))
 }
 
 fn keys() -> impl Iterator<Item = &'static str> {
@@ -168,7 +176,8 @@ fn complete_key(current: &OsStr) -> Vec<CompletionCandidate> {
 
 pub(super) fn run(arguments: &OptionsArguments, output: &Output) -> Result<(), Failure> {
     let of_scope = |entry: &Entry| arguments.of.is_none_or(|scope| scope == entry.scope);
-    let entries: Vec<Entry> = entries().filter(of_scope).filter(|e| arguments.key.as_ref().is_none_or(|key| key == e.key)).collect();
+    let entries: Vec<Entry> =
+        entries().filter(of_scope).filter(|e| arguments.key.as_ref().is_none_or(|key| key == e.key)).collect();
     match &arguments.key {
         Some(key) if entries.is_empty() => Err(unknown_key(key, keys())),
         Some(key) => {
@@ -186,7 +195,12 @@ pub(super) fn run(arguments: &OptionsArguments, output: &Output) -> Result<(), F
                 |look| {
                     let head = ["KEY", "OF", "DEFAULT", "ACTS", "TAKES", "MEANING"];
                     let row = |entry: &Entry| {
-                        let mut row = vec![entry.key.into(), entry.scope().into(), entry.default().into(), entry.acts.word().into()];
+                        let mut row = vec![
+                            entry.key.into(),
+                            entry.scope().into(),
+                            entry.default().into(),
+                            entry.acts.word().into(),
+                        ];
                         if look.wide {
                             row.push(entry.takes.as_str().into());
                         }

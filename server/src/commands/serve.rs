@@ -58,7 +58,9 @@ async fn serve(config: &Config, output: &Output) -> Result<(), Failure> {
         }
     };
     notify::stopping();
-    tracing::info!("{name}: the node accepts no more requests and finishes those in progress; another signal stops it at once");
+    tracing::info!(
+        "{name}: the node accepts no more requests and finishes those in progress; another signal stops it at once"
+    );
     tokio::select! {
         () = node.stop() => Ok(()),
         stop = second_signal(&mut signals) => exit_at_once(stop.name()),
@@ -71,9 +73,15 @@ fn with_advice(error: &StartError, config: &Config) -> String {
         StartError::Listen { address, source } => {
             let flag = if *address == config.listener { "--listen" } else { "--peer-listen" };
             let advice = match source.kind() {
-                ErrorKind::AddrInUse => "\n  another program uses this port, perhaps a node: stop it, or choose another port with --listen",
-                ErrorKind::PermissionDenied => "\n  ports below 1024 need special permission: choose another with --listen",
-                ErrorKind::AddrNotAvailable => "\n  this machine does not have that address: choose another with --listen",
+                ErrorKind::AddrInUse => {
+                    "\n  another program uses this port, perhaps a node: stop it, or choose another port with --listen"
+                }
+                ErrorKind::PermissionDenied => {
+                    "\n  ports below 1024 need special permission: choose another with --listen"
+                }
+                ErrorKind::AddrNotAvailable => {
+                    "\n  this machine does not have that address: choose another with --listen"
+                }
                 _ => "",
             };
             format!("{error}{}", advice.replace("--listen", flag))

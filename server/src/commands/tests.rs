@@ -5,16 +5,19 @@ use clap_complete::ArgValueCompleter;
 use super::*;
 use crate::config::{Inputs, load};
 
-/// The definitions do not contradict each other: names of flags and commands are unique, every argument has a help text, required arguments
-/// come first, and conflicts name arguments that exist. Clap checks this itself only in a debug build.
+/// The definitions do not contradict each other: names of flags and commands are unique, every argument has a help
+/// text, required arguments come first, and conflicts name arguments that exist. Clap checks this itself only in a
+/// debug build.
 #[test]
 fn definitions_are_consistent() {
     for (name, command) in all() {
         let mut longs = Vec::new();
         let mut shorts = Vec::new();
         let mut has_optional = false;
-        let mut names: Vec<&str> =
-            command.get_subcommands().flat_map(|command| std::iter::once(command.get_name()).chain(command.get_all_aliases())).collect();
+        let mut names: Vec<&str> = command
+            .get_subcommands()
+            .flat_map(|command| std::iter::once(command.get_name()).chain(command.get_all_aliases()))
+            .collect();
         let count = names.len();
         names.sort_unstable();
         names.dedup();
@@ -25,13 +28,20 @@ fn definitions_are_consistent() {
             longs.extend(arg.get_long_and_visible_aliases().into_iter().flatten());
             shorts.extend(arg.get_short_and_visible_aliases().into_iter().flatten());
             for other in command.get_arg_conflicts_with(arg) {
-                assert!(command.get_arguments().any(|known| known.get_id() == other.get_id()), "'{name}' {id} conflicts with nothing");
+                assert!(
+                    command.get_arguments().any(|known| known.get_id() == other.get_id()),
+                    "'{name}' {id} conflicts with nothing"
+                );
             }
         }
         let mut positionals: Vec<_> = command.get_positionals().collect();
         positionals.sort_by_key(|arg| arg.get_index());
         for (place, arg) in positionals.iter().enumerate() {
-            assert!(!(has_optional && arg.is_required_set()), "'{name}' requires {} after what may be missing", arg.get_id());
+            assert!(
+                !(has_optional && arg.is_required_set()),
+                "'{name}' requires {} after what may be missing",
+                arg.get_id()
+            );
             has_optional |= !arg.is_required_set();
             let takes_several = arg.get_num_args().is_some_and(|count| count.max_values() > 1);
             assert!(!takes_several || place + 1 == positionals.len(), "'{name}': nothing can follow {}", arg.get_id());
@@ -49,8 +59,11 @@ fn definitions_are_consistent() {
 #[test]
 fn variables_of_commands_are_no_keys() {
     let commands = all();
-    let variables: std::collections::BTreeSet<_> =
-        commands.iter().flat_map(|(_, command)| command.get_arguments()).filter_map(|arg| arg.get_env()?.to_str()).collect();
+    let variables: std::collections::BTreeSet<_> = commands
+        .iter()
+        .flat_map(|(_, command)| command.get_arguments())
+        .filter_map(|arg| arg.get_env()?.to_str())
+        .collect();
     assert!(variables.len() >= 6 && variables.contains("TIDEGATE_TOKEN"), "{variables:?}");
     let environment = variables.iter().map(|name| ((*name).to_owned(), "x".to_owned())).collect();
     load(&Inputs { environment, ..Inputs::default() }).unwrap();
@@ -88,7 +101,8 @@ fn every_command_has_examples() {
         let own: Vec<&str> = name.split(' ').filter(|word| !word.is_empty()).collect();
         // What an example does may stand behind it, two spaces apart.
         let example = |line: &'_ str| Some(line[line.find("tidegate ")?..].split("  ").next()?.to_owned());
-        let examples: Vec<String> = text.lines().take_while(|line| !line.starts_with("Format")).filter_map(example).collect();
+        let examples: Vec<String> =
+            text.lines().take_while(|line| !line.starts_with("Format")).filter_map(example).collect();
         if !text.contains("Examples:\n") || !examples.iter().any(|line| own.iter().all(|word| line.contains(word))) {
             lacking.push(name.clone());
         }

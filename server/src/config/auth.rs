@@ -31,13 +31,16 @@ impl AccessConfig {
             (is_required, is_insecure) => is_required || !(is_insecure || listener.is_loopback()),
         };
         if is_required && peers.is_some_and(|peers| peers.secret.is_none()) {
-            return Err("cluster.secret: clients of this node need credentials, so other nodes need a secret too".to_owned());
+            return Err(
+                "cluster.secret: clients of this node need credentials, so other nodes need a secret too".to_owned()
+            );
         }
         let principal = |text| {
             let parsed = Principal::parse(text).filter(|principal| *principal != Principal::ANY_USER);
             parsed.ok_or_else(|| format!("super.users: '{text}' is not User:NAME or Group:NAME"))
         };
-        let super_users = values.text("super.users").split(';').map(str::trim).filter(|text| !text.is_empty()).map(principal);
+        let super_users =
+            values.text("super.users").split(';').map(str::trim).filter(|text| !text.is_empty()).map(principal);
         let auth = Some(auth_config(values)?).filter(|_| is_required);
         Ok(Self {
             auth,
@@ -50,10 +53,12 @@ impl AccessConfig {
 
 /// Reads the key in a file. The error has nothing of the content.
 fn admin_key(path: &str) -> Result<TokenSecret, String> {
-    let content =
-        read_config_file(Path::new(path)).map_err(|error| TokenSecret::redact(&format!("auth.admin.token.file: {path}: {error}")))?;
+    let content = read_config_file(Path::new(path))
+        .map_err(|error| TokenSecret::redact(&format!("auth.admin.token.file: {path}: {error}")))?;
     let key = TokenSecret::parse(String::from_utf8_lossy(&content).trim());
-    key.ok_or_else(|| format!("auth.admin.token.file: {path} has no API key; make one with: echo tg_$(openssl rand -hex 28)"))
+    key.ok_or_else(|| {
+        format!("auth.admin.token.file: {path} has no API key; make one with: echo tg_$(openssl rand -hex 28)")
+    })
 }
 
 fn auth_config(values: &Values<'_>) -> Result<AuthConfig, String> {
@@ -63,8 +68,11 @@ fn auth_config(values: &Values<'_>) -> Result<AuthConfig, String> {
     if name.is_empty() || !name.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
         return Err("auth.cookie.name: a name has letters, digits, '_' and '-'".to_owned());
     }
-    let trusted_proxies = TrustedProxies::parse(&values.list("trusted.proxies")).map_err(|error| format!("trusted.proxies: {error}"))?;
-    let is_allowed = |origin: &&String| *origin != "*" && cors.iter().any(|known| known == "*" || known.eq_ignore_ascii_case(origin));
+    let trusted_proxies =
+        TrustedProxies::parse(&values.list("trusted.proxies")).map_err(|error| format!("trusted.proxies: {error}"))?;
+    let is_allowed = |origin: &&String| {
+        *origin != "*" && cors.iter().any(|known| known == "*" || known.eq_ignore_ascii_case(origin))
+    };
     match origins.iter().find(|origin| !is_allowed(origin)) {
         Some(origin) => Err(format!("auth.cookie.origins: '{origin}' is not one origin that cors.origins allows")),
         None => Ok(AuthConfig { cookie_name: name.to_owned(), cookie_origins: origins, trusted_proxies }),

@@ -1,4 +1,5 @@
-//! All keys of a node's configuration, with their types, defaults and descriptions, and Kafka's keys that have no effect here.
+//! All keys of a node's configuration, with their types, defaults and descriptions, and Kafka's keys that have no
+//! effect here.
 
 use std::fmt;
 
@@ -39,9 +40,13 @@ impl fmt::Display for Kind {
             Self::OneOf(words) => write!(f, "one of {}", words.join(", ")),
             Self::Text => f.write_str("a text"),
             Self::List => f.write_str("a list separated by commas"),
-            Self::LogFilter => f.write_str("a level (error, warn, info, debug, trace) or a list such as 'tidegate=debug,info'"),
+            Self::LogFilter => {
+                f.write_str("a level (error, warn, info, debug, trace) or a list such as 'tidegate=debug,info'")
+            }
             Self::Origins => f.write_str("a list of origins such as https://example.org, or *"),
-            Self::Hosts => f.write_str("a list of host names without ports, such as log.example.com or *.example.com, or *"),
+            Self::Hosts => {
+                f.write_str("a list of host names without ports, such as log.example.com or *.example.com, or *")
+            }
         }
     }
 }
@@ -78,7 +83,9 @@ fn is_origin(text: &str) -> bool {
 
 /// Whether this is a name, `*.` and a name, or `*`.
 fn is_host(text: &str) -> bool {
-    let is_label = |label: &str| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'));
+    let is_label = |label: &str| {
+        !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_'))
+    };
     text == "*" || text.strip_prefix("*.").unwrap_or(text).split('.').all(is_label)
 }
 
@@ -102,7 +109,12 @@ pub struct Definition {
     pub secret: bool,
 }
 
-pub(super) const fn define(name: &'static str, kind: Kind, default: &'static str, description: &'static str) -> Definition {
+pub(super) const fn define(
+    name: &'static str,
+    kind: Kind,
+    default: &'static str,
+    description: &'static str,
+) -> Definition {
     Definition { name, kind, default, description, secret: false }
 }
 
@@ -240,7 +252,10 @@ pub(super) fn meaning(name: &str) -> Meaning {
         return Meaning::Nothing;
     }
     if let Some(default) = cluster_config::DEFINITIONS.iter().find(|definition| definition.topic_config == Some(name)) {
-        return Meaning::Unknown(format!("'{name}' is a topic's config; the default for all topics is '{}'", default.name));
+        return Meaning::Unknown(format!(
+            "'{name}' is a topic's config; the default for all topics is '{}'",
+            default.name
+        ));
     }
     let known = DEFINITIONS.iter().map(|d| d.name).chain(cluster_config::DEFINITIONS.iter().map(|d| d.name));
     let hint = nearest(name, known).map(|near| format!("; did you mean '{near}'?"));

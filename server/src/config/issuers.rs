@@ -39,13 +39,16 @@ pub(super) fn meaning(key: &str) -> Option<Meaning> {
     let name = key.split('.').nth(2)?;
     let known: Vec<String> = ISSUER_DEFINITIONS.iter().map(|definition| definition.name.replace(NAME, name)).collect();
     if let Some(at) = known.iter().position(|known| known == key) {
-        let is_name = (1..=NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-        let problem = || format!("{key}: the name of an issuer has 1 to {NAME_BYTES_MAX} characters of a-z, 0-9 and '-'");
+        let is_name = (1..=NAME_BYTES_MAX).contains(&name.len())
+            && name.bytes().all(|b| matches!(b, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        let problem =
+            || format!("{key}: the name of an issuer has 1 to {NAME_BYTES_MAX} characters of a-z, 0-9 and '-'");
         return Some(if is_name { Meaning::Key(&ISSUER_DEFINITIONS[at]) } else { Meaning::Unknown(problem()) });
     }
     let with_name = key.replacen(START, &format!("{START}{NAME}."), 1);
     let without_name = ISSUER_DEFINITIONS.iter().map(|definition| definition.name).find(|known| *known == with_name);
-    let near = without_name.or_else(|| nearest(key, known.iter().map(String::as_str)).filter(|_| key.starts_with("auth.")))?;
+    let near =
+        without_name.or_else(|| nearest(key, known.iter().map(String::as_str)).filter(|_| key.starts_with("auth.")))?;
     Some(Meaning::Unknown(format!("there is no key '{key}'; did you mean '{near}'?")))
 }
 
@@ -56,7 +59,8 @@ fn names<'k>(keys: impl Iterator<Item = &'k str>) -> BTreeSet<&'k str> {
 
 /// All keys of each issuer that occurs in `given`, with their definitions and defaults.
 pub(super) fn keys<'k>(given: impl Iterator<Item = &'k str>) -> Vec<(String, &'static Definition, String)> {
-    let of = |name| ISSUER_DEFINITIONS.iter().map(move |d| (d.name.replace(NAME, name), d, d.default.replace(NAME, name)));
+    let of =
+        |name| ISSUER_DEFINITIONS.iter().map(move |d| (d.name.replace(NAME, name), d, d.default.replace(NAME, name)));
     names(given).into_iter().flat_map(of).collect()
 }
 

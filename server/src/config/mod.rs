@@ -1,6 +1,7 @@
 //! A node's configuration. Flags win over the environment, which wins over the file.
 //!
-//! An unknown key or an invalid value is an error; all errors are reported together. Keys that only Kafka has are named in a warning.
+//! An unknown key or an invalid value is an error; all errors are reported together. Keys that only Kafka has are named
+//! in a warning.
 //!
 //! | where | shape |
 //! |---|---|
@@ -8,11 +9,12 @@
 //! | environment | `TIDEGATE_` and the key in capitals, `.` → `_`: `TIDEGATE_LOG_DIRS` |
 //! | flags | `--data-dir`, `--listen`, `--set KEY=VALUE`, … |
 //!
-//! Kafka's broker configs that are defaults of topics (`log.retention.hours`) belong to the cluster. The values of a node are stored when
-//! a new cluster starts for the first time.
+//! Kafka's broker configs that are defaults of topics (`log.retention.hours`) belong to the cluster. The values of a
+//! node are stored when a new cluster starts for the first time.
 //!
-//! Listeners have Kafka's key and format: `listeners=CLIENT://127.0.0.1:8080`. A bare `host:port` is the client listener.
-//! `PEER://` is the listener for other nodes. `advertised.listeners` has the addresses that the node gives to clients and other nodes.
+//! Listeners have Kafka's key and format: `listeners=CLIENT://127.0.0.1:8080`. A bare `host:port` is the client
+//! listener. `PEER://` is the listener for other nodes. `advertised.listeners` has the addresses that the node gives to
+//! clients and other nodes.
 
 mod address;
 mod auth;
@@ -157,14 +159,17 @@ impl Config {
             (&listener, &advertised, &data_dir, &peers, &roles, &cluster_id, problems.is_empty())
         else {
             problems.extend(
-                [listener.err(), advertised.err(), data_dir.err(), peers.err(), roles.err(), cluster_id.err()].into_iter().flatten(),
+                [listener.err(), advertised.err(), data_dir.err(), peers.err(), roles.err(), cluster_id.err()]
+                    .into_iter()
+                    .flatten(),
             );
             return Err(ConfigError { problems });
         };
         Ok(Self {
             node_id: NodeId::new(values.number("node.id")),
             listener: listener.clone(),
-            access: AccessConfig::of(&values, listener, peers.as_ref()).map_err(|problem| ConfigError { problems: vec![problem] })?,
+            access: AccessConfig::of(&values, listener, peers.as_ref())
+                .map_err(|problem| ConfigError { problems: vec![problem] })?,
             advertised: advertised.clone(),
             peers: peers.clone(),
             tls,
@@ -205,7 +210,8 @@ fn client_listener(values: &Values<'_>) -> Result<Address, String> {
 }
 
 fn advertised(values: &Values<'_>) -> Result<Option<Address>, String> {
-    let listeners = Listeners::parse(values.text("advertised.listeners")).map_err(|reason| format!("advertised.listeners: {reason}"))?;
+    let listeners = Listeners::parse(values.text("advertised.listeners"))
+        .map_err(|reason| format!("advertised.listeners: {reason}"))?;
     let Some(address) = listeners.client else { return Ok(None) };
     if address.is_unspecified() || address.port == 0 {
         return Err(format!("advertised.listeners: clients cannot connect to '{address}'; it needs a host and a port"));

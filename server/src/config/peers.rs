@@ -87,15 +87,19 @@ pub(super) fn roles(values: &Values<'_>) -> Result<Roles, String> {
     }
     let own = NodeId::new(values.number("node.id"));
     let founders = nodes(values, VOTERS).unwrap_or_default();
-    let is_founder = founders.contains_key(&own) || (values.optional(VOTERS).is_none() && values.optional(SEEDS).is_none());
+    let is_founder =
+        founders.contains_key(&own) || (values.optional(VOTERS).is_none() && values.optional(SEEDS).is_none());
     if is_founder && !has("controller") {
-        return Err(format!("process.roles: a node that founds a cluster needs the role controller; name other nodes in {SEEDS}"));
+        return Err(format!(
+            "process.roles: a node that founds a cluster needs the role controller; name other nodes in {SEEDS}"
+        ));
     }
     Ok(Roles { broker: has("broker"), controller: has("controller") })
 }
 
 pub(super) fn cluster_id(values: &Values<'_>) -> Result<Option<ClusterId>, String> {
-    let parse = |text: &str| text.parse().map(ClusterId::new).map_err(|_| format!("cluster.id: '{text}' is not a UUID"));
+    let parse =
+        |text: &str| text.parse().map(ClusterId::new).map_err(|_| format!("cluster.id: '{text}' is not a UUID"));
     values.optional("cluster.id").map(parse).transpose()
 }
 
@@ -111,7 +115,9 @@ fn secret(values: &Values<'_>) -> Result<Option<Secret>, String> {
         }
     };
     if secret.chars().count() < SECRET_CHARS_MIN {
-        return Err(format!("cluster.secret: a secret has at least {SECRET_CHARS_MIN} characters; `openssl rand -hex 16` makes one"));
+        return Err(format!(
+            "cluster.secret: a secret has at least {SECRET_CHARS_MIN} characters; `openssl rand -hex 16` makes one"
+        ));
     }
     Ok(Some(Secret(secret)))
 }

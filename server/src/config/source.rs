@@ -1,4 +1,5 @@
-//! Reads the configuration from the file, the environment and the flags. A later source wins, and every value keeps its source.
+//! Reads the configuration from the file, the environment and the flags. A later source wins, and every value keeps its
+//! source.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -64,11 +65,15 @@ const OTHER_VARIABLES: &[&str] = &[
 ];
 
 /// Environment variables that have the name of a flag of `serve` instead of a key.
-const FLAG_VARIABLES: &[(&str, &str)] =
-    &[("TIDEGATE_DATA_DIR", "log.dirs"), ("TIDEGATE_JOIN", "controller.quorum.bootstrap.servers"), ("TIDEGATE_LISTEN", "listeners")];
+const FLAG_VARIABLES: &[(&str, &str)] = &[
+    ("TIDEGATE_DATA_DIR", "log.dirs"),
+    ("TIDEGATE_JOIN", "controller.quorum.bootstrap.servers"),
+    ("TIDEGATE_LISTEN", "listeners"),
+];
 
-/// Whether Kubernetes has set the variable for a service, such as `tidegate-client`. Each container gets these for all services of its
-/// namespace (<https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>).
+/// Whether Kubernetes has set the variable for a service, such as `tidegate-client`. Each container gets these for all
+/// services of its namespace
+/// (<https://kubernetes.io/docs/concepts/services-networking/service/#environment-variables>).
 fn is_of_service(variable: &str, value: &str) -> bool {
     let is_protocol = |word: &str| ["tcp", "udp", "sctp"].iter().any(|protocol| word.eq_ignore_ascii_case(protocol));
     let is_port = |word: &str| word.parse::<u16>().is_ok();
@@ -102,7 +107,9 @@ impl Given {
     /// Reads a file.
     pub(super) fn file(&mut self, path: &Path, text: &str) -> Result<(), ConfigError> {
         let shown = path.display().to_string();
-        let in_file = |problems: Vec<String>| ConfigError { problems: problems.into_iter().map(|p| format!("{shown}: {p}")).collect() };
+        let in_file = |problems: Vec<String>| ConfigError {
+            problems: problems.into_iter().map(|p| format!("{shown}: {p}")).collect(),
+        };
         let entries: Vec<(String, String, Source)> = if path.extension().is_some_and(|e| e == "properties") {
             let lines = properties::parse(text).map_err(|problem| in_file(vec![problem]))?;
             lines.into_iter().map(|(key, value, line)| (key, value, Source::File(format!("{shown}:{line}")))).collect()
@@ -180,13 +187,14 @@ impl Given {
         }
     }
 
-    /// Stores a config of the cluster. A later source wins; within one source the smaller unit wins, as in Kafka. Returns the name that
-    /// was given.
+    /// Stores a config of the cluster. A later source wins; within one source the smaller unit wins, as in Kafka.
+    /// Returns the name that was given.
     fn set_cluster(&mut self, setting: ClusterSetting) -> &'static str {
         let name = setting.config.definition.name;
         let given = setting.config.given;
         let is_overruled = self.cluster.get(name).is_some_and(|other| {
-            std::mem::discriminant(&other.source) == std::mem::discriminant(&setting.source) && other.config.unit < setting.config.unit
+            std::mem::discriminant(&other.source) == std::mem::discriminant(&setting.source)
+                && other.config.unit < setting.config.unit
         });
         if !is_overruled {
             self.cluster.insert(name, setting);
@@ -196,7 +204,9 @@ impl Given {
 
     /// Returns the configuration, or all problems.
     pub(super) fn finish(mut self) -> Result<Loaded, ConfigError> {
-        let of_node = DEFINITIONS.iter().map(|definition| (definition.name.to_owned(), definition, definition.default.to_owned()));
+        let of_node = DEFINITIONS
+            .iter()
+            .map(|definition| (definition.name.to_owned(), definition, definition.default.to_owned()));
         let of_issuers = issuers::keys(self.values.keys().map(String::as_str));
         let setting = |(key, definition, default)| {
             let (value, source) = self.values.remove(&key).unwrap_or((default, Source::Default));
@@ -216,10 +226,16 @@ impl Given {
         }
         let mut warnings = Vec::from_iter((!self.without_meaning.is_empty()).then(|| ignored(&self.without_meaning)));
         if !config.issuers.is_empty() && config.access.auth.is_none() {
-            warnings.push("the keys auth.jwt.* have no effect, because the node needs no credentials: set auth.required=true".to_owned());
+            warnings.push(
+                "the keys auth.jwt.* have no effect, because the node needs no credentials: set auth.required=true"
+                    .to_owned(),
+            );
         }
         if config.access.admin_key.is_some() && config.access.auth.is_none() {
-            warnings.push("auth.admin.token.file has no effect, because the node needs no credentials: set auth.required=true".to_owned());
+            warnings.push(
+                "auth.admin.token.file has no effect, because the node needs no credentials: set auth.required=true"
+                    .to_owned(),
+            );
         }
         Ok(Loaded { config, warnings })
     }

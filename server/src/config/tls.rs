@@ -45,11 +45,18 @@ impl TlsConfig {
             _ => ClientAuth::None,
         };
         match (auth, values.optional("tls.client.ca.file")) {
-            (ClientAuth::None, Some(_)) => return Err("tls.client.ca.file: it needs tls.client.auth=requested or required".to_owned()),
-            (ClientAuth::Requested | ClientAuth::Required, None) => return Err("tls.client.auth: it needs tls.client.ca.file".to_owned()),
+            (ClientAuth::None, Some(_)) => {
+                return Err("tls.client.ca.file: it needs tls.client.auth=requested or required".to_owned());
+            }
+            (ClientAuth::Requested | ClientAuth::Required, None) => {
+                return Err("tls.client.auth: it needs tls.client.ca.file".to_owned());
+            }
             _ => {}
         }
-        Ok(Self { client: TlsFiles::of(values, TlsPurpose::Clients(auth))?, peer: TlsFiles::of(values, TlsPurpose::Peers)? })
+        Ok(Self {
+            client: TlsFiles::of(values, TlsPurpose::Clients(auth))?,
+            peer: TlsFiles::of(values, TlsPurpose::Peers)?,
+        })
     }
 
     /// The scheme of the client listener: `http` or `https`.
@@ -80,7 +87,11 @@ impl TlsFiles {
             (key, Some(path)) => read_config_file(path).map_err(|error| format!("{key}: {}: {error}", path.display())),
             (_, None) => Ok(Vec::new()),
         };
-        Ok(Pem { certificate: read(PemFile::Certificate)?, key: read(PemFile::Key)?, authorities: read(PemFile::Authorities)? })
+        Ok(Pem {
+            certificate: read(PemFile::Certificate)?,
+            key: read(PemFile::Key)?,
+            authorities: read(PemFile::Authorities)?,
+        })
     }
 
     /// Checks what [`TlsFiles::read`] has returned. The error names the key and the path.

@@ -20,10 +20,12 @@ use crate::config::{Config, LogFormat};
 const UPKEEP: Duration = Duration::from_secs(5);
 
 /// The buckets of all histograms of seconds: from a sync on a fast disk to the longest long poll.
-const SECONDS: &[f64] =
-    &[0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0];
+const SECONDS: &[f64] = &[
+    0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0, 30.0, 60.0,
+];
 /// The buckets of all histograms of bytes.
-const BYTES: &[f64] = &[256.0, 1024.0, 4096.0, 16384.0, 65536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0, 67_108_864.0];
+const BYTES: &[f64] =
+    &[256.0, 1024.0, 4096.0, 16384.0, 65536.0, 262_144.0, 1_048_576.0, 4_194_304.0, 16_777_216.0, 67_108_864.0];
 /// The buckets of all histograms of records.
 const RECORDS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 512.0, 1024.0, 4096.0, 16384.0];
 
@@ -31,8 +33,8 @@ const RECORDS: &[f64] = &[1.0, 2.0, 4.0, 8.0, 16.0, 32.0, 64.0, 128.0, 256.0, 51
 pub fn log_to_stderr(config: &Config) {
     let filter = EnvFilter::builder().parse_lossy(directives(&config.log_level));
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
-    // The library reports failed writes with `eprintln!`, which panics if standard error cannot be written. A closed terminal or a full
-    // disk would end the node.
+    // The library reports failed writes with `eprintln!`, which panics if standard error cannot be written. A closed
+    // terminal or a full disk would end the node.
     let lines = lines.log_internal_errors(false);
     // An error means that another logger is installed, as in tests.
     let _ = match config.log_format {
@@ -41,8 +43,8 @@ pub fn log_to_stderr(config: &Config) {
     };
 }
 
-/// Adds `openraft=off` to the filter, unless it names `openraft`. The library logs every step, and an error for each call to a node that is
-/// down. The node itself logs what an operator needs.
+/// Adds `openraft=off` to the filter, unless it names `openraft`. The library logs every step, and an error for each
+/// call to a node that is down. The node itself logs what an operator needs.
 fn directives(log_level: &str) -> String {
     if log_level.contains("openraft") { log_level.to_owned() } else { format!("openraft=off,{log_level}") }
 }
@@ -72,8 +74,8 @@ pub fn recorder() -> Result<PrometheusHandle, BuildError> {
     Ok(handle)
 }
 
-/// Describes all metrics, and starts all series with known labels at 0. `rate()` does not see the first increase of a series that starts at
-/// 1.
+/// Describes all metrics, and starts all series with known labels at 0. `rate()` does not see the first increase of a
+/// series that starts at 1.
 fn begin_series() {
     for metric in metric::DEFINITIONS {
         let name = metric.name;

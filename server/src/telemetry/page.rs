@@ -1,7 +1,8 @@
-//! The text of `/metrics`: the recorder's counts, and values that are read from the node and the system at each request.
+//! The text of `/metrics`: the recorder's counts, and values that are read from the node and the system at each
+//! request.
 //!
-//! Series of topics are written here, because the recorder never removes a series. Every family of [`metric::DEFINITIONS`] exists from the
-//! start: a family without values has its `HELP` and `TYPE` lines.
+//! Series of topics are written here, because the recorder never removes a series. Every family of
+//! [`metric::DEFINITIONS`] exists from the start: a family without values has its `HELP` and `TYPE` lines.
 
 use std::collections::HashSet;
 use std::fmt::{Display, Write as _};
@@ -29,7 +30,8 @@ pub(super) fn text(recorder: &PrometheusHandle, broker: Option<&Gateway>, groups
     metrics::gauge!("tidegate_in_flight_bytes").set(count(broker.map_or(0, |broker| broker.in_flight().used())));
     metrics::gauge!("tidegate_unlisted_topics").set(count(unlisted.len()));
     metrics::gauge!("tidegate_unlisted_groups").set(count(groups.unlisted));
-    metrics::gauge!("tidegate_unlisted_partitions").set(count(partitions(&topics) - partitions(listed).min(PARTITIONS_MAX)));
+    metrics::gauge!("tidegate_unlisted_partitions")
+        .set(count(partitions(&topics) - partitions(listed).min(PARTITIONS_MAX)));
 
     let mut page = Page(recorder.render());
     page.topics(listed);
@@ -51,7 +53,11 @@ impl Page {
         self.head(name);
         for (labels, value) in samples {
             // Writing to a string cannot fail.
-            let _ = if labels.is_empty() { writeln!(self.0, "{name} {value}") } else { writeln!(self.0, "{name}{{{labels}}} {value}") };
+            let _ = if labels.is_empty() {
+                writeln!(self.0, "{name} {value}")
+            } else {
+                writeln!(self.0, "{name}{{{labels}}} {value}")
+            };
         }
         self.0.push('\n');
     }
@@ -73,9 +79,11 @@ impl Page {
         by_topic("tidegate_topic_bytes_out_total", |topic| topic.bytes_out);
         by_topic("tidegate_log_size_bytes", |topic| topic.size_bytes);
         let partitions = || {
-            let all = topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.topic, partition)));
-            all.take(PARTITIONS_MAX)
-                .map(|(topic, partition)| (format!("topic=\"{topic}\",partition=\"{}\"", partition.partition), partition))
+            let all =
+                topics.iter().flat_map(|topic| topic.partitions.iter().map(|partition| (&topic.topic, partition)));
+            all.take(PARTITIONS_MAX).map(|(topic, partition)| {
+                (format!("topic=\"{topic}\",partition=\"{}\"", partition.partition), partition)
+            })
         };
         self.family("tidegate_log_start_offset", partitions().map(|(labels, partition)| (labels, partition.log_start)));
         self.family("tidegate_log_end_offset", partitions().map(|(labels, partition)| (labels, partition.log_end)));
@@ -92,8 +100,12 @@ impl Page {
 
     /// Adds the heads of missing families.
     fn complete(&mut self) {
-        let there: HashSet<&str> =
-            self.0.lines().filter_map(|line| line.strip_prefix("# TYPE ")).filter_map(|line| line.split(' ').next()).collect();
+        let there: HashSet<&str> = self
+            .0
+            .lines()
+            .filter_map(|line| line.strip_prefix("# TYPE "))
+            .filter_map(|line| line.split(' ').next())
+            .collect();
         let missing: Vec<_> = metric::DEFINITIONS.iter().filter(|metric| !there.contains(metric.name)).collect();
         for metric in missing {
             self.head(metric.name);

@@ -1,4 +1,5 @@
-//! The metrics of the process, under the names that Prometheus' client libraries use. Linux has all of them, other systems some.
+//! The metrics of the process, under the names that Prometheus' client libraries use. Linux has all of them, other
+//! systems some.
 
 use std::sync::LazyLock;
 
@@ -7,7 +8,8 @@ use rustix::time::{ClockId, clock_gettime};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
-/// When the process started, in ms since 1970-01-01 UTC. This is the time of the first call, which the node makes at its start.
+/// When the process started, in ms since 1970-01-01 UTC. This is the time of the first call, which the node makes at
+/// its start.
 static STARTED_MS: LazyLock<i64> = LazyLock::new(|| SystemClock::new().wall().millis());
 
 /// Sets the start time.
@@ -50,6 +52,9 @@ mod tests {
     #[test]
     fn sizes() {
         let status = "Name:\ttidegate\nVmPeak:\t  900 kB\nVmSize:\t  800 kB\nVmRSS:\t   56 kB\nThreads:\t8\n";
-        assert_eq!(["VmSize:", "VmRSS:", "VmSwap:", "Threads:"].map(|field| kilobytes(status, field)), [Some(800), Some(56), None, None]);
+        assert_eq!(
+            ["VmSize:", "VmRSS:", "VmSwap:", "Threads:"].map(|field| kilobytes(status, field)),
+            [Some(800), Some(56), None, None]
+        );
     }
 }

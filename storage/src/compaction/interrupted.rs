@@ -13,7 +13,8 @@ use crate::segment::manifest;
 
 /// Finishes or undoes the interrupted compaction in a log's directory. It may itself be interrupted and repeated.
 pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Error> {
-    let names: Vec<_> = io.list(directory).map_err(Error::io("list", directory))?.into_iter().filter(|entry| !entry.is_dir).collect();
+    let names: Vec<_> =
+        io.list(directory).map_err(Error::io("list", directory))?.into_iter().filter(|entry| !entry.is_dir).collect();
     let files = || names.iter().filter_map(|entry| Some((parse_any_file_name(&entry.name)?, entry.name.as_str())));
     for (_, name) in files().filter(|(_, name)| name.ends_with(CLEANED)) {
         remove_if_there(io, &directory.join(name))?;
@@ -36,16 +37,26 @@ pub(crate) fn finish_interrupted(io: &dyn Io, directory: &Path) -> Result<(), Er
     Ok(())
 }
 
-/// Refuses a compacted segment that cannot be made from the segments that it would replace. It is in the file at `path` and covers the
-/// offsets from `base` to `end`. No CRC covers offsets, so one flipped bit in its last batch could make it replace all following segments.
-fn check_covered(io: &dyn Io, directory: &Path, path: &Path, logs: &[Offset], base: Offset, end: Offset) -> Result<(), Error> {
+/// Refuses a compacted segment that cannot be made from the segments that it would replace. It is in the file at `path`
+/// and covers the offsets from `base` to `end`. No CRC covers offsets, so one flipped bit in its last batch could make
+/// it replace all following segments.
+fn check_covered(
+    io: &dyn Io,
+    directory: &Path,
+    path: &Path,
+    logs: &[Offset],
+    base: Offset,
+    end: Offset,
+) -> Result<(), Error> {
     let refuse = |reason: String| Err(Error::Corrupt { path: path.to_owned(), position: 0, reason });
     if !logs.iter().any(|of| *of >= end) {
         return refuse(format!("it ends at offset {end}, and would cover the last segment, which is never compacted"));
     }
     let Some(last) = logs.iter().filter(|of| (base..end).contains(*of)).max() else { return Ok(()) };
     match end_of_whole(io, &directory.join(file_name(*last, "log")), *last) {
-        Ok(reaches) if reaches > end => refuse(format!("it ends at offset {end}, within the segment that begins at {last}")),
+        Ok(reaches) if reaches > end => {
+            refuse(format!("it ends at offset {end}, within the segment that begins at {last}"))
+        }
         // A damaged segment is no longer needed.
         Ok(_) | Err(Error::Corrupt { .. }) => Ok(()),
         Err(Error::Io { source, .. }) if is_unreadable(&source) => Ok(()),
@@ -64,20 +75,29 @@ fn forget(io: &dyn Io, directory: &Path, base: Offset, end: Offset) -> Result<()
 /// Segment files with their base offsets, in order.
 type Files = Vec<(Offset, PathBuf)>;
 
-/// The segment files of a log as [`finish_interrupted`] would leave them. `segments` are the files with the names of segments.
+/// The segment files of a log as [`finish_interrupted`] would leave them. `segments` are the files with the names of
+/// segments.
 pub(crate) fn with_swaps(io: &dyn Io, directory: &Path, segments: Files) -> Result<Files, Error> {
     let (segments, refused) = with_good_swaps(io, directory, segments)?;
     refused.into_iter().next().map_or(Ok(segments), Err)
 }
 
 /// As [`with_swaps`], without the compacted segments that [`finish_interrupted`] would refuse, and with their errors.
-pub(crate) fn with_good_swaps(io: &dyn Io, directory: &Path, mut segments: Files) -> Result<(Files, Vec<Error>), Error> {
+pub(crate) fn with_good_swaps(
+    io: &dyn Io,
+    directory: &Path,
+    mut segments: Files,
+) -> Result<(Files, Vec<Error>), Error> {
     let mut refused = Vec::new();
     let logs: Vec<_> = segments.iter().map(|(base, _)| *base).collect();
     for entry in io.list(directory).map_err(Error::io("list", directory))? {
-        let Some(base) = parse_any_file_name(&entry.name).filter(|_| !entry.is_dir && entry.name.ends_with(SWAP)) else { continue };
+        let Some(base) = parse_any_file_name(&entry.name).filter(|_| !entry.is_dir && entry.name.ends_with(SWAP))
+        else {
+            continue;
+        };
         let path = directory.join(entry.name);
-        let end = end_of_whole(io, &path, base).and_then(|end| check_covered(io, directory, &path, &logs, base, end).map(|()| end));
+        let end = end_of_whole(io, &path, base)
+            .and_then(|end| check_covered(io, directory, &path, &logs, base, end).map(|()| end));
         match end {
             Ok(end) => {
                 segments.retain(|(of, _)| !(base..end).contains(of));

@@ -23,12 +23,14 @@ impl KeepRule {
         if record.offset >= self.end {
             return true;
         }
-        // A batch gets its horizon when it is first compacted. From then on there are no older records of the tombstone's key.
+        // A batch gets its horizon when it is first compacted. From then on there are no older records of the
+        // tombstone's key.
         let is_expired = record.offset < self.tombstones_from && horizon.is_some_and(|horizon| horizon < self.now);
         self.is_latest(record) && (record.value.is_some() || !is_expired)
     }
 
-    /// Whether `record` is the last one of its key. Records without a key are older than the topic's compaction, and do not count.
+    /// Whether `record` is the last one of its key. Records without a key are older than the topic's compaction, and do
+    /// not count.
     pub(crate) fn is_latest(&self, record: &Record<'_>) -> bool {
         record.key.is_some_and(|key| self.latest.latest(key).is_none_or(|latest| latest <= record.offset))
     }
@@ -73,7 +75,11 @@ mod tests {
                 value: has_value.then_some(b"v"),
                 headers: Headers::default(),
             };
-            assert_eq!(rule.keeps(&record, horizon.map(Timestamp::from_millis)), stays, "{at} {key:?} {has_value} {horizon:?}");
+            assert_eq!(
+                rule.keeps(&record, horizon.map(Timestamp::from_millis)),
+                stays,
+                "{at} {key:?} {has_value} {horizon:?}"
+            );
         }
     }
 }

@@ -1,8 +1,8 @@
 //! The latest offset of each key, in bounded memory.
 //!
-//! A slot has a 128-bit hash of the key, and the offset. The hash function (SipHash-1-3) has a random key for each run, so clients cannot
-//! choose record keys with equal hashes. Among the 5,000,000 keys of a full default map, two have the same hash once in 10^25 runs. The
-//! older record of the two would then be lost.
+//! A slot has a 128-bit hash of the key, and the offset. The hash function (SipHash-1-3) has a random key for each run,
+//! so clients cannot choose record keys with equal hashes. Among the 5,000,000 keys of a full default map, two have the
+//! same hash once in 10^25 runs. The older record of the two would then be lost.
 
 use std::hash::Hasher as _;
 
@@ -39,9 +39,11 @@ impl std::fmt::Debug for KeyMap {
 }
 
 impl KeyMap {
-    /// A map that needs at most `bytes` bytes, and no more than `records` records with different keys need. `seed` must be random.
+    /// A map that needs at most `bytes` bytes, and no more than `records` records with different keys need. `seed` must
+    /// be random.
     pub(crate) fn new(bytes: usize, records: u64, seed: &[u8; 16]) -> Self {
-        let needed = usize::try_from(records).unwrap_or(usize::MAX).saturating_mul(10).div_ceil(FILLED_OF_TEN).saturating_add(1);
+        let needed =
+            usize::try_from(records).unwrap_or(usize::MAX).saturating_mul(10).div_ceil(FILLED_OF_TEN).saturating_add(1);
         let slots = (bytes / SLOT_BYTES).min(needed);
         let keys_max = slots.saturating_mul(FILLED_OF_TEN) / 10;
         Self { hasher: SipHasher13::new_with_key(seed), slots: vec![Slot::default(); slots], keys: 0, keys_max }

@@ -14,10 +14,10 @@
 //!                    5 rename it to <base>.log, sync dir
 //! ```
 //!
-//! The last batch of the rewritten segments stays, without records if necessary. So a segment still ends where the next one begins, the
-//! log's end never moves, and a reader finds a batch after every offset. Offsets may be missing within a compacted segment. An entry in
-//! `cleaner-offset-checkpoint` records this before the first such segment is installed; in a log without this entry, missing offsets still
-//! count as damage.
+//! The last batch of the rewritten segments stays, without records if necessary. So a segment still ends where the next
+//! one begins, the log's end never moves, and a reader finds a batch after every offset. Offsets may be missing within
+//! a compacted segment. An entry in `cleaner-offset-checkpoint` records this before the first such segment is
+//! installed; in a log without this entry, missing offsets still count as damage.
 
 mod interrupted;
 mod keep_rule;

@@ -13,12 +13,13 @@ pub struct CompactionPolicy {
     pub dirty_ratio_min: f64,
     /// `min.compaction.lag.ms`: the age of a segment's last append before the segment is compacted.
     pub lag_ms_min: i64,
-    /// `max.compaction.lag.ms`: when the first append to the oldest dirty segment is older than this, the log is compacted, whatever its
-    /// dirty ratio is.
+    /// `max.compaction.lag.ms`: when the first append to the oldest dirty segment is older than this, the log is
+    /// compacted, whatever its dirty ratio is.
     pub lag_ms_max: i64,
     /// `delete.retention.ms`: how long tombstones stay after they were first compacted.
     pub delete_retention_ms: i64,
-    /// Tombstones from this offset on stay after that time too, because another replica may still have the values that they delete.
+    /// Tombstones from this offset on stay after that time too, because another replica may still have the values that
+    /// they delete.
     pub tombstones_from: Offset,
     /// `segment.bytes`: the largest size of a compacted segment.
     pub segment_bytes: u64,
@@ -48,9 +49,14 @@ pub(crate) struct SegmentSummary {
     pub(crate) arrivals: Arrivals,
 }
 
-/// The number of segments that may be compacted: sealed ones below the high watermark, up to the first that is too young. The last segment
-/// is the active one.
-pub(crate) fn compactable(segments: &[SegmentSummary], high_watermark: Offset, now: Timestamp, policy: &CompactionPolicy) -> usize {
+/// The number of segments that may be compacted: sealed ones below the high watermark, up to the first that is too
+/// young. The last segment is the active one.
+pub(crate) fn compactable(
+    segments: &[SegmentSummary],
+    high_watermark: Offset,
+    now: Timestamp,
+    policy: &CompactionPolicy,
+) -> usize {
     let youngest = now.millis().saturating_sub(policy.lag_ms_min);
     let may = |pair: &&[SegmentSummary]| pair[1].base <= high_watermark && pair[0].arrivals.last <= youngest;
     segments.windows(2).take_while(may).count()
@@ -65,7 +71,8 @@ pub struct DirtyRatio {
     pub is_overdue: bool,
 }
 
-/// Whether the first `end` segments should be compacted. Those with offsets from `first_dirty` on are dirty. `None` if it is not worth it.
+/// Whether the first `end` segments should be compacted. Those with offsets from `first_dirty` on are dirty. `None` if
+/// it is not worth it.
 pub(crate) fn dirt(
     segments: &[SegmentSummary],
     end: usize,
@@ -83,15 +90,21 @@ pub(crate) fn dirt(
     // Integers below 2^53 are exact.
     #[expect(clippy::cast_precision_loss, reason = "a ratio needs no more digits")]
     let ratio = dirty_bytes as f64 / all_bytes as f64;
-    let oldest =
-        segments[dirty].iter().map(|segment| segment.arrivals).filter(|arrivals| arrivals.is_known()).map(|known| known.first).min();
+    let oldest = segments[dirty]
+        .iter()
+        .map(|segment| segment.arrivals)
+        .filter(|arrivals| arrivals.is_known())
+        .map(|known| known.first)
+        .min();
     let is_overdue = oldest.is_some_and(|oldest| now.millis().saturating_sub(oldest) > policy.lag_ms_max);
     (ratio > policy.dirty_ratio_min || is_overdue).then_some(DirtyRatio { ratio, is_overdue })
 }
 
 /// The dirty segments among the first `end`: those with offsets from `first_dirty` on.
 pub(crate) fn dirty(segments: &[SegmentSummary], end: usize, first_dirty: Offset) -> Range<usize> {
-    let clean = segments[..segments.len().min(end + 1)].partition_point(|segment| segment.base <= first_dirty).saturating_sub(1);
+    let clean = segments[..segments.len().min(end + 1)]
+        .partition_point(|segment| segment.base <= first_dirty)
+        .saturating_sub(1);
     clean.min(end)..end
 }
 
@@ -104,7 +117,8 @@ pub(crate) fn groups(segments: &[SegmentSummary], end: usize, policy: &Compactio
         bytes += segment.bytes;
         match groups.last_mut() {
             Some(group)
-                if bytes <= policy.segment_bytes && next_base.since(segments[group.start].base) <= u64::from(i32::MAX.unsigned_abs()) =>
+                if bytes <= policy.segment_bytes
+                    && next_base.since(segments[group.start].base) <= u64::from(i32::MAX.unsigned_abs()) =>
             {
                 group.end = i + 1;
             }
@@ -131,19 +145,21 @@ mod tests {
         Offset::new(n).unwrap()
     }
 
-    /// Segments of 40 bytes at the offsets 0, 10, 20 and 30, and the active one at 40. Their last appends came at 100, 200, 300, 400 and
-    /// 500 ms, the first ones 50 ms earlier.
+    /// Segments of 40 bytes at the offsets 0, 10, 20 and 30, and the active one at 40. Their last appends came at 100,
+    /// 200, 300, 400 and 500 ms, the first ones 50 ms earlier.
     fn five() -> Vec<SegmentSummary> {
         let arrivals = |n: i64| Arrivals { first: n * 100 + 50, last: n * 100 + 100 };
-        (0..5).map(|n| SegmentSummary { base: offset(n * 10), bytes: 40, arrivals: arrivals(n.cast_signed()) }).collect()
+        (0..5)
+            .map(|n| SegmentSummary { base: offset(n * 10), bytes: 40, arrivals: arrivals(n.cast_signed()) })
+            .collect()
     }
 
     fn millis(n: i64) -> Timestamp {
         Timestamp::from_millis(n)
     }
 
-    /// The active segment is never compacted, and neither are segments above the high watermark, segments that are too young, and those
-    /// after them.
+    /// The active segment is never compacted, and neither are segments above the high watermark, segments that are too
+    /// young, and those after them.
     #[test]
     fn compactable_segments() {
         for (high_watermark, now, lag, may) in [
@@ -159,13 +175,17 @@ mod tests {
             (45, i64::MIN, 1, 0),
         ] {
             let policy = CompactionPolicy { lag_ms_min: lag, ..policy() };
-            assert_eq!(compactable(&five(), offset(high_watermark), millis(now), &policy), may, "{high_watermark} {now} {lag}");
+            assert_eq!(
+                compactable(&five(), offset(high_watermark), millis(now), &policy),
+                may,
+                "{high_watermark} {now} {lag}"
+            );
         }
         assert_eq!(compactable(&five()[..1], offset(40), millis(1000), &policy()), 0);
     }
 
-    /// A log is compacted when its dirty ratio is above the limit, or when its oldest dirty segment is overdue; never when nothing is
-    /// dirty.
+    /// A log is compacted when its dirty ratio is above the limit, or when its oldest dirty segment is overdue; never
+    /// when nothing is dirty.
     #[test]
     fn logs_are_compacted_when_dirty_or_overdue() {
         for (first_dirty, end, ratio, max_lag, found) in [

@@ -95,7 +95,8 @@ pub(crate) fn rewrite(
     let place = directory.join(file_name(base, "log"));
     let segment = ActiveSegment::over(base, place.clone(), Arc::clone(&file), index_interval_bytes);
     segment.shared().arrivals.set(arrivals_of(group));
-    let mut writer = Writer { path, file, room: &disk.free_space, pace, segment, buffer: Vec::new(), written: 0, synced: 0 };
+    let mut writer =
+        Writer { path, file, room: &disk.free_space, pace, segment, buffer: Vec::new(), written: 0, synced: 0 };
     let mut is_changed = group.len() > 1;
     // The last removed batch, if none was kept after it.
     let mut dropped: Option<StoredBatch> = None;
@@ -112,13 +113,15 @@ pub(crate) fn rewrite(
                 let keeps = |record: &Record<'_>| {
                     let stays = rule.keeps(record, header.delete_horizon());
                     if !stays && (record.key.is_none() || rule.is_latest(record)) {
-                        last_removal = Some(Removal { epoch: LeaderEpoch::new(header.leader_epoch), offset: record.offset });
+                        last_removal =
+                            Some(Removal { epoch: LeaderEpoch::new(header.leader_epoch), offset: record.offset });
                     }
                     stays
                 };
                 batch.retain(horizon, keeps).map_err(ScanError::Batch)?
             };
-            // This batch follows the removed one, which is therefore not the last of the group and can go, even if it had no records.
+            // This batch follows the removed one, which is therefore not the last of the group and can go, even if it
+            // had no records.
             is_changed |= dropped.is_some();
             match left {
                 Retained::Whole => {
@@ -156,7 +159,14 @@ pub(crate) fn rewrite(
     for (old, opened) in group.iter().zip(pins) {
         old.pin(opened);
     }
-    Ok(RewriteResult::Compacted(Compacted { replaces: group.to_vec(), segment: sealed, manifest_entry, indexes, path, last_removal }))
+    Ok(RewriteResult::Compacted(Compacted {
+        replaces: group.to_vec(),
+        segment: sealed,
+        manifest_entry,
+        indexes,
+        path,
+        last_removal,
+    }))
 }
 
 struct Writer<'a> {
@@ -260,7 +270,9 @@ pub(crate) fn each_batch(
     let damage = damage.map_err(Error::io("read", &segment.path))?;
     match (failed, damage) {
         (Some(error), _) => Err(error),
-        (None, Some(reason)) if walk == ScanEnd::Ended => Err(Error::Corrupt { path: segment.path.clone(), position: end, reason }),
+        (None, Some(reason)) if walk == ScanEnd::Ended => {
+            Err(Error::Corrupt { path: segment.path.clone(), position: end, reason })
+        }
         _ => Ok(walk),
     }
 }

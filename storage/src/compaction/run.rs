@@ -1,4 +1,5 @@
-//! Compacts one log: finds the latest offset of each key, and rewrites segments. Runs on its own thread, while the log is written.
+//! Compacts one log: finds the latest offset of each key, and rewrites segments. Runs on its own thread, while the log
+//! is written.
 
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -17,7 +18,8 @@ use crate::files::segment_files::{CLEANED, file_name, remove_if_there};
 use crate::segment::Segment;
 use crate::segment::list::SegmentList;
 
-/// Compacts one log. [`crate::PartitionLog::compactor`] creates it, and [`crate::PartitionLog::install`] installs the compacted segments.
+/// Compacts one log. [`crate::PartitionLog::compactor`] creates it, and [`crate::PartitionLog::install`] installs the
+/// compacted segments.
 #[derive(Debug, Clone)]
 pub struct Compactor {
     home: LogDirectory,
@@ -92,11 +94,12 @@ impl Compactor {
         self.first_dirty(&facts(&self.shared.segments.load()))
     }
 
-    /// Compacts all segments that may be compacted. `install` installs a compacted segment, and returns false if the log has changed so
-    /// that it cannot.
+    /// Compacts all segments that may be compacted. `install` installs a compacted segment, and returns false if the
+    /// log has changed so that it cannot.
     ///
     /// # Errors
-    /// [`Error::Io`], [`Error::Corrupt`], and the errors of `install`. The log may then be partly compacted, but it is intact.
+    /// [`Error::Io`], [`Error::Corrupt`], and the errors of `install`. The log may then be partly compacted, but it is
+    /// intact.
     pub fn round(
         &self,
         round: &CompactionRun,
@@ -128,9 +131,12 @@ impl Compactor {
             return Ok(CompactionResult::Done(CompactionReport::nothing(first_dirty)));
         }
         let pace = RateLimiter::new(Arc::clone(&round.stop), round.io_bytes_per_second);
-        let Some(rule) = map_keys(&segments, dirty, first_dirty, round, &pace)? else { return Ok(CompactionResult::Cancelled) };
+        let Some(rule) = map_keys(&segments, dirty, first_dirty, round, &pace)? else {
+            return Ok(CompactionResult::Cancelled);
+        };
         if self.note.find().is_none() {
-            // This must be saved before the first segment with missing offsets is installed. Otherwise the next start would refuse the log.
+            // This must be saved before the first segment with missing offsets is installed. Otherwise the next start
+            // would refuse the log.
             self.note.set(first_dirty)?;
         }
         let horizon = Timestamp::from_millis(round.now.wall.millis().saturating_add(round.policy.delete_retention_ms));
@@ -195,7 +201,8 @@ impl Compactor {
         remove_if_there(self.home.disk.io.as_ref(), &self.home.directory.join(file_name(group[0].base, CLEANED)))
     }
 
-    /// The first offset that is not compacted. A saved offset after the active segment's first one is wrong and ignored.
+    /// The first offset that is not compacted. A saved offset after the active segment's first one is wrong and
+    /// ignored.
     fn first_dirty(&self, facts: &[SegmentSummary]) -> Offset {
         let active = facts.last().map_or(Offset::ZERO, |active| active.base);
         self.note.find().filter(|noted| *noted <= active).unwrap_or(Offset::ZERO).max(self.shared.log_start())
@@ -222,12 +229,16 @@ impl Compactor {
 }
 
 fn facts(segments: &[Arc<Segment>]) -> Vec<SegmentSummary> {
-    let facts = |segment: &Arc<Segment>| SegmentSummary { base: segment.base, bytes: segment.bytes(), arrivals: segment.arrivals.get() };
+    let facts = |segment: &Arc<Segment>| SegmentSummary {
+        base: segment.base,
+        bytes: segment.bytes(),
+        arrivals: segment.arrivals.get(),
+    };
     segments.iter().map(facts).collect()
 }
 
-/// Finds the latest offset of each key in the dirty segments, up to their end or to the first batch whose keys do not fit into memory.
-/// `None` if the run was cancelled.
+/// Finds the latest offset of each key in the dirty segments, up to their end or to the first batch whose keys do not
+/// fit into memory. `None` if the run was cancelled.
 fn map_keys(
     segments: &[Arc<Segment>],
     dirty: Range<usize>,

@@ -1,5 +1,5 @@
-//! Checkpoints: text files in the data directory with one offset for each partition. The format is Kafka's: a line with the version, a line
-//! with the number of entries, then one entry a line. A file is replaced atomically.
+//! Checkpoints: text files in the data directory with one offset for each partition. The format is Kafka's: a line with
+//! the version, a line with the number of entries, then one entry a line. A file is replaced atomically.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,9 +21,10 @@ pub const HIGH_WATERMARK: &str = "replication-offset-checkpoint";
 /// The file of log starts. All records below an entry's offset were deleted by a trim or by retention.
 pub const LOG_START: &str = "log-start-offset-checkpoint";
 
-/// A wrong digit would delete records, bring back deleted ones, or make a replica keep records that were never acknowledged. So the last
-/// entry of a file has this topic, and as its offset the CRC-32C of the other entries' lines. Other programs ignore the entry or remove it.
-/// A file without it is accepted. [`RECOVERY_POINT`] has none, because its entries are checked against the logs.
+/// A wrong digit would delete records, bring back deleted ones, or make a replica keep records that were never
+/// acknowledged. So the last entry of a file has this topic, and as its offset the CRC-32C of the other entries' lines.
+/// Other programs ignore the entry or remove it. A file without it is accepted. [`RECOVERY_POINT`] has none, because
+/// its entries are checked against the logs.
 const CHECKSUM: &str = "__checksum";
 
 /// The file of first dirty offsets. All records below an entry's offset were compacted.
@@ -63,7 +64,8 @@ impl OffsetCheckpoint {
         }
     }
 
-    /// Reads a file whose entries may be too low without harm, but must not be lost. They are all 0 if the checksum is wrong.
+    /// Reads a file whose entries may be too low without harm, but must not be lost. They are all 0 if the checksum is
+    /// wrong.
     ///
     /// # Errors
     /// As [`OffsetCheckpoint::open`].
@@ -88,7 +90,8 @@ impl OffsetCheckpoint {
         self.offsets.lock().get(tp).copied()
     }
 
-    /// Sets the given entries and keeps the others. The iterator runs under the lock, so it sees every change that an earlier call saved.
+    /// Sets the given entries and keeps the others. The iterator runs under the lock, so it sees every change that an
+    /// earlier call saved.
     ///
     /// # Errors
     /// [`Error::Io`]. The file then holds the old or the new entries; in memory the old ones stay.
@@ -105,7 +108,8 @@ impl OffsetCheckpoint {
     /// As [`OffsetCheckpoint::set`].
     pub(crate) fn raise(&self, partitions: &[TopicPartition], least: Offset) -> Result<(), Error> {
         let mut offsets = self.offsets.lock();
-        let lower: Vec<_> = partitions.iter().filter(|tp| offsets.get(tp).is_none_or(|offset| *offset < least)).collect();
+        let lower: Vec<_> =
+            partitions.iter().filter(|tp| offsets.get(tp).is_none_or(|offset| *offset < least)).collect();
         if lower.is_empty() {
             return Ok(());
         }
@@ -136,7 +140,8 @@ impl OffsetCheckpoint {
     /// As [`OffsetCheckpoint::set`].
     pub(crate) fn retain(&self, is_kept: impl Fn(&TopicPartition) -> bool) -> Result<(), Error> {
         let mut offsets = self.offsets.lock();
-        let kept: BTreeMap<_, _> = offsets.iter().filter(|(tp, _)| is_kept(tp)).map(|(tp, offset)| (tp.clone(), *offset)).collect();
+        let kept: BTreeMap<_, _> =
+            offsets.iter().filter(|(tp, _)| is_kept(tp)).map(|(tp, offset)| (tp.clone(), *offset)).collect();
         // After a failed write the file may have entries that are not in memory.
         if kept.len() < offsets.len() || self.is_in_doubt.load(Ordering::Relaxed) {
             self.replace(&mut offsets, kept)?;
@@ -144,7 +149,11 @@ impl OffsetCheckpoint {
         Ok(())
     }
 
-    fn replace(&self, offsets: &mut BTreeMap<TopicPartition, Offset>, by: BTreeMap<TopicPartition, Offset>) -> Result<(), Error> {
+    fn replace(
+        &self,
+        offsets: &mut BTreeMap<TopicPartition, Offset>,
+        by: BTreeMap<TopicPartition, Offset>,
+    ) -> Result<(), Error> {
         self.is_in_doubt.store(true, Ordering::Relaxed);
         write_offsets(self.io.as_ref(), &self.path, &by)?;
         self.is_in_doubt.store(false, Ordering::Relaxed);
@@ -243,7 +252,11 @@ pub fn read_offsets(io: &dyn Io, path: &Path) -> Result<BTreeMap<TopicPartition,
     let Some(bytes) = read_small(io, path).map_err(Error::io("read", path))? else {
         return Ok(BTreeMap::new());
     };
-    parse(&bytes).ok_or_else(|| Error::Corrupt { path: path.to_owned(), position: 0, reason: "not a checkpoint of offsets".to_owned() })
+    parse(&bytes).ok_or_else(|| Error::Corrupt {
+        path: path.to_owned(),
+        position: 0,
+        reason: "not a checkpoint of offsets".to_owned(),
+    })
 }
 
 pub(crate) fn parse(bytes: &[u8]) -> Option<BTreeMap<TopicPartition, Offset>> {
@@ -257,9 +270,11 @@ fn parse_unchecked(bytes: &[u8]) -> Option<(BTreeMap<TopicPartition, Offset>, bo
         return None;
     }
     let count: usize = lines.next()?.parse().ok()?;
-    let mut offsets = lines.map(parse_line).collect::<Option<BTreeMap<_, _>>>().filter(|offsets| offsets.len() == count)?;
+    let mut offsets =
+        lines.map(parse_line).collect::<Option<BTreeMap<_, _>>>().filter(|offsets| offsets.len() == count)?;
 
-    let checksums: Vec<_> = offsets.extract_if(.., |tp, _| tp.topic.as_str() == CHECKSUM).map(|(_, sum)| sum.get()).collect();
+    let checksums: Vec<_> =
+        offsets.extract_if(.., |tp, _| tp.topic.as_str() == CHECKSUM).map(|(_, sum)| sum.get()).collect();
     let is_intact = checksums.iter().all(|sum| *sum == u64::from(crc32c::crc32c(lines_of(&offsets).as_bytes())));
     Some((offsets, is_intact))
 }
@@ -312,8 +327,14 @@ mod tests {
             path
         };
 
-        assert_eq!(OffsetCheckpoint::open_or_reset(Arc::clone(&disk), damaged(FIRST_DIRTY)).unwrap().find(&tp), Some(Offset::ZERO));
-        assert_eq!(OffsetCheckpoint::open_or_begin(Arc::clone(&disk), damaged(HIGH_WATERMARK)).unwrap().find(&tp), None);
+        assert_eq!(
+            OffsetCheckpoint::open_or_reset(Arc::clone(&disk), damaged(FIRST_DIRTY)).unwrap().find(&tp),
+            Some(Offset::ZERO)
+        );
+        assert_eq!(
+            OffsetCheckpoint::open_or_begin(Arc::clone(&disk), damaged(HIGH_WATERMARK)).unwrap().find(&tp),
+            None
+        );
         assert!(OffsetCheckpoint::open(Arc::clone(&disk), damaged(LOG_START)).is_err());
     }
 
@@ -325,7 +346,8 @@ mod tests {
         disk.create_dir_all(Path::new("/data")).unwrap();
         let checkpoint = OffsetCheckpoint::open(Arc::new(disk.clone()), path.to_owned()).unwrap();
         let tp = TopicPartition { topic: TopicName::new("a").unwrap(), partition: PartitionIndex::new(0) };
-        let failure = Failure { on: Some(Operation::SyncDirectory), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
+        let failure =
+            Failure { on: Some(Operation::SyncDirectory), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
         disk.set_plan(FaultPlan { failures: vec![failure], ..FaultPlan::default() });
         checkpoint.set([(tp.clone(), Offset::MAX)]).unwrap_err();
         assert_eq!((checkpoint.find(&tp), read_offsets(&disk, path).unwrap().len()), (None, 1));

@@ -1,7 +1,8 @@
-//! Whether a node may use a directory as its data directory. This is checked before anything in the directory is changed.
+//! Whether a node may use a directory as its data directory. This is checked before anything in the directory is
+//! changed.
 //!
-//! A node refuses a directory with foreign files (`--data-dir ~`), and one whose `metadata/` is lost. There it would create a new, empty
-//! cluster, to which the partitions would not belong.
+//! A node refuses a directory with foreign files (`--data-dir ~`), and one whose `metadata/` is lost. There it would
+//! create a new, empty cluster, to which the partitions would not belong.
 
 use std::io::ErrorKind;
 use std::path::Path;
@@ -16,8 +17,8 @@ const CURRENT: &str = "metadata/CURRENT";
 /// Names that the message lists.
 const NAMED: usize = 3;
 
-/// Refuses a directory with foreign files, and one that has partitions but no metadata. An empty or missing directory is accepted.
-/// `lost+found`, which file systems create, and empty folders do not count.
+/// Refuses a directory with foreign files, and one that has partitions but no metadata. An empty or missing directory
+/// is accepted. `lost+found`, which file systems create, and empty folders do not count.
 ///
 /// # Errors
 /// [`Error::Directory`].
@@ -35,8 +36,11 @@ pub fn check_place(io: &dyn Io, root: &Path) -> Result<(), Error> {
         (".lock" | "meta.properties.tmp", false) => true,
         _ => is_dir && is_empty(name),
     };
-    let mut foreign: Vec<_> =
-        entries.iter().filter(|entry| !is_nothing(&entry.name, entry.is_dir)).map(|entry| entry.name.as_str()).collect();
+    let mut foreign: Vec<_> = entries
+        .iter()
+        .filter(|entry| !is_nothing(&entry.name, entry.is_dir))
+        .map(|entry| entry.name.as_str())
+        .collect();
     foreign.sort_unstable();
     if foreign.is_empty() {
         return Ok(());
@@ -58,7 +62,8 @@ pub fn check_metadata(io: &dyn Io, root: &Path) -> Result<(), Error> {
     if has_metadata(io, root) {
         return Ok(());
     }
-    let mut partitions: Vec<_> = entries.iter().filter(|entry| entry.is_dir && is_partition(io, &root.join(&entry.name))).collect();
+    let mut partitions: Vec<_> =
+        entries.iter().filter(|entry| entry.is_dir && is_partition(io, &root.join(&entry.name))).collect();
     partitions.sort_by(|a, b| a.name.cmp(&b.name));
     if !partitions.is_empty() {
         let names = listed(&partitions.iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>());
@@ -89,8 +94,8 @@ fn listed(names: &[&str]) -> String {
     if names.len() > NAMED { format!("{named} and {} more", names.len() - NAMED) } else { named }
 }
 
-/// Whether other users of the machine can read the data directory and the metadata, which has the cluster's secret. A node creates both for
-/// its own user only, but does not change the mode of existing ones.
+/// Whether other users of the machine can read the data directory and the metadata, which has the cluster's secret. A
+/// node creates both for its own user only, but does not change the mode of existing ones.
 pub fn is_open_to_others(io: &dyn Io, root: &Path) -> bool {
     let can_enter = |path: &Path| io.mode(path).is_ok_and(|mode| mode & 0o001 != 0);
     can_enter(root) && can_enter(&root.join("metadata"))
@@ -126,7 +131,11 @@ mod tests {
             (&["a/1", "b", "c", "d/2", "e"], &["a", "d"], Some("it holds a, b, c and 2 more.\n")),
             // A folder that only looks like a partition.
             (&["photos-2013/x.jpg"], &["photos-2013"], Some("it holds photos-2013.\n")),
-            (&["meta.properties", "orders-0/partition.metadata"], &["metadata", "orders-0"], Some("log repair --metadata /data")),
+            (
+                &["meta.properties", "orders-0/partition.metadata"],
+                &["metadata", "orders-0"],
+                Some("log repair --metadata /data"),
+            ),
             (&["orders-0/00000000000000000000.log"], &["orders-0"], Some("its metadata/ is lost")),
         ] {
             let disk = Faulty::new();
@@ -136,7 +145,10 @@ mod tests {
             let steps = disk.steps();
             let refused = check_place(&disk, root).err().map(|error| error.to_string());
             assert_eq!(refused.is_some(), says.is_some(), "{files:?}: {refused:?}");
-            assert!(says.is_none_or(|says| refused.as_ref().is_some_and(|refused| refused.contains(says))), "{files:?}: {refused:?}");
+            assert!(
+                says.is_none_or(|says| refused.as_ref().is_some_and(|refused| refused.contains(says))),
+                "{files:?}: {refused:?}"
+            );
             assert_eq!(disk.steps(), steps);
         }
         assert!(check_place(&Faulty::new(), root).is_ok(), "there is none yet");

@@ -11,7 +11,8 @@ use crate::io::{Io, Lock, read_small, write_atomically};
 
 /// The format version of a data directory that has never had a journal. A node refuses versions that it does not know.
 pub const FIRST_FORMAT: u32 = 1;
-/// The format version of a data directory that has `journal/`. After a crash its segments may lack acknowledged records.
+/// The format version of a data directory that has `journal/`. After a crash its segments may lack acknowledged
+/// records.
 pub const JOURNAL_FORMAT: u32 = 2;
 
 /// The ids in `meta.properties`.
@@ -56,7 +57,10 @@ pub(crate) fn read_identity(io: &dyn Io, root: &Path) -> Result<Option<Directory
     let format = match properties.get("tidegate.format").and_then(|version| version.parse::<u32>().ok()) {
         Some(known @ FIRST_FORMAT..=JOURNAL_FORMAT) => known,
         Some(other) => {
-            return Err(refuse(root, &format!("its format version is {other}; this program reads versions up to {JOURNAL_FORMAT}")));
+            return Err(refuse(
+                root,
+                &format!("its format version is {other}; this program reads versions up to {JOURNAL_FORMAT}"),
+            ));
         }
         None => return Err(refuse(root, "meta.properties names no format version: this is no directory of ours")),
     };
@@ -71,7 +75,11 @@ pub(crate) fn read_identity(io: &dyn Io, root: &Path) -> Result<Option<Directory
             format,
         })
     };
-    parsed().map(Some).ok_or_else(|| Error::Corrupt { path, position: 0, reason: "an id is missing or malformed".to_owned() })
+    parsed().map(Some).ok_or_else(|| Error::Corrupt {
+        path,
+        position: 0,
+        reason: "an id is missing or malformed".to_owned(),
+    })
 }
 
 pub(crate) fn refuse(root: &Path, reason: &str) -> Error {

@@ -1,4 +1,5 @@
-//! The first offset of each leader epoch of a log. The file `leader-epoch-checkpoint` in the partition's directory has Kafka's format:
+//! The first offset of each leader epoch of a log. The file `leader-epoch-checkpoint` in the partition's directory has
+//! Kafka's format:
 //!
 //! ```text
 //! 0            version
@@ -7,8 +8,9 @@
 //! 3 52044
 //! ```
 //!
-//! A leader saves its epoch before it writes a record, so the file also has epochs without records. If the file is lost, the epochs are
-//! read from the batches. The file has no checksum, so replicas compare it with the batches before they rely on it.
+//! A leader saves its epoch before it writes a record, so the file also has epochs without records. If the file is
+//! lost, the epochs are read from the batches. The file has no checksum, so replicas compare it with the batches before
+//! they rely on it.
 
 use std::path::Path;
 
@@ -90,8 +92,8 @@ impl LeaderEpochs {
         &self.0
     }
 
-    /// Whether the list begins where the log does. Otherwise it is lost. The list of a compacted log may have been read from its remaining
-    /// batches, so it may begin later.
+    /// Whether the list begins where the log does. Otherwise it is lost. The list of a compacted log may have been read
+    /// from its remaining batches, so it may begin later.
     pub(crate) fn covers(&self, log_start: Offset, was_compacted: bool) -> bool {
         self.0.first().is_some_and(|(_, start)| *start <= log_start || was_compacted)
     }
@@ -107,9 +109,9 @@ impl LeaderEpochs {
         self.0.last().map(|(epoch, _)| *epoch)
     }
 
-    /// Where the records of `epoch` end in a log that ends at `log_end`: at the first offset of the next epoch, or at the log's end. If
-    /// the log has no such epoch, the answer is for the largest smaller one; without one, it is the first offset of the log's first epoch.
-    /// `None` if `epoch` is larger than all epochs of the log.
+    /// Where the records of `epoch` end in a log that ends at `log_end`: at the first offset of the next epoch, or at
+    /// the log's end. If the log has no such epoch, the answer is for the largest smaller one; without one, it is the
+    /// first offset of the log's first epoch. `None` if `epoch` is larger than all epochs of the log.
     pub(crate) fn end_of(&self, epoch: LeaderEpoch, log_end: Offset) -> Option<(LeaderEpoch, Offset)> {
         let later = self.0.partition_point(|(known, _)| known.get() <= epoch.get());
         let found = later.checked_sub(1).map_or(epoch, |place| self.0[place].0);
@@ -120,8 +122,8 @@ impl LeaderEpochs {
         }
     }
 
-    /// Adds `epoch`, which begins at `start` unless it has begun before. Removes later epochs, and epochs that begin after `start`. Returns
-    /// whether anything has changed.
+    /// Adds `epoch`, which begins at `start` unless it has begun before. Removes later epochs, and epochs that begin
+    /// after `start`. Returns whether anything has changed.
     pub(crate) fn begin(&mut self, epoch: LeaderEpoch, start: Offset) -> bool {
         if self.latest() == Some(epoch) {
             return false;
@@ -134,8 +136,8 @@ impl LeaderEpochs {
         true
     }
 
-    /// Removes the epochs whose records all lie before `start`. The first remaining epoch then begins at `start` or later. Returns whether
-    /// anything has changed.
+    /// Removes the epochs whose records all lie before `start`. The first remaining epoch then begins at `start` or
+    /// later. Returns whether anything has changed.
     pub(crate) fn cut_start(&mut self, start: Offset) -> bool {
         let holding = self.0.iter().rposition(|(_, begun)| *begun <= start);
         let Some(holding) = holding.filter(|holding| *holding > 0 || self.0[0].1 < start) else { return false };
@@ -153,8 +155,8 @@ impl LeaderEpochs {
         self.0.len() < before
     }
 
-    /// Removes the epochs that begin at `end` or later. A follower's log is truncated to `end`, and the new leader's history may lack an
-    /// epoch that has no records here. Returns whether anything has changed.
+    /// Removes the epochs that begin at `end` or later. A follower's log is truncated to `end`, and the new leader's
+    /// history may lack an epoch that has no records here. Returns whether anything has changed.
     pub(crate) fn truncate(&mut self, end: Offset) -> bool {
         let before = self.0.len();
         self.0.retain(|(_, begun)| *begun < end);
@@ -186,12 +188,14 @@ mod tests {
         assert_eq!(known.to_text(), "0\n3\n0 0\n3 52044\n4 52044\n");
         known.write(&disk, directory).unwrap();
         assert_eq!(LeaderEpochs::read(&disk, directory).unwrap(), Some(known));
-        for bad in ["", "1\n0\n", "0\n2\n0 0\n", "0\n1\n0 -1\n", "0\n2\n1 0\n1 5\n", "0\n2\n1 5\n2 4\n", "0\n1\nx 1\n"] {
+        for bad in ["", "1\n0\n", "0\n2\n0 0\n", "0\n1\n0 -1\n", "0\n2\n1 0\n1 5\n", "0\n2\n1 5\n2 4\n", "0\n1\nx 1\n"]
+        {
             assert_eq!(LeaderEpochs::parse(bad.as_bytes()), None, "{bad:?}");
         }
     }
 
-    /// A new epoch begins at the log's end, also if the epoch before has no records. An older epoch replaces the later ones.
+    /// A new epoch begins at the log's end, also if the epoch before has no records. An older epoch replaces the later
+    /// ones.
     #[test]
     fn a_new_epoch_replaces_later_ones() {
         let mut known = epochs(&[]);
@@ -207,8 +211,8 @@ mod tests {
         assert_eq!(known, epochs(&[(0, 0)]), "epoch 0 has records already");
     }
 
-    /// Trimming a log keeps the epoch of its first record. Cutting its end removes the epochs behind it; a truncation also removes an epoch
-    /// that begins at the new end.
+    /// Trimming a log keeps the epoch of its first record. Cutting its end removes the epochs behind it; a truncation
+    /// also removes an epoch that begins at the new end.
     #[test]
     fn cuts_keep_the_epochs_of_the_remaining_records() {
         let whole = [(0, 0), (1, 10), (2, 10), (4, 20)];
@@ -222,7 +226,8 @@ mod tests {
             let mut known = epochs(&whole);
             assert_eq!((known.cut_start(offset(start)), &known), (changed, &epochs(left)), "from {start}");
         }
-        for (end, left) in [(30, &whole[..]), (20, &whole[..]), (19, &whole[..3]), (10, &whole[..3]), (9, &whole[..1])] {
+        for (end, left) in [(30, &whole[..]), (20, &whole[..]), (19, &whole[..3]), (10, &whole[..3]), (9, &whole[..1])]
+        {
             let mut known = epochs(&whole);
             assert_eq!((known.cut_end(offset(end)), &known), (left.len() < 4, &epochs(left)), "to {end}");
         }

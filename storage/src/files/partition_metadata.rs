@@ -17,7 +17,8 @@ pub(crate) const METADATA: &str = "partition.metadata";
 pub(crate) fn partition_of(directory: &Path) -> Option<TopicPartition> {
     let name = directory.file_name()?.to_str()?;
     let (topic, partition) = name.rsplit_once('-')?;
-    let tp = TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(partition.parse().ok()?) };
+    let tp =
+        TopicPartition { topic: TopicName::new(topic).ok()?, partition: PartitionIndex::new(partition.parse().ok()?) };
     // `orders-007` is not a partition's directory.
     (tp.to_string() == name).then_some(tp)
 }

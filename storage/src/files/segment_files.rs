@@ -1,4 +1,5 @@
-//! The names of a segment's files, and removing them. As in Kafka, a name is the segment's base offset in 20 digits, and a suffix.
+//! The names of a segment's files, and removing them. As in Kafka, a name is the segment's base offset in 20 digits,
+//! and a suffix.
 
 use std::path::Path;
 
@@ -29,7 +30,10 @@ pub(crate) fn parse_file_name_of(name: &str, suffix: &str) -> Option<Offset> {
 
 /// The base offset in the name of any file of a segment.
 pub(crate) fn parse_any_file_name(name: &str) -> Option<Offset> {
-    base_of(name, &["log", "index", "index.tmp", "timeindex", "timeindex.tmp", "txnindex", "snapshot", "log.cleaned", "log.swap"])
+    base_of(
+        name,
+        &["log", "index", "index.tmp", "timeindex", "timeindex.tmp", "txnindex", "snapshot", "log.cleaned", "log.swap"],
+    )
 }
 
 fn base_of(name: &str, suffixes: &[&str]) -> Option<Offset> {

@@ -1,8 +1,9 @@
 //! How the previous node in a data directory stopped.
 //!
-//! A node that has closed all its logs leaves Kafka's `.kafka_cleanshutdown`. The next start removes it before it writes anything. While a
-//! node runs, `boot-id` has the id of the machine's current boot. So without the marker, a start can tell whether only the process ended,
-//! which loses nothing that was written, or the machine went down, which loses unsynced data.
+//! A node that has closed all its logs leaves Kafka's `.kafka_cleanshutdown`. The next start removes it before it
+//! writes anything. While a node runs, `boot-id` has the id of the machine's current boot. So without the marker, a
+//! start can tell whether only the process ended, which loses nothing that was written, or the machine went down, which
+//! loses unsynced data.
 //!
 //! ```text
 //! .kafka_cleanshutdown    {"version":0,"brokerEpoch":17}
@@ -32,8 +33,8 @@ pub enum PreviousShutdown {
     MachineDown,
 }
 
-/// Reads and removes the markers of the previous node, and notes that a node runs. An unreadable marker counts as missing. `is_new` says
-/// that no node has used the directory before.
+/// Reads and removes the markers of the previous node, and notes that a node runs. An unreadable marker counts as
+/// missing. `is_new` says that no node has used the directory before.
 ///
 /// # Errors
 /// [`Error::Io`] if a marker cannot be removed.
@@ -108,11 +109,15 @@ mod tests {
             assert_eq!(read_small(&stopped, &root.join(CLEAN)).unwrap().unwrap(), br#"{"version":0,"brokerEpoch":17}"#);
             assert_eq!(begin(&stopped, root, false).unwrap(), PreviousShutdown::Clean);
             assert_eq!(begin(&stopped.after_crash(Crash::Kill), root, false).unwrap(), PreviousShutdown::Killed);
-            assert_eq!(begin(&stopped.after_crash(Crash::LoseAll), root, false).unwrap(), PreviousShutdown::MachineDown);
+            assert_eq!(
+                begin(&stopped.after_crash(Crash::LoseAll), root, false).unwrap(),
+                PreviousShutdown::MachineDown
+            );
         }
     }
 
-    /// After a power cut at any moment while the marker is removed, the next start reports a clean shutdown or a power cut, never a kill.
+    /// After a power cut at any moment while the marker is removed, the next start reports a clean shutdown or a power
+    /// cut, never a kill.
     #[test]
     fn removing_the_marker_survives_a_power_cut() {
         let root = Path::new(ROOT);
@@ -144,7 +149,11 @@ mod tests {
             disk.create_dir_all(root).unwrap();
             begin(&disk, root, false).unwrap();
             write_atomically(&disk, &root.join(CLEAN), text.as_bytes()).unwrap();
-            assert_eq!(begin(&disk.after_crash(Crash::Kill), root, false).unwrap(), PreviousShutdown::Killed, "{text:?}");
+            assert_eq!(
+                begin(&disk.after_crash(Crash::Kill), root, false).unwrap(),
+                PreviousShutdown::Killed,
+                "{text:?}"
+            );
         }
     }
 }

@@ -1,8 +1,8 @@
 //! Segments whose sync has failed, and the copies that replace them.
 //!
-//! After a failed `fdatasync` it is unknown what is on the disk. Linux marks the pages as clean: they can still be read, the kernel may
-//! drop them at any time, and a second sync returns 0 without writing them. Therefore the log takes no writes until its last segment is
-//! copied, and a start copies the segment as well.
+//! After a failed `fdatasync` it is unknown what is on the disk. Linux marks the pages as clean: they can still be
+//! read, the kernel may drop them at any time, and a second sync returns 0 without writing them. Therefore the log
+//! takes no writes until its last segment is copied, and a start copies the segment as well.
 //!
 //! ```text
 //!   a sync fails   1 create `sync-failed` in the log's directory   after a kill, the page cache and this file still exist;
@@ -26,7 +26,8 @@ use crate::io::{File, Io};
 /// The marker file. It is empty, and says that a sync of the last segment in its directory has failed.
 pub(crate) const MARKER: &str = "sync-failed";
 
-/// The logs whose last segment has to be copied. They are also kept in memory, since a failing disk may refuse the marker file.
+/// The logs whose last segment has to be copied. They are also kept in memory, since a failing disk may refuse the
+/// marker file.
 #[derive(Debug, Default)]
 pub(crate) struct SuspectSegments(Mutex<BTreeSet<PathBuf>>);
 
@@ -39,8 +40,8 @@ impl SuspectSegments {
     pub(crate) fn add(&self, io: &dyn Io, directory: &Path) {
         self.lock().insert(directory.to_owned());
         let path = directory.join(MARKER);
-        // The marker needs no sync. The page cache and the disk differ only after the process was killed; the marker is then in the page
-        // cache too.
+        // The marker needs no sync. The page cache and the disk differ only after the process was killed; the marker is
+        // then in the page cache too.
         match io.create(&path) {
             Err(error) if error.kind() != std::io::ErrorKind::AlreadyExists => {
                 tracing::error!(path = %path.display(), %error, "the marker of a failed sync was not written: do not kill the node until the partition takes records again");
@@ -94,7 +95,13 @@ impl RewrittenSegment {
     ///
     /// # Errors
     /// [`Error::Io`]; then nothing has changed.
-    pub(crate) fn copy(io: &dyn Io, directory: &Path, base: Offset, from: &dyn File, bytes: u64) -> Result<Self, Error> {
+    pub(crate) fn copy(
+        io: &dyn Io,
+        directory: &Path,
+        base: Offset,
+        from: &dyn File,
+        bytes: u64,
+    ) -> Result<Self, Error> {
         let path = directory.join(file_name(base, CLEANED));
         remove_if_there(io, &path)?;
         let file = io.create(&path).map_err(Error::io("create", &path))?;

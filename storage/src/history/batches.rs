@@ -5,8 +5,8 @@ use std::sync::LazyLock;
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::topic_config::{CleanupPolicy, Durability};
 use tidegate_types::{
-    BatchBuilder, Codec, Encoding, LeaderEpoch, Limits, ProducerStamp, RecordSetBuilder, SequencedBatch, StoredBatch, Timestamp,
-    TopicConfig,
+    BatchBuilder, Codec, Encoding, LeaderEpoch, Limits, ProducerStamp, RecordSetBuilder, SequencedBatch, StoredBatch,
+    Timestamp, TopicConfig,
 };
 
 use super::model::Appended;
@@ -31,15 +31,23 @@ pub(super) struct BatchWriter<'p> {
 }
 
 impl BatchWriter<'_> {
-    /// The producer of the batch that begins at the next offset: none, an idempotency key, or one of three that number their records.
+    /// The producer of the batch that begins at the next offset: none, an idempotency key, or one of three that number
+    /// their records.
     fn next_stamp(&self) -> Option<ProducerStamp> {
         let mut random = SplitMix(self.end ^ 0x5eed_0000);
         match random.below(4) {
             0 | 1 => None,
-            2 => Some(ProducerStamp { id: IDEMPOTENCY_KEY_IDS | (random.next() >> 2).cast_signed(), epoch: 0, sequence: 7 }),
+            2 => Some(ProducerStamp {
+                id: IDEMPOTENCY_KEY_IDS | (random.next() >> 2).cast_signed(),
+                epoch: 0,
+                sequence: 7,
+            }),
             _ => {
-                let far = ProducerStamp { id: 1 + i64::try_from(random.below(3)).unwrap(), epoch: 0, sequence: 1 << 20 };
-                let DuplicateCheck::Gap { expected } = self.plan.check(far, 1) else { return Some(ProducerStamp { sequence: 0, ..far }) };
+                let far =
+                    ProducerStamp { id: 1 + i64::try_from(random.below(3)).unwrap(), epoch: 0, sequence: 1 << 20 };
+                let DuplicateCheck::Gap { expected } = self.plan.check(far, 1) else {
+                    return Some(ProducerStamp { sequence: 0, ..far });
+                };
                 Some(ProducerStamp { sequence: expected, ..far })
             }
         }

@@ -40,35 +40,54 @@ pub(super) fn log(disk: &Faulty, partition: &Partition, random: &mut SplitMix) -
     producers(log, partition)?;
     if model.end > model.start {
         let from = model.start + random.below(model.end - model.start);
-        let result = reader.read(offset(from), offset(model.end), 1, ReadMode::Blocking).map_err(|error| error.to_string())?;
+        let result =
+            reader.read(offset(from), offset(model.end), 1, ReadMode::Blocking).map_err(|error| error.to_string())?;
         let ReadResult::Batches { bytes, next_offset } = result else { return Err(format!("no batches at {from}")) };
         let first = records(bytes)?.into_iter().find(|record| record.offset >= from).map(|record| record.offset);
         let expected = found.iter().find(|record| record.offset >= from).map(|record| record.offset);
         ensure!(first.is_none() || first == expected, "a read at {from} begins with {first:?}, not with {expected:?}");
-        ensure!(expected.is_none_or(|expected| first.is_some() || expected >= next_offset.get()), "a read skipped {expected:?}");
+        ensure!(
+            expected.is_none_or(|expected| first.is_some() || expected >= next_offset.get()),
+            "a read skipped {expected:?}"
+        );
     }
     Ok(())
 }
 
 /// Lookups by time find the same records as a scan.
 fn times(reader: &LogReader, found: &[ReadRecord], end: u64, random: &mut SplitMix) -> Check {
-    let first = |asked: i64| found.iter().find(|record| record.timestamp >= asked).map(|record| (record.offset, record.timestamp));
-    let plain = |found: Option<(Offset, Timestamp)>| found.map(|(offset, timestamp)| (offset.get(), timestamp.millis()));
+    let first = |asked: i64| {
+        found.iter().find(|record| record.timestamp >= asked).map(|record| (record.offset, record.timestamp))
+    };
+    let plain =
+        |found: Option<(Offset, Timestamp)>| found.map(|(offset, timestamp)| (offset.get(), timestamp.millis()));
     let largest = found.iter().map(|record| record.timestamp).max();
     let max = plain(reader.find_max_timestamp(offset(end)).map_err(|error| error.to_string())?);
-    ensure!(max == largest.and_then(first), "the largest timestamp is {:?}, but the lookup returned {max:?}", largest.and_then(first));
+    ensure!(
+        max == largest.and_then(first),
+        "the largest timestamp is {:?}, but the lookup returned {max:?}",
+        largest.and_then(first)
+    );
     for _ in 0..2 {
-        let near = found.get(usize::try_from(random.below(found.len().max(1) as u64)).unwrap()).map_or(0, |record| record.timestamp);
+        let near = found
+            .get(usize::try_from(random.below(found.len().max(1) as u64)).unwrap())
+            .map_or(0, |record| record.timestamp);
         let asked = near + i64::try_from(random.below(5)).unwrap() - 2;
-        let at = plain(reader.find_timestamp(Timestamp::from_millis(asked), offset(end)).map_err(|error| error.to_string())?);
-        ensure!(at == first(asked), "the first record from {asked} on is {:?}, but the lookup returned {at:?}", first(asked));
+        let at = plain(
+            reader.find_timestamp(Timestamp::from_millis(asked), offset(end)).map_err(|error| error.to_string())?,
+        );
+        ensure!(
+            at == first(asked),
+            "the first record from {asked} on is {:?}, but the lookup returned {at:?}",
+            first(asked)
+        );
     }
     Ok(())
 }
 
-/// The last batch of each producer is recognised when it is sent again, also if its records were deleted since. If the log may have
-/// forgotten producers, this must hold for batches whose headers are still in the files. Batches that a truncation has removed are not
-/// recognised.
+/// The last batch of each producer is recognised when it is sent again, also if its records were deleted since. If the
+/// log may have forgotten producers, this must hold for batches whose headers are still in the files. Batches that a
+/// truncation has removed are not recognised.
 fn producers(log: &PartitionLog, partition: &Partition) -> Check {
     let plan = log.producers().plan();
     let last = if partition.may_forget_producers { last_stored(log)? } else { partition.model.last_batches() };
@@ -76,7 +95,9 @@ fn producers(log: &PartitionLog, partition: &Partition) -> Check {
         let verdict = plan.check(stamp, u32::try_from(end - first + 1).unwrap());
         // Later batches of a producer may have been compacted.
         let is_recognised = verdict == (DuplicateCheck::Written { offset: offset(first) })
-            || partition.may_forget_producers && matches!(verdict, DuplicateCheck::Forgotten { .. }) && !stamp.is_idempotency_key();
+            || partition.may_forget_producers
+                && matches!(verdict, DuplicateCheck::Forgotten { .. })
+                && !stamp.is_idempotency_key();
         ensure!(is_recognised, "{stamp:?} was written at {first}, but the check returned {verdict:?}");
     }
     for (stamp, records) in &partition.model.truncated {
@@ -87,7 +108,8 @@ fn producers(log: &PartitionLog, partition: &Partition) -> Check {
     Ok(())
 }
 
-/// The last batch of each producer whose header is still in a file, also before the log's start: its stamp, first and last offset.
+/// The last batch of each producer whose header is still in a file, also before the log's start: its stamp, first and
+/// last offset.
 fn last_stored(log: &PartitionLog) -> Result<BTreeMap<i64, (ProducerStamp, u64, u64)>, String> {
     let mut last = BTreeMap::new();
     for segment in log.reader().segments().iter() {
@@ -105,7 +127,8 @@ fn last_stored(log: &PartitionLog) -> Result<BTreeMap<i64, (ProducerStamp, u64, 
 
 /// `leader-epoch-checkpoint` has the epoch of each record.
 fn epochs(disk: &Faulty, partition: &Partition, found: &[ReadRecord]) -> Check {
-    let bytes = read_small(disk, &partition.directory().join("leader-epoch-checkpoint")).map_err(|error| error.to_string())?;
+    let bytes =
+        read_small(disk, &partition.directory().join("leader-epoch-checkpoint")).map_err(|error| error.to_string())?;
     let text = String::from_utf8(bytes.unwrap_or_default()).map_err(|error| error.to_string())?;
     let entries: Vec<(i32, u64)> = text
         .lines()
@@ -115,13 +138,18 @@ fn epochs(disk: &Faulty, partition: &Partition, found: &[ReadRecord]) -> Check {
         .collect();
     for record in found {
         let saved = entries.iter().rev().find(|(_, start)| *start <= record.offset).map(|(epoch, _)| *epoch);
-        ensure!(saved == Some(record.epoch), "{} was written in epoch {}, but the checkpoint has {saved:?}", record.offset, record.epoch);
+        ensure!(
+            saved == Some(record.epoch),
+            "{} was written in epoch {}, but the checkpoint has {saved:?}",
+            record.offset,
+            record.epoch
+        );
     }
     Ok(())
 }
 
-/// What recovery leaves on the disk: no interrupted compaction or truncation, no files before the first segment, and nothing that
-/// `tidegate log verify` reports.
+/// What recovery leaves on the disk: no interrupted compaction or truncation, no files before the first segment, and
+/// nothing that `tidegate log verify` reports.
 pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
     let Some(log) = &partition.log else { return Ok(()) };
     let first = log.reader().segments().first().map_or(0, |segment| segment.base.get());
@@ -131,7 +159,11 @@ pub(super) fn files(disk: &Faulty, partition: &Partition) -> Check {
         let base = entry.name.split_once('.').and_then(|(base, _)| base.parse::<u64>().ok());
         // The state of producers is needed longer than their records.
         let is_kept = entry.name.ends_with(".idempotency");
-        ensure!(is_kept || base.is_none_or(|base| base >= first), "{} lies before the first segment, {first}", entry.name);
+        ensure!(
+            is_kept || base.is_none_or(|base| base >= first),
+            "{} lies before the first segment, {first}",
+            entry.name
+        );
     }
     let mut findings = inspect::verify(disk, &partition.directory()).map_err(|error| error.to_string())?.findings;
     // With `durability=replicated` a power cut may take records that were readable. This is reported, but correct.

@@ -1,5 +1,5 @@
-//! The moves of a history whose data directory has a journal. Its files have room for one to four frames, so they are reused soon.
-//! Some syncs of segments are detached, and run turns later.
+//! The moves of a history whose data directory has a journal. Its files have room for one to four frames, so they are
+//! reused soon. Some syncs of segments are detached, and run turns later.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -28,7 +28,8 @@ impl World {
                     partition.time = time;
                     partition.ahead = ahead;
                     partition.log().advance_producers(moment, i64::MAX);
-                    partition.may_forget_producers |= self.faulty_for > 0 && partition.model.start == partition.model.end;
+                    partition.may_forget_producers |=
+                        self.faulty_for > 0 && partition.model.start == partition.model.end;
                     match partition.write(random, self.now, &format!("{turn}r{round}")) {
                         Outcome::Done if random.one_in(8) && partition.log().can_detach_sync() => {
                             let sync = partition.log().detach_sync();
@@ -55,7 +56,8 @@ impl World {
             let partition = &mut self.partitions[at];
             let Some(sync) = partition.detached.pop_if(|_| random.one_in(2)) else { continue };
             sync.run(|_| ());
-            let outcome = partition.log().take_detached_syncs().map_or_else(|error| partition.failed(error), |()| Outcome::Done);
+            let outcome =
+                partition.log().take_detached_syncs().map_or_else(|error| partition.failed(error), |()| Outcome::Done);
             partition.update_synced_end();
             self.report(format!("   detached sync of {at}: {outcome:?}"));
             self.may_refuse(outcome)?;
@@ -70,7 +72,10 @@ impl World {
         }
         self.run_detached_syncs(random)?;
         for log in self.store.as_ref().unwrap().journal().due() {
-            let due = self.partitions.iter_mut().find(|partition| (partition.topic, partition.tp.partition) == (log.topic, log.partition));
+            let due = self
+                .partitions
+                .iter_mut()
+                .find(|partition| (partition.topic, partition.tp.partition) == (log.topic, log.partition));
             if let Some(partition) = due.filter(|partition| !partition.is_poisoned && !random.one_in(4)) {
                 let outcome = partition.sync();
                 self.report(format!("   settle {}: {outcome:?}", log.partition));

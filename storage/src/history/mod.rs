@@ -1,5 +1,5 @@
-//! Random histories: a seed selects operations on the logs of a data directory, faults of the disk and crashes. After each restart the logs
-//! are compared with a simple model.
+//! Random histories: a seed selects operations on the logs of a data directory, faults of the disk and crashes. After
+//! each restart the logs are compared with a simple model.
 //!
 //! | module | subject |
 //! |---|---|
@@ -15,8 +15,8 @@
 //! | [`scan`] | reading records as a client does |
 //! | [`rot`] | changed bits in all files |
 //!
-//! `make crash SEED=n` plays histories from seed `n` on. A failure is reported with the fewest turns that still fail. `history/README.md`
-//! lists the bugs that these tests are known to find.
+//! `make crash SEED=n` plays histories from seed `n` on. A failure is reported with the fewest turns that still fail.
+//! `history/README.md` lists the bugs that these tests are known to find.
 
 mod batches;
 mod check;
@@ -91,7 +91,10 @@ fn caught<W>(
         Ok(Ok(())) => return Ok(crashes),
         Ok(Err(reason)) => reason,
         Err(panic) => {
-            let text = panic.downcast_ref::<String>().cloned().or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
+            let text = panic
+                .downcast_ref::<String>()
+                .cloned()
+                .or_else(|| panic.downcast_ref::<&str>().map(|text| (*text).to_owned()));
             format!("a panic: {}", text.unwrap_or_default())
         }
     };
@@ -99,7 +102,12 @@ fn caught<W>(
 }
 
 fn play_as(role: Role, journal_bytes: u64, seed: u64, left_out: &[u64]) -> Result<u64, Failure> {
-    caught(seed, World::new(seed, role, journal_bytes), |world| world.play(TURNS, left_out), |world| (world.crashes, world.events))
+    caught(
+        seed,
+        World::new(seed, role, journal_bytes),
+        |world| world.play(TURNS, left_out),
+        |world| (world.crashes, world.events),
+    )
 }
 
 /// Leaves out one turn after the other as long as the history still fails.
@@ -117,8 +125,8 @@ fn shrink(mut failure: Failure, play: Play) -> Failure {
     failure
 }
 
-/// Plays histories from seed `first` on, on all processors, as long as `goes_on` returns true for their number. Returns the number of
-/// histories and of their crashes.
+/// Plays histories from seed `first` on, on all processors, as long as `goes_on` returns true for their number. Returns
+/// the number of histories and of their crashes.
 fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u64, u64) {
     let next = AtomicU64::new(0);
     let crashes = AtomicU64::new(0);
@@ -155,8 +163,8 @@ fn number(variable: &str) -> Option<u64> {
     Some(text.parse().unwrap_or_else(|_| panic!("{variable}={text} is not a number")))
 }
 
-/// Plays `count` histories from seed 1 on. With `SEED` it plays others, for `SECONDS_EACH` seconds (0: until one fails).
-/// Returns their number.
+/// Plays `count` histories from seed 1 on. With `SEED` it plays others, for `SECONDS_EACH` seconds (0: until one
+/// fails). Returns their number.
 fn play_many(play: Play, count: u64) -> u64 {
     let begun = Instant::now();
     let (histories, crashes) = match number("SEED") {
@@ -172,28 +180,33 @@ fn play_many(play: Play, count: u64) -> u64 {
     histories
 }
 
-/// Whatever happens to logs, and wherever the power is cut, also during a start: acknowledged records remain, deleted ones do not come
-/// back, all values are right, compaction keeps the last record of each key, lookups agree with a scan, readers never go back and get no
-/// error, and no start refuses a disk without damage.
+/// Whatever happens to logs, and wherever the power is cut, also during a start: acknowledged records remain, deleted
+/// ones do not come back, all values are right, compaction keeps the last record of each key, lookups agree with a
+/// scan, readers never go back and get no error, and no start refuses a disk without damage.
 #[test]
 fn histories_of_leaders_keep_all_promises() {
     play_many(|seed, left_out| play_as(Role::Leader, 0, seed, left_out), 10_000);
 }
 
-/// The same holds for logs that follow a leader: with gaps between batches, changing epochs and truncations. Records that a truncation has
-/// removed do not come back, and neither do their producers.
+/// The same holds for logs that follow a leader: with gaps between batches, changing epochs and truncations. Records
+/// that a truncation has removed do not come back, and neither do their producers.
 #[test]
 fn histories_of_followers_keep_all_promises() {
     play_many(|seed, left_out| play_as(Role::Follower, 0, seed, left_out), 10_000);
 }
 
-/// The same holds for leaders and followers whose small appends are synced in a journal, also while it is full or has failed, and for a
-/// partition that is removed and comes back.
+/// The same holds for leaders and followers whose small appends are synced in a journal, also while it is full or has
+/// failed, and for a partition that is removed and comes back.
 #[test]
 fn histories_with_a_journal_keep_all_promises() {
     let play: Play = |seed, left_out| {
         let role = if seed % 2 == 0 { Role::Leader } else { Role::Follower };
-        play_as(role, [16 << 10, 16 << 10, 32 << 10, 32 << 10, 64 << 10][usize::try_from(seed % 5).unwrap()], seed, left_out)
+        play_as(
+            role,
+            [16 << 10, 16 << 10, 32 << 10, 32 << 10, 64 << 10][usize::try_from(seed % 5).unwrap()],
+            seed,
+            left_out,
+        )
     };
     let histories = play_many(play, 10_000);
     let freed = journal::FILES_FREED.load(Ordering::Relaxed);

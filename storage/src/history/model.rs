@@ -1,4 +1,5 @@
-//! The expected state of one log: the records that were appended, those that must survive a crash, and those that were deleted.
+//! The expected state of one log: the records that were appended, those that must survive a crash, and those that were
+//! deleted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -111,13 +112,19 @@ impl Model {
                 *self = before;
                 Ok(())
             }
-            (Err(before), Err(after)) => Err(format!("neither the log before the truncation ({before}) nor the log after it ({after})")),
+            (Err(before), Err(after)) => {
+                Err(format!("neither the log before the truncation ({before}) nor the log after it ({after})"))
+            }
         }
     }
 
     fn opened(&mut self, start: u64, end: u64) -> Check {
         ensure!(end >= self.end, "all records below {} must remain, but the log ends at {end}", self.end);
-        ensure!(end <= self.appended.len() as u64, "no record was ever written from {} on, but the log ends at {end}", self.appended.len());
+        ensure!(
+            end <= self.appended.len() as u64,
+            "no record was ever written from {} on, but the log ends at {end}",
+            self.appended.len()
+        );
         let batch_end = end.checked_sub(1).map(|last| self.appended[index(last)].batch_end + 1);
         ensure!(batch_end.is_none_or(|batch_end| batch_end == end), "the log ends at {end}, within a batch");
         ensure!(
@@ -140,7 +147,9 @@ impl Model {
         let batch_end = |offset: &u64| self.appended[index(*offset)].batch_end + 1;
         let kept_end = readable.iter().map(batch_end).filter(|end| end <= to && !is_all).max();
         match kept_end {
-            _ if *is_all => ensure!((start, end) == (*to, *to), "a log that was to begin at {to} is from {start} to {end}"),
+            _ if *is_all => {
+                ensure!((start, end) == (*to, *to), "a log that was to begin at {to} is from {start} to {end}")
+            }
             Some(kept) => ensure!(
                 start == self.start && (kept..=*to).contains(&end),
                 "a log from {} was truncated to {to}, keeps records up to {kept}, and is from {start} to {end}",
@@ -156,7 +165,11 @@ impl Model {
         self.truncated = stamped.map(|(stamp, records)| (stamp, u32::try_from(records).unwrap())).collect();
         self.appended.truncate(index(end));
         // `begin_at` may cut through a batch.
-        self.appended.iter_mut().rev().take_while(|last| last.batch_end >= end).for_each(|last| last.batch_end = end - 1);
+        self.appended
+            .iter_mut()
+            .rev()
+            .take_while(|last| last.batch_end >= end)
+            .for_each(|last| last.batch_end = end - 1);
         for offset in self.appended.len() as u64..end {
             self.appended.push(Appended::gap(offset, None));
         }
@@ -185,7 +198,11 @@ impl Model {
     pub(super) fn youngest(&self, start: u64) -> Option<i64> {
         let from = index(self.start);
         let to = index(start);
-        self.appended[from..to.max(from)].iter().filter(|appended| !appended.is_gap).map(|appended| appended.arrival).max()
+        self.appended[from..to.max(from)]
+            .iter()
+            .filter(|appended| !appended.is_gap)
+            .map(|appended| appended.arrival)
+            .max()
     }
 
     /// The last append was refused and has written nothing.
@@ -216,7 +233,8 @@ impl Model {
 
     /// The last batch of each producer and idempotency key: its stamp, first and last offset.
     pub(super) fn last_batches(&self) -> BTreeMap<i64, (ProducerStamp, u64, u64)> {
-        let batches = (0..).zip(self.written()).filter_map(|(offset, first)| Some((first.stamp?, offset, first.batch_end)));
+        let batches =
+            (0..).zip(self.written()).filter_map(|(offset, first)| Some((first.stamp?, offset, first.batch_end)));
         batches.map(|batch| (batch.0.id, batch)).collect()
     }
 
@@ -254,7 +272,9 @@ impl Model {
             last.extend(appended.key.map(|key| (key, offset)));
         }
         let can_be_read = |offset: u64| read.binary_search_by_key(&offset, |record| record.offset).is_ok();
-        for (offset, appended) in (0..).zip(self.written()).skip(index(self.start)).filter(|(_, appended)| !appended.is_gap) {
+        for (offset, appended) in
+            (0..).zip(self.written()).skip(index(self.start)).filter(|(_, appended)| !appended.is_gap)
+        {
             let latest = appended.key.and_then(|key| last.get(&key).copied()).filter(|_| offset < compacted_below);
             if can_be_read(offset) {
                 let came_back = latest.is_some_and(|latest| latest > offset && !can_be_read(latest));

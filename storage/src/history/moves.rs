@@ -31,7 +31,8 @@ impl World {
             log.advance_producers(moment, i64::MAX);
         }
         // A roll removes a segment whose records are all deleted.
-        partition.may_forget_producers |= is_faulty && ((44..70).contains(&what) || partition.model.start == partition.model.end);
+        partition.may_forget_producers |=
+            is_faulty && ((44..70).contains(&what) || partition.model.start == partition.model.end);
         if partition.is_poisoned && what % 2 == 1 && partition.log.as_ref().is_some_and(|log| !log.is_writable()) {
             return self.mend(turn, at, random);
         }
@@ -48,12 +49,20 @@ impl World {
             return self.append_together(turn, random).map(|()| Next::Continue);
         }
         let (name, outcome) = match what {
-            0..40 => ("append", if partition.is_poisoned { Outcome::Done } else { partition.append(random, self.now, &format!("{turn}")) }),
+            0..40 => (
+                "append",
+                if partition.is_poisoned {
+                    Outcome::Done
+                } else {
+                    partition.append(random, self.now, &format!("{turn}"))
+                },
+            ),
             40..44 => ("sync", if partition.is_poisoned { Outcome::Done } else { partition.sync() }),
             44..49 if !partition.is_poisoned => ("trim", partition.trim(random.below(8).min(random.below(8)) * 143)?),
             49..55 if !partition.is_poisoned => ("expire", partition.expire(moment)?),
             55..60 if !partition.removed.is_empty() => {
-                let trimmed = partition.removed.remove(usize::try_from(random.below(partition.removed.len() as u64)).unwrap());
+                let trimmed =
+                    partition.removed.remove(usize::try_from(random.below(partition.removed.len() as u64)).unwrap());
                 ("remove", trimmed.remove().map_or_else(Outcome::Refused, |()| Outcome::Done))
             }
             60..70 if !partition.is_poisoned && !partition.is_compaction_broken => {
@@ -63,20 +72,33 @@ impl World {
                 self.compact(turn, at, random)?
             }
             70..73 => {
-                let points: BTreeMap<_, _> =
-                    self.partitions.iter().map(|partition| (partition.tp.clone(), partition.log.as_ref().unwrap().synced_end())).collect();
-                let readable = self.partitions.iter().map(|partition| (partition.tp.clone(), offset(partition.high_watermark()))).collect();
+                let points: BTreeMap<_, _> = self
+                    .partitions
+                    .iter()
+                    .map(|partition| (partition.tp.clone(), partition.log.as_ref().unwrap().synced_end()))
+                    .collect();
+                let readable = self
+                    .partitions
+                    .iter()
+                    .map(|partition| (partition.tp.clone(), offset(partition.high_watermark())))
+                    .collect();
                 let store = self.store.as_ref().unwrap();
-                let written = store.write_recovery_points(&points).and_then(|()| store.write_high_watermarks(&readable));
+                let written =
+                    store.write_recovery_points(&points).and_then(|()| store.write_high_watermarks(&readable));
                 ("recovery points", written.map_or_else(Outcome::Refused, |()| Outcome::Done))
             }
             _ => return self.other_move(turn, at, what, random),
         };
-        self.report(format!("{turn}: {name} {at}: {outcome:?}, at step {}, ends {}", self.disk.steps(), self.partitions[at].model.end));
+        self.report(format!(
+            "{turn}: {name} {at}: {outcome:?}, at step {}, ends {}",
+            self.disk.steps(),
+            self.partitions[at].model.end
+        ));
         self.may_refuse(outcome).map(|()| Next::Continue)
     }
 
-    /// A move of a follower: appending the leader's batches, or a truncation. After a truncation a new leader epoch begins.
+    /// A move of a follower: appending the leader's batches, or a truncation. After a truncation a new leader epoch
+    /// begins.
     fn follow(&mut self, turn: u64, at: usize, random: &mut SplitMix) -> Result<Next, String> {
         let partition = &mut self.partitions[at];
         // Collected before a truncation and written behind it, as a node may do.
@@ -88,13 +110,18 @@ impl World {
             6 => ("truncate", partition.truncate(random.below(end + 3), false)?),
             _ => ("begin anew", partition.truncate(random.below(end + 30), true)?),
         };
-        self.report(format!("{turn}: {name} {at}: {outcome:?}, at step {}, ends {}", self.disk.steps(), self.partitions[at].model.end));
+        self.report(format!(
+            "{turn}: {name} {at}: {outcome:?}, at step {}, ends {}",
+            self.disk.steps(),
+            self.partitions[at].model.end
+        ));
         let is_truncated = name != "replicate";
         let is_done = matches!(outcome, Outcome::Done);
         self.may_refuse(outcome)?;
         if is_truncated && random.one_in(2) {
             let store = self.store.as_ref().unwrap();
-            let written = store.write_recovery_points(&old_points).and_then(|()| store.write_high_watermarks(&old_points));
+            let written =
+                store.write_recovery_points(&old_points).and_then(|()| store.write_high_watermarks(&old_points));
             self.may_fail(written)?;
         }
         let partition = &mut self.partitions[at];
@@ -128,7 +155,8 @@ impl World {
                 }
             }
             if self.faulty_for == 0 {
-                check::log(&self.disk, &self.partitions[at], random).map_err(|why| format!("{}, mended: {why}", self.partitions[at].tp))?;
+                check::log(&self.disk, &self.partitions[at], random)
+                    .map_err(|why| format!("{}, mended: {why}", self.partitions[at].tp))?;
             }
         }
         Ok(Next::Continue)
@@ -230,9 +258,15 @@ impl World {
                 Operation::Remove,
             ];
             let on = random.pick(&KINDS);
-            let may_be_full =
-                matches!(on, Operation::Write | Operation::Create | Operation::Rename | Operation::Sync | Operation::SetLength);
-            let kind = if may_be_full && random.one_in(2) { std::io::ErrorKind::StorageFull } else { std::io::ErrorKind::Other };
+            let may_be_full = matches!(
+                on,
+                Operation::Write | Operation::Create | Operation::Rename | Operation::Sync | Operation::SetLength
+            );
+            let kind = if may_be_full && random.one_in(2) {
+                std::io::ErrorKind::StorageFull
+            } else {
+                std::io::ErrorKind::Other
+            };
             let times = random.pick(&[1, 2, u64::MAX]);
             plan.failures.push(Failure { on: Some(on), skip: random.below(6), times, kind });
         }
@@ -261,7 +295,15 @@ impl World {
         });
         let map_bytes = if random.one_in(3) { 480 } else { 1 << 20 };
         let stop = Arc::new(AtomicBool::new(random.one_in(20)));
-        let run = CompactionRun { policy, high_watermark, now: moment, map_bytes, seed: [9; 16], io_bytes_per_second: u64::MAX, stop };
+        let run = CompactionRun {
+            policy,
+            high_watermark,
+            now: moment,
+            map_bytes,
+            seed: [9; 16],
+            io_bytes_per_second: u64::MAX,
+            stop,
+        };
         let mut is_installed = true;
         let mut meanwhile = Ok(Outcome::Done);
         let outcome = compactor.round(&run, &mut |compacted| {
@@ -322,7 +364,8 @@ impl World {
         self.topics += 1;
         self.partitions[at] = Partition::new(tp.clone(), self.topics, draw_config(random));
         let store = self.store.as_ref().unwrap();
-        // If the entries in the checkpoints stay, the files must stay, too: they show that the entries belong to another topic.
+        // If the entries in the checkpoints stay, the files must stay, too: they show that the entries belong to
+        // another topic.
         let removed = store.forget(std::slice::from_ref(&tp)).and_then(|()| store.remove_log(&tp));
         if self.journal_bytes > 0 && removed.is_ok() && random.one_in(2) {
             self.report("   with the same id: it was moved to another node and back".to_owned());

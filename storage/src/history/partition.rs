@@ -35,7 +35,8 @@ pub(super) struct Partition {
     pub(super) is_poisoned: bool,
     /// A compaction has failed in a way that only a restart repairs.
     pub(super) is_compaction_broken: bool,
-    /// The log may have lost the producers of deleted records: the disk was faulty during the deletion, or the log was truncated.
+    /// The log may have lost the producers of deleted records: the disk was faulty during the deletion, or the log was
+    /// truncated.
     pub(super) may_forget_producers: bool,
     pub(super) epoch: i32,
     /// The time by a clock that never jumps.
@@ -99,7 +100,8 @@ impl Partition {
 
     /// A poisoned log takes writes again. It ends where recovery would have ended it, and all of it is synced.
     pub(super) fn mended(&mut self) -> Check {
-        let (start, end, synced) = self.log.as_ref().map(|log| (log.log_start(), log.log_end(), log.synced_end())).unwrap();
+        let (start, end, synced) =
+            self.log.as_ref().map(|log| (log.log_start(), log.log_end(), log.synced_end())).unwrap();
         ensure!(synced == end, "a repaired log shows records that are not synced");
         self.may_forget_producers |= self.model.possible_truncation.is_some();
         // Unsynced records may be gone.
@@ -116,7 +118,11 @@ impl Partition {
 
     /// Records below this offset may be read and compacted.
     pub(super) fn high_watermark(&self) -> u64 {
-        if self.config.durability == Durability::Fsync || self.is_poisoned { self.model.synced_end } else { self.model.end }
+        if self.config.durability == Durability::Fsync || self.is_poisoned {
+            self.model.synced_end
+        } else {
+            self.model.end
+        }
     }
 
     pub(super) fn failed(&mut self, error: Error) -> Outcome {
@@ -218,7 +224,10 @@ impl Partition {
                 ensure!(start == self.model.start || possible.contains(&start), "{start} is not the end of a segment");
                 if expired.by_size + expired.trimmed == 0 {
                     let age = self.model.youngest(start).map_or(i64::MAX, |arrival| self.time - arrival + self.ahead);
-                    ensure!(policy.ms.is_some_and(|ms| age > ms), "records below {start} were deleted, but one is only {age} ms old");
+                    ensure!(
+                        policy.ms.is_some_and(|ms| age > ms),
+                        "records below {start} were deleted, but one is only {age} ms old"
+                    );
                 }
                 self.trimmed(removed, start).map(|()| Outcome::Done)
             }
@@ -263,7 +272,10 @@ impl Partition {
         self.update_synced_end();
         // A follower that fails has written some of the batches.
         let end = self.log().log_end().get();
-        ensure!(appended.is_err() || end == self.model.appended.len() as u64, "the log ends at {end} after replicating {batches:?}");
+        ensure!(
+            appended.is_err() || end == self.model.appended.len() as u64,
+            "the log ends at {end} after replicating {batches:?}"
+        );
         self.epoch = self.log().last_epoch().map_or(self.epoch, |epoch| self.epoch.max(epoch.get()));
         self.model.end = end;
         match appended {

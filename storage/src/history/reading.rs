@@ -1,4 +1,5 @@
-//! Clients that read a log while it changes: one reads from the start to the end, others hold ranges of files and send them later.
+//! Clients that read a log while it changes: one reads from the start to the end, others hold ranges of files and send
+//! them later.
 
 use super::model::Model;
 use super::scan::records;
@@ -84,7 +85,10 @@ impl Clients {
         let found = records(bytes.concat().into())?;
         found.iter().try_for_each(|record| model.check_record(record))?;
         ensure!(found.is_empty() || next_offset.get() > from, "ranges from {from} on are followed by {next_offset}");
-        ensure!(found.iter().all(|record| record.offset < next_offset.get()), "the ranges reach beyond the next offset");
+        ensure!(
+            found.iter().all(|record| record.offset < next_offset.get()),
+            "the ranges reach beyond the next offset"
+        );
         self.held.push(HeldRanges { ranges, bytes });
         Ok(())
     }

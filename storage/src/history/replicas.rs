@@ -1,5 +1,6 @@
-//! Two replicas of one partition on two disks. One leads, the other copies its log. The seed selects appends, fetches, trims, compactions,
-//! changes of the leader, lost disks and crashes. At the end both replicas must have the same records.
+//! Two replicas of one partition on two disks. One leads, the other copies its log. The seed selects appends, fetches,
+//! trims, compactions, changes of the leader, lost disks and crashes. At the end both replicas must have the same
+//! records.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -9,7 +10,8 @@ use std::time::Duration;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::topic_config::{CleanupPolicy, Durability};
 use tidegate_types::{
-    LeaderEpoch, Moment, NodeId, PartitionIndex, SequencedBatch, Timestamp, TopicConfig, TopicId, TopicName, TopicPartition,
+    LeaderEpoch, Moment, NodeId, PartitionIndex, SequencedBatch, Timestamp, TopicConfig, TopicId, TopicName,
+    TopicPartition,
 };
 use uuid::Uuid;
 
@@ -19,7 +21,10 @@ use super::scan::scan;
 use super::world::draw_crash;
 use super::{Check, Failure, ROOT, TURNS, caught, ensure, offset, play_many};
 use crate::io::{Crash, FaultPlan, Faulty, SplitMix};
-use crate::{CompactionPolicy, CompactionRun, Error, PartitionLog, ReadMode, ReadResult, RemovedSegments, ReplacedSegments, Store};
+use crate::{
+    CompactionPolicy, CompactionRun, Error, PartitionLog, ReadMode, ReadResult, RemovedSegments, ReplacedSegments,
+    Store,
+};
 
 struct Replica {
     disk: Faulty,
@@ -215,23 +220,34 @@ impl Replicas {
         if self.must_truncate {
             let mut asked = self.replicas[follower].log().last_epoch();
             while let Some(epoch) = asked {
-                let answer = self.replicas[leader].log().epoch_end(epoch).ok_or_else(|| format!("the leader does not know {epoch:?}"))?;
+                let answer = self.replicas[leader]
+                    .log()
+                    .epoch_end(epoch)
+                    .ok_or_else(|| format!("the leader does not know {epoch:?}"))?;
                 let truncated = self.replicas[follower].log().truncate_to_epoch_end(answer);
                 self.events.push(format!("   epoch {epoch:?} ends at {answer:?}: {truncated:?}"));
                 let Some(next) = self.result(follower, truncated, random)? else { return Ok(()) };
                 asked = next;
             }
             let end = self.replicas[follower].end();
-            ensure!(!self.is_in_sync || end >= self.high_watermark, "the follower was truncated to {end}, below {}", self.high_watermark);
+            ensure!(
+                !self.is_in_sync || end >= self.high_watermark,
+                "the follower was truncated to {end}, below {}",
+                self.high_watermark
+            );
             self.must_truncate = false;
         }
         let reader = self.replicas[leader].log().reader();
         let from = self.replicas[follower].log().log_end();
         let end = self.replicas[leader].log().log_end();
-        let copied = match reader.read(from, end, max_bytes, ReadMode::Blocking).map_err(|error| format!("the leader: {error}"))? {
+        let copied = match reader
+            .read(from, end, max_bytes, ReadMode::Blocking)
+            .map_err(|error| format!("the leader: {error}"))?
+        {
             ReadResult::Batches { bytes, .. } => {
-                let batches: Result<Vec<_>, _> =
-                    StoredBatches::new(bytes).map(|batch| batch.and_then(|batch| SequencedBatch::from_stored(&batch))).collect();
+                let batches: Result<Vec<_>, _> = StoredBatches::new(bytes)
+                    .map(|batch| batch.and_then(|batch| SequencedBatch::from_stored(&batch)))
+                    .collect();
                 let batches = batches.map_err(|error| error.to_string())?;
                 self.replicas[follower].log().append_replicated(&batches)
             }
@@ -268,8 +284,10 @@ impl Replicas {
     fn remove_files(&mut self, at: usize, random: &mut SplitMix) -> Check {
         let removed = std::mem::take(&mut self.replicas[at].removed);
         let replaced = self.replicas[at].replaced.take();
-        let done =
-            removed.into_iter().try_for_each(RemovedSegments::remove).and_then(|()| replaced.map_or(Ok(()), ReplacedSegments::finish));
+        let done = removed
+            .into_iter()
+            .try_for_each(RemovedSegments::remove)
+            .and_then(|()| replaced.map_or(Ok(()), ReplacedSegments::finish));
         self.result(at, done, random).map(|_| ())
     }
 
@@ -284,7 +302,15 @@ impl Replicas {
         }
         let high_watermark = offset(self.high_watermark.min(replica.end()));
         let stop = Arc::default();
-        let run = CompactionRun { policy, high_watermark, now, map_bytes: 1 << 20, seed: [9; 16], io_bytes_per_second: u64::MAX, stop };
+        let run = CompactionRun {
+            policy,
+            high_watermark,
+            now,
+            map_bytes: 1 << 20,
+            seed: [9; 16],
+            io_bytes_per_second: u64::MAX,
+            stop,
+        };
         let compactor = replica.log().compactor();
         let compacted = compactor.round(&run, &mut |compacted| {
             let Some(replaced) = replica.log.as_mut().unwrap().install(compacted)? else { return Ok(false) };
@@ -367,8 +393,8 @@ impl Replicas {
         self.compare()
     }
 
-    /// Both replicas have the same records, and these are the committed ones. Each replica is compacted by itself, so of a compacted log
-    /// only the last record of each key is compared.
+    /// Both replicas have the same records, and these are the committed ones. Each replica is compacted by itself, so
+    /// of a compacted log only the last record of each key is compared.
     fn compare(&self) -> Check {
         let logs: Vec<_> = self.replicas.iter().map(|replica| replica.log.as_ref().unwrap()).collect();
         let start = logs[0].log_start().max(logs[1].log_start()).get();
@@ -396,11 +422,17 @@ impl Replicas {
 }
 
 fn play(seed: u64, left_out: &[u64]) -> Result<u64, Failure> {
-    caught(seed, Replicas::new(seed), |replicas| replicas.play(TURNS, left_out), |replicas| (replicas.crashes, replicas.events))
+    caught(
+        seed,
+        Replicas::new(seed),
+        |replicas| replicas.play(TURNS, left_out),
+        |replicas| (replicas.crashes, replicas.events),
+    )
 }
 
-/// A follower that copies its leader's log has the same records at the same offsets in the end, whatever happens in between: compaction on
-/// both sides, trims, new leaders, truncations, new disks and crashes of either. No committed record is lost.
+/// A follower that copies its leader's log has the same records at the same offsets in the end, whatever happens in
+/// between: compaction on both sides, trims, new leaders, truncations, new disks and crashes of either. No committed
+/// record is lost.
 #[test]
 fn a_follower_has_the_records_of_its_leader() {
     play_many(play, 5_000);

@@ -1,7 +1,8 @@
-//! Changes one bit in each region of each kind of file. The change must be detected or harmless. Readers never get a wrong record.
+//! Changes one bit in each region of each kind of file. The change must be detected or harmless. Readers never get a
+//! wrong record.
 //!
-//! Some data has no checksum: `recovery-point-offset-checkpoint`, `leader-epoch-checkpoint` and the leader epoch of a batch. After a change
-//! there the log may have another epoch, but all records that it returns are right.
+//! Some data has no checksum: `recovery-point-offset-checkpoint`, `leader-epoch-checkpoint` and the leader epoch of a
+//! batch. After a change there the log may have another epoch, but all records that it returns are right.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -25,8 +26,9 @@ fn store(disk: &Faulty) -> Result<Store, Error> {
 
 fn open(partition: &mut Partition, disk: &Faulty) -> Result<Store, String> {
     let store = store(disk).map_err(|error| error.to_string())?;
-    let (log, _) =
-        store.open_log(&partition.tp, partition.topic, &partition.config, Moment::default()).map_err(|error| error.to_string())?;
+    let (log, _) = store
+        .open_log(&partition.tp, partition.topic, &partition.config, Moment::default())
+        .map_err(|error| error.to_string())?;
     partition.opened(log)?;
     Ok(store)
 }
@@ -41,7 +43,15 @@ fn compact(partition: &mut Partition, now: i64) -> Result<(), Error> {
     // Later than all records, some of which have timestamps in the future.
     let now = now + 1_000_000;
     let now = Moment { wall: Timestamp::from_millis(now), monotonic: Duration::from_millis(now.unsigned_abs()) };
-    let run = CompactionRun { policy, high_watermark, now, map_bytes: 1 << 20, seed: [9; 16], io_bytes_per_second: u64::MAX, stop };
+    let run = CompactionRun {
+        policy,
+        high_watermark,
+        now,
+        map_bytes: 1 << 20,
+        seed: [9; 16],
+        io_bytes_per_second: u64::MAX,
+        stop,
+    };
     let mut install = |compacted| match log.install(compacted)? {
         Some(replaced) => replaced.finish().map(|()| true),
         None => Ok(false),
@@ -143,8 +153,8 @@ enum Effect {
     ReadError,
     /// Records have another leader epoch.
     OtherEpoch,
-    /// A batch has another offset between those of its neighbours. This is possible only in a file that compaction has not installed yet:
-    /// no CRC covers offsets, and the file has no index.
+    /// A batch has another offset between those of its neighbours. This is possible only in a file that compaction has
+    /// not installed yet: no CRC covers offsets, and the file has no index.
     OtherOffset,
     /// The directory seems to belong to another topic and was moved aside unchanged.
     MovedAside,
@@ -188,7 +198,8 @@ fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Re
     let mut partition = Partition::new(left.tp.clone(), 5, left.config.clone());
     // The bit may be in the file of the producers.
     partition.may_forget_producers = true;
-    let opened = store(&disk).and_then(|store| store.open_log(&partition.tp, partition.topic, &partition.config, Moment::default()));
+    let opened = store(&disk)
+        .and_then(|store| store.open_log(&partition.tp, partition.topic, &partition.config, Moment::default()));
     let log = match opened {
         Ok((log, _)) => log,
         Err(error) => {
@@ -198,7 +209,8 @@ fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Re
             } else {
                 // The file has its final name already.
                 ensure!(path.extension().is_some_and(|suffix| suffix == "swap"), "{error}, and the file is gone");
-                disk.flip_bit(&path.with_extension(""), byte, bit).map_err(|_| format!("{error}, and the file is gone"))?;
+                disk.flip_bit(&path.with_extension(""), byte, bit)
+                    .map_err(|_| format!("{error}, and the file is gone"))?;
             }
             partition.model = left.model.clone();
             open(&mut partition, &disk).map_err(|again| format!("{error}; and with the bit changed back: {again}"))?;
@@ -238,7 +250,8 @@ fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Re
     match check::log(&disk, &partition, &mut SplitMix(byte)) {
         Ok(()) => Ok(Effect::Harmless),
         Err(why) if why.contains("epoch") => {
-            let may = path.ends_with("leader-epoch-checkpoint") || path.extension().is_some_and(|extension| extension == "log");
+            let may = path.ends_with("leader-epoch-checkpoint")
+                || path.extension().is_some_and(|extension| extension == "log");
             ensure!(may, "{why}");
             Ok(Effect::OtherEpoch)
         }
@@ -249,7 +262,8 @@ fn flip(whole: &Faulty, left: &Partition, path: &Path, byte: u64, bit: u8) -> Re
 /// Changes one bit in about 80 bytes of each file, or in each byte of a smaller one.
 fn flip_all(end: End, seen: &mut BTreeMap<(String, Effect), u64>) -> Check {
     let (whole, partition) = directory(end);
-    let files: Vec<_> = files(&whole, Path::new(ROOT)).into_iter().chain(files(&whole, &partition.directory())).collect();
+    let files: Vec<_> =
+        files(&whole, Path::new(ROOT)).into_iter().chain(files(&whole, &partition.directory())).collect();
     for path in files {
         let name = path.file_name().unwrap().to_str().unwrap();
         // The file's name, or its suffix if the name is an offset.
@@ -257,16 +271,16 @@ fn flip_all(end: End, seen: &mut BTreeMap<(String, Effect), u64>) -> Check {
         let length = whole.length(&path).unwrap();
         for byte in (0..length).step_by(usize::try_from(length / 80 + 1).unwrap()) {
             let bit = u8::try_from((byte * 5 + 1) % 8).unwrap();
-            let effect =
-                flip(&whole, &partition, &path, byte, bit).map_err(|why| format!("{end:?}, {name}, byte {byte}, bit {bit}: {why}"))?;
+            let effect = flip(&whole, &partition, &path, byte, bit)
+                .map_err(|why| format!("{end:?}, {name}, byte {byte}, bit {bit}: {why}"))?;
             *seen.entry((kind.to_owned(), effect)).or_default() += 1;
         }
     }
     Ok(())
 }
 
-/// With a changed bit anywhere in any file, either the start refuses the log and has changed nothing, or readers get right records up to an
-/// error, which `tidegate log verify` finds as well, or the change has no effect.
+/// With a changed bit anywhere in any file, either the start refuses the log and has changed nothing, or readers get
+/// right records up to an error, which `tidegate log verify` finds as well, or the change has no effect.
 #[test]
 fn a_changed_bit_gives_no_wrong_record() {
     let mut seen = BTreeMap::new();
@@ -274,7 +288,8 @@ fn a_changed_bit_gives_no_wrong_record() {
         flip_all(end, &mut seen).unwrap_or_else(|why| panic!("{why}"));
     }
     println!("{seen:#?}");
-    let has = |kind: &str, effect| assert!(seen.contains_key(&(kind.to_owned(), effect)), "{kind} {effect:?}: {seen:?}");
+    let has =
+        |kind: &str, effect| assert!(seen.contains_key(&(kind.to_owned(), effect)), "{kind} {effect:?}: {seen:?}");
     for kind in ["index", "timeindex", "segment-checkpoint", "log.cleaned"] {
         has(kind, Effect::Harmless);
     }

@@ -12,8 +12,11 @@ pub(super) fn scan(reader: &LogReader, start: u64, end: u64, max_bytes: usize) -
     let mut next = start;
     let mut all = Vec::new();
     while next < end {
-        let result = reader.read(offset(next), offset(end), max_bytes, ReadMode::Blocking).map_err(|error| error.to_string())?;
-        let ReadResult::Batches { bytes, next_offset } = result else { return Err(format!("no batches at {next}: {result:?}")) };
+        let result =
+            reader.read(offset(next), offset(end), max_bytes, ReadMode::Blocking).map_err(|error| error.to_string())?;
+        let ReadResult::Batches { bytes, next_offset } = result else {
+            return Err(format!("no batches at {next}: {result:?}"));
+        };
         ensure!(next_offset.get() > next, "a read at {next} below {end} makes no progress");
         all.extend(records(bytes)?.into_iter().filter(|record| record.offset >= next));
         next = next_offset.get();

@@ -50,8 +50,9 @@ impl World {
         let mut random = SplitMix(seed);
         let count = 1 + random.below(3).min(random.below(3));
         let tp = |n| TopicPartition { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(n) };
-        let partitions: Vec<_> =
-            (0..u32::try_from(count).unwrap()).map(|n| Partition::new(tp(n), u64::from(n), draw_config(&mut random))).collect();
+        let partitions: Vec<_> = (0..u32::try_from(count).unwrap())
+            .map(|n| Partition::new(tp(n), u64::from(n), draw_config(&mut random)))
+            .collect();
         Self {
             seed,
             role,
@@ -70,7 +71,8 @@ impl World {
         }
     }
 
-    /// Plays `turns` turns without those in `left_out`. Then it closes all logs, cuts the power, and opens them once more.
+    /// Plays `turns` turns without those in `left_out`. Then it closes all logs, cuts the power, and opens them once
+    /// more.
     pub(super) fn play(&mut self, turns: u64, left_out: &[u64]) -> Check {
         self.start(&mut SplitMix(self.seed ^ 1))?;
         for turn in (0..turns).filter(|turn| !left_out.contains(turn)) {
@@ -119,7 +121,8 @@ impl World {
         self.restart(crash, random)
     }
 
-    /// Whether an operation has succeeded. It may fail only while the disk has faults, and never with [`Error::Corrupt`].
+    /// Whether an operation has succeeded. It may fail only while the disk has faults, and never with
+    /// [`Error::Corrupt`].
     pub(super) fn may_fail<T>(&self, result: Result<T, Error>) -> Result<bool, String> {
         match result {
             Ok(_) => Ok(true),
@@ -153,7 +156,11 @@ impl World {
             let closed = log.close();
             if let Ok(synced) = &closed {
                 partition.model.synced_end = partition.model.end;
-                ensure!(synced.get() == partition.model.end, "the log was closed at {synced}, not at {}", partition.model.end);
+                ensure!(
+                    synced.get() == partition.model.end,
+                    "the log was closed at {synced}, not at {}",
+                    partition.model.end
+                );
                 points.insert(partition.tp.clone(), *synced);
             } else {
                 partition.model.has_failed_sync = true;
@@ -184,7 +191,8 @@ impl World {
     fn crash(&mut self, crash: Crash) {
         // If the disk refuses even the marker of a failed sync, nothing protects a process that is killed alone.
         let has_marker = |partition: &Partition| self.disk.length(&partition.directory().join("sync-failed")).is_ok();
-        let is_unprotected = self.partitions.iter().any(|partition| partition.model.has_failed_sync && !has_marker(partition));
+        let is_unprotected =
+            self.partitions.iter().any(|partition| partition.model.has_failed_sync && !has_marker(partition));
         let crash = if crash == Crash::Kill && is_unprotected { Crash::LoseAll } else { crash };
         self.report(format!("   {crash:?}"));
         self.crashes += 1;
@@ -197,7 +205,8 @@ impl World {
         self.repair_disk();
     }
 
-    /// Starts a process. The power may be cut during the start, and the disk may have faults, but a start on a good disk succeeds.
+    /// Starts a process. The power may be cut during the start, and the disk may have faults, but a start on a good
+    /// disk succeeds.
     fn start(&mut self, random: &mut SplitMix) -> Check {
         for attempt in 0.. {
             if attempt < 3 && random.one_in(3) {
@@ -250,7 +259,8 @@ impl World {
         let now = self.moment();
         let partition = &mut self.partitions[at];
         let was_closed = partition.was_closed;
-        let (log, report) = self.store.as_ref().unwrap().open_log(&partition.tp, partition.topic, &partition.config, now)?;
+        let (log, report) =
+            self.store.as_ref().unwrap().open_log(&partition.tp, partition.topic, &partition.config, now)?;
         let event = format!("   {} opened: {report:?}", partition.tp);
         let fail = |reason: String| Error::Corrupt { path: partition.tp.to_string().into(), position: 0, reason };
         if (report.log_start, report.log_end) != (log.log_start(), log.log_end()) {
@@ -259,7 +269,11 @@ impl World {
         if was_closed && !self.was_faulty && report.scanned_bytes > 0 {
             return Err(fail(format!("the log was closed, but recovery has read it: {report:?}")));
         }
-        partition.opened(log).map_err(|reason| Error::Corrupt { path: partition.tp.to_string().into(), position: 0, reason })?;
+        partition.opened(log).map_err(|reason| Error::Corrupt {
+            path: partition.tp.to_string().into(),
+            position: 0,
+            reason,
+        })?;
         self.events.push(event);
         Ok(())
     }
@@ -274,7 +288,8 @@ impl World {
         }
         // An epoch that a crash has interrupted may have been saved.
         let log = partition.log.as_mut().unwrap();
-        partition.epoch = log.last_epoch().map_or(0, LeaderEpoch::get).max(partition.epoch) + i32::from(random.one_in(3));
+        partition.epoch =
+            log.last_epoch().map_or(0, LeaderEpoch::get).max(partition.epoch) + i32::from(random.one_in(3));
         let begun = log.begin_epoch(LeaderEpoch::new(partition.epoch));
         if !self.may_fail(begun)? && !self.disk.is_off() {
             // As on a node, the partition stays closed. Its next turn ends the process.

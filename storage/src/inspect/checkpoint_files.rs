@@ -49,8 +49,12 @@ impl CheckpointFiles {
         // The recovery points are read first. If a node is running, its logs only grow after that.
         let Self { recovery_points, starts, first_dirty, readable, .. } = &mut files;
         let mut damaged = Vec::new();
-        for (name, into) in [(RECOVERY_POINT, recovery_points), (HIGH_WATERMARK, readable), (LOG_START, starts), (FIRST_DIRTY, first_dirty)]
-        {
+        for (name, into) in [
+            (RECOVERY_POINT, recovery_points),
+            (HIGH_WATERMARK, readable),
+            (LOG_START, starts),
+            (FIRST_DIRTY, first_dirty),
+        ] {
             match read(io, &root.join(name), checkpoint::parse)? {
                 SmallFile::Valid(offsets) => *into = offsets,
                 SmallFile::Absent => {}
@@ -59,7 +63,12 @@ impl CheckpointFiles {
         }
         let finding = |name: &&'static str| {
             if *name == HIGH_WATERMARK {
-                return Finding::note(Kind::OffsetCheckpoint, root.join(name), 0, "not a checkpoint of offsets; the node begins it anew");
+                return Finding::note(
+                    Kind::OffsetCheckpoint,
+                    root.join(name),
+                    0,
+                    "not a checkpoint of offsets; the node begins it anew",
+                );
             }
             let reason = match *name {
                 FIRST_DIRTY => "not a checkpoint of offsets; the node starts with it only if its entries can be read",

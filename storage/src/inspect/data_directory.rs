@@ -37,8 +37,9 @@ pub struct CheckResult {
     pub summary: Summary,
 }
 
-/// Checks a partition's directory once: the CRC and the records of every batch, that no offsets are missing where the log was not
-/// compacted, and that the partition's small files and the data directory's checkpoints agree with the batches.
+/// Checks a partition's directory once: the CRC and the records of every batch, that no offsets are missing where the
+/// log was not compacted, and that the partition's small files and the data directory's checkpoints agree with the
+/// batches.
 ///
 /// # Errors
 /// [`Error::Io`]. Damage is not an error, but a finding in the summary.
@@ -49,11 +50,12 @@ pub fn verify(io: &dyn Io, directory: &Path) -> Result<Summary, Error> {
     Ok(summary)
 }
 
-/// Checks a data directory or a partition's directory, as [`verify`] does, and the journal. A log whose last records are only in the
-/// journal gets a note, and is not checked.
+/// Checks a data directory or a partition's directory, as [`verify`] does, and the journal. A log whose last records
+/// are only in the journal gets a note, and is not checked.
 ///
-/// If a node is running, a batch may be read while it is written, or a file may be removed. Therefore, if there are findings, `again`
-/// decides whether to repeat the check; its argument is the number of checks so far. Only findings that every check reports are kept.
+/// If a node is running, a batch may be read while it is written, or a file may be removed. Therefore, if there are
+/// findings, `again` decides whether to repeat the check; its argument is the number of checks so far. Only findings
+/// that every check reports are kept.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Directory`] if there is nothing to check.
@@ -80,7 +82,10 @@ pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) 
         };
         match settled(again, look) {
             // The topic was deleted during the check.
-            Err(error) if is_root && is_gone(&error) && io.list(&directory).is_err_and(|e| e.kind() == ErrorKind::NotFound) => {}
+            Err(error)
+                if is_root
+                    && is_gone(&error)
+                    && io.list(&directory).is_err_and(|e| e.kind() == ErrorKind::NotFound) => {}
             summary => report.partitions.push(CheckResult { summary: summary?, directory }),
         }
     }
@@ -92,7 +97,10 @@ pub fn verify_all(io: &dyn Io, path: &Path, again: &mut dyn FnMut(u32) -> bool) 
 }
 
 /// Repeats the check until it finds nothing or `again` returns false. Keeps only findings that every check reports.
-fn settled(again: &mut dyn FnMut(u32) -> bool, mut look: impl FnMut() -> Result<Summary, Error>) -> Result<Summary, Error> {
+fn settled(
+    again: &mut dyn FnMut(u32) -> bool,
+    mut look: impl FnMut() -> Result<Summary, Error>,
+) -> Result<Summary, Error> {
     let mut seen = look();
     for looks in 1.. {
         let is_settled = match &seen {
@@ -167,7 +175,8 @@ pub(super) fn check_root(io: &dyn Io, root: &Path) -> Result<Summary, Error> {
     let (directories, _) = partitions(io, root)?;
     let there: Vec<_> = directories.iter().filter_map(|directory| partition_of(directory)).collect();
     let CheckpointFiles { recovery_points, starts, first_dirty, readable, .. } = &checkpoints;
-    for (name, offsets) in [(RECOVERY_POINT, recovery_points), (HIGH_WATERMARK, readable), (LOG_START, starts), (FIRST_DIRTY, first_dirty)]
+    for (name, offsets) in
+        [(RECOVERY_POINT, recovery_points), (HIGH_WATERMARK, readable), (LOG_START, starts), (FIRST_DIRTY, first_dirty)]
     {
         for (tp, offset) in offsets.iter().filter(|(tp, _)| !there.contains(tp)) {
             let path = root.join(name);
@@ -209,11 +218,15 @@ fn check_topics(io: &dyn Io, directories: &[PathBuf], summary: &mut Summary) -> 
     let mut first: BTreeMap<TopicName, (TopicId, &PathBuf)> = BTreeMap::new();
     for directory in directories {
         let path = directory.join("partition.metadata");
-        let (Some(tp), SmallFile::Valid(topic)) = (partition_of(directory), read(io, &path, parse_topic_id)?) else { continue };
+        let (Some(tp), SmallFile::Valid(topic)) = (partition_of(directory), read(io, &path, parse_topic_id)?) else {
+            continue;
+        };
         let (known, of) = *first.entry(tp.topic).or_insert((topic, directory));
         if known != topic {
-            let reason =
-                format!("it names topic id {topic}, but {} names {known}: a node does not open what is of another topic", of.display());
+            let reason = format!(
+                "it names topic id {topic}, but {} names {known}: a node does not open what is of another topic",
+                of.display()
+            );
             summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, reason));
         }
     }

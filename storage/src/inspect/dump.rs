@@ -16,17 +16,24 @@ use crate::files::segment_files::{parse_any_file_name, parse_file_name_of};
 use crate::io::Io;
 use crate::journal::checkpoint::Checkpoint;
 use crate::journal::{self, files::read_frames};
-use crate::producer_state::{IdempotencyConfig, IdempotencyEntry, ProducerEntry, ProducerState, kafka_snapshot, state_file};
+use crate::producer_state::{
+    IdempotencyConfig, IdempotencyEntry, ProducerEntry, ProducerState, kafka_snapshot, state_file,
+};
 use crate::segment::batch_scan::scan;
 use crate::segment::index::{IndexEntry, OffsetIndex};
 use crate::segment::manifest;
 use crate::segment::time_index::TimeIndex;
 
-/// Passes every batch of a `.log` file and its position to `show`. Returns the damage after the last good batch, if there is any.
+/// Passes every batch of a `.log` file and its position to `show`. Returns the damage after the last good batch, if
+/// there is any.
 ///
 /// # Errors
 /// [`Error::Io`].
-pub fn dump(io: &dyn Io, path: &Path, show: &mut dyn FnMut(u64, &StoredBatch) -> Result<(), String>) -> Result<Option<Finding>, Error> {
+pub fn dump(
+    io: &dyn Io,
+    path: &Path,
+    show: &mut dyn FnMut(u64, &StoredBatch) -> Result<(), String>,
+) -> Result<Option<Finding>, Error> {
     let file = io.open(path).map_err(Error::io("open", path))?;
     let mut end = 0;
     let mut counted = |position, batch: &StoredBatch| {
@@ -133,12 +140,17 @@ fn show_journal<E>(
     path: &Path,
     visit: &mut dyn FnMut(&DumpEntry) -> Result<(), E>,
 ) -> Result<Result<Option<Finding>, E>, Error> {
-    let checkpoint = Checkpoint::read(io, path)?.ok_or_else(|| Error::io("read", path)(std::io::ErrorKind::NotFound.into()))?;
+    let checkpoint =
+        Checkpoint::read(io, path)?.ok_or_else(|| Error::io("read", path)(std::io::ErrorKind::NotFound.into()))?;
     let mut shown = Ok(());
     let lost = read_frames(io, path, &checkpoint, &mut |frame| {
         for group in frame.groups.iter().filter(|group| checkpoint.counts(group.entry.log, frame.number)) {
             if shown.is_ok() {
-                shown = visit(&DumpEntry::JournalGroup { frame: frame.number, entry: group.entry, is_whole: group.is_whole() });
+                shown = visit(&DumpEntry::JournalGroup {
+                    frame: frame.number,
+                    entry: group.entry,
+                    is_whole: group.is_whole(),
+                });
             }
         }
     })?;
@@ -175,12 +187,16 @@ fn format_of(path: &Path) -> Option<Format> {
     }
 }
 
-/// Passes the entries of an index, a checkpoint or another small file of at most 64 MiB to `visit`. Returns the damage, if there is any;
-/// the entries of a damaged index are shown as well. An error of `visit` ends the iteration.
+/// Passes the entries of an index, a checkpoint or another small file of at most 64 MiB to `visit`. Returns the damage,
+/// if there is any; the entries of a damaged index are shown as well. An error of `visit` ends the iteration.
 ///
 /// # Errors
 /// [`Error::Io`], also if the file does not exist.
-pub fn show<E>(io: &dyn Io, path: &Path, visit: &mut dyn FnMut(&DumpEntry) -> Result<(), E>) -> Result<Result<Option<Finding>, E>, Error> {
+pub fn show<E>(
+    io: &dyn Io,
+    path: &Path,
+    visit: &mut dyn FnMut(&DumpEntry) -> Result<(), E>,
+) -> Result<Result<Option<Finding>, E>, Error> {
     if path.ends_with(journal::DIRECTORY) {
         return show_journal(io, path, visit);
     }
@@ -195,8 +211,10 @@ pub fn show<E>(io: &dyn Io, path: &Path, visit: &mut dyn FnMut(&DumpEntry) -> Re
             |bytes| OffsetIndex::from_bytes(bytes).is_some(),
             |entry| {
                 let [a, b, c, d, e, f, g, h] = *entry;
-                let IndexEntry { relative, position } =
-                    IndexEntry { relative: u32::from_be_bytes([a, b, c, d]), position: u32::from_be_bytes([e, f, g, h]) };
+                let IndexEntry { relative, position } = IndexEntry {
+                    relative: u32::from_be_bytes([a, b, c, d]),
+                    position: u32::from_be_bytes([e, f, g, h]),
+                };
                 DumpEntry::Index { offset: base + u64::from(relative), position }
             },
         ),
@@ -225,17 +243,24 @@ pub fn show<E>(io: &dyn Io, path: &Path, visit: &mut dyn FnMut(&DumpEntry) -> Re
             known.iter().map(of).collect()
         }),
         Some(Format::Epochs) => all(io, path, Kind::LeaderEpoch, visit, LeaderEpochs::parse, |known| {
-            known.entries().iter().map(|(epoch, start)| DumpEntry::Epoch { epoch: epoch.get(), start: *start }).collect()
+            known
+                .entries()
+                .iter()
+                .map(|(epoch, start)| DumpEntry::Epoch { epoch: epoch.get(), start: *start })
+                .collect()
         }),
         Some(Format::Snapshot) => all(io, path, Kind::Producers, visit, kafka_snapshot::decode, |producers| {
             producers.iter().filter_map(|(id, known)| last_of(*id, known)).collect()
         }),
         Some(Format::Kept) => all(io, path, Kind::Producers, visit, decode_kept, |kept| {
-            kept.producers().filter_map(|(id, known)| last_of(id, known)).chain(kept.all_keys().into_iter().map(DumpEntry::Key)).collect()
+            kept.producers()
+                .filter_map(|(id, known)| last_of(id, known))
+                .chain(kept.all_keys().into_iter().map(DumpEntry::Key))
+                .collect()
         }),
-        Some(Format::Partition) => {
-            all(io, path, Kind::PartitionMetadata, visit, parse_topic_id, |topic| vec![DumpEntry::Partition { topic: *topic }])
-        }
+        Some(Format::Partition) => all(io, path, Kind::PartitionMetadata, visit, parse_topic_id, |topic| {
+            vec![DumpEntry::Partition { topic: *topic }]
+        }),
         Some(Format::Offsets) => all(io, path, Kind::OffsetCheckpoint, visit, checkpoint::parse, |offsets| {
             offsets.iter().map(|(tp, offset)| DumpEntry::Offset { tp: tp.clone(), offset: *offset }).collect()
         }),
@@ -265,7 +290,9 @@ fn entries<const N: usize, E>(
 ) -> Result<Result<Option<Finding>, E>, Error> {
     let bytes = match read(io, path, |bytes| Some(bytes.to_vec()))? {
         SmallFile::Valid(bytes) => bytes,
-        SmallFile::Absent | SmallFile::Damaged => return Ok(Ok(Some(Finding::damage(kind, path, 0, "it is far too large for an index")))),
+        SmallFile::Absent | SmallFile::Damaged => {
+            return Ok(Ok(Some(Finding::damage(kind, path, 0, "it is far too large for an index"))));
+        }
     };
     let (entries, rest) = bytes.as_chunks::<N>();
     for entry in entries {
@@ -275,7 +302,12 @@ fn entries<const N: usize, E>(
     }
     let whole = (bytes.len() - rest.len()) as u64;
     if !rest.is_empty() {
-        return Ok(Ok(Some(Finding::damage(kind, path, whole, format!("{} bytes are left, and an entry has {N}", rest.len())))));
+        return Ok(Ok(Some(Finding::damage(
+            kind,
+            path,
+            whole,
+            format!("{} bytes are left, and an entry has {N}", rest.len()),
+        ))));
     }
     Ok(Ok((!rises(&bytes)).then(|| Finding::damage(kind, path, 0, "its entries do not rise"))))
 }
@@ -303,8 +335,10 @@ fn properties<E>(
     visit: &mut dyn FnMut(&DumpEntry) -> Result<(), E>,
 ) -> Result<Result<Option<Finding>, E>, Error> {
     let lines = |bytes: &[u8]| {
-        let pair =
-            |line: &str| line.split_once('=').map(|(key, value)| DumpEntry::Property { key: key.to_owned(), value: value.to_owned() });
+        let pair = |line: &str| {
+            line.split_once('=')
+                .map(|(key, value)| DumpEntry::Property { key: key.to_owned(), value: value.to_owned() })
+        };
         Some(String::from_utf8_lossy(bytes).lines().filter_map(pair).collect::<Vec<_>>())
     };
     let shown = match read(io, path, lines)? {
@@ -318,7 +352,9 @@ fn properties<E>(
     match read_identity(io, path.parent().unwrap_or(Path::new("."))) {
         Ok(_) => Ok(Ok(None)),
         Err(Error::Corrupt { reason, .. } | Error::Directory { reason, .. }) => finding(reason),
-        Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::InvalidData => finding(source.to_string()),
+        Err(Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::InvalidData => {
+            finding(source.to_string())
+        }
         Err(error) => Err(error),
     }
 }

@@ -93,7 +93,8 @@ impl<E: Copy> Entries<E> {
     }
 }
 
-/// Reads an index next to the segment `log`. An unreadable or far too large file is returned as a single byte, which is not a valid index.
+/// Reads an index next to the segment `log`. An unreadable or far too large file is returned as a single byte, which is
+/// not a valid index.
 pub(super) fn read_index(io: &dyn Io, log: &Path, suffix: &str) -> Result<Option<Vec<u8>>, Error> {
     let path = log.with_extension(suffix);
     match read_small(io, &path) {

@@ -47,7 +47,9 @@ impl JournalCheck {
 
 /// The data directory that has a log's directory.
 pub(super) fn root_of(directory: &Path) -> &Path {
-    directory.parent().map_or(Path::new("/"), |parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
+    directory
+        .parent()
+        .map_or(Path::new("/"), |parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
 }
 
 /// Whether the format version of the data directory is one with a journal.
@@ -55,7 +57,8 @@ fn has_journal(io: &dyn Io, root: &Path) -> bool {
     read_identity(io, root).is_ok_and(|identity| identity.is_some_and(|identity| identity.format >= JOURNAL_FORMAT))
 }
 
-/// Removes the marker of a clean shutdown. A copy of the directory may have left out the empty journal, which is needed from now on.
+/// Removes the marker of a clean shutdown. A copy of the directory may have left out the empty journal, which is needed
+/// from now on.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -70,12 +73,18 @@ pub(super) fn take_back_clean_stop(io: &dyn Io, root: &Path) -> Result<(), Error
 fn replay_as(io: &dyn Io, root: &Path, mode: impl Fn(&Path) -> Result<Mode, Error>) -> Result<Option<Replayed>, Error> {
     let directory = root.join(DIRECTORY);
     let Some(checkpoint) = Checkpoint::read(io, &directory)? else {
-        return if has_journal(io, root) && !shutdown_marker::is_clean(io, root) { Err(checkpoint::lost(&directory)) } else { Ok(None) };
+        return if has_journal(io, root) && !shutdown_marker::is_clean(io, root) {
+            Err(checkpoint::lost(&directory))
+        } else {
+            Ok(None)
+        };
     };
     let directories = if checkpoint.files == 0 { BTreeMap::new() } else { log_directories(io, root)? };
     let target = |directory: &PathBuf| Target::last_segment(io, directory, mode(directory)?);
-    replay(io, &directory, &checkpoint, &mut |log| Some(directories.get(&log).map_or_else(|| Err(no_directory(root, log)), target)))
-        .map(Some)
+    replay(io, &directory, &checkpoint, &mut |log| {
+        Some(directories.get(&log).map_or_else(|| Err(no_directory(root, log)), target))
+    })
+    .map(Some)
 }
 
 /// Reads the journal of the data directory `root`, and compares its groups with the segments.
@@ -111,7 +120,8 @@ pub fn only_in_journal(io: &dyn Io, directory: &Path) -> Result<Option<Finding>,
     Ok(check_journal(io, root_of(directory))?.lacking_in(directory).cloned())
 }
 
-/// Writes all that can be read of the journal into the segments, and syncs them. Damage is an error unless `is_damage_known`.
+/// Writes all that can be read of the journal into the segments, and syncs them. Damage is an error unless
+/// `is_damage_known`.
 ///
 /// # Errors
 /// [`Error::Io`], [`Error::Corrupt`].
@@ -119,7 +129,9 @@ pub(super) fn replay_readable(io: &dyn Io, root: &Path, is_damage_known: bool) -
     let suspects = SuspectSegments::default();
     let mode = |directory: &Path| Ok(if suspects.contains(io, directory)? { Mode::Rewrite } else { Mode::Complete });
     let unless_known = |error: Error| if is_damage_known && error.is_damage() { Ok(()) } else { Err(error) };
-    let Some(replayed) = replay_as(io, root, mode).or_else(|error| unless_known(error).map(|()| None))? else { return Ok(()) };
+    let Some(replayed) = replay_as(io, root, mode).or_else(|error| unless_known(error).map(|()| None))? else {
+        return Ok(());
+    };
     replayed.lost_frames.into_iter().try_for_each(unless_known)?;
     for target in replayed.logs.into_values() {
         let synced = target.and_then(|target| target.sync(io, &suspects).map(|()| target));

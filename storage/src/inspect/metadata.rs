@@ -1,5 +1,5 @@
-//! Restores lost metadata: finds the topics by the partitions' directories, and prepares a directory for new metadata. The crate `cluster`
-//! writes its contents.
+//! Restores lost metadata: finds the topics by the partitions' directories, and prepares a directory for new metadata.
+//! The crate `cluster` writes its contents.
 //!
 //! ```text
 //!   look      lock the directory, read the names and partition.metadata      nothing changes
@@ -73,8 +73,8 @@ impl LostMetadata {
     /// Finds the topics.
     ///
     /// # Errors
-    /// [`Error::Directory`] if the metadata exists, if there are no partitions, if they contradict one another, or if a node uses the
-    /// directory; [`Error::Corrupt`] if `meta.properties` is damaged; [`Error::Io`].
+    /// [`Error::Directory`] if the metadata exists, if there are no partitions, if they contradict one another, or if a
+    /// node uses the directory; [`Error::Corrupt`] if `meta.properties` is damaged; [`Error::Io`].
     pub fn look(io: Arc<dyn Io>, root: &Path) -> Result<Self, Error> {
         let refuse = |reason: String| Error::Directory { path: root.to_owned(), reason };
         let entries = io.list(root).map_err(Error::io("list", root))?;
@@ -87,17 +87,27 @@ impl LostMetadata {
         for directory in directories.filter(|directory| is_partition(io.as_ref(), directory)) {
             let Some(tp) = partition_of(&directory) else { continue };
             if tp.partition.get() >= limits::PARTITIONS_PER_TOPIC_MAX {
-                return Err(refuse(format!("{tp} is no partition: a topic has at most {}", limits::PARTITIONS_PER_TOPIC_MAX)));
+                return Err(refuse(format!(
+                    "{tp} is no partition: a topic has at most {}",
+                    limits::PARTITIONS_PER_TOPIC_MAX
+                )));
             }
             let path = directory.join(METADATA);
-            let id = read_small(io.as_ref(), &path).map_err(Error::io("read", &path))?.and_then(|bytes| parse_topic_id(&bytes));
+            let id = read_small(io.as_ref(), &path)
+                .map_err(Error::io("read", &path))?
+                .and_then(|bytes| parse_topic_id(&bytes));
             found.entry(tp.topic).or_default().insert(tp.partition.get(), (directory, id));
         }
         if found.is_empty() {
             return Err(refuse("it has no partitions that metadata could be made from".to_owned()));
         }
         let lock = lock_root(io.as_ref(), root)?;
-        let drawn = DirectoryIdentity { node_id: NodeId::new(1), directory_id: Uuid::new_v4(), cluster_id: None, format: FIRST_FORMAT };
+        let drawn = DirectoryIdentity {
+            node_id: NodeId::new(1),
+            directory_id: Uuid::new_v4(),
+            cluster_id: None,
+            format: FIRST_FORMAT,
+        };
         let identity = read_identity(io.as_ref(), root)?.unwrap_or(drawn);
         // This file only shows whether the topic was compacted; damage in it is repaired elsewhere.
         let compacted = read_offsets(io.as_ref(), &root.join(FIRST_DIRTY)).unwrap_or_default();
@@ -110,15 +120,17 @@ impl LostMetadata {
             let mut ids: Vec<_> = partitions.values().filter_map(|(_, id)| *id).collect();
             ids.dedup();
             if ids.len() > 1 {
-                let reason =
-                    format!("the partitions of {name} say that they belong to different topics ({METADATA}); move those away that are old");
+                let reason = format!(
+                    "the partitions of {name} say that they belong to different topics ({METADATA}); move those away that are old"
+                );
                 return Err(refuse(reason));
             }
             let id = ids.first().copied().unwrap_or_else(|| TopicId::new(Uuid::new_v4()));
             let count = partitions.keys().last().map_or(0, |last| last + 1);
             let missing = (0..count).filter(|partition| !partitions.contains_key(partition)).collect();
             let was_compacted = compacted.keys().any(|tp| tp.topic == name);
-            unsigned.extend(partitions.into_values().filter(|(_, id)| id.is_none()).map(|(directory, _)| (directory, id)));
+            unsigned
+                .extend(partitions.into_values().filter(|(_, id)| id.is_none()).map(|(directory, _)| (directory, id)));
             topics.push(FoundTopic { id, name, partitions: count, missing, was_compacted });
         }
         let cluster_id = identity.cluster_id.unwrap_or_else(|| ClusterId::new(Uuid::new_v4()));
@@ -152,7 +164,9 @@ impl LostMetadata {
     pub fn begin(&self) -> Result<PathBuf, Error> {
         let path = self.root.join(NEW);
         match self.io.remove_dir_all(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(Error::io("remove", &path)(error)),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::io("remove", &path)(error));
+            }
             _ => {}
         }
         self.io.create_dir_all(&path).map_err(Error::io("create", &path))?;
@@ -161,8 +175,9 @@ impl LostMetadata {
 
     /// Removes the saved offsets of partitions without a directory. With them, the new empty logs could not be opened.
     fn forget_missing(&self) -> Result<(), Error> {
-        let is_missing =
-            |tp: &TopicPartition| self.topics.iter().any(|topic| topic.name == tp.topic && topic.missing.contains(&tp.partition.get()));
+        let is_missing = |tp: &TopicPartition| {
+            self.topics.iter().any(|topic| topic.name == tp.topic && topic.missing.contains(&tp.partition.get()))
+        };
         for name in [RECOVERY_POINT, HIGH_WATERMARK, LOG_START, FIRST_DIRTY] {
             let path = self.root.join(name);
             // A damaged file is repaired elsewhere.
@@ -185,12 +200,18 @@ impl LostMetadata {
         for (directory, topic) in &self.unsigned {
             write_topic_id(self.io.as_ref(), directory, *topic)?;
         }
-        write_identity(self.io.as_ref(), &self.root, &DirectoryIdentity { cluster_id: Some(self.cluster_id), ..self.identity })?;
+        write_identity(
+            self.io.as_ref(),
+            &self.root,
+            &DirectoryIdentity { cluster_id: Some(self.cluster_id), ..self.identity },
+        )?;
         let place = self.root.join("metadata");
         // The rest of the old metadata. An empty directory would prevent the rename, too.
         let aside = self.root.join(format!("metadata.{}-lost", Uuid::new_v4().simple()));
         match self.io.rename(&place, &aside) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(Error::io("rename", &place)(error)),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::io("rename", &place)(error));
+            }
             _ => {}
         }
         let new = self.root.join(NEW);

@@ -1,5 +1,5 @@
-//! Checks, shows and repairs a data directory. Only applying a [`Repair`] changes files; everything else works without a lock, and while a
-//! node is running.
+//! Checks, shows and repairs a data directory. Only applying a [`Repair`] changes files; everything else works without
+//! a lock, and while a node is running.
 //!
 //! | module | subject |
 //! |---|---|
@@ -12,8 +12,8 @@
 //! | `dump` | shows single files |
 //! | `metadata` | restores lost metadata |
 //!
-//! *Damage* is data that is lost or wrong. A *note* is something that the next start corrects: a lost index, a lost checkpoint that only
-//! saves time, or an incomplete write that was never acknowledged.
+//! *Damage* is data that is lost or wrong. A *note* is something that the next start corrects: a lost index, a lost
+//! checkpoint that only saves time, or an incomplete write that was never acknowledged.
 
 mod checkpoint_files;
 mod data_directory;

@@ -21,7 +21,9 @@ use crate::log::without_trimmed;
 use crate::producer_state::{kafka_snapshot, state_file};
 use crate::segment::batch_scan::Damage;
 use crate::segment::manifest::{self, ManifestEntry};
-use crate::segment::order::{check_first_segment, check_log_end, check_segment_start, check_synced_bytes, check_synced_records};
+use crate::segment::order::{
+    check_first_segment, check_log_end, check_segment_start, check_synced_bytes, check_synced_records,
+};
 use crate::segment::torn_tail::{RecoveryBounds, UNSYNCED_BYTES_MAX, why_refused};
 
 /// The result of checking a partition.
@@ -55,7 +57,11 @@ pub(super) struct PartitionCheck {
 ///
 /// # Errors
 /// [`Error::Io`].
-pub(super) fn check_partition(io: &dyn Io, directory: &Path, checkpoints: &CheckpointFiles) -> Result<PartitionCheck, Error> {
+pub(super) fn check_partition(
+    io: &dyn Io,
+    directory: &Path,
+    checkpoints: &CheckpointFiles,
+) -> Result<PartitionCheck, Error> {
     let tp = partition_of(directory);
     // First what speaks of the others: beside a running node it may be older than they are, but not newer.
     let manifest = read(io, &directory.join(manifest::FILE), manifest::parse)?;
@@ -64,7 +70,8 @@ pub(super) fn check_partition(io: &dyn Io, directory: &Path, checkpoints: &Check
     let saved = tp.as_ref().map(|tp| checkpoints.of(tp)).unwrap_or_default();
     let bases = log_files(io, directory)?;
     let is_in_first = |start: &Offset| bases.get(1).is_some_and(|(second, _)| start < second) || bases.len() == 1;
-    // If the log start is lost, the first leader epoch has it. But a trim removes segments, so it must be within the first segment.
+    // If the log start is lost, the first leader epoch has it. But a trim removes segments, so it must be within the
+    // first segment.
     let estimated = epochs.value().and_then(|epochs| epochs.entries().first().map(|(_, start)| *start));
     let estimated = estimated.filter(|_| checkpoints.starts_are_lost()).filter(is_in_first);
     let entries = io.list(directory).map_err(Error::io("list", directory))?;
@@ -126,7 +133,13 @@ impl PartitionCheck {
 
     /// All records below this offset were synced. A log that ends before it has lost records.
     pub(super) fn synced(&self) -> Offset {
-        self.known().iter().map(|known| known.end).max().unwrap_or(Offset::ZERO).max(self.recovery_point).max(self.start)
+        self.known()
+            .iter()
+            .map(|known| known.end)
+            .max()
+            .unwrap_or(Offset::ZERO)
+            .max(self.recovery_point)
+            .max(self.start)
     }
 
     /// The leader epochs in the batches; `None` if they do not ascend.
@@ -193,7 +206,8 @@ impl PartitionCheck {
         Ok(())
     }
 
-    /// Checks that segments follow one another, that no synced record is missing, and the bytes after the last good batches.
+    /// Checks that segments follow one another, that no synced record is missing, and the bytes after the last good
+    /// batches.
     fn check_order(&mut self, io: &dyn Io) -> Result<(), Error> {
         let synced = self.synced();
         let first = self.segments.first().map(|first| first.base);
@@ -209,7 +223,11 @@ impl PartitionCheck {
             }
             expected = seen.damage.is_none().then_some(seen.valid.end);
             if let Some(damage) = &seen.damage {
-                let finding = if place == last { last_damage(io, seen, damage, synced)? } else { damage_in(seen, damage.reason.clone()) };
+                let finding = if place == last {
+                    last_damage(io, seen, damage, synced)?
+                } else {
+                    damage_in(seen, damage.reason.clone())
+                };
                 if finding.kind == Kind::TornTail {
                     self.is_torn = true;
                     expected = Some(seen.valid.end);
@@ -235,12 +253,16 @@ impl PartitionCheck {
             self.summary.find(Finding::damage(Kind::Segment, &self.directory, 0, format!("{reason}{when}")));
         }
         if let Some(dirty) = self.first_dirty.filter(|dirty| *dirty > end) {
-            let reason = format!("cleaner-offset-checkpoint says that it is compacted up to offset {dirty}, but it ends at {end}");
+            let reason = format!(
+                "cleaner-offset-checkpoint says that it is compacted up to offset {dirty}, but it ends at {end}"
+            );
             self.summary.find(Finding::damage(Kind::OffsetCheckpoint, &self.directory, 0, reason));
         }
         if let Some(readable) = self.readable.filter(|readable| *readable > end) {
             // If writes are not synced one by one, a crash of the machine can lose readable records.
-            let reason = format!("replication-offset-checkpoint says that it was readable up to offset {readable}, but it ends at {end}");
+            let reason = format!(
+                "replication-offset-checkpoint says that it was readable up to offset {readable}, but it ends at {end}"
+            );
             self.summary.find(Finding::note(Kind::OffsetCheckpoint, &self.directory, 0, reason));
         }
     }
@@ -293,7 +315,12 @@ impl PartitionCheck {
         let has_batches = self.summary.batches > 0;
         match &self.epochs {
             SmallFile::Absent if has_batches => {
-                self.summary.find(Finding::note(Kind::LeaderEpoch, path, 0, "it is lost; the next start reads the log to write it again"));
+                self.summary.find(Finding::note(
+                    Kind::LeaderEpoch,
+                    path,
+                    0,
+                    "it is lost; the next start reads the log to write it again",
+                ));
             }
             SmallFile::Absent => {}
             SmallFile::Damaged => self.summary.find(Finding::note(
@@ -303,7 +330,11 @@ impl PartitionCheck {
                 "it is damaged; the next start reads the log to write it again",
             )),
             SmallFile::Valid(epochs) => {
-                let end = self.segments.last().filter(|last| last.damage.is_none() || self.is_torn).map(|last| last.valid.end);
+                let end = self
+                    .segments
+                    .last()
+                    .filter(|last| last.damage.is_none() || self.is_torn)
+                    .map(|last| last.valid.end);
                 let beyond = epochs.entries().iter().find(|(_, begun)| end.is_some_and(|end| *begun > end)).copied();
                 let first = epochs.entries().first().copied();
                 if let (Some((epoch, begun)), Some(end)) = (beyond, end) {
@@ -314,8 +345,9 @@ impl PartitionCheck {
                 }
                 let begins = self.segments.first().map_or(self.start, |first| first.base.max(self.start));
                 if let Some((_, begun)) = first.filter(|(_, begun)| *begun < begins && !self.segments.is_empty()) {
-                    let reason =
-                        format!("it begins at offset {begun}, but the log at {begins}: a trim was cut off, or one of both is wrong");
+                    let reason = format!(
+                        "it begins at offset {begun}, but the log at {begins}: a trim was cut off, or one of both is wrong"
+                    );
                     self.summary.find(Finding::note(Kind::LeaderEpoch, path, 0, reason));
                 }
             }
@@ -334,7 +366,9 @@ impl PartitionCheck {
                 let reason = "it is lost, and the node does not open the partition without it";
                 self.summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, reason));
             }
-            SmallFile::Damaged => self.summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, "not a partition's metadata")),
+            SmallFile::Damaged => {
+                self.summary.find(Finding::damage(Kind::PartitionMetadata, path, 0, "not a partition's metadata"))
+            }
             SmallFile::Absent | SmallFile::Valid(_) => {}
         }
     }
@@ -352,13 +386,18 @@ fn last_damage(io: &dyn Io, seen: &SegmentCheck, damage: &Damage, synced: Offset
     let file = io.open(&seen.path).map_err(Error::io("open", &seen.path))?;
     let why = |unsynced_bytes_max| {
         let bounds = RecoveryBounds { recovery_point: synced, unsynced_bytes_max };
-        why_refused(file.as_ref(), seen.valid.bytes, damage, true, seen.valid.end, bounds).map_err(Error::io("read", &seen.path))
+        why_refused(file.as_ref(), seen.valid.bytes, damage, true, seen.valid.end, bounds)
+            .map_err(Error::io("read", &seen.path))
     };
     let Some(refused) = why(Some(UNSYNCED_BYTES_MAX))? else {
-        let reason = format!("{}: the end of a write that was cut off; the next start cuts {} bytes", damage.reason, damage.bytes);
+        let reason = format!(
+            "{}: the end of a write that was cut off; the next start cuts {} bytes",
+            damage.reason, damage.bytes
+        );
         return Ok(Finding::note(Kind::TornTail, &seen.path, seen.valid.bytes, reason));
     };
-    let cuts = if why(None)?.is_none() { " (of a topic with durability=replicated the next start cuts it)" } else { "" };
+    let cuts =
+        if why(None)?.is_none() { " (of a topic with durability=replicated the next start cuts it)" } else { "" };
     Ok(damage_in(seen, format!("{}; {refused}{cuts}", damage.reason)))
 }
 

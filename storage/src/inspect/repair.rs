@@ -1,5 +1,5 @@
-//! Carries out a repair plan step by step, with the data directory locked. Each step can be interrupted: a new plan then contains what is
-//! left to do.
+//! Carries out a repair plan step by step, with the data directory locked. Each step can be interrupted: a new plan
+//! then contains what is left to do.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -26,8 +26,8 @@ use crate::segment::batch_scan::scan;
 use crate::segment::index::INDEX_INTERVAL_BYTES;
 use crate::segment::manifest::{self, ManifestEntry};
 
-/// A repair of a data directory, or of one partition in it. It is planned first and carried out on request. The data directory stays
-/// locked.
+/// A repair of a data directory, or of one partition in it. It is planned first and carried out on request. The data
+/// directory stays locked.
 #[derive(Debug)]
 pub struct Repair {
     io: Arc<dyn Io>,
@@ -40,11 +40,12 @@ pub struct Repair {
 }
 
 impl Repair {
-    /// Checks everything and makes the plans. With `cut_all`, logs that the node would open in spite of damage are cut as well.
+    /// Checks everything and makes the plans. With `cut_all`, logs that the node would open in spite of damage are cut
+    /// as well.
     ///
     /// # Errors
-    /// [`Error::Directory`] if a node uses the directory, if it is not a data directory, or if it has another format version;
-    /// [`Error::Io`].
+    /// [`Error::Directory`] if a node uses the directory, if it is not a data directory, or if it has another format
+    /// version; [`Error::Io`].
     pub fn plan(io: Arc<dyn Io>, path: &Path, cut_all: bool) -> Result<Self, Error> {
         let (_, is_root) = partitions(io.as_ref(), path)?;
         let root = if is_root { path } else { root_of(path) }.to_owned();
@@ -63,7 +64,8 @@ impl Repair {
             Err(error @ Error::Io { .. }) => return Err(error),
             _ => {}
         }
-        let mut repair = Self { io, path: path.to_owned(), root, plans: Vec::new(), rewritten: Vec::new(), _lock: lock };
+        let mut repair =
+            Self { io, path: path.to_owned(), root, plans: Vec::new(), rewritten: Vec::new(), _lock: lock };
         let journal = check_journal(repair.io.as_ref(), &repair.root)?;
         // Until these are done, the files do not show what the logs have.
         let is_journal_first = journal.lacking_logs() > 0 || !journal.damage.is_empty();
@@ -83,14 +85,16 @@ impl Repair {
             plan.left.push("the journal is damaged: repair the whole data directory".to_owned());
             return plan;
         }
-        let entries = self.io.list(&plan.directory).unwrap_or_default().into_iter().filter(|entry| is_damaged && !entry.is_dir);
+        let entries =
+            self.io.list(&plan.directory).unwrap_or_default().into_iter().filter(|entry| is_damaged && !entry.is_dir);
         let mut originals: Vec<_> = entries.map(|entry| plan.directory.join(entry.name)).collect();
         // The checkpoint goes first: without it, the other files do not count.
         originals.sort_unstable_by(|a, b| b.cmp(a));
         plan.actions.push(RepairAction::ReplayJournal);
         plan.actions.extend(originals.into_iter().map(|file| RepairAction::Move { file }));
         plan.actions.push(RepairAction::EmptyJournal);
-        let lost = |found: &Finding| format!("{}: {}; acknowledged records may be lost", found.path.display(), found.reason);
+        let lost =
+            |found: &Finding| format!("{}: {}; acknowledged records may be lost", found.path.display(), found.reason);
         plan.left.extend(check.damage.iter().map(lost));
         plan
     }
@@ -144,14 +148,15 @@ impl Repair {
         Ok(())
     }
 
-    /// The plans of the partitions, after that of the journal and before that of the data directory itself. They have to be carried out in
-    /// this order. If the journal is damaged or has records that segments lack, its plan is the only one; a new plan has the rest.
+    /// The plans of the partitions, after that of the journal and before that of the data directory itself. They have
+    /// to be carried out in this order. If the journal is damaged or has records that segments lack, its plan is the
+    /// only one; a new plan has the rest.
     pub fn plans(&self) -> &[RepairPlan] {
         &self.plans
     }
 
-    /// Carries out one of the [`Repair::plans`]. Returns the directory with the originals, if files were copied or moved. `now` is the
-    /// time, as a part of a file name.
+    /// Carries out one of the [`Repair::plans`]. Returns the directory with the originals, if files were copied or
+    /// moved. `now` is the time, as a part of a file name.
     ///
     /// # Errors
     /// [`Error::Io`]. Finished steps stay done, and a new plan contains the rest.
@@ -176,7 +181,10 @@ impl Repair {
 
 /// The log start after the repair, if it has to be saved.
 fn start_of(check: &PartitionCheck, plan: &RepairPlan) -> Option<Offset> {
-    let raised = plan.actions.iter().find_map(|action| if let RepairAction::RaiseStart { to } = action { Some(*to) } else { None });
+    let raised = plan
+        .actions
+        .iter()
+        .find_map(|action| if let RepairAction::RaiseStart { to } = action { Some(*to) } else { None });
     let first = check.segments.first().map_or(Offset::ZERO, |first| first.base);
     Some(raised.unwrap_or(check.start).max(first)).filter(|start| *start > Offset::ZERO)
 }
@@ -215,7 +223,9 @@ impl RepairRun<'_> {
                 self.io().sync_dir(directory).map_err(Error::io("sync directory", directory))
             }
             RepairAction::Index { .. } => self.index(),
-            RepairAction::Epochs => self.plan.epochs.as_ref().map_or(Ok(()), |epochs| epochs.write(self.io(), directory)),
+            RepairAction::Epochs => {
+                self.plan.epochs.as_ref().map_or(Ok(()), |epochs| epochs.write(self.io(), directory))
+            }
             RepairAction::RaiseStart { to } => self.note(LOG_START, *to),
             RepairAction::Compacted { to } => self.note(FIRST_DIRTY, *to),
             RepairAction::LowerSynced { to } => self.note(RECOVERY_POINT, *to),
@@ -231,7 +241,8 @@ impl RepairRun<'_> {
         }
         let root = &self.repair.root;
         let name = self.plan.directory.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        let taken: Vec<_> = self.io().list(root).map_err(Error::io("list", root))?.into_iter().map(|entry| entry.name).collect();
+        let taken: Vec<_> =
+            self.io().list(root).map_err(Error::io("list", root))?.into_iter().map(|entry| entry.name).collect();
         let named = |count: u32| {
             let count = if count == 1 { String::new() } else { format!(".{count}") };
             let suffix = format!(".repair-{}{count}", self.now);
@@ -286,13 +297,15 @@ impl RepairRun<'_> {
 
     /// Writes indexes, and then the manifest.
     fn index(&self) -> Result<(), Error> {
-        let made = self.plan.indexes.iter().map(|remade| make_indexes(self.io(), remade)).collect::<Result<Vec<_>, _>>()?;
+        let made =
+            self.plan.indexes.iter().map(|remade| make_indexes(self.io(), remade)).collect::<Result<Vec<_>, _>>()?;
         let mut all: Vec<_> = self.plan.manifest.iter().copied().chain(made).collect();
         all.sort_by_key(|known| known.base);
         manifest::write(self.io(), &self.plan.directory, &all)
     }
 
-    /// Sets the partition's entry in a checkpoint of the data directory. A damaged checkpoint is written later, from all logs.
+    /// Sets the partition's entry in a checkpoint of the data directory. A damaged checkpoint is written later, from
+    /// all logs.
     fn note(&self, name: &str, offset: Offset) -> Result<(), Error> {
         let path = self.repair.root.join(name);
         let Some(tp) = partition_of(&self.plan.directory) else { return Ok(()) };
@@ -330,7 +343,10 @@ fn make_indexes(io: &dyn Io, remade: &RebuiltIndex) -> Result<ManifestEntry, Err
     })
     .map_err(Error::io("read", path))?;
     if (segment.bytes(), end) != (remade.bytes, remade.end) {
-        let reason = format!("it ended at byte {} and offset {} when it was looked at, and now does not", remade.bytes, remade.end);
+        let reason = format!(
+            "it ended at byte {} and offset {} when it was looked at, and now does not",
+            remade.bytes, remade.end
+        );
         return Err(Error::Corrupt { path: path.clone(), position: segment.bytes(), reason });
     }
     segment.sync().map_err(Error::io("sync", path))?;

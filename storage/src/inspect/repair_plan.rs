@@ -1,5 +1,5 @@
-//! Plans the repair of a damaged partition from the result of a check. Nothing is deleted: originals are copied or moved to another
-//! directory first.
+//! Plans the repair of a damaged partition from the result of a check. Nothing is deleted: originals are copied or
+//! moved to another directory first.
 //!
 //! ```text
 //!   0..99      100..199       200..299     300..      segments
@@ -8,11 +8,11 @@
 //!              then cut at ×
 //! ```
 //!
-//! If the node opens the log without reading the damaged segment, nothing is cut unless the operator asks for it: readers can continue
-//! after the damage.
+//! If the node opens the log without reading the damaged segment, nothing is cut unless the operator asks for it:
+//! readers can continue after the damage.
 //!
-//! The repair can be interrupted after any action. Nothing is cut before all originals are safe. Until the checkpoints are lowered, the
-//! node refuses the log, or a new plan contains the rest.
+//! The repair can be interrupted after any action. Nothing is cut before all originals are safe. Until the checkpoints
+//! are lowered, the node refuses the log, or a new plan contains the rest.
 
 use std::path::{Path, PathBuf};
 
@@ -245,10 +245,9 @@ pub(super) fn plan(check: &PartitionCheck, cut_all: bool) -> RepairPlan {
         ),
     }
     let records = all().filter(|finding| finding.kind == Kind::Record);
-    plan.left.extend(
-        records
-            .map(|finding| format!("{}, byte {}: {}: the batch stays as it is", finding.path.display(), finding.position, finding.reason)),
-    );
+    plan.left.extend(records.map(|finding| {
+        format!("{}, byte {}: {}: the batch stays as it is", finding.path.display(), finding.position, finding.reason)
+    }));
     plan
 }
 
@@ -288,8 +287,8 @@ fn split<'a>(check: &'a PartitionCheck, cut_all: bool, left: &mut Vec<String>) -
     parts
 }
 
-/// The first offset of a new empty segment, if one is needed: because no segment stays, or because the last one was compacted. The active
-/// segment never is.
+/// The first offset of a new empty segment, if one is needed: because no segment stays, or because the last one was
+/// compacted. The active segment never is.
 fn begin<'a>(check: &'a PartitionCheck, parts: &mut Parts<'a>) -> Option<Offset> {
     let ends_early = parts.end.is_some_and(|end| end < check.start);
     let is_empty = check.segments.is_empty() && check.synced() > Offset::ZERO;
@@ -303,10 +302,15 @@ fn begin<'a>(check: &'a PartitionCheck, parts: &mut Parts<'a>) -> Option<Offset>
 
 fn lost(check: &PartitionCheck, parts: &Parts<'_>, end: Option<Offset>) -> Option<DataLoss> {
     let first = end?.max(check.start);
-    let known = parts.after_gap.iter().chain(&parts.cut).flat_map(|seen| [Some(seen.valid.end), seen.valid_after_damage]);
+    let known =
+        parts.after_gap.iter().chain(&parts.cut).flat_map(|seen| [Some(seen.valid.end), seen.valid_after_damage]);
     let missing = first_is_missing(check).then(|| check.segments.first().map(|first| first.base)).flatten();
     if let Some(begins) = missing.filter(|_| parts.after_gap.is_empty() && parts.cut.is_none()) {
-        return begins.get().checked_sub(1).and_then(Offset::new).map(|last| DataLoss { first: check.start, last: Some(last) });
+        return begins
+            .get()
+            .checked_sub(1)
+            .and_then(Offset::new)
+            .map(|last| DataLoss { first: check.start, last: Some(last) });
     }
     let last = known.flatten().chain([check.synced()]).chain(check.readable).max().filter(|last| *last > first);
     let last = last.and_then(|last| Offset::new(last.get() - 1));
@@ -327,7 +331,10 @@ fn plan_indexes(check: &PartitionCheck, parts: &Parts<'_>, begins: bool, plan: &
         let needs_no_indexes = is_last && seen.indexes == Indexes::Absent;
         match known {
             Some(known)
-                if !is_cut && (is_damaged || seen.needs_no_reading() || needs_no_indexes && seen.matches_manifest == Some(true)) =>
+                if !is_cut
+                    && (is_damaged
+                        || seen.needs_no_reading()
+                        || needs_no_indexes && seen.matches_manifest == Some(true)) =>
             {
                 plan.manifest.push(*known)
             }
@@ -352,7 +359,9 @@ fn plan_epochs(check: &PartitionCheck, parts: &Parts<'_>, plan: &mut RepairPlan)
     let is_made_again = !parts.kept.is_empty() && (is_lost || check.summary.findings.iter().any(is_wrong));
     let is_noted = |written: &LeaderEpochs| match &check.epochs {
         // An epoch is saved before its leader writes. If it is missing, the batch is wrong.
-        SmallFile::Valid(noted) => written.entries().iter().all(|(epoch, _)| noted.entries().iter().any(|(noted, _)| noted == epoch)),
+        SmallFile::Valid(noted) => {
+            written.entries().iter().all(|(epoch, _)| noted.entries().iter().any(|(noted, _)| noted == epoch))
+        }
         SmallFile::Absent | SmallFile::Damaged => true,
     };
     let known = if is_made_again { check.epochs_of_batches().filter(is_noted) } else { check.epochs.value().cloned() };

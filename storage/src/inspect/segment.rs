@@ -1,4 +1,5 @@
-//! Checks one segment by reading all of it, and compares it with its neighbours, its indexes, `segment-checkpoint` and the leader epochs.
+//! Checks one segment by reading all of it, and compares it with its neighbours, its indexes, `segment-checkpoint` and
+//! the leader epochs.
 
 use std::path::{Path, PathBuf};
 
@@ -59,7 +60,8 @@ pub(super) struct SegmentCheck {
     pub(super) indexes_match: bool,
     /// The number of bytes that a start uses without reading them.
     pub(super) unread_bytes: u64,
-    /// The leader epochs in the batches, each with its first offset; `None` if they do not ascend, or if there are too many.
+    /// The leader epochs in the batches, each with its first offset; `None` if they do not ascend, or if there are too
+    /// many.
     pub(super) epochs: Option<Vec<(LeaderEpoch, Offset)>>,
     pub(super) findings: Vec<Finding>,
 }
@@ -119,14 +121,16 @@ pub(super) fn check_segment(io: &dyn Io, expected: SegmentExpectation<'_>) -> Re
         let rest = length.saturating_sub(segment.valid.bytes);
         Damage { bytes: written_behind(file.as_ref(), segment.valid.bytes).unwrap_or(rest), reason }
     });
-    let behind = stop.as_ref().and_then(|_| valid_end_after(file.as_ref(), segment.valid.bytes, length, segment.valid.end));
+    let behind =
+        stop.as_ref().and_then(|_| valid_end_after(file.as_ref(), segment.valid.bytes, length, segment.valid.end));
     Ok(segment.finish(length, stop, behind, has_header(file.as_ref(), 0)))
 }
 
 struct SegmentScan<'a> {
     expected: SegmentExpectation<'a>,
     valid: ValidPart,
-    /// The segment before the first batch that begins too late, and the reason; and the same for the last batch, if it begins too late.
+    /// The segment before the first batch that begins too late, and the reason; and the same for the last batch, if it
+    /// begins too late.
     first_jump: Option<(ValidPart, String)>,
     last_jump: Option<(ValidPart, String)>,
     index: Entries<IndexEntry>,
@@ -151,12 +155,15 @@ impl<'a> SegmentScan<'a> {
                 bytes.as_deref().map(crc32c::crc32c) == Some(known.sums.index)
                     && time_bytes.as_deref().map(crc32c::crc32c) == Some(known.sums.times)
             });
-            index =
-                Entries::new(bytes.as_deref(), IndexEntry::BYTES, |bytes| OffsetIndex::from_bytes(bytes).map(OffsetIndex::into_entries));
-            times =
-                Entries::new(time_bytes.as_deref(), TimeEntry::BYTES, |bytes| TimeIndex::from_bytes(bytes).map(TimeIndex::into_entries));
+            index = Entries::new(bytes.as_deref(), IndexEntry::BYTES, |bytes| {
+                OffsetIndex::from_bytes(bytes).map(OffsetIndex::into_entries)
+            });
+            times = Entries::new(time_bytes.as_deref(), TimeEntry::BYTES, |bytes| {
+                TimeIndex::from_bytes(bytes).map(TimeIndex::into_entries)
+            });
         }
-        let valid = ValidPart { bytes: 0, end: expected.base, batches: 0, records: 0, max_timestamp: i64::MIN, latest: None };
+        let valid =
+            ValidPart { bytes: 0, end: expected.base, batches: 0, records: 0, max_timestamp: i64::MIN, latest: None };
         let mut segment = Self {
             expected,
             valid,
@@ -188,7 +195,8 @@ impl<'a> SegmentScan<'a> {
                 None => self.expected.may_have_gaps && last < self.expected.synced,
             };
             if first <= before.end {
-                // No CRC covers offsets. If the previous batch began too late, the offset of that batch is the wrong one.
+                // No CRC covers offsets. If the previous batch began too late, the offset of that batch is the wrong
+                // one.
                 let Some((earlier, why)) = jump else { return Err(reason) };
                 self.valid = earlier;
                 return Err(why);
@@ -216,8 +224,9 @@ impl<'a> SegmentScan<'a> {
 
     fn records(&mut self, position: u64, batch: &StoredBatch) {
         let start = self.expected.start;
-        let walked =
-            batch.records().and_then(|records| records.iter().map(|record| record.map(|r| r.offset)).collect::<Result<Vec<_>, _>>());
+        let walked = batch
+            .records()
+            .and_then(|records| records.iter().map(|record| record.map(|r| r.offset)).collect::<Result<Vec<_>, _>>());
         match walked {
             Ok(offsets) => self.valid.records += offsets.iter().filter(|offset| **offset >= start).count() as u64,
             Err(error) => self.find(Kind::Record, self.expected.path.to_owned(), position, error.to_string()),
@@ -236,14 +245,18 @@ impl<'a> SegmentScan<'a> {
                 seen.push((LeaderEpoch::new(epoch), header.first_offset()));
             }
         }
-        let (Some(epochs), false) = (self.expected.epochs, self.epoch_reported || header.last_offset() < self.expected.start) else {
+        let (Some(epochs), false) =
+            (self.expected.epochs, self.epoch_reported || header.last_offset() < self.expected.start)
+        else {
             return;
         };
         for offset in [header.first_offset().max(self.expected.start), header.last_offset()] {
             let noted = epochs.at(offset);
             if noted.map(LeaderEpoch::get) != Some(epoch) {
                 let noted = noted.map_or_else(|| "nothing".to_owned(), |noted| noted.to_string());
-                let reason = format!("the batch is of leader epoch {epoch}, but leader-epoch-checkpoint says {noted} of offset {offset}");
+                let reason = format!(
+                    "the batch is of leader epoch {epoch}, but leader-epoch-checkpoint says {noted} of offset {offset}"
+                );
                 self.find(Kind::LeaderEpoch, path, position, reason);
                 self.epoch_reported = true;
                 return;
@@ -255,7 +268,11 @@ impl<'a> SegmentScan<'a> {
     fn index_entries(&mut self, position: u64, relative: u32) {
         while let Some(entry) = self.index.next().filter(|entry| u64::from(entry.position) <= position) {
             if u64::from(entry.position) < position || entry.relative != relative {
-                let what = if u64::from(entry.position) < position { "no batch begins" } else { "the batch ends with another offset" };
+                let what = if u64::from(entry.position) < position {
+                    "no batch begins"
+                } else {
+                    "the batch ends with another offset"
+                };
                 self.index.deny(format!(
                     "it says of offset {} that its batch begins at byte {}, where {what}",
                     self.absolute(entry.relative),
@@ -269,8 +286,9 @@ impl<'a> SegmentScan<'a> {
             if Some(entry) != self.valid.latest {
                 let time = entry.timestamp;
                 let offset = self.absolute(entry.relative);
-                self.times
-                    .deny(format!("it says that {time} is the largest timestamp up to offset {offset} and first there, which is wrong"));
+                self.times.deny(format!(
+                    "it says that {time} is the largest timestamp up to offset {offset} and first there, which is wrong"
+                ));
                 break;
             }
             self.times.pass();
@@ -284,7 +302,9 @@ impl<'a> SegmentScan<'a> {
     /// Notes whether the manifest entry ends after the batches so far.
     fn compare_manifest(&mut self) {
         let at = |known: &ManifestEntry| {
-            known.bytes == self.valid.bytes && known.end == self.valid.end && known.max_timestamp == self.valid.max_timestamp
+            known.bytes == self.valid.bytes
+                && known.end == self.valid.end
+                && known.max_timestamp == self.valid.max_timestamp
         };
         self.is_manifest_end_seen |= self.expected.known.is_some_and(at);
     }
@@ -315,13 +335,18 @@ impl<'a> SegmentScan<'a> {
         let matches_manifest = known.map(|_| self.is_manifest_end_seen);
         let unread_bytes = known.map_or(0, |known| match next {
             _ if is_read => 0,
-            Some(next) if known.end == next && known.bytes == length && self.index.is_there() && self.times.is_there() => u64::MAX,
+            Some(next)
+                if known.end == next && known.bytes == length && self.index.is_there() && self.times.is_there() =>
+            {
+                u64::MAX
+            }
             // A start reads the first header of the last segment, and all of it if an index is lost.
             None if self.indexes_match && known.bytes <= length && has_head => known.bytes,
             _ => 0,
         });
         let has_gaps = self.first_jump.is_some();
-        let gap = self.first_jump.take().filter(|_| is_whole && !may_have_gaps).map(|(before, why)| (before.bytes, why));
+        let gap =
+            self.first_jump.take().filter(|_| is_whole && !may_have_gaps).map(|(before, why)| (before.bytes, why));
         SegmentCheck {
             base,
             path: path.to_owned(),
@@ -366,12 +391,22 @@ impl<'a> SegmentScan<'a> {
             let Some(wrong) = state_of else { continue };
             state = Indexes::Bad;
             is_reported = true;
-            self.findings.push(Finding::note(kind, self.expected.path.with_extension(suffix), wrong.position(), again(&wrong.reason())));
+            self.findings.push(Finding::note(
+                kind,
+                self.expected.path.with_extension(suffix),
+                wrong.position(),
+                again(&wrong.reason()),
+            ));
         }
         if !is_reported && sums.is_some() {
             state = Indexes::Bad;
             let reason = "their checksums are not those in segment-checkpoint";
-            self.findings.push(Finding::note(Kind::Index, self.expected.path.with_extension("index"), 0, again(reason)));
+            self.findings.push(Finding::note(
+                Kind::Index,
+                self.expected.path.with_extension("index"),
+                0,
+                again(reason),
+            ));
         }
         state
     }

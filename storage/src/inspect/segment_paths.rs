@@ -12,8 +12,8 @@ use crate::files::segment_files::{file_name, parse_file_name};
 use crate::io::Io;
 use crate::log::without_trimmed;
 
-/// The segment files of a partition and their base offsets, in order, as the next start would have them: without trimmed segments, and with
-/// those of an interrupted compaction.
+/// The segment files of a partition and their base offsets, in order, as the next start would have them: without
+/// trimmed segments, and with those of an interrupted compaction.
 ///
 /// # Errors
 /// [`Error::Io`]; [`Error::Corrupt`] if the checkpoint of log starts is damaged.
@@ -28,7 +28,8 @@ pub fn segments(io: &dyn Io, directory: &Path) -> Result<Vec<(Offset, PathBuf)>,
 /// The files in a directory that have the name of a segment, in order.
 pub(super) fn log_files(io: &dyn Io, directory: &Path) -> Result<Vec<(Offset, PathBuf)>, Error> {
     let entries = io.list(directory).map_err(Error::io("list", directory))?;
-    let mut bases: Vec<_> = entries.iter().filter(|entry| !entry.is_dir).filter_map(|entry| parse_file_name(&entry.name)).collect();
+    let mut bases: Vec<_> =
+        entries.iter().filter(|entry| !entry.is_dir).filter_map(|entry| parse_file_name(&entry.name)).collect();
     bases.sort_unstable();
     Ok(bases.into_iter().map(|base| (base, directory.join(file_name(base, "log")))).collect())
 }

@@ -21,7 +21,9 @@ pub(super) fn valid_end_after(file: &dyn File, position: u64, length: u64, end: 
     let mut known = None;
     let mut is_first = true;
     while at < length {
-        let Some(header) = header_at(file, at).filter(|header| at + header.total_bytes() as u64 <= length) else { break };
+        let Some(header) = header_at(file, at).filter(|header| at + header.total_bytes() as u64 <= length) else {
+            break;
+        };
         let mut bytes = vec![0; header.total_bytes()];
         if read_exact_at(file, &mut bytes, at).is_err() {
             break;

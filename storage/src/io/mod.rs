@@ -1,5 +1,5 @@
-//! The interface to the file system. All files except those of RocksDB are accessed through [`Io`] and [`File`]. Tests use [`Faulty`], a
-//! simulated disk with faults.
+//! The interface to the file system. All files except those of RocksDB are accessed through [`Io`] and [`File`]. Tests
+//! use [`Faulty`], a simulated disk with faults.
 
 use std::fmt::Debug;
 use std::fs;
@@ -19,7 +19,8 @@ pub use faulty::{Crash, Failure, FaultPlan, Faulty, Operation};
 
 /// A file system.
 pub trait Io: Send + Sync + Debug {
-    /// Creates a directory and its parents. An existing directory is no error. Its entry is durable after a sync of its parent.
+    /// Creates a directory and its parents. An existing directory is no error. Its entry is durable after a sync of its
+    /// parent.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
     /// The entries of a directory, in no particular order.
     fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>>;
@@ -45,8 +46,8 @@ pub trait Io: Send + Sync + Debug {
     fn room(&self, path: &Path) -> io::Result<DiskSpace>;
     /// An id of this boot of the machine; `None` if the system has none.
     fn boot_id(&self) -> Option<String>;
-    /// Takes the exclusive lock on a file, and creates the file if needed. Fails with [`io::ErrorKind::WouldBlock`] if another process has
-    /// the lock.
+    /// Takes the exclusive lock on a file, and creates the file if needed. Fails with [`io::ErrorKind::WouldBlock`] if
+    /// another process has the lock.
     fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>>;
 }
 
@@ -121,7 +122,8 @@ pub fn read_small(io: &dyn Io, path: &Path) -> io::Result<Option<Vec<u8>>> {
     Ok(Some(buf))
 }
 
-/// Reads a file that an operator has named, such as a certificate. Unlike [`read_small`], it needs no permission to write.
+/// Reads a file that an operator has named, such as a certificate. Unlike [`read_small`], it needs no permission to
+/// write.
 ///
 /// # Errors
 /// The system's, or [`io::ErrorKind::InvalidData`] if the file has more than 1 MiB.
@@ -151,8 +153,8 @@ pub fn read_exact_at(file: &dyn File, mut buf: &mut [u8], mut position: u64) -> 
     Ok(())
 }
 
-/// Replaces a file atomically: writes a temporary file, syncs it, renames it, and syncs the directory. After a crash, the old or the new
-/// file exists completely.
+/// Replaces a file atomically: writes a temporary file, syncs it, renames it, and syncs the directory. After a crash,
+/// the old or the new file exists completely.
 ///
 /// # Errors
 /// Errors of the system. The old or the new file then exists.
@@ -277,11 +279,17 @@ impl File for RealFile {
     }
 
     fn try_read_at(&self, buf: &mut [u8], position: u64) -> io::Result<Option<usize>> {
-        // Linux reads only from the page cache with this flag. If the file system does not support it, the caller reads on another thread.
+        // Linux reads only from the page cache with this flag. If the file system does not support it, the caller reads
+        // on another thread.
         let flags = rustix::io::ReadWriteFlags::NOWAIT;
         match rustix::io::preadv2(&self.0, &mut [IoSliceMut::new(buf)], position, flags) {
             Ok(n) => Ok(Some(n)),
-            Err(rustix::io::Errno::AGAIN | rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::NOSYS | rustix::io::Errno::INTR) => Ok(None),
+            Err(
+                rustix::io::Errno::AGAIN
+                | rustix::io::Errno::OPNOTSUPP
+                | rustix::io::Errno::NOSYS
+                | rustix::io::Errno::INTR,
+            ) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }

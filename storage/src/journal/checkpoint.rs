@@ -24,7 +24,11 @@ pub(crate) const FILE: &str = "checkpoint";
 
 /// The error for a journal's directory without the file, after a stop that was not clean.
 pub(crate) fn lost(directory: &Path) -> Error {
-    Error::Corrupt { path: directory.join(FILE), position: 0, reason: "the file is lost, and the node was not stopped cleanly".to_owned() }
+    Error::Corrupt {
+        path: directory.join(FILE),
+        position: 0,
+        reason: "the file is lost, and the node was not stopped cleanly".to_owned(),
+    }
 }
 
 /// The content of the file. The default is an empty journal.
@@ -52,7 +56,11 @@ impl Checkpoint {
     pub(crate) fn read(io: &dyn Io, directory: &Path) -> Result<Option<Self>, Error> {
         let path = directory.join(FILE);
         let Some(bytes) = read_small(io, &path).map_err(Error::io("read", &path))? else { return Ok(None) };
-        Self::parse(&bytes).map(Some).ok_or_else(|| Error::Corrupt { path, position: 0, reason: "not a journal's checkpoint".to_owned() })
+        Self::parse(&bytes).map(Some).ok_or_else(|| Error::Corrupt {
+            path,
+            position: 0,
+            reason: "not a journal's checkpoint".to_owned(),
+        })
     }
 
     /// # Errors
@@ -68,7 +76,8 @@ impl Checkpoint {
     }
 
     fn to_text(&self) -> String {
-        let mut text = format!("0\n{} {} {} {} {}\n", self.id, self.files, self.file_bytes, self.first_file, self.first_frame);
+        let mut text =
+            format!("0\n{} {} {} {} {}\n", self.id, self.files, self.file_bytes, self.first_file, self.first_frame);
         for (log, frame) in &self.voided {
             let _ = writeln!(text, "{} {} {frame}", log.topic.get(), log.partition);
         }
@@ -87,7 +96,10 @@ impl Checkpoint {
             voided: BTreeMap::new(),
         };
         while let (Some(topic), Some(partition), Some(frame)) = (words.next(), words.next(), words.next()) {
-            let log = LogKey { topic: TopicId::new(topic.parse().ok()?), partition: PartitionIndex::new(partition.parse().ok()?) };
+            let log = LogKey {
+                topic: TopicId::new(topic.parse().ok()?),
+                partition: PartitionIndex::new(partition.parse().ok()?),
+            };
             parsed.voided.insert(log, frame.parse().ok()?);
         }
         // Compares the CRC as well.

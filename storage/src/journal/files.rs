@@ -13,7 +13,8 @@ use crate::error::is_unreadable;
 use crate::files::segment_files::remove_if_there;
 use crate::io::{File, Io, read_exact_at};
 
-/// Zeros that are written at a time. Linux caches a larger write in larger units, which makes each later small write and sync slower.
+/// Zeros that are written at a time. Linux caches a larger write in larger units, which makes each later small write
+/// and sync slower.
 const ZEROS: [u8; 16 << 10] = [0; 16 << 10];
 /// Zeros that are written between two syncs. Syncing a whole file at once would delay the syncs of records.
 const SYNC_BYTES: u64 = 1 << 20;
@@ -22,12 +23,17 @@ pub(super) fn path_of(directory: &Path, file: usize) -> PathBuf {
     directory.join(file.to_string())
 }
 
-/// Opens a file that has `bytes` bytes, or writes one full of zeros. A sync of a write into such a file writes no metadata. Gives up
-/// when `is_cancelled` returns true.
+/// Opens a file that has `bytes` bytes, or writes one full of zeros. A sync of a write into such a file writes no
+/// metadata. Gives up when `is_cancelled` returns true.
 ///
 /// # Errors
 /// [`Error::Io`]; no file is left.
-pub(super) fn prepare(io: &dyn Io, path: &Path, bytes: u64, is_cancelled: impl Fn() -> bool) -> Result<Arc<dyn File>, Error> {
+pub(super) fn prepare(
+    io: &dyn Io,
+    path: &Path,
+    bytes: u64,
+    is_cancelled: impl Fn() -> bool,
+) -> Result<Arc<dyn File>, Error> {
     let fill = || {
         if io.length(path).is_ok_and(|length| length == bytes) {
             return io.open(path).map_err(Error::io("open", path));
@@ -36,7 +42,8 @@ pub(super) fn prepare(io: &dyn Io, path: &Path, bytes: u64, is_cancelled: impl F
         let file = io.create(path).map_err(Error::io("create", path))?;
         for position in (0..bytes).step_by(ZEROS.len()) {
             if position > 0 && position % SYNC_BYTES == 0 {
-                let synced = if is_cancelled() { Err(std::io::ErrorKind::Interrupted.into()) } else { file.sync_data() };
+                let synced =
+                    if is_cancelled() { Err(std::io::ErrorKind::Interrupted.into()) } else { file.sync_data() };
                 synced.map_err(Error::io("sync", path))?;
             }
             let length = usize::try_from(bytes - position).map_or(ZEROS.len(), |rest| rest.min(ZEROS.len()));
@@ -61,10 +68,11 @@ pub(crate) struct Frame<'a> {
     pub(crate) groups: Vec<StoredGroup<'a>>,
 }
 
-/// Passes the frames that the checkpoint needs to `visit`, in order. Returns an [`Error::Corrupt`] for each place where frames are lost.
+/// Passes the frames that the checkpoint needs to `visit`, in order. Returns an [`Error::Corrupt`] for each place where
+/// frames are lost.
 ///
-/// A frame is written only after the one before is synced. So only the last frame can be incomplete, and a frame that is missing before a
-/// later one is lost.
+/// A frame is written only after the one before is synced. So only the last frame can be incomplete, and a frame that
+/// is missing before a later one is lost.
 ///
 /// # Errors
 /// [`Error::Io`].
@@ -113,12 +121,19 @@ pub(crate) fn read_frames(
     Ok(lost)
 }
 
-/// Reads the frame at the start of `within` into `buffer`, if there is one whose number is at least `next`. Frames of an earlier turn have
-/// smaller numbers.
-fn read_frame(file: &dyn File, within: Range<u64>, id: Uuid, next: u64, buffer: &mut Vec<u8>) -> std::io::Result<Option<Head>> {
+/// Reads the frame at the start of `within` into `buffer`, if there is one whose number is at least `next`. Frames of
+/// an earlier turn have smaller numbers.
+fn read_frame(
+    file: &dyn File,
+    within: Range<u64>,
+    id: Uuid,
+    next: u64,
+    buffer: &mut Vec<u8>,
+) -> std::io::Result<Option<Head>> {
     let mut head = [0; HEAD_BYTES];
     read_exact_at(file, &mut head, within.start)?;
-    let head = Head::parse(&head, id).filter(|head| head.number >= next && within.start + head.frame_bytes() <= within.end);
+    let head =
+        Head::parse(&head, id).filter(|head| head.number >= next && within.start + head.frame_bytes() <= within.end);
     if let Some(head) = head {
         buffer.resize(usize::try_from(head.frame_bytes()).unwrap_or(0), 0);
         read_exact_at(file, buffer, within.start)?;

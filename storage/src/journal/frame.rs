@@ -7,7 +7,8 @@
 //! zeros   up to a multiple of 4,096 bytes
 //! ```
 //!
-//! Clients never learn the journal id, so no record can pass for a head. Each group has its own CRC, so damage to one concerns one log.
+//! Clients never learn the journal id, so no record can pass for a head. Each group has its own CRC, so damage to one
+//! concerns one log.
 
 use bytes::{Buf as _, BufMut as _};
 use tidegate_types::{Offset, PartitionIndex, SequencedBatch, TopicId};
@@ -78,7 +79,12 @@ pub(super) fn frame_bytes(groups: u64, data_bytes: u64) -> u64 {
 }
 
 /// Replaces the content of `out` by a frame of at most [`FRAME_BYTES_MAX`] bytes.
-pub(super) fn encode<'a>(out: &mut Vec<u8>, id: Uuid, number: u64, groups: impl ExactSizeIterator<Item = (Entry, &'a [SequencedBatch])>) {
+pub(super) fn encode<'a>(
+    out: &mut Vec<u8>,
+    id: Uuid,
+    number: u64,
+    groups: impl ExactSizeIterator<Item = (Entry, &'a [SequencedBatch])>,
+) {
     let count = groups.len();
     let data_start = HEAD_BYTES + count * ENTRY_BYTES;
     out.clear();
@@ -91,7 +97,9 @@ pub(super) fn encode<'a>(out: &mut Vec<u8>, id: Uuid, number: u64, groups: impl 
         let mut row = &mut out[HEAD_BYTES + place * ENTRY_BYTES..];
         row.put_slice(entry.log.topic.get().as_bytes());
         row.put_u32(entry.log.partition.get());
-        [entry.segment.get(), entry.position, entry.first.get(), entry.end.get()].into_iter().for_each(|field| row.put_u64(field));
+        [entry.segment.get(), entry.position, entry.first.get(), entry.end.get()]
+            .into_iter()
+            .for_each(|field| row.put_u64(field));
         row.put_u32(entry.bytes);
         row.put_u32(crc);
     }
@@ -112,8 +120,14 @@ impl Head {
     /// `None` if the bytes are not the head of a frame of the journal `id`.
     pub(super) fn parse(bytes: &[u8; HEAD_BYTES], id: Uuid) -> Option<Self> {
         let mut rest = bytes.strip_prefix(MAGIC)?.strip_prefix(id.as_bytes())?;
-        let head = Self { number: rest.get_u64(), groups: rest.get_u32(), data_bytes: rest.get_u32(), table_crc: rest.get_u32() };
-        (rest.get_u32() == crc32c::crc32c(&bytes[..HEAD_BYTES - 4]) && head.frame_bytes() <= FRAME_BYTES_MAX).then_some(head)
+        let head = Self {
+            number: rest.get_u64(),
+            groups: rest.get_u32(),
+            data_bytes: rest.get_u32(),
+            table_crc: rest.get_u32(),
+        };
+        (rest.get_u32() == crc32c::crc32c(&bytes[..HEAD_BYTES - 4]) && head.frame_bytes() <= FRAME_BYTES_MAX)
+            .then_some(head)
     }
 
     pub(super) fn frame_bytes(&self) -> u64 {
@@ -127,7 +141,10 @@ impl Head {
             return None;
         }
         let group = |mut row: &[u8]| {
-            let log = LogKey { topic: TopicId::new(Uuid::from_u128(row.get_u128())), partition: PartitionIndex::new(row.get_u32()) };
+            let log = LogKey {
+                topic: TopicId::new(Uuid::from_u128(row.get_u128())),
+                partition: PartitionIndex::new(row.get_u32()),
+            };
             let segment = Offset::new(row.get_u64())?;
             let position = row.get_u64();
             let first = Offset::new(row.get_u64())?;

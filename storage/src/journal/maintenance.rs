@@ -18,14 +18,16 @@ use crate::io::File;
 /// The journal takes at most this part of its disk.
 const DISK_PART: u64 = 64;
 
-/// The size of each file of a journal of `bytes` bytes, on a disk of `disk_bytes` bytes (0: unknown). With 0 there is no journal.
+/// The size of each file of a journal of `bytes` bytes, on a disk of `disk_bytes` bytes (0: unknown). With 0 there is
+/// no journal.
 fn file_bytes(bytes: u64, disk_bytes: u64) -> u64 {
     let bytes = if disk_bytes == 0 { bytes } else { bytes.min(disk_bytes / DISK_PART) };
     bytes / FILES as u64 / BLOCK_BYTES * BLOCK_BYTES
 }
 
 impl Journal {
-    /// Does what is due, for a journal of `bytes` bytes. `take_space` refuses a new file of some size if the disk has no room for it.
+    /// Does what is due, for a journal of `bytes` bytes. `take_space` refuses a new file of some size if the disk has
+    /// no room for it.
     ///
     /// # Errors
     /// [`Error::Io`], also once after a frame has failed. A later call tries again.
@@ -76,10 +78,13 @@ impl Journal {
     /// Opens an empty journal, and removes files of another size.
     fn begin(&self, bytes: u64, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
         let io = self.io.as_ref();
-        let disk_bytes = || io.room(&self.directory).map(|room| room.total).map_err(Error::io("read the size of", &self.directory));
+        let disk_bytes =
+            || io.room(&self.directory).map(|room| room.total).map_err(Error::io("read the size of", &self.directory));
         let file_bytes = if bytes == 0 { 0 } else { file_bytes(bytes, disk_bytes()?) };
         let paths = (0..FILES).map(|file| path_of(&self.directory, file));
-        paths.filter(|path| io.length(path).is_ok_and(|length| length != file_bytes)).try_for_each(|path| remove_if_there(io, &path))?;
+        paths
+            .filter(|path| io.length(path).is_ok_and(|length| length != file_bytes))
+            .try_for_each(|path| remove_if_there(io, &path))?;
         if file_bytes == 0 {
             return Ok(());
         }
@@ -93,7 +98,12 @@ impl Journal {
         saved
     }
 
-    fn prepare(&self, file: usize, bytes: u64, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<Arc<dyn File>, Error> {
+    fn prepare(
+        &self,
+        file: usize,
+        bytes: u64,
+        take_space: &impl Fn(u64) -> Result<(), Error>,
+    ) -> Result<Arc<dyn File>, Error> {
         let path = path_of(&self.directory, file);
         if self.io.length(&path).is_err() {
             take_space(bytes)?;
@@ -119,7 +129,9 @@ impl Journal {
     }
 
     fn add_file(&self, take_space: &impl Fn(u64) -> Result<(), Error>) -> Result<(), Error> {
-        let plan = |open: &mut OpenJournal| Some((open.ring.missing_file(open.is_full)?, open.ring.file_bytes(), open.files.len()));
+        let plan = |open: &mut OpenJournal| {
+            Some((open.ring.missing_file(open.is_full)?, open.ring.file_bytes(), open.files.len()))
+        };
         let Some((missing, bytes, prepared)) = self.state.lock().open().and_then(plan) else { return Ok(()) };
         // A failed write of the checkpoint may have named the file already, so a second attempt must not remove it.
         if prepared == missing {
@@ -149,7 +161,14 @@ mod tests {
     /// The files have whole blocks, and take at most a sixty-fourth of the disk.
     #[test]
     fn a_small_disk_has_a_small_journal() {
-        let sizes = [(256 << 20, 1 << 40), (256 << 20, 0), (256 << 20, 1 << 30), (100_000, 0), (256 << 20, 1_000_000), (0, 1 << 40)];
+        let sizes = [
+            (256 << 20, 1 << 40),
+            (256 << 20, 0),
+            (256 << 20, 1 << 30),
+            (100_000, 0),
+            (256 << 20, 1_000_000),
+            (0, 1 << 40),
+        ];
         assert_eq!(sizes.map(|(bytes, disk)| file_bytes(bytes, disk)), [64 << 20, 64 << 20, 4 << 20, 24 << 10, 0, 0]);
     }
 }

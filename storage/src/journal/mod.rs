@@ -1,8 +1,8 @@
 //! The journal: one sync makes the small appends of many logs durable.
 //!
-//! An append is first written to its segment. Then its batches are copied into a frame of the journal, together with those of other logs,
-//! and only the journal is synced. A log is *settled* when its segment is synced as well. A start replays the journal before it opens a
-//! log. `docs/decisions/one-journal.md` has the reasons and the measurements.
+//! An append is first written to its segment. Then its batches are copied into a frame of the journal, together with
+//! those of other logs, and only the journal is synced. A log is *settled* when its segment is synced as well. A start
+//! replays the journal before it opens a log. `docs/decisions/one-journal.md` has the reasons and the measurements.
 //!
 //! | rule | why |
 //! |---|---|
@@ -96,12 +96,14 @@ impl std::fmt::Debug for Journal {
 }
 
 impl Journal {
-    /// Sets the function that is called, on any thread, when [`Journal::due`] or the maintenance may have work. Only the first one counts.
+    /// Sets the function that is called, on any thread, when [`Journal::due`] or the maintenance may have work. Only
+    /// the first one counts.
     pub fn on_work(&self, wake: impl Fn() + Send + Sync + 'static) {
         let _ = self.wake.set(Box::new(wake));
     }
 
-    /// The logs that have to be settled, by [`PartitionLog::sync`](crate::PartitionLog::sync), so that the journal does not get full.
+    /// The logs that have to be settled, by [`PartitionLog::sync`](crate::PartitionLog::sync), so that the journal does
+    /// not get full.
     pub fn due(&self) -> Vec<LogKey> {
         self.state.lock().due()
     }
@@ -109,7 +111,10 @@ impl Journal {
     /// The current state.
     pub fn status(&self) -> JournalStatus {
         let mut state = self.state.lock();
-        JournalStatus { is_accepting: state.is_accepting(), used_bytes: state.open().map_or(0, |open| open.ring.used_bytes()) }
+        JournalStatus {
+            is_accepting: state.is_accepting(),
+            used_bytes: state.open().map_or(0, |open| open.ring.used_bytes()),
+        }
     }
 
     /// Whether the next group will probably get a place.
@@ -138,8 +143,8 @@ impl Journal {
         }
     }
 
-    /// Writes and syncs one frame with the first of the groups. Returns how many of them are durable now. With 0, the first group is too
-    /// large, or the journal is full or closed.
+    /// Writes and syncs one frame with the first of the groups. Returns how many of them are durable now. With 0, the
+    /// first group is too large, or the journal is full or closed.
     ///
     /// The logs of all groups that were tried count as not settled, because a failed write may be on the disk.
     pub(crate) fn commit(&self, groups: &[Group<'_>]) -> usize {
@@ -163,8 +168,11 @@ impl Journal {
             self.wake();
         }
         frame::encode(&mut frame, id, place.number, groups[..count].iter().map(|group| (group.entry, group.batches)));
-        let Err(source) = file.write_all_at(&[&frame], place.position).and_then(|()| file.sync_data()) else { return count };
-        let error = Error::Io { action: "write and sync", path: files::path_of(&self.directory, file_of(place.turn)), source };
+        let Err(source) = file.write_all_at(&[&frame], place.position).and_then(|()| file.sync_data()) else {
+            return count;
+        };
+        let error =
+            Error::Io { action: "write and sync", path: files::path_of(&self.directory, file_of(place.turn)), source };
         tracing::error!(%error, "the journal is closed; each partition syncs its own file until the journal has been opened again");
         self.change(|state| (state.phase, state.failure) = (Phase::Closed, Some(error)));
         0
@@ -186,7 +194,8 @@ impl Journal {
         self.state.lock().logs.get(&log).is_some_and(|log| log.unsettled.is_some())
     }
 
-    /// Makes sure that no replay uses the groups that some logs have so far. `is_void` gets each log that has groups, and its directory.
+    /// Makes sure that no replay uses the groups that some logs have so far. `is_void` gets each log that has groups,
+    /// and its directory.
     ///
     /// # Errors
     /// [`Error::Io`]. The groups may still count.
@@ -216,7 +225,8 @@ impl Journal {
     }
 }
 
-/// How many of the first groups fit a frame of at most `bytes_max` bytes, and the size of this frame. `None` if none fits.
+/// How many of the first groups fit a frame of at most `bytes_max` bytes, and the size of this frame. `None` if none
+/// fits.
 fn one_frame(groups: &[Group<'_>], bytes_max: u64) -> Option<(usize, u64)> {
     let sizes = groups.iter().zip(1..).scan(0, |data_bytes, (group, count)| {
         *data_bytes += u64::from(group.entry.bytes);

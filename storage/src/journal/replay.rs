@@ -1,6 +1,7 @@
 //! Writing the journal's groups into the segments that lack them. A second replay changes nothing.
 //!
-//! Only the last segment of a log takes groups. An earlier one was synced before the next began, and compaction may have changed it since.
+//! Only the last segment of a log takes groups. An earlier one was synced before the next began, and compaction may
+//! have changed it since.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -57,7 +58,17 @@ impl Target {
     /// [`Error::Io`].
     pub(crate) fn new(path: PathBuf, file: Arc<dyn File>, base: Offset, mode: Mode) -> Result<Self, Error> {
         let length = file.len().map_err(Error::io("read the length of", &path))?;
-        Ok(Self { path, file, end: Offset::ZERO, first_missing: None, base, mode, length, run: (0, Vec::new()), damage: None })
+        Ok(Self {
+            path,
+            file,
+            end: Offset::ZERO,
+            first_missing: None,
+            base,
+            mode,
+            length,
+            run: (0, Vec::new()),
+            damage: None,
+        })
     }
 
     /// The last segment in a log's directory.
@@ -81,7 +92,10 @@ impl Target {
             return Ok(());
         }
         if entry.segment > self.base || entry.position > self.length {
-            let reason = format!("the journal continues the log at offset {}, but synced records before it are lost", entry.first);
+            let reason = format!(
+                "the journal continues the log at offset {}, but synced records before it are lost",
+                entry.first
+            );
             self.damage = Some((None, Error::Corrupt { path: self.path.clone(), position: self.length, reason }));
             return Ok(());
         }
@@ -91,7 +105,11 @@ impl Target {
         } else {
             found = self.read(entry.position, group.data.len())?;
             if !(StoredGroup { data: &found, ..*group }).is_whole() {
-                let reason = format!("the records from offset {} on of {} are damaged in the journal", entry.first, self.path.display());
+                let reason = format!(
+                    "the records from offset {} on of {} are damaged in the journal",
+                    entry.first,
+                    self.path.display()
+                );
                 let damage = Error::Corrupt { path: frame.path.to_owned(), position: frame.position, reason };
                 self.damage = Some((Some(frame.number), damage));
                 return Ok(());
@@ -116,7 +134,8 @@ impl Target {
         Ok(found)
     }
 
-    /// A file that lacks nothing is not written, so it keeps its time, from which retention estimates the age of its records.
+    /// A file that lacks nothing is not written, so it keeps its time, from which retention estimates the age of its
+    /// records.
     fn write_run(&mut self) -> Result<(), Error> {
         let position = self.run.0;
         let run = std::mem::take(&mut self.run.1);
@@ -125,8 +144,14 @@ impl Target {
             return Ok(());
         }
         // A page that cannot be read is replaced.
-        let found = self.read(position, run.len()).or_else(|error| if error.is_damage() { Ok(Vec::new()) } else { Err(error) })?;
-        let same = if found == run { run.len() } else { found.iter().zip(&run).take_while(|(found, run)| found == run).count() };
+        let found = self
+            .read(position, run.len())
+            .or_else(|error| if error.is_damage() { Ok(Vec::new()) } else { Err(error) })?;
+        let same = if found == run {
+            run.len()
+        } else {
+            found.iter().zip(&run).take_while(|(found, run)| found == run).count()
+        };
         self.first_missing = self.first_missing.or((same < run.len()).then_some(position + same as u64));
         if self.mode == Mode::Rewrite || self.mode == Mode::Complete && same < run.len() {
             self.file.write_all_at(&[&run], position).map_err(Error::io("write", &self.path))?;
@@ -166,7 +191,8 @@ pub(crate) struct Replayed {
     pub(crate) lost_frames: Vec<Error>,
 }
 
-/// Replays the journal in `directory`. `open` is called once for each log that has groups; if it returns `None`, the log is left out.
+/// Replays the journal in `directory`. `open` is called once for each log that has groups; if it returns `None`, the
+/// log is left out.
 ///
 /// # Errors
 /// [`Error::Io`] if the journal cannot be read.
@@ -189,7 +215,9 @@ pub(crate) fn replay(
     let lost_frames = read_frames(io, directory, checkpoint, &mut |frame| {
         last_frame = frame.number;
         for group in frame.groups.iter().filter(|group| checkpoint.counts(group.entry.log, frame.number)) {
-            step(logs.entry(group.entry.log).or_insert_with(|| open(group.entry.log)), |target| target.add(frame, group));
+            step(logs.entry(group.entry.log).or_insert_with(|| open(group.entry.log)), |target| {
+                target.add(frame, group)
+            });
             waiting += group.data.len();
         }
         if waiting >= WAITING_BYTES_MAX {
@@ -197,19 +225,22 @@ pub(crate) fn replay(
             waiting = 0;
         }
     })?;
-    let logs = logs.into_iter().filter_map(|(log, target)| Some((log, target?.and_then(|target| target.finish(last_frame)))));
+    let logs =
+        logs.into_iter().filter_map(|(log, target)| Some((log, target?.and_then(|target| target.finish(last_frame)))));
     Ok(Replayed { logs: logs.collect(), lost_frames })
 }
 
-/// The directory of each log in the data directory `root`. A log whose `partition.metadata` cannot be read is left out, and so is one
-/// that two directories claim: one of them is a copy.
+/// The directory of each log in the data directory `root`. A log whose `partition.metadata` cannot be read is left out,
+/// and so is one that two directories claim: one of them is a copy.
 ///
 /// # Errors
 /// [`Error::Io`].
 pub(crate) fn log_directories(io: &dyn Io, root: &Path) -> Result<BTreeMap<LogKey, PathBuf>, Error> {
     let entries = io.list(root).map_err(Error::io("list", root))?;
     let directories = entries.into_iter().filter(|entry| entry.is_dir).map(|entry| root.join(entry.name));
-    let with_key = |directory: PathBuf| partition_ids(io, &directory).map(|(topic, partition)| (LogKey { topic, partition }, directory));
+    let with_key = |directory: PathBuf| {
+        partition_ids(io, &directory).map(|(topic, partition)| (LogKey { topic, partition }, directory))
+    };
     let mut claimed = BTreeMap::new();
     for (log, directory) in directories.filter_map(with_key) {
         claimed.entry(log).and_modify(|only| *only = None).or_insert(Some(directory));
@@ -220,6 +251,8 @@ pub(crate) fn log_directories(io: &dyn Io, root: &Path) -> Result<BTreeMap<LogKe
 /// The error of a log that has groups in the journal and no directory.
 pub(crate) fn no_directory(root: &Path, log: LogKey) -> Error {
     let LogKey { topic, partition } = log;
-    let reason = format!("the journal has records of partition {partition} of topic {topic}, which has no directory or more than one");
+    let reason = format!(
+        "the journal has records of partition {partition} of topic {topic}, which has no directory or more than one"
+    );
     Error::Corrupt { path: root.to_owned(), position: 0, reason }
 }

@@ -37,7 +37,13 @@ pub(super) struct Ring {
 impl Ring {
     /// A journal with one empty file.
     pub(super) fn new(file_bytes: u64) -> Self {
-        Self { file_bytes, files: 1, first_turn: 0, next: Place { turn: 0, position: 0, number: 0 }, first_frames: [0; FILES] }
+        Self {
+            file_bytes,
+            files: 1,
+            first_turn: 0,
+            next: Place { turn: 0, position: 0, number: 0 },
+            first_frames: [0; FILES],
+        }
     }
 
     pub(super) fn file_bytes(&self) -> u64 {
@@ -93,7 +99,8 @@ impl Ring {
         (self.next.turn + 2).saturating_sub(SETTLE_TURNS)
     }
 
-    /// The turn and the first frame that the checkpoint can move on to, if `needed` is the oldest turn with unsettled groups.
+    /// The turn and the first frame that the checkpoint can move on to, if `needed` is the oldest turn with unsettled
+    /// groups.
     pub(super) fn later_start(&self, needed: Option<u64>) -> Option<(u64, u64)> {
         let turn = needed.unwrap_or(u64::MAX).min(self.next.turn);
         (turn > self.first_turn).then(|| (turn, self.first_frames[file_of(turn)]))
@@ -118,7 +125,8 @@ mod tests {
     #[test]
     fn files_are_used_in_turn() {
         let mut ring = Ring::new(10);
-        let reserve = |ring: &mut Ring, bytes| ring.reserve(bytes).map(|place| (place.turn, place.position, place.number));
+        let reserve =
+            |ring: &mut Ring, bytes| ring.reserve(bytes).map(|place| (place.turn, place.position, place.number));
         assert_eq!((reserve(&mut ring, 4), ring.missing_file(false)), (Some((0, 0, 0)), None));
         assert_eq!((reserve(&mut ring, 7), ring.missing_file(true)), (None, Some(1)));
         assert_eq!((reserve(&mut ring, 6), ring.missing_file(false)), (Some((0, 4, 1)), Some(1)));

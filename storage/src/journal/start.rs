@@ -30,11 +30,17 @@ fn with_advice(error: Error, root: &Path) -> Error {
 }
 
 impl Journal {
-    /// Reads the checkpoint of the journal in the data directory `root`. `must_exist` says that the last node has left one.
+    /// Reads the checkpoint of the journal in the data directory `root`. `must_exist` says that the last node has left
+    /// one.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if the checkpoint is damaged or lost; [`Error::Io`].
-    pub(crate) fn open(io: Arc<dyn Io>, root: &Path, must_exist: bool, suspects: Arc<SuspectSegments>) -> Result<Self, Error> {
+    pub(crate) fn open(
+        io: Arc<dyn Io>,
+        root: &Path,
+        must_exist: bool,
+        suspects: Arc<SuspectSegments>,
+    ) -> Result<Self, Error> {
         let directory = root.join(DIRECTORY);
         let checkpoint = Checkpoint::read(io.as_ref(), &directory).map_err(|error| with_advice(error, root))?;
         if checkpoint.is_some() {
@@ -73,8 +79,8 @@ impl Journal {
         }
     }
 
-    /// Settles the logs in `root`, before any is opened. Returns the offsets below which their records are synced. A log that cannot take
-    /// its groups stays unsettled: [`Journal::replay_log`] tries again.
+    /// Settles the logs in `root`, before any is opened. Returns the offsets below which their records are synced. A
+    /// log that cannot take its groups stays unsettled: [`Journal::replay_log`] tries again.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if frames are lost; [`Error::Io`] if the journal cannot be read.
@@ -84,12 +90,15 @@ impl Journal {
             return Ok(BTreeMap::new());
         }
         let directories = log_directories(self.io.as_ref(), root)?;
-        let mut open = |log| Some(directories.get(&log).map_or_else(|| Err(no_directory(root, log)), |directory| self.target(directory)));
+        let mut open = |log| {
+            Some(directories.get(&log).map_or_else(|| Err(no_directory(root, log)), |directory| self.target(directory)))
+        };
         let replayed = replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?;
         if let Some(lost) = replayed.lost_frames.into_iter().next() {
             return Err(with_advice(lost, root));
         }
-        let mut logs: Vec<_> = replayed.logs.into_iter().map(|(log, target)| (log, target.and_then(Target::into_whole))).collect();
+        let mut logs: Vec<_> =
+            replayed.logs.into_iter().map(|(log, target)| (log, target.and_then(Target::into_whole))).collect();
         self.sync_all(&mut logs);
         let mut state = self.state.lock();
         let mut ends = BTreeMap::new();
@@ -101,7 +110,9 @@ impl Journal {
                     ends.extend(directory.as_deref().and_then(partition_of).map(|tp| (tp, target.end)));
                     completed += usize::from(target.first_missing.is_some());
                 }
-                Err(error) => tracing::warn!(%error, "a log has not taken its records from the journal, which keeps them"),
+                Err(error) => {
+                    tracing::warn!(%error, "a log has not taken its records from the journal, which keeps them")
+                }
             }
             state.logs.insert(log, JournaledLog { directory, unsettled: target.err().map(|_| 0) });
         }
@@ -134,11 +145,16 @@ impl Journal {
     /// # Errors
     /// As [`Journal::replay_log`].
     pub(crate) fn replay_into(&self, log: LogKey, target: Target) -> Result<Option<Target>, Error> {
-        // No file is freed meanwhile. Frames that are written meanwhile may seem to follow lost ones; they have no groups of this log.
+        // No file is freed meanwhile. Frames that are written meanwhile may seem to follow lost ones; they have no
+        // groups of this log.
         let checkpoint = self.checkpoint.lock();
         let mut target = Some(target);
         let mut open = |key| target.take_if(|_| key == log).map(Ok);
-        replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?.logs.remove(&log).map(|target| target?.into_whole()).transpose()
+        replay(self.io.as_ref(), &self.directory, &checkpoint, &mut open)?
+            .logs
+            .remove(&log)
+            .map(|target| target?.into_whole())
+            .transpose()
     }
 
     fn target(&self, directory: &Path) -> Result<Target, Error> {

@@ -17,8 +17,8 @@ pub(super) enum Phase {
     /// The checkpoint names no frame. The journal opens when it has its first file.
     Empty,
     Open(OpenJournal),
-    /// The journal has frames and takes no more: they are those of an earlier process, or a write has failed. It is emptied when all logs
-    /// are settled.
+    /// The journal has frames and takes no more: they are those of an earlier process, or a write has failed. It is
+    /// emptied when all logs are settled.
     Closed,
 }
 
@@ -77,8 +77,11 @@ impl State {
     /// The logs that have to be settled now, in order.
     pub(super) fn due(&self) -> Vec<LogKey> {
         let before = if let Phase::Open(open) = &self.phase { open.ring.due_before() } else { u64::MAX };
-        let mut due: Vec<_> =
-            self.logs.iter().filter_map(|(key, log)| Some((log.unsettled.filter(|turn| *turn < before)?, *key))).collect();
+        let mut due: Vec<_> = self
+            .logs
+            .iter()
+            .filter_map(|(key, log)| Some((log.unsettled.filter(|turn| *turn < before)?, *key)))
+            .collect();
         due.sort_unstable();
         due.into_iter().map(|(_, key)| key).collect()
     }

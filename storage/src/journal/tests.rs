@@ -20,7 +20,14 @@ fn log(partition: u32) -> LogKey {
 fn frame() -> (Vec<u8>, [Entry; 2]) {
     let offset = |n| Offset::new(n).unwrap();
     let batches = [SequencedBatch::without_records(offset(5), offset(6), LeaderEpoch::ZERO, None).unwrap()];
-    let entries = [1, 2].map(|n| Entry { log: log(n), segment: offset(3), position: 0x44, first: offset(5), end: offset(7), bytes: 61 });
+    let entries = [1, 2].map(|n| Entry {
+        log: log(n),
+        segment: offset(3),
+        position: 0x44,
+        first: offset(5),
+        end: offset(7),
+        bytes: 61,
+    });
     let mut bytes = vec![0xff; 9_000];
     encode(&mut bytes, ID, 9, entries.iter().map(|entry| (*entry, batches.as_slice())));
     (bytes, entries)
@@ -45,7 +52,8 @@ fn the_layout_of_a_frame_is_fixed() {
     assert!(bytes.len() == 4_096 && bytes[290..].iter().all(|byte| *byte == 0));
 }
 
-/// A changed bit in the head or the table loses the frame, one in a group only this group. Another journal does not see the frame.
+/// A changed bit in the head or the table loses the frame, one in a group only this group. Another journal does not see
+/// the frame.
 #[test]
 fn damage_to_a_frame_is_detected() {
     let (bytes, entries) = frame();
@@ -54,7 +62,11 @@ fn damage_to_a_frame_is_detected() {
     for (at, bit) in (0..data + 122).flat_map(|at| (0..8).map(move |bit| (at, bit))) {
         let mut damaged = bytes.clone();
         damaged[at] ^= 1 << bit;
-        assert_eq!(read(&damaged, ID), at.checked_sub(data).map(|at| vec![entries[1 - at / 61]]), "byte {at}, bit {bit}");
+        assert_eq!(
+            read(&damaged, ID),
+            at.checked_sub(data).map(|at| vec![entries[1 - at / 61]]),
+            "byte {at}, bit {bit}"
+        );
         assert_eq!(read(&bytes[..at], ID), None, "{at} bytes");
     }
 }
@@ -64,7 +76,14 @@ fn damage_to_a_frame_is_detected() {
 fn a_damaged_checkpoint_is_refused() {
     let disk = Faulty::new();
     let directory = Path::new("/");
-    let checkpoint = Checkpoint { id: ID, files: 3, file_bytes: 8_192, first_file: 2, first_frame: 17, voided: [(log(4), 20)].into() };
+    let checkpoint = Checkpoint {
+        id: ID,
+        files: 3,
+        file_bytes: 8_192,
+        first_file: 2,
+        first_frame: 17,
+        voided: [(log(4), 20)].into(),
+    };
     checkpoint.write(&disk, directory).unwrap();
     assert_eq!(Checkpoint::read(&disk, directory).unwrap().as_ref(), Some(&checkpoint));
     assert_eq!([(4, 19), (4, 20), (5, 19)].map(|(n, frame)| checkpoint.counts(log(n), frame)), [false, true, true]);

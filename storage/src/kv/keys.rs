@@ -1,7 +1,7 @@
 //! The keys of the store. The first byte is the kind of the entry.
 //!
-//! These bytes are on disk: they never change, and are never used for another kind. Numbers in keys are big-endian, so entries are ordered
-//! by them.
+//! These bytes are on disk: they never change, and are never used for another kind. Numbers in keys are big-endian, so
+//! entries are ordered by them.
 //!
 //! | kind | rest of the key | value |
 //! |---|---|---|
@@ -149,7 +149,10 @@ mod tests {
         assert_eq!(KeyKind::Stamps.only(), [14]);
         assert_eq!(MetadataKey::Cluster.encode(), [7]);
         assert_eq!(MetadataKey::Node(NodeId::new(3)).encode(), [8, 0, 0, 0, 0, 0, 0, 0, 3]);
-        assert_eq!(MetadataKey::Topic(TopicId::new(Uuid::from_u128(5))).encode(), [9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]);
+        assert_eq!(
+            MetadataKey::Topic(TopicId::new(Uuid::from_u128(5))).encode(),
+            [9, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 5]
+        );
         assert_eq!(MetadataKey::Producer("ab".to_owned()).encode(), [12, b'a', b'b']);
         assert_eq!(METADATA, [([7], [10]), ([12], [14])]);
         assert_eq!(MetadataKey::Account(vec![1, 2]).encode(), [13, 1, 2]);

@@ -32,8 +32,8 @@ impl MetadataBatch {
 impl KvStore {
     /// Writes changes: first the removed keys, then the new values.
     ///
-    /// Does not wait for the disk. After a crash, the log still has the entries with these changes, because it is purged only by a later
-    /// write. They are then applied again.
+    /// Does not wait for the disk. After a crash, the log still has the entries with these changes, because it is
+    /// purged only by a later write. They are then applied again.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -43,8 +43,8 @@ impl KvStore {
         self.write(batch, Sync::Later)
     }
 
-    /// Replaces all metadata with `state`, and the stored snapshot with `from`, in one synced write. The log does not have the entries in
-    /// between.
+    /// Replaces all metadata with `state`, and the stored snapshot with `from`, in one synced write. The log does not
+    /// have the entries in between.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -75,7 +75,8 @@ impl KvStore {
         let mut records = Vec::new();
         for (first, end) in keys::METADATA {
             self.scan(&first, &end, |key, value| {
-                let key = MetadataKey::decode(key).ok_or_else(|| self.corrupt(format!("{key:?} is no key of the metadata")))?;
+                let key = MetadataKey::decode(key)
+                    .ok_or_else(|| self.corrupt(format!("{key:?} is no key of the metadata")))?;
                 records.push((key, value.to_vec()));
                 Ok(true)
             })?;
@@ -107,12 +108,27 @@ mod tests {
         let node = MetadataKey::Node(NodeId::new(1));
         let topic = |n| MetadataKey::Topic(TopicId::new(Uuid::from_u128(n)));
         let named = || put(MetadataKey::Producer("meter-7".to_owned()), "p");
-        let first = vec![put(MetadataKey::Cluster, "c"), put(node.clone(), "n"), put(topic(1), "t1"), put(topic(2), "t2"), named()];
+        let first = vec![
+            put(MetadataKey::Cluster, "c"),
+            put(node.clone(), "n"),
+            put(topic(1), "t1"),
+            put(topic(2), "t2"),
+            named(),
+        ];
         store.write_metadata(MetadataBatch { puts: first, deletes: vec![], applied: b"4".to_vec() }).unwrap();
-        store.write_metadata(MetadataBatch { puts: vec![put(topic(2), "t2'")], deletes: vec![topic(1)], applied: b"5".to_vec() }).unwrap();
+        store
+            .write_metadata(MetadataBatch {
+                puts: vec![put(topic(2), "t2'")],
+                deletes: vec![topic(1)],
+                applied: b"5".to_vec(),
+            })
+            .unwrap();
         drop(store);
         let store = open(&directory);
-        assert_eq!(store.metadata().unwrap(), [put(MetadataKey::Cluster, "c"), put(node, "n"), put(topic(2), "t2'"), named()]);
+        assert_eq!(
+            store.metadata().unwrap(),
+            [put(MetadataKey::Cluster, "c"), put(node, "n"), put(topic(2), "t2'"), named()]
+        );
         assert_eq!(store.applied().unwrap().as_deref(), Some(&b"5"[..]));
 
         store.save_vote(b"vote").unwrap();

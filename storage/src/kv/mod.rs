@@ -1,7 +1,7 @@
 //! Small keyed state in RocksDB: the Raft log, the vote, the metadata and its snapshot. Records are never stored here.
 //!
-//! When a synced write returns, it survives a crash. All writes share one write-ahead log, so if a write survives, all earlier ones do too.
-//! This crate stores bytes; the crate `cluster` defines their meaning.
+//! When a synced write returns, it survives a crash. All writes share one write-ahead log, so if a write survives, all
+//! earlier ones do too. This crate stores bytes; the crate `cluster` defines their meaning.
 //!
 //! | file | subject | synced |
 //! |---|---|---|
@@ -18,7 +18,10 @@ mod snapshot;
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, RwLock};
-use rocksdb::{BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, LogLevel, Options, ReadOptions, WriteBatch, WriteOptions};
+use rocksdb::{
+    BlockBasedOptions, Cache, DB, DBCompressionType, ErrorKind, LogLevel, Options, ReadOptions, WriteBatch,
+    WriteOptions,
+};
 use tidegate_types::NodeId;
 use uuid::Uuid;
 
@@ -52,8 +55,8 @@ impl KvStore {
     /// Opens the store at `path`, or creates it with `new_store_id` as its id. The parent directory must exist.
     ///
     /// # Errors
-    /// [`Error::Directory`] if the store belongs to another node, has another version or is in use; [`Error::Corrupt`] or [`Error::Kv`] if
-    /// it cannot be read.
+    /// [`Error::Directory`] if the store belongs to another node, has another version or is in use; [`Error::Corrupt`]
+    /// or [`Error::Kv`] if it cannot be read.
     pub fn open(path: &Path, node_id: NodeId, new_store_id: Uuid) -> Result<Self, Error> {
         let db = DB::open(&options(), path).map_err(|error| open_error(path, &error))?;
         let store_id = match get(&db, path, &KeyKind::Identity.only())? {
@@ -63,7 +66,8 @@ impl KvStore {
                 new_store_id
             }
         };
-        let store = Self { path: path.to_owned(), store_id, node_id, db: RwLock::new(Some(db)), snapshot_lock: Mutex::new(()) };
+        let store =
+            Self { path: path.to_owned(), store_id, node_id, db: RwLock::new(Some(db)), snapshot_lock: Mutex::new(()) };
         store.check_log_is_contiguous()?;
         Ok(store)
     }
@@ -111,7 +115,12 @@ impl KvStore {
     }
 
     /// Passes the entries in `[from, to)` to `take`, in order, until it returns false.
-    fn scan(&self, from: &[u8], to: &[u8], mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>) -> Result<(), Error> {
+    fn scan(
+        &self,
+        from: &[u8],
+        to: &[u8],
+        mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
+    ) -> Result<(), Error> {
         self.with_db(|db| {
             let mut options = ReadOptions::default();
             options.set_iterate_range(from.to_vec()..to.to_vec());
@@ -272,7 +281,10 @@ mod tests {
         let path = directory.path().join("metadata");
         drop(KvStore::open(&path, NODE, ID).unwrap());
         let error = KvStore::open(&path, NodeId::new(2), ID).unwrap_err();
-        assert!(matches!(&error, Error::Directory { reason, .. } if reason.contains("belongs to node 1, not to node 2")), "{error}");
+        assert!(
+            matches!(&error, Error::Directory { reason, .. } if reason.contains("belongs to node 1, not to node 2")),
+            "{error}"
+        );
     }
 
     /// A store can be opened only once at a time, and again after `close`.

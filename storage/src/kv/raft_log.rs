@@ -68,8 +68,8 @@ impl KvStore {
         })
     }
 
-    /// Removes all entries from `first` on and waits for the disk. If removed entries came back after a crash, they would contradict later
-    /// ones.
+    /// Removes all entries from `first` on and waits for the disk. If removed entries came back after a crash, they
+    /// would contradict later ones.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -138,7 +138,8 @@ impl KvStore {
         self.get(&KeyKind::Stamps.only())
     }
 
-    /// Saves the committed position, or removes it. It only makes the next start faster, so this does not wait for the disk.
+    /// Saves the committed position, or removes it. It only makes the next start faster, so this does not wait for the
+    /// disk.
     ///
     /// # Errors
     /// [`Error::Kv`].
@@ -257,6 +258,9 @@ mod tests {
         store.append_entries(&entries(4..5)).unwrap();
         drop(store);
         let error = open(&directory).unwrap_err();
-        assert!(matches!(&error, Error::Corrupt { reason, .. } if reason.contains("from entry 2 to entry 4")), "{error}");
+        assert!(
+            matches!(&error, Error::Corrupt { reason, .. } if reason.contains("from entry 2 to entry 4")),
+            "{error}"
+        );
     }
 }

@@ -1,4 +1,5 @@
-//! Snapshots of the metadata, which are sent to nodes that need purged log entries. The store keeps only the newest one.
+//! Snapshots of the metadata, which are sent to nodes that need purged log entries. The store keeps only the newest
+//! one.
 
 use rocksdb::WriteBatch;
 
@@ -24,7 +25,8 @@ pub(super) fn put(batch: &mut WriteBatch, snapshot: &StoredSnapshot) {
 }
 
 impl KvStore {
-    /// Replaces the stored snapshot. Returns false if the stored one is newer: a newer snapshot may arrive while one is built.
+    /// Replaces the stored snapshot. Returns false if the stored one is newer: a newer snapshot may arrive while one is
+    /// built.
     ///
     /// Does not wait for the disk, because the log entries in the snapshot are purged only by a later write.
     ///
@@ -78,8 +80,11 @@ mod tests {
     fn the_newest_snapshot_is_kept() {
         let directory = tempfile::tempdir().unwrap();
         let store = KvStore::open(&directory.path().join("metadata"), NodeId::new(1), Uuid::from_u128(7)).unwrap();
-        let snapshot =
-            |end_index: u64| StoredSnapshot { end_index, header: vec![1, 2], data: vec![u8::try_from(end_index).unwrap(); 3 << 20] };
+        let snapshot = |end_index: u64| StoredSnapshot {
+            end_index,
+            header: vec![1, 2],
+            data: vec![u8::try_from(end_index).unwrap(); 3 << 20],
+        };
         assert_eq!(store.snapshot().unwrap(), None);
         assert!(store.save_snapshot(&snapshot(0)).unwrap());
         assert!(store.save_snapshot(&snapshot(5)).unwrap());

@@ -1,4 +1,5 @@
-//! The time of a log: when appends arrive, and how a jump of the wall clock changes earlier arrivals. See [`crate::segment::arrivals`].
+//! The time of a log: when appends arrive, and how a jump of the wall clock changes earlier arrivals. See
+//! [`crate::segment::arrivals`].
 
 use tidegate_types::Moment;
 

@@ -10,7 +10,8 @@ use crate::producer_state::IdempotencyConfig;
 pub struct LogConfig {
     /// A new segment begins before an append that would make the current one larger than this.
     pub segment_bytes: u64,
-    /// A new segment begins before an append that comes more than this time, in ms, after the first append to the current one.
+    /// A new segment begins before an append that comes more than this time, in ms, after the first append to the
+    /// current one.
     pub segment_ms: u64,
     /// A new segment begins when one of the current one's indexes has this many bytes.
     pub index_bytes: u64,
@@ -25,7 +26,8 @@ pub struct LogConfig {
 impl From<&TopicConfig> for LogConfig {
     fn from(config: &TopicConfig) -> Self {
         // The active segment is never compacted, so it ends when its oldest record is due for compaction.
-        let compaction_ms = if config.cleanup_policy.compact { config.compaction_lag_ms_max.unsigned_abs() } else { u64::MAX };
+        let compaction_ms =
+            if config.cleanup_policy.compact { config.compaction_lag_ms_max.unsigned_abs() } else { u64::MAX };
         Self {
             segment_bytes: config.segment_bytes,
             segment_ms: config.segment_ms.min(compaction_ms),

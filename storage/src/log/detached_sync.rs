@@ -39,13 +39,16 @@ impl DetachedSync {
 }
 
 impl PartitionLog {
-    /// Whether [`PartitionLog::detach_sync`] can be used. An entry in the manifest needs a log that is synced up to its end.
+    /// Whether [`PartitionLog::detach_sync`] can be used. An entry in the manifest needs a log that is synced up to its
+    /// end.
     pub(crate) fn can_detach_sync(&self) -> bool {
-        let is_plain = self.active.as_ref().is_some_and(|active| active.bytes() < self.recorded_bytes + MANIFEST_INTERVAL_BYTES);
+        let is_plain =
+            self.active.as_ref().is_some_and(|active| active.bytes() < self.recorded_bytes + MANIFEST_INTERVAL_BYTES);
         self.is_writable() && self.synced_end < self.log_end && is_plain && !self.has_unsaved_first_records()
     }
 
-    /// Asks for a sync of all appended records. `None` if an earlier [`DetachedSync`] has not ended yet, and will cover them.
+    /// Asks for a sync of all appended records. `None` if an earlier [`DetachedSync`] has not ended yet, and will cover
+    /// them.
     pub(crate) fn detach_sync(&mut self) -> Option<DetachedSync> {
         let active = self.active.as_ref()?;
         self.detached_end = Some(self.log_end);
@@ -65,7 +68,9 @@ impl PartitionLog {
     /// # Errors
     /// [`Error::Poisoned`] if one has failed.
     pub fn take_detached_syncs(&mut self) -> Result<(), Error> {
-        let Some(active) = self.active.as_ref().filter(|_| self.detached_end.is_some() && self.is_writable()) else { return Ok(()) };
+        let Some(active) = self.active.as_ref().filter(|_| self.detached_end.is_some() && self.is_writable()) else {
+            return Ok(());
+        };
         match active.gate().progress() {
             Ok(Some(end)) if end.offset > self.synced_end => {
                 self.set_ends(self.log_end, end.offset);
@@ -73,7 +78,13 @@ impl PartitionLog {
             }
             Ok(_) => {}
             // The thread of the sync writes the marker.
-            Err(source) => return Err(self.close_to_writes(&Error::Io { action: "sync", path: active.shared().path.clone(), source })),
+            Err(source) => {
+                return Err(self.close_to_writes(&Error::Io {
+                    action: "sync",
+                    path: active.shared().path.clone(),
+                    source,
+                }));
+            }
         }
         Ok(())
     }
@@ -81,6 +92,10 @@ impl PartitionLog {
     /// Recovery takes more unsynced bytes than those of the largest request for damage.
     pub(super) fn bound_unsynced(&mut self, incoming_bytes: u64) -> Result<(), Error> {
         let bytes = self.active.as_ref().map_or(0, |active| active.bytes()) + incoming_bytes;
-        if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX { self.sync() } else { Ok(()) }
+        if self.detached_end.is_some() && bytes.saturating_sub(self.synced_bytes) > UNSYNCED_BYTES_MAX {
+            self.sync()
+        } else {
+            Ok(())
+        }
     }
 }

@@ -9,9 +9,9 @@ use tidegate_types::{Offset, TopicPartition};
 
 /// The ends of one log. The log updates them; they outlive it.
 ///
-/// The node collects the offsets for its checkpoints first and writes them later. In between the log may be truncated. The checkpoint must
-/// not get the old offset then, since the next start would refuse a log that ends before its recovery point. So each offset is bounded by
-/// these ends at the moment of writing.
+/// The node collects the offsets for its checkpoints first and writes them later. In between the log may be truncated.
+/// The checkpoint must not get the old offset then, since the next start would refuse a log that ends before its
+/// recovery point. So each offset is bounded by these ends at the moment of writing.
 #[derive(Debug, Default)]
 pub(crate) struct LogEnds {
     written: AtomicU64,
@@ -58,6 +58,8 @@ impl AllLogEnds {
         end: fn(&LogEnds) -> Offset,
     ) -> impl Iterator<Item = (TopicPartition, Offset)> + use<'a> {
         let ends = self.lock().clone();
-        offsets.iter().map(move |(tp, offset)| (tp.clone(), ends.get(tp).map_or(*offset, |ends| end(ends).min(*offset))))
+        offsets
+            .iter()
+            .map(move |(tp, offset)| (tp.clone(), ends.get(tp).map_or(*offset, |ends| end(ends).min(*offset))))
     }
 }

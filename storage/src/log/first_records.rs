@@ -20,9 +20,11 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Whether the next sync may have to write the manifest. A topic whose appends are not synced may lose its first records anyway.
+    /// Whether the next sync may have to write the manifest. A topic whose appends are not synced may lose its first
+    /// records anyway.
     pub(super) fn has_unsaved_first_records(&self) -> bool {
-        let is_first = self.active.as_ref().is_some_and(|active| active.shared().base == Offset::ZERO && active.bytes() > 0);
+        let is_first =
+            self.active.as_ref().is_some_and(|active| active.shared().base == Offset::ZERO && active.bytes() > 0);
         is_first && self.config.syncs_each_append && self.active_entry.is_none() && !self.saved.records
     }
 

@@ -28,9 +28,13 @@ impl PartitionLog {
             && self.active.as_ref().is_some_and(|active| !active.has_unsynced_cut() && is_plain(active.bytes()))
     }
 
-    /// Whether an append of about `bytes` bytes up to the offset `end` needs one write into the page cache, and then only the journal.
+    /// Whether an append of about `bytes` bytes up to the offset `end` needs one write into the page cache, and then
+    /// only the journal.
     pub fn is_quick_append(&self, bytes: u64, end: Offset, epoch: LeaderEpoch) -> bool {
-        self.saved.existence && self.fits_journal(bytes) && self.epochs.latest() == Some(epoch) && !self.needs_roll(bytes, end)
+        self.saved.existence
+            && self.fits_journal(bytes)
+            && self.epochs.latest() == Some(epoch)
+            && !self.needs_roll(bytes, end)
     }
 
     /// Whether the journal can make all unsynced records durable, and there are any.
@@ -52,15 +56,18 @@ impl PartitionLog {
         Some(Group { entry, batches: &self.journal.staged, directory: &self.directory })
     }
 
-    /// Makes the appended records of logs of one data directory durable, with one sync of the journal for up to 4 MiB. Returns the number
-    /// of syncs. A log whose [`PartitionLog::synced_end`] is still below its end needs [`PartitionLog::sync`].
+    /// Makes the appended records of logs of one data directory durable, with one sync of the journal for up to 4 MiB.
+    /// Returns the number of syncs. A log whose [`PartitionLog::synced_end`] is still below its end needs
+    /// [`PartitionLog::sync`].
     pub fn sync_in_journal<'a>(logs: impl IntoIterator<Item = &'a mut Self>) -> u32 {
         let mut logs: Vec<_> = logs.into_iter().filter(|log| log.group().is_some()).collect();
         logs.iter_mut().for_each(|log| log.journal.is_unsettled = true);
         let groups: Vec<_> = logs.iter().filter_map(|log| log.group()).collect();
         let mut durable = 0;
         let mut syncs = 0;
-        while let Some(count) = logs.get(durable).map(|log| log.disk.journal.commit(&groups[durable..])).filter(|count| *count > 0) {
+        while let Some(count) =
+            logs.get(durable).map(|log| log.disk.journal.commit(&groups[durable..])).filter(|count| *count > 0)
+        {
             durable = durable + count;
             syncs = syncs + 1;
         }

@@ -1,8 +1,10 @@
-//! One partition's log on one disk. `&mut self` makes sure that it has one writer; any number of threads read it through [`LogReader`].
+//! One partition's log on one disk. `&mut self` makes sure that it has one writer; any number of threads read it
+//! through [`LogReader`].
 //!
-//! When an append returns, its batches are written: they survive the end of the process, but perhaps not of the machine. When
-//! [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] are on the disk, and so are the directory entries of
-//! their files. After [`PartitionLog::sync_in_journal`] the last of these records may be only in the journal.
+//! When an append returns, its batches are written: they survive the end of the process, but perhaps not of the
+//! machine. When [`PartitionLog::sync`] returns, all records below [`PartitionLog::synced_end`] are on the disk, and so
+//! are the directory entries of their files. After [`PartitionLog::sync_in_journal`] the last of these records may be
+//! only in the journal.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -65,7 +67,8 @@ pub(crate) struct Recovered {
     pub(crate) log_end: Offset,
 }
 
-/// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is written.
+/// What is known to be saved outside the segments. The log remembers it, because a checkpoint is locked while it is
+/// written.
 #[derive(Debug)]
 struct Saved {
     /// That the log exists.
@@ -115,8 +118,8 @@ pub struct PartitionLog {
     poisoned: Option<String>,
 }
 
-/// When this many bytes were synced since the last manifest entry of the active segment, it gets a new one. A start after a kill reads
-/// little more than this of a log.
+/// When this many bytes were synced since the last manifest entry of the active segment, it gets a new one. A start
+/// after a kill reads little more than this of a log.
 const MANIFEST_INTERVAL_BYTES: u64 = 64 << 20;
 
 impl PartitionLog {
@@ -222,7 +225,8 @@ impl PartitionLog {
         }
     }
 
-    /// Saves durably that leader epoch `epoch` begins at the log's end, unless it has begun already. A leader calls this before it writes.
+    /// Saves durably that leader epoch `epoch` begins at the log's end, unless it has begun already. A leader calls
+    /// this before it writes.
     ///
     /// # Errors
     /// [`Error::Io`]; the epoch has not begun then.
@@ -244,8 +248,8 @@ impl PartitionLog {
     /// Appends all batches or none. Their offsets begin at [`PartitionLog::log_end`] and have no gaps.
     ///
     /// # Errors
-    /// [`Error::Io`] if the disk is full, or the process has no file handle left: nothing was written, and the log goes on.
-    /// [`Error::Poisoned`] after any other error, and from then on.
+    /// [`Error::Io`] if the disk is full, or the process has no file handle left: nothing was written, and the log goes
+    /// on. [`Error::Poisoned`] after any other error, and from then on.
     pub fn append(&mut self, batches: &[SequencedBatch]) -> Result<(), Error> {
         self.check_poison()?;
         let end = end_of(batches, self.log_end);
@@ -261,7 +265,8 @@ impl PartitionLog {
         }
         let segment_bytes = Some(self.config.segment_bytes).filter(|_| self.config.syncs_each_append && !is_journaled);
         // If only the prepared zeros do not fit the disk, the batches are written without them.
-        let prepares = segment_bytes.is_some_and(|most| self.disk.free_space.has(active.prepared_by(bytes, most)).unwrap_or(false));
+        let prepares = segment_bytes
+            .is_some_and(|most| self.disk.free_space.has(active.prepared_by(bytes, most)).unwrap_or(false));
         if let Err(source) = active.write(batches, segment_bytes.filter(|_| prepares)) {
             let is_full = is_full(&source);
             if is_full {
@@ -295,8 +300,8 @@ impl PartitionLog {
     /// Makes all appended records durable in their segment, also those that are in the journal.
     ///
     /// # Errors
-    /// A failed sync poisons the log. The system may have dropped the data that it could not write, so a later sync that succeeds proves
-    /// nothing.
+    /// A failed sync poisons the log. The system may have dropped the data that it could not write, so a later sync
+    /// that succeeds proves nothing.
     pub fn sync(&mut self) -> Result<(), Error> {
         self.check_poison()?;
         if self.synced_end == self.log_end && !self.journal.is_unsettled {
@@ -355,8 +360,8 @@ impl PartitionLog {
         }
     }
 
-    /// Closes the log to writes. The returned error never says that nothing was written, also if the cause is a full disk, which the system
-    /// may report as late as at a sync.
+    /// Closes the log to writes. The returned error never says that nothing was written, also if the cause is a full
+    /// disk, which the system may report as late as at a sync.
     fn poison(&mut self, error: &Error) -> Error {
         self.disk.suspects.add(self.disk.io.as_ref(), &self.directory);
         self.close_to_writes(error)

@@ -5,8 +5,8 @@
 //!   restored from:     <──────────── .idempotency ───┤ headers ──> log end
 //! ```
 //!
-//! The `.idempotency` file saves reading headers, and is the only source for batches that were deleted. It is written when the log has
-//! grown by as many bytes as the file takes, and before headers go that it does not include yet.
+//! The `.idempotency` file saves reading headers, and is the only source for batches that were deleted. It is written
+//! when the log has grown by as many bytes as the file takes, and before headers go that it does not include yet.
 
 use std::sync::Arc;
 
@@ -36,13 +36,14 @@ impl PartitionLog {
         self.producers.keep_bytes(most);
     }
 
-    /// The state of the producers, for a follower that cannot get it from the batches. The format is that of the `.idempotency` file.
+    /// The state of the producers, for a follower that cannot get it from the batches. The format is that of the
+    /// `.idempotency` file.
     pub fn export_producers(&self) -> Vec<u8> {
         state_file::encode(&self.producers)
     }
 
-    /// Adds what the leader's [`PartitionLog::export_producers`] has about the offsets of this log, and saves the state. Returns false if
-    /// the bytes are damaged.
+    /// Adds what the leader's [`PartitionLog::export_producers`] has about the offsets of this log, and saves the
+    /// state. Returns false if the bytes are damaged.
     ///
     /// # Errors
     /// As [`PartitionLog::sync`].
@@ -76,8 +77,8 @@ impl PartitionLog {
         }
     }
 
-    /// Saves the state if the log has grown by as many bytes as the file takes. So the files never cost more than the appends, however
-    /// small the segments are. The log is synced.
+    /// Saves the state if the log has grown by as many bytes as the file takes. So the files never cost more than the
+    /// appends, however small the segments are. The log is synced.
     pub(super) fn save_grown_producers(&mut self) {
         if self.producer_files.bytes_since_saved >= state_file::length(&self.producers) as u64 {
             self.save_producers();
@@ -133,7 +134,11 @@ impl PartitionLog {
     fn write_producer_file(&self, suffix: &'static str, bytes: &[u8]) -> bool {
         let path = self.directory.join(file_name(self.log_end, suffix));
         let written = write_atomically(self.disk.io.as_ref(), &path, bytes);
-        written.inspect_err(|error| tracing::warn!(path = %path.display(), %error, "the state of the producers was not saved")).is_ok()
+        written
+            .inspect_err(
+                |error| tracing::warn!(path = %path.display(), %error, "the state of the producers was not saved"),
+            )
+            .is_ok()
     }
 
     fn remove_producer_file(&self, at: Offset, suffix: &'static str) {
@@ -143,8 +148,8 @@ impl PartitionLog {
         }
     }
 
-    /// Restores the state from the saved file and from the headers of later batches. These count as arrived `now`, since headers have no
-    /// arrival.
+    /// Restores the state from the saved file and from the headers of later batches. These count as arrived `now`,
+    /// since headers have no arrival.
     ///
     /// # Errors
     /// [`Error::Io`]. Damage is no error; producers may be forgotten then.
@@ -152,7 +157,9 @@ impl PartitionLog {
         let (saved, snapshots) = self.list_producer_files()?;
         let rules = self.config.keys;
         for at in saved.iter().rev() {
-            if let Some(producers) = self.read_producer_file(*at, state_file::SUFFIX, |bytes| state_file::decode(bytes, rules, now))? {
+            if let Some(producers) =
+                self.read_producer_file(*at, state_file::SUFFIX, |bytes| state_file::decode(bytes, rules, now))?
+            {
                 self.producers = producers;
                 self.producer_files.saved = Some(*at);
                 break;
@@ -165,7 +172,8 @@ impl PartitionLog {
         let segments = self.shared.segments.load_full();
         let from = found.unwrap_or(Offset::ZERO);
         let is_whole = segments.first().is_some_and(|first| first.base <= from) && (found.is_some() || !was_compacted);
-        let read_bytes = self.read_headers(from, if is_whole { HistoryCoverage::Whole } else { HistoryCoverage::Unknown })?;
+        let read_bytes =
+            self.read_headers(from, if is_whole { HistoryCoverage::Whole } else { HistoryCoverage::Unknown })?;
         self.producer_files.bytes_since_saved = read_bytes;
         self.producer_files.bytes_since_snapshot = read_bytes;
         for at in snapshots.iter().rev().filter(|at| **at > from) {
@@ -175,7 +183,8 @@ impl PartitionLog {
             }
         }
         self.producer_files.snapshot = snapshots.last().copied().filter(|at| *at == self.log_end);
-        self.producer_files.unaligned = snapshots.into_iter().filter(|at| segments.iter().all(|segment| segment.base != *at)).collect();
+        self.producer_files.unaligned =
+            snapshots.into_iter().filter(|at| segments.iter().all(|segment| segment.base != *at)).collect();
         if read_bytes > MANIFEST_INTERVAL_BYTES {
             // So that the next start does not read all of this again.
             self.save_producers();
@@ -183,8 +192,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// The sorted offsets of the `.idempotency` files and of the snapshots. Files behind the log's end are removed: when the log has grown
-    /// past them, they would describe records that it never had.
+    /// The sorted offsets of the `.idempotency` files and of the snapshots. Files behind the log's end are removed:
+    /// when the log has grown past them, they would describe records that it never had.
     fn list_producer_files(&self) -> Result<(Vec<Offset>, Vec<Offset>), Error> {
         let io = self.disk.io.as_ref();
         let mut saved = Vec::new();
@@ -211,7 +220,12 @@ impl PartitionLog {
     }
 
     /// Reads and decodes a file. `None` if it is damaged.
-    fn read_producer_file<T>(&self, at: Offset, suffix: &str, decode: impl FnOnce(&[u8]) -> Option<T>) -> Result<Option<T>, Error> {
+    fn read_producer_file<T>(
+        &self,
+        at: Offset,
+        suffix: &str,
+        decode: impl FnOnce(&[u8]) -> Option<T>,
+    ) -> Result<Option<T>, Error> {
         let path = self.directory.join(file_name(at, suffix));
         let decoded = match read_small(self.disk.io.as_ref(), &path) {
             Err(error) if !is_unreadable(&error) => return Err(Error::io("read", &path)(error)),
@@ -223,8 +237,8 @@ impl PartitionLog {
         Ok(decoded)
     }
 
-    /// Adds the producers of all batches from `from` on, also of deleted ones whose headers are still in a file. Returns the bytes of these
-    /// batches.
+    /// Adds the producers of all batches from `from` on, also of deleted ones whose headers are still in a file.
+    /// Returns the bytes of these batches.
     fn read_headers(&mut self, from: Offset, mut past: HistoryCoverage) -> Result<u64, Error> {
         let segments = self.shared.segments.load_full();
         let mut bytes = 0;
@@ -275,9 +289,11 @@ fn each_header(file: &Arc<dyn File>, from: u64, to: u64, mut visit: impl FnMut(&
         if in_window + limits::BATCH_HEADER_BYTES > length {
             begins = position;
             length = usize::try_from((to - position).min(WINDOW_BYTES as u64)).map_err(std::io::Error::other)?;
-            crate::io::read_exact_at(file.as_ref(), &mut window[..length], position).map_err(|error| match error.kind() {
-                std::io::ErrorKind::UnexpectedEof => damaged(error),
-                _ => error,
+            crate::io::read_exact_at(file.as_ref(), &mut window[..length], position).map_err(|error| {
+                match error.kind() {
+                    std::io::ErrorKind::UnexpectedEof => damaged(error),
+                    _ => error,
+                }
             })?;
             if length < limits::BATCH_HEADER_BYTES {
                 return Err(damaged("the last batch is cut off"));

@@ -12,7 +12,8 @@ use crate::producer_state::kafka_snapshot;
 use crate::segment::list::SegmentList;
 use crate::segment::{IndexFiles, Segment};
 
-/// Segments that a compacted one has replaced. Their files stay until [`ReplacedSegments::finish`], or until the next start.
+/// Segments that a compacted one has replaced. Their files stay until [`ReplacedSegments::finish`], or until the next
+/// start.
 #[derive(Debug)]
 #[must_use = "the files of replaced segments have to be removed, on a thread that may block"]
 pub struct ReplacedSegments {
@@ -25,8 +26,8 @@ pub struct ReplacedSegments {
 }
 
 impl ReplacedSegments {
-    /// Removes the files of the old segments and gives the new one its final name. Blocks for as long as the file system takes. Until it
-    /// returns, no other file of the log may be removed, and no other log may use the directory.
+    /// Removes the files of the old segments and gives the new one its final name. Blocks for as long as the file
+    /// system takes. Until it returns, no other file of the log may be removed, and no other log may use the directory.
     ///
     /// # Errors
     /// [`Error::Io`]; the next start finishes the rest. Until then the log must not be compacted.
@@ -48,7 +49,8 @@ impl ReplacedSegments {
                 remove_if_there(self.io.as_ref(), &segment.path)?;
             }
         }
-        // The removal must be durable before the rename: only the suffix `.log.swap` says which segments the new one covers.
+        // The removal must be durable before the rename: only the suffix `.log.swap` says which segments the new one
+        // covers.
         sync_dir()?;
         self.io.rename(&swap, &self.new.path).map_err(Error::io("rename", &swap))?;
         sync_dir()?;
@@ -68,18 +70,20 @@ impl PartitionLog {
         Compactor::new(home, Arc::clone(&self.shared), self.checkpoints.first_dirty.clone())
     }
 
-    /// Replaces segments by the compacted one. When this returns, new reads use the compacted segment, and so does the next start. `None`
-    /// if the log no longer has all of the old segments, or cannot save the producers of the records that go: nothing has changed then.
+    /// Replaces segments by the compacted one. When this returns, new reads use the compacted segment, and so does the
+    /// next start. `None` if the log no longer has all of the old segments, or cannot save the producers of the records
+    /// that go: nothing has changed then.
     ///
     /// # Errors
-    /// [`Error::Poisoned`]; [`Error::Io`]: the log goes on, but must not be compacted until the next start, which finds it as it was, or
-    /// compacted.
+    /// [`Error::Poisoned`]; [`Error::Io`]: the log goes on, but must not be compacted until the next start, which finds
+    /// it as it was, or compacted.
     pub fn install(&mut self, compacted: Compacted) -> Result<Option<ReplacedSegments>, Error> {
         self.check_poison()?;
         let mut segments = Vec::clone(&self.shared.segments.load());
         let Compacted { replaces, segment, mut manifest_entry, indexes, path, .. } = compacted;
         let Some(at) = segments.iter().position(|old| Arc::ptr_eq(old, &replaces[0])) else { return Ok(None) };
-        let has_all = segments.len() > at + replaces.len() && segments[at..].iter().zip(&replaces).all(|(a, b)| Arc::ptr_eq(a, b));
+        let has_all = segments.len() > at + replaces.len()
+            && segments[at..].iter().zip(&replaces).all(|(a, b)| Arc::ptr_eq(a, b));
         if !has_all {
             return Ok(None);
         }
@@ -103,6 +107,13 @@ impl PartitionLog {
         self.shared.segments.store(Arc::new(segments));
         let io = Arc::clone(&self.disk.io);
         let shared = Arc::clone(&self.shared);
-        Ok(Some(ReplacedSegments { io, directory: self.directory.clone(), shared, old: replaces, new: segment, indexes }))
+        Ok(Some(ReplacedSegments {
+            io,
+            directory: self.directory.clone(),
+            shared,
+            old: replaces,
+            new: segment,
+            indexes,
+        }))
     }
 }

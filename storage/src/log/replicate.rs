@@ -1,12 +1,13 @@
 //! What a follower writes: the leader's batches, at the leader's offsets and with its epochs.
 //!
 //! A follower first finds out where its log and the leader's part. It asks the leader for the end of its own last epoch
-//! ([`PartitionLog::last_epoch`], [`PartitionLog::epoch_end`]), passes the answer to [`PartitionLog::truncate_to_epoch_end`], and repeats
-//! this until no epoch is left to ask for. Then it appends what the leader sends ([`PartitionLog::append_replicated`]) and trims its log to
-//! the leader's log start. If the leader's log starts behind the follower's end, the follower begins there ([`PartitionLog::begin_at`]).
+//! ([`PartitionLog::last_epoch`], [`PartitionLog::epoch_end`]), passes the answer to
+//! [`PartitionLog::truncate_to_epoch_end`], and repeats this until no epoch is left to ask for. Then it appends what
+//! the leader sends ([`PartitionLog::append_replicated`]) and trims its log to the leader's log start. If the leader's
+//! log starts behind the follower's end, the follower begins there ([`PartitionLog::begin_at`]).
 //!
-//! Compaction removes batches from the leader's log, so offsets may be missing between two batches. An empty batch fills each such gap.
-//! Therefore the active segment never has gaps, and a gap there is damage: no CRC covers offsets.
+//! Compaction removes batches from the leader's log, so offsets may be missing between two batches. An empty batch
+//! fills each such gap. Therefore the active segment never has gaps, and a gap there is damage: no CRC covers offsets.
 
 use tidegate_types::{BatchHeader, LeaderEpoch, Offset, SequencedBatch, Timestamp};
 
@@ -19,14 +20,15 @@ impl PartitionLog {
         self.epochs.latest()
     }
 
-    /// Where the records of `epoch` end: at the first offset of the next epoch, or at the log's end. If the log has no such epoch, the
-    /// answer is for the largest smaller one, which is returned as well. `None` if `epoch` is larger than all epochs of the log.
+    /// Where the records of `epoch` end: at the first offset of the next epoch, or at the log's end. If the log has no
+    /// such epoch, the answer is for the largest smaller one, which is returned as well. `None` if `epoch` is larger
+    /// than all epochs of the log.
     pub fn epoch_end(&self, epoch: LeaderEpoch) -> Option<(LeaderEpoch, Offset)> {
         self.epochs.end_of(epoch, self.log_end)
     }
 
-    /// Checks the list of epochs against the batches on both sides of `offset`. The list has no checksum, and it decides which records a
-    /// replica keeps.
+    /// Checks the list of epochs against the batches on both sides of `offset`. The list has no checksum, and it
+    /// decides which records a replica keeps.
     ///
     /// # Errors
     /// [`Error::Corrupt`] if they differ; [`Error::Io`].
@@ -39,27 +41,33 @@ impl PartitionLog {
         self.epoch_end(epoch).map_or(self.log_end, |(_, own_end)| own_end.min(leader_end))
     }
 
-    /// Truncates a follower's log by the leader's answer to [`PartitionLog::epoch_end`]. Returns the next epoch to ask the leader for;
-    /// `None` if both logs are the same up to this log's end.
+    /// Truncates a follower's log by the leader's answer to [`PartitionLog::epoch_end`]. Returns the next epoch to ask
+    /// the leader for; `None` if both logs are the same up to this log's end.
     ///
     /// # Errors
     /// As [`PartitionLog::truncate_to`].
-    pub fn truncate_to_epoch_end(&mut self, (epoch, leader_end): (LeaderEpoch, Offset)) -> Result<Option<LeaderEpoch>, Error> {
+    pub fn truncate_to_epoch_end(
+        &mut self,
+        (epoch, leader_end): (LeaderEpoch, Offset),
+    ) -> Result<Option<LeaderEpoch>, Error> {
         let Some((own_epoch, _)) = self.epoch_end(epoch) else { return Ok(None) };
         self.truncate_to(self.truncation_point((epoch, leader_end)))?;
         // Not always `own_epoch`: the truncation may have removed all its records.
         Ok(if own_epoch == epoch { None } else { self.last_epoch() })
     }
 
-    /// Appends batches from the leader at their own offsets. Offsets must rise, and epochs must not fall. The first batch may begin before
-    /// [`PartitionLog::log_end`] if it also holds that offset: it then replaces the end of this log. This happens if the leader's log
-    /// starts within a batch. No epoch tells whether records before the leader's log start are the same.
+    /// Appends batches from the leader at their own offsets. Offsets must rise, and epochs must not fall. The first
+    /// batch may begin before [`PartitionLog::log_end`] if it also holds that offset: it then replaces the end of this
+    /// log. This happens if the leader's log starts within a batch. No epoch tells whether records before the leader's
+    /// log start are the same.
     ///
-    /// The batches may take several writes. After an error [`PartitionLog::log_end`] says how many of them were written.
+    /// The batches may take several writes. After an error [`PartitionLog::log_end`] says how many of them were
+    /// written.
     ///
     /// # Errors
-    /// [`Error::OutOfSequence`] if the batches do not fit this log. None of them was written, but the end of the log may have been removed.
-    /// The follower has to fetch again from [`PartitionLog::log_end`]. Otherwise as [`PartitionLog::append`].
+    /// [`Error::OutOfSequence`] if the batches do not fit this log. None of them was written, but the end of the log
+    /// may have been removed. The follower has to fetch again from [`PartitionLog::log_end`]. Otherwise as
+    /// [`PartitionLog::append`].
     pub fn append_replicated(&mut self, batches: &[SequencedBatch]) -> Result<(), Error> {
         self.check_poison()?;
         if let Some(first) = batches.first().map(|batch| &batch.header)
@@ -69,7 +77,11 @@ impl PartitionLog {
             self.truncate_to(first.first_offset())?;
             if self.log_end < first.first_offset() {
                 // The leader may have records in between.
-                let reason = format!("the log was truncated to offset {}, before the batch at {}", self.log_end, first.first_offset());
+                let reason = format!(
+                    "the log was truncated to offset {}, before the batch at {}",
+                    self.log_end,
+                    first.first_offset()
+                );
                 return Err(Error::OutOfSequence { reason });
             }
         }
@@ -84,7 +96,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// As [`PartitionLog::append_replicated`], for batches that the leader got `age_ms` ago. Retention counts from then.
+    /// As [`PartitionLog::append_replicated`], for batches that the leader got `age_ms` ago. Retention counts from
+    /// then.
     ///
     /// # Errors
     /// As [`PartitionLog::append_replicated`].
@@ -118,9 +131,14 @@ impl PartitionLog {
             if first > end {
                 all.push(empty_batch(end, first.saturating_sub(1), epoch, None)?);
             }
-            // Compaction keeps the timestamp of a batch that it has emptied. In a segment without gaps it would pass for that of a record.
+            // Compaction keeps the timestamp of a batch that it has emptied. In a segment without gaps it would pass
+            // for that of a record.
             let is_empty = header.record_count == 0;
-            all.push(if is_empty { empty_batch(first, header.last_offset(), epoch, Some(header))? } else { batch.clone() });
+            all.push(if is_empty {
+                empty_batch(first, header.last_offset(), epoch, Some(header))?
+            } else {
+                batch.clone()
+            });
             end = after;
         }
         Ok(all)
@@ -142,7 +160,13 @@ impl PartitionLog {
 }
 
 /// A batch without records for the offsets from `first` to `last`, with the producer of the batch that it replaces.
-fn empty_batch(first: Offset, last: Offset, epoch: LeaderEpoch, replaced: Option<&BatchHeader>) -> Result<SequencedBatch, Error> {
-    SequencedBatch::without_records(first, last, epoch, replaced)
-        .ok_or_else(|| Error::OutOfSequence { reason: format!("offsets {first} to {last} are missing, more than a segment can have") })
+fn empty_batch(
+    first: Offset,
+    last: Offset,
+    epoch: LeaderEpoch,
+    replaced: Option<&BatchHeader>,
+) -> Result<SequencedBatch, Error> {
+    SequencedBatch::without_records(first, last, epoch, replaced).ok_or_else(|| Error::OutOfSequence {
+        reason: format!("offsets {first} to {last} are missing, more than a segment can have"),
+    })
 }

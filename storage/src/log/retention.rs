@@ -1,4 +1,5 @@
-//! Retention: deleting a log's oldest segments by the rules of its topic. A pure function selects them; a trim deletes them.
+//! Retention: deleting a log's oldest segments by the rules of its topic. A pure function selects them; a trim deletes
+//! them.
 //!
 //! A segment is deleted
 //! - if it ends before the log start, which a trim has raised,
@@ -7,9 +8,10 @@
 //!
 //! but never if the segment before it stays, or if it reaches beyond the high watermark.
 //!
-//! The active segment is deleted only when all segments are too old, itself included: the log rolls first, and continues in an empty
-//! segment. So `retention.bytes` never deletes the last appended records, and `retention.ms` deletes all old ones. Timestamps do not
-//! matter: a record is kept for `retention.ms` after its arrival ([`crate::segment::arrivals`]).
+//! The active segment is deleted only when all segments are too old, itself included: the log rolls first, and
+//! continues in an empty segment. So `retention.bytes` never deletes the last appended records, and `retention.ms`
+//! deletes all old ones. Timestamps do not matter: a record is kept for `retention.ms` after its arrival
+//! ([`crate::segment::arrivals`]).
 
 use std::sync::Arc;
 
@@ -40,7 +42,8 @@ impl From<&TopicConfig> for RetentionPolicy {
 
 impl RetentionPolicy {
     fn is_too_old(&self, segment: &SegmentAge, now: Timestamp) -> bool {
-        segment.last_arrival > i64::MIN && self.ms.is_some_and(|ms| now.millis().saturating_sub(segment.last_arrival) > ms)
+        segment.last_arrival > i64::MIN
+            && self.ms.is_some_and(|ms| now.millis().saturating_sub(segment.last_arrival) > ms)
     }
 
     fn is_too_much(&self, left: u64) -> bool {
@@ -97,7 +100,8 @@ fn select(log: &LogState, policy: &RetentionPolicy, now: Timestamp) -> Option<Ex
     let (active, sealed) = log.segments.split_last()?;
     let ends = log.segments.iter().skip(1).map(|next| next.base);
     let mut left: u64 = log.segments.iter().map(|segment| segment.bytes).sum();
-    let mut expired = ExpiredSegments { start: log.log_start, bytes: 0, trimmed: 0, by_age: 0, by_size: 0, rolls: false };
+    let mut expired =
+        ExpiredSegments { start: log.log_start, bytes: 0, trimmed: 0, by_age: 0, by_size: 0, rolls: false };
     for (segment, end) in sealed.iter().zip(ends) {
         let why = if end > log.high_watermark {
             break;
@@ -139,14 +143,19 @@ impl SegmentList {
             bytes: segment.bytes(),
             last_arrival: segment.arrivals.get().last,
         };
-        let log = LogState { segments: segments.iter().map(facts).collect(), log_start: self.log_start(), log_end, high_watermark };
+        let log = LogState {
+            segments: segments.iter().map(facts).collect(),
+            log_start: self.log_start(),
+            log_end,
+            high_watermark,
+        };
         select(&log, policy, now)
     }
 }
 
 impl LogReader {
-    /// Whether [`PartitionLog::expire`] would delete segments, or save a jump of the wall clock. The answer may be outdated, since the
-    /// writer may be changing the log.
+    /// Whether [`PartitionLog::expire`] would delete segments, or save a jump of the wall clock. The answer may be
+    /// outdated, since the writer may be changing the log.
     pub fn has_expired(&self, log_end: Offset, high_watermark: Offset, policy: &RetentionPolicy, now: Moment) -> bool {
         let clock = &self.shared.clock;
         clock.needs_save(now) || self.shared.expired(log_end, high_watermark, policy, clock.time(now)).is_some()
@@ -154,8 +163,8 @@ impl LogReader {
 }
 
 impl PartitionLog {
-    /// Deletes the segments that the policy no longer keeps, in the same way as [`PartitionLog::trim_to`]. `None` if there are none. The
-    /// high watermark is at most the log's end.
+    /// Deletes the segments that the policy no longer keeps, in the same way as [`PartitionLog::trim_to`]. `None` if
+    /// there are none. The high watermark is at most the log's end.
     ///
     /// # Errors
     /// As [`PartitionLog::trim_to`].
@@ -168,7 +177,9 @@ impl PartitionLog {
         self.check_poison()?;
         self.set_time(now);
         self.save_arrivals();
-        let Some(expired) = self.shared.expired(self.log_end, high_watermark, policy, now.wall) else { return Ok(None) };
+        let Some(expired) = self.shared.expired(self.log_end, high_watermark, policy, now.wall) else {
+            return Ok(None);
+        };
         if expired.rolls {
             self.roll()?;
         }
@@ -196,7 +207,12 @@ mod tests {
             last_arrival: *last_arrival,
         };
         let end = offset(10 * segments.len() as u64);
-        LogState { segments: segments.iter().enumerate().map(facts).collect(), log_start: Offset::ZERO, log_end: end, high_watermark: end }
+        LogState {
+            segments: segments.iter().enumerate().map(facts).collect(),
+            log_start: Offset::ZERO,
+            log_end: end,
+            high_watermark: end,
+        }
     }
 
     /// Start, bytes, (trimmed, by age, by size), rolls.
@@ -225,7 +241,11 @@ mod tests {
             (&three, bytes(0), Some((20, 200, (0, 0, 2), false))),
             (&three, RetentionPolicy { ms: Some(899), bytes: Some(100) }, Some((20, 200, (0, 1, 1), false))),
             // Each segment may go by one of the rules, but not all are too old: the active one stays.
-            (&[(100, 900), (100, 100)], RetentionPolicy { ms: Some(500), bytes: Some(0) }, Some((10, 100, (0, 0, 1), false))),
+            (
+                &[(100, 900), (100, 100)],
+                RetentionPolicy { ms: Some(500), bytes: Some(0) },
+                Some((10, 100, (0, 0, 1), false)),
+            ),
             // A segment stays if the one before it stays.
             (&[(100, 900), (100, 100), (100, 100)], ms(500), None),
             // A segment from the future, or without an append, is never too old.
@@ -238,7 +258,11 @@ mod tests {
             (&[(100, 0)], ms(0), Some((10, 100, (0, 1, 0), true))),
             (&[], ms(0), None),
         ] {
-            assert_eq!(plain(select(&log_of(segments), &policy, Timestamp::from_millis(NOW))), gone, "{segments:?} {policy:?}");
+            assert_eq!(
+                plain(select(&log_of(segments), &policy, Timestamp::from_millis(NOW))),
+                gone,
+                "{segments:?} {policy:?}"
+            );
         }
     }
 
@@ -261,7 +285,11 @@ mod tests {
             let mut log = log_of(&[(100, 0), (100, 0), (100, 0)]);
             log.log_start = offset(start);
             log.high_watermark = offset(high_watermark);
-            assert_eq!(plain(select(&log, &policy, Timestamp::from_millis(NOW))), gone, "{start} {high_watermark} {policy:?}");
+            assert_eq!(
+                plain(select(&log, &policy, Timestamp::from_millis(NOW))),
+                gone,
+                "{start} {high_watermark} {policy:?}"
+            );
         }
     }
 
@@ -290,16 +318,28 @@ mod tests {
         };
         let has_reason = |i: usize| {
             let beyond = policy.bytes.is_some_and(|bytes| sum(i + 1) >= i128::from(bytes));
-            if i + 1 == count { (0..count).all(old) && log.segments[i].bytes > 0 } else { old(i) || beyond || end(i) <= log.log_start }
+            if i + 1 == count {
+                (0..count).all(old) && log.segments[i].bytes > 0
+            } else {
+                old(i) || beyond || end(i) <= log.log_start
+            }
         };
         (0..=count).rev().find(|gone| (0..*gone).all(|i| end(i) <= log.high_watermark && has_reason(i))).unwrap_or(0)
     }
 
     fn any_log() -> impl Strategy<Value = LogState> {
-        let segment =
-            (1_u64..5, prop_oneof![9 => 1_u64..50, 1 => Just(0)], prop_oneof![9 => 0_i64..1_100, 1 => Just(i64::MIN), 1 => any::<i64>()]);
-        (proptest::collection::vec(segment, 1..8), any::<prop::sample::Index>(), any::<prop::sample::Index>(), any::<bool>()).prop_map(
-            |(segments, start, high_watermark, all_readable)| {
+        let segment = (
+            1_u64..5,
+            prop_oneof![9 => 1_u64..50, 1 => Just(0)],
+            prop_oneof![9 => 0_i64..1_100, 1 => Just(i64::MIN), 1 => any::<i64>()],
+        );
+        (
+            proptest::collection::vec(segment, 1..8),
+            any::<prop::sample::Index>(),
+            any::<prop::sample::Index>(),
+            any::<bool>(),
+        )
+            .prop_map(|(segments, start, high_watermark, all_readable)| {
                 let mut base = 7;
                 let mut facts = Vec::new();
                 for (offsets, bytes, last_arrival) in segments {
@@ -310,15 +350,14 @@ mod tests {
                 let mark = log_start + high_watermark.index(usize::try_from(base - log_start).unwrap() + 1) as u64;
                 let high_watermark = offset(if all_readable { base } else { mark });
                 LogState { segments: facts, log_start: offset(log_start), log_end: offset(base), high_watermark }
-            },
-        )
+            })
     }
 
     proptest! {
         #![proptest_config(ProptestConfig::with_cases(5_000))]
 
-        /// For any log and any rules, retention deletes exactly the segments that the rules name, and only the oldest ones. Its counts are
-        /// right, and a second run finds nothing more.
+        /// For any log and any rules, retention deletes exactly the segments that the rules name, and only the oldest
+        /// ones. Its counts are right, and a second run finds nothing more.
         #[test]
         fn retention_deletes_what_the_rules_name(
             log in any_log(),

@@ -1,7 +1,7 @@
 //! How a log takes writes again after its disk has failed, without a restart.
 //!
-//! The last segment is rewritten (see [`crate::files::suspect_segments`]). The new file must hold all synced records, from the old file or from
-//! the journal; otherwise the log stays closed to writes.
+//! The last segment is rewritten (see [`crate::files::suspect_segments`]). The new file must hold all synced records,
+//! from the old file or from the journal; otherwise the log stays closed to writes.
 //! Unsynced records behind them are kept as far as complete batches can be read, as at a start. The rest is cut.
 
 use std::sync::Arc;
@@ -19,13 +19,13 @@ use crate::segment::ActiveSegment;
 use crate::segment::batch_scan::{check_next, scan};
 
 impl PartitionLog {
-    /// Makes a poisoned log take writes again. Its end may be earlier than before, but not earlier than [`PartitionLog::synced_end`]. All
-    /// records up to the new end are on the disk. Readers continue. Also finishes a truncation that has failed. Blocks for as long as it
-    /// takes to copy a segment.
+    /// Makes a poisoned log take writes again. Its end may be earlier than before, but not earlier than
+    /// [`PartitionLog::synced_end`]. All records up to the new end are on the disk. Readers continue. Also finishes a
+    /// truncation that has failed. Blocks for as long as it takes to copy a segment.
     ///
     /// # Errors
-    /// [`Error::Io`], also if the disk has no space for the copy; [`Error::Corrupt`] if synced records cannot be read. The log then still
-    /// takes no writes.
+    /// [`Error::Io`], also if the disk has no space for the copy; [`Error::Corrupt`] if synced records cannot be read.
+    /// The log then still takes no writes.
     pub fn mend(&mut self, now: Moment) -> Result<(), Error> {
         if self.is_writable() {
             return Ok(());
@@ -37,7 +37,8 @@ impl PartitionLog {
             self.rewrite_active(now)?;
         }
         let reason = self.poisoned.take();
-        let finished = self.finish_truncation(now).and_then(|()| self.disk.suspects.remove(io.as_ref(), &self.directory));
+        let finished =
+            self.finish_truncation(now).and_then(|()| self.disk.suspects.remove(io.as_ref(), &self.directory));
         if finished.is_err() && self.is_writable() {
             self.poisoned = reason;
         }
@@ -60,7 +61,9 @@ impl PartitionLog {
         let copy = RewrittenSegment::copy(io, directory, base, old.file(), old.bytes())?;
         let checked = match (self.check_copy(old, &copy), self.unsettled_key()) {
             // The system has dropped records that only the journal has on the disk.
-            (Err(Error::Corrupt { .. }), Some(key)) => self.complete_copy(key, old, &copy).and_then(|()| self.check_copy(old, &copy)),
+            (Err(Error::Corrupt { .. }), Some(key)) => {
+                self.complete_copy(key, old, &copy).and_then(|()| self.check_copy(old, &copy))
+            }
             (checked, _) => checked,
         };
         let checked = checked.and_then(|checked| self.checkpoints.log_start.repeat_failed_write().map(|()| checked));
@@ -83,7 +86,8 @@ impl PartitionLog {
     fn check_copy(&self, old: &ActiveSegment, copy: &RewrittenSegment) -> Result<(ActiveSegment, Offset), Error> {
         let base = old.shared().base;
         let path = old.shared().path.clone();
-        let mut active = ActiveSegment::over(base, path.clone(), Arc::clone(&copy.file), self.config.index_interval_bytes);
+        let mut active =
+            ActiveSegment::over(base, path.clone(), Arc::clone(&copy.file), self.config.index_interval_bytes);
         active.shared().arrivals.set(old.shared().arrivals.get());
         // Only the segment that a truncation has cut may be a compacted one.
         let may_have_gaps = self.truncation.is_some() && self.has_gaps();
@@ -96,7 +100,9 @@ impl PartitionLog {
         });
         let damage = damage.map_err(Error::io("read the copy of", &path))?;
         if end < self.synced_end {
-            let reason = damage.unwrap_or_else(|| format!("it ends at offset {end}, but everything below {} was synced", self.synced_end));
+            let reason = damage.unwrap_or_else(|| {
+                format!("it ends at offset {end}, but everything below {} was synced", self.synced_end)
+            });
             return Err(Error::Corrupt { path, position: active.bytes(), reason });
         }
         if active.bytes() < copy.file.len().map_err(Error::io("read the length of the copy of", &path))? {
@@ -105,7 +111,8 @@ impl PartitionLog {
         Ok((active, end))
     }
 
-    /// Removes a segment that a roll had created when the disk failed. It is empty, and the log continues past its base offset.
+    /// Removes a segment that a roll had created when the disk failed. It is empty, and the log continues past its base
+    /// offset.
     fn remove_later_segments(&self, active: Offset) -> Result<(), Error> {
         let io = self.disk.io.as_ref();
         for entry in io.list(&self.directory).map_err(Error::io("list", &self.directory))? {
@@ -135,7 +142,8 @@ impl PartitionLog {
         Ok(())
     }
 
-    /// Restores the state of the producers from the disk, as a start does, because some of their batches are no longer in the log.
+    /// Restores the state of the producers from the disk, as a start does, because some of their batches are no longer
+    /// in the log.
     pub(super) fn reload_producers(&mut self, now: Moment) -> Result<(), Error> {
         let before = std::mem::replace(&mut self.producers, ProducerState::new(self.config.keys, now));
         self.producer_files = ProducerFiles::default();

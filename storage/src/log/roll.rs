@@ -26,11 +26,12 @@ impl PartitionLog {
         size > 0 && (is_too_large || is_too_far || is_too_old || active.has_full_index(self.config.index_bytes))
     }
 
-    /// Begins a new segment at the log's end. The old segment is synced before the new one exists, so only the last segment can have a torn
-    /// write.
+    /// Begins a new segment at the log's end. The old segment is synced before the new one exists, so only the last
+    /// segment can have a torn write.
     ///
     /// # Errors
-    /// [`Error::Io`] if the disk is full, or the process has no file handle left. The old segment then stays the active one.
+    /// [`Error::Io`] if the disk is full, or the process has no file handle left. The old segment then stays the active
+    /// one.
     pub(super) fn roll(&mut self) -> Result<(), Error> {
         self.roll_with_gaps(false)
     }
@@ -49,9 +50,16 @@ impl PartitionLog {
         };
         let sealed = active.seal(&self.disk, self.log_end, entry.as_ref(), may_have_gaps);
         self.save_producers_at_roll();
-        let next = match ActiveSegment::create(self.disk.io.as_ref(), &self.directory, self.log_end, self.config.index_interval_bytes) {
+        let next = match ActiveSegment::create(
+            self.disk.io.as_ref(),
+            &self.directory,
+            self.log_end,
+            self.config.index_interval_bytes,
+        ) {
             Ok(next) => next,
-            Err(error) if matches!(error.code(), ErrorCode::StorageFull | ErrorCode::TooManyOpenFiles) => return Err(error),
+            Err(error) if matches!(error.code(), ErrorCode::StorageFull | ErrorCode::TooManyOpenFiles) => {
+                return Err(error);
+            }
             Err(error) => return Err(self.poison(&error)),
         };
         let mut segments = Vec::clone(&self.shared.segments.load());

@@ -8,9 +8,9 @@
 //!   RemovedSegments::remove  5 remove the files, sync the directory
 //! ```
 //!
-//! A crash before step 3 has finished leaves the old start or the new one. A crash after it leaves the new start, and files that the next
-//! start removes. The checkpoint alone says which files go, so they are not renamed before they are removed. Readers of a removed segment
-//! hold its open file and read on.
+//! A crash before step 3 has finished leaves the old start or the new one. A crash after it leaves the new start, and
+//! files that the next start removes. The checkpoint alone says which files go, so they are not renamed before they are
+//! removed. Readers of a removed segment hold its open file and read on.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -24,7 +24,8 @@ use crate::io::Io;
 use crate::producer_state::kafka_snapshot;
 use crate::segment::list::SegmentList;
 
-/// Segments that a trim has taken out of a log. Their files stay until [`RemovedSegments::remove`], or until the next start.
+/// Segments that a trim has taken out of a log. Their files stay until [`RemovedSegments::remove`], or until the next
+/// start.
 #[derive(Debug)]
 #[must_use = "the files of trimmed segments have to be removed, on a thread that may block"]
 pub struct RemovedSegments {
@@ -41,7 +42,8 @@ impl RemovedSegments {
         self.paths.is_empty()
     }
 
-    /// Removes the files. Blocks for as long as the file system takes. Until it returns, no other log may use the directory.
+    /// Removes the files. Blocks for as long as the file system takes. Until it returns, no other log may use the
+    /// directory.
     ///
     /// # Errors
     /// [`Error::Io`]; the next start removes the remaining files.
@@ -63,14 +65,15 @@ impl RemovedSegments {
 }
 
 impl PartitionLog {
-    /// Deletes all records below `to`, which is at most the log's end. When this returns, no reader starts below `to`, also after a crash.
-    /// A log start above `to` stays. The active segment stays, even if all its records are deleted.
+    /// Deletes all records below `to`, which is at most the log's end. When this returns, no reader starts below `to`,
+    /// also after a crash. A log start above `to` stays. The active segment stays, even if all its records are deleted.
     ///
-    /// If the disk has no space for the state of the producers, a crash may lose it. The trim goes on, since nothing else frees space.
+    /// If the disk has no space for the state of the producers, a crash may lose it. The trim goes on, since nothing
+    /// else frees space.
     ///
     /// # Errors
-    /// [`Error::Io`] if the disk is full, or the process has no file handle left: the log start is unchanged, and the log goes on. Any
-    /// other error poisons the log. In both cases the log may start at `to` after the next start.
+    /// [`Error::Io`] if the disk is full, or the process has no file handle left: the log start is unchanged, and the
+    /// log goes on. Any other error poisons the log. In both cases the log may start at `to` after the next start.
     pub fn trim_to(&mut self, to: Offset) -> Result<RemovedSegments, Error> {
         assert!(to <= self.log_end, "a trim ends within the log");
         self.check_poison()?;
@@ -120,7 +123,8 @@ impl PartitionLog {
     }
 }
 
-/// How many of the first segments have no record from `start` on. A segment ends where the next one begins; the last one is never counted.
+/// How many of the first segments have no record from `start` on. A segment ends where the next one begins; the last
+/// one is never counted.
 fn trimmed_count(segments: usize, base: impl Fn(usize) -> Offset, start: Offset) -> usize {
     (1..segments).take_while(|next| base(*next) <= start).count()
 }
@@ -129,7 +133,12 @@ fn trimmed_count(segments: usize, base: impl Fn(usize) -> Offset, start: Offset)
 ///
 /// # Errors
 /// [`Error::Io`].
-pub(crate) fn remove_leftovers(io: &dyn Io, directory: &Path, bases: &mut Vec<Offset>, start: Offset) -> Result<(), Error> {
+pub(crate) fn remove_leftovers(
+    io: &dyn Io,
+    directory: &Path,
+    bases: &mut Vec<Offset>,
+    start: Offset,
+) -> Result<(), Error> {
     if start == Offset::ZERO {
         return Ok(());
     }

@@ -1,7 +1,7 @@
 //! Removing records from the end of a log, or all of them: what a follower does before it copies the leader's log.
 //!
-//! The steps on the disk are those of [`super::truncation`]. The truncated segment never becomes the active one again. The log continues in
-//! a new segment, since the truncated one may have gaps, and readers may still read its old end.
+//! The steps on the disk are those of [`super::truncation`]. The truncated segment never becomes the active one again.
+//! The log continues in a new segment, since the truncated one may have gaps, and readers may still read its old end.
 
 use std::sync::Arc;
 
@@ -28,16 +28,17 @@ struct KeptPart {
 }
 
 impl PartitionLog {
-    /// Removes all records from `end` on. Batches are never split: if `end` lies within a batch, the whole batch goes. If no record
-    /// remains, the log is as after [`PartitionLog::begin_at`]. With `end` at or behind the log's end, no record goes, but an epoch without
-    /// records at the log's end does.
+    /// Removes all records from `end` on. Batches are never split: if `end` lies within a batch, the whole batch goes.
+    /// If no record remains, the log is as after [`PartitionLog::begin_at`]. With `end` at or behind the log's end, no
+    /// record goes, but an epoch without records at the log's end does.
     ///
-    /// When this returns, the truncation is durable and [`PartitionLog::log_end`] is the new end. Readers that still read removed records
-    /// either get them or find the log as it is now. A running compaction is cancelled. Blocks for as long as it takes to remove the files.
+    /// When this returns, the truncation is durable and [`PartitionLog::log_end`] is the new end. Readers that still
+    /// read removed records either get them or find the log as it is now. A running compaction is cancelled. Blocks for
+    /// as long as it takes to remove the files.
     ///
     /// # Errors
-    /// [`Error::Io`] if the truncation could not begin; the log is as it was. [`Error::Poisoned`] if it could not be finished: then
-    /// [`PartitionLog::mend`] finishes it, or the next start.
+    /// [`Error::Io`] if the truncation could not begin; the log is as it was. [`Error::Poisoned`] if it could not be
+    /// finished: then [`PartitionLog::mend`] finishes it, or the next start.
     pub fn truncate_to(&mut self, end: Offset) -> Result<(), Error> {
         self.check_poison()?;
         if end >= self.log_end {
@@ -62,7 +63,8 @@ impl PartitionLog {
         }
     }
 
-    /// Removes all records. The log is empty afterwards, and its next offset is `start`, which may lie before, within or behind the log.
+    /// Removes all records. The log is empty afterwards, and its next offset is `start`, which may lie before, within
+    /// or behind the log.
     ///
     /// # Errors
     /// As [`PartitionLog::truncate_to`].
@@ -71,8 +73,8 @@ impl PartitionLog {
         self.truncate(Truncation { end: start, last: None }, KeptPart::default())
     }
 
-    /// Makes sure that all segments of the log have their final names: gives it to a compacted segment that the log uses already, and
-    /// removes one that it does not use.
+    /// Makes sure that all segments of the log have their final names: gives it to a compacted segment that the log
+    /// uses already, and removes one that it does not use.
     fn finish_replacing(&mut self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         let _files = shared.lock_files();
@@ -87,7 +89,9 @@ impl PartitionLog {
         }
         // Before the file goes: with the file, the next start removes the entry that describes it.
         let segments = shared.segments.load_full();
-        self.manifest.retain(|entry| segments.iter().any(|segment| segment.base == entry.base && segment.bytes() == entry.bytes));
+        self.manifest.retain(|entry| {
+            segments.iter().any(|segment| segment.base == entry.base && segment.bytes() == entry.bytes)
+        });
         self.write_manifest(self.active_entry)?;
         swaps.iter().try_for_each(|swap| remove_if_there(io.as_ref(), &self.directory.join(&swap.name)))?;
         io.sync_dir(&self.directory).map_err(Error::io("sync directory", &self.directory))?;
@@ -115,7 +119,8 @@ impl PartitionLog {
     fn part_of(&self, segment: &Segment, end: Offset) -> Result<(ActiveSegment, Offset), Error> {
         let opened = segment.open()?;
         let before = end.since(segment.base);
-        // Reading begins at the last indexed batch that remains. The timestamps of a compacted segment are not all in its index.
+        // Reading begins at the last indexed batch that remains. The timestamps of a compacted segment are not all in
+        // its index.
         let indexed = if segment.may_have_gaps() { None } else { opened.index.floor(before.saturating_sub(1)) };
         let (index, times) = match indexed {
             Some(entry) => (opened.index.before(u64::from(entry.relative)), opened.times.before(before)),
@@ -131,7 +136,8 @@ impl PartitionLog {
         };
         let path = segment.path.clone();
         let file = Arc::clone(&opened.file);
-        let mut part = ActiveSegment::resumed(&known, path, file, (index, times), None, self.config.index_interval_bytes);
+        let mut part =
+            ActiveSegment::resumed(&known, path, file, (index, times), None, self.config.index_interval_bytes);
         let mut part_end = segment.base;
         let mut is_cut = false;
         let damage = scan(opened.file.as_ref(), part.bytes(), &mut |position, batch| {
@@ -144,7 +150,9 @@ impl PartitionLog {
             Ok(())
         });
         match damage.map_err(Error::io("read", &segment.path))? {
-            Some(reason) if !is_cut => Err(Error::Corrupt { path: segment.path.clone(), position: part.bytes(), reason }),
+            Some(reason) if !is_cut => {
+                Err(Error::Corrupt { path: segment.path.clone(), position: part.bytes(), reason })
+            }
             _ => Ok((part, part_end)),
         }
     }
@@ -205,10 +213,17 @@ impl PartitionLog {
         }
         match &mut self.active {
             // Synced by the roll below.
-            Some(active) if is_to_cut => active.cut_to_end().map_err(Error::io("truncate", &active.shared().path.clone()))?,
+            Some(active) if is_to_cut => {
+                active.cut_to_end().map_err(Error::io("truncate", &active.shared().path.clone()))?
+            }
             Some(_) => {}
             None => {
-                let next = ActiveSegment::create(io.as_ref(), &self.directory, self.log_end, self.config.index_interval_bytes)?;
+                let next = ActiveSegment::create(
+                    io.as_ref(),
+                    &self.directory,
+                    self.log_end,
+                    self.config.index_interval_bytes,
+                )?;
                 self.shared.segments.store(Arc::new(vec![Arc::clone(next.shared())]));
                 self.active = Some(next);
             }

@@ -1,8 +1,8 @@
 //! Truncating the files of a log, so that a crash at any moment leaves the old log or the truncated one.
 //!
-//! A truncation changes several files, and most states between two changes are not valid logs: a compacted segment has gaps and must not be
-//! the last one. So the file `truncation-checkpoint` is written first and names what the log keeps. A start that finds this file finishes
-//! the truncation before it reads the log.
+//! A truncation changes several files, and most states between two changes are not valid logs: a compacted segment has
+//! gaps and must not be the last one. So the file `truncation-checkpoint` is written first and names what the log
+//! keeps. A start that finds this file finishes the truncation before it reads the log.
 //!
 //! | step | on the disk | a crash after this step leaves |
 //! |---|---|---|
@@ -15,8 +15,8 @@
 //! | 7 | files of producers that include removed records are removed; an empty segment is created at the log's new end | the same |
 //! | 8 | `truncation-checkpoint` is removed, and the directory is synced | the truncated log |
 //!
-//! No record is appended before step 8. The file has four lines: the version, the log's new end, base offset and bytes of the last
-//! remaining segment (or `-` if no record remains), and the CRC-32C of the lines above.
+//! No record is appended before step 8. The file has four lines: the version, the log's new end, base offset and bytes
+//! of the last remaining segment (or `-` if no record remains), and the CRC-32C of the lines above.
 
 use std::path::Path;
 
@@ -101,11 +101,13 @@ impl Truncation {
         self.last.is_some_and(|last| known.base < last.base || known.base == last.base && known.bytes <= last.bytes)
     }
 
-    /// Whether a file belongs to a segment that goes. If the log becomes empty, the files of producers go, too: they may include records
-    /// that the new leader never had.
+    /// Whether a file belongs to a segment that goes. If the log becomes empty, the files of producers go, too: they
+    /// may include records that the new leader never had.
     fn removes(&self, name: &str) -> bool {
         let Some(last) = self.last else {
-            return name.split_once('.').is_some_and(|(base, _)| base.len() == 20 && base.bytes().all(|byte| byte.is_ascii_digit()));
+            return name
+                .split_once('.')
+                .is_some_and(|(base, _)| base.len() == 20 && base.bytes().all(|byte| byte.is_ascii_digit()));
         };
         let is_of_producers = [kafka_snapshot::SUFFIX, state_file::SUFFIX].iter().any(|suffix| name.ends_with(suffix));
         !is_of_producers && parse_any_file_name(name).is_some_and(|base| base > last.base)
@@ -120,7 +122,12 @@ impl Truncation {
     ///
     /// # Errors
     /// [`Error::Io`].
-    pub(crate) fn remove_later(&self, io: &dyn Io, directory: &Path, checkpoints: &LogCheckpoints) -> Result<(), Error> {
+    pub(crate) fn remove_later(
+        &self,
+        io: &dyn Io,
+        directory: &Path,
+        checkpoints: &LogCheckpoints,
+    ) -> Result<(), Error> {
         checkpoints.lower(self.end)?;
         let known = manifest::read(io, directory)?;
         let kept: Vec<_> = known.into_iter().filter(|known| self.keeps(known)).collect();
@@ -148,8 +155,8 @@ pub(crate) fn forget(io: &dyn Io, directory: &Path) -> Result<(), Error> {
     io.sync_dir(directory).map_err(Error::io("sync directory", directory))
 }
 
-/// Finishes a truncation that a crash has interrupted. The producers' files are left to [`crate::PartitionLog`], which removes those behind
-/// the log's end.
+/// Finishes a truncation that a crash has interrupted. The producers' files are left to [`crate::PartitionLog`], which
+/// removes those behind the log's end.
 ///
 /// # Errors
 /// [`Error::Corrupt`] if the file or the segment to be cut is damaged; [`Error::Io`].

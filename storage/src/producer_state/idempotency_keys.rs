@@ -1,7 +1,8 @@
 //! The idempotency keys that a partition remembers, in the order of their arrival, each with the offset of its records.
 //!
-//! A key needs 24 bytes and 5 bytes in a hash table that is at least half full. It is removed when the window since its arrival is over, or
-//! when there are too many keys. [`IdempotencyKeys::held_ms`] then says how much of the window is left.
+//! A key needs 24 bytes and 5 bytes in a hash table that is at least half full. It is removed when the window since its
+//! arrival is over, or when there are too many keys. [`IdempotencyKeys::held_ms`] then says how much of the window is
+//! left.
 
 use std::collections::VecDeque;
 
@@ -31,8 +32,8 @@ pub struct IdempotencyEntry {
     pub arrival: i64,
 }
 
-/// An entry in memory and in files: the id; 53 bits of the offset and the upper 11 of the arrival; the lower 33 of the arrival and the
-/// sequence.
+/// An entry in memory and in files: the id; 53 bits of the offset and the upper 11 of the arrival; the lower 33 of the
+/// arrival and the sequence.
 pub(super) type Packed = [u64; 3];
 
 const ARRIVAL_LOW_BITS: u32 = 33;
@@ -85,7 +86,8 @@ fn hash(id: u64) -> u64 {
 }
 
 impl IdempotencyKeys {
-    /// Memory that counts for a key: 24 bytes in the ring, 6 to 11 in the table, and up to half as much in spare capacity.
+    /// Memory that counts for a key: 24 bytes in the ring, 6 to 11 in the table, and up to half as much in spare
+    /// capacity.
     pub(super) const KEY_BYTES: usize = 48;
 
     /// No keys, at `now`, in ms.
@@ -154,7 +156,8 @@ impl IdempotencyKeys {
     pub fn find(&self, id: i64) -> Option<IdempotencyEntry> {
         let id = id.cast_unsigned();
         let number = self.places.find(hash(id), |number| self.at(*number)[0] == id)?;
-        IdempotencyEntry::unpack(self.at(*number)).filter(|key| key.arrival > self.now.saturating_sub(self.rules.window_ms))
+        IdempotencyEntry::unpack(self.at(*number))
+            .filter(|key| key.arrival > self.now.saturating_sub(self.rules.window_ms))
     }
 
     /// Whether the key's window is over at `now`.
@@ -200,7 +203,8 @@ impl IdempotencyKeys {
 
     /// How long keys are remembered now, in ms: the whole window, unless there were too many keys.
     pub fn held_ms(&self) -> i64 {
-        self.let_go.map_or(self.rules.window_ms, |let_go| self.rules.window_ms.min(self.now.saturating_sub(let_go).max(0)))
+        self.let_go
+            .map_or(self.rules.window_ms, |let_go| self.rules.window_ms.min(self.now.saturating_sub(let_go).max(0)))
     }
 
     /// All entries, oldest first.
@@ -274,8 +278,8 @@ mod tests {
         assert_eq!(IdempotencyEntry::unpack([7, 0, 0]), None, "an id that is no key's");
     }
 
-    /// In any order of operations, the known keys are exactly those that arrived within the window and were not too many, each with its
-    /// latest offset.
+    /// In any order of operations, the known keys are exactly those that arrived within the window and were not too
+    /// many, each with its latest offset.
     #[test]
     fn keys_are_known_within_the_window() {
         let mut random = crate::io::SplitMix(5);
@@ -296,7 +300,9 @@ mod tests {
                 model.insert(who, (sequence, n, now));
                 order.push_back((now, who));
             }
-            while order.len() > RULES.entries_max || order.front().is_some_and(|(arrival, _)| *arrival <= now - RULES.window_ms) {
+            while order.len() > RULES.entries_max
+                || order.front().is_some_and(|(arrival, _)| *arrival <= now - RULES.window_ms)
+            {
                 let (arrival, gone) = order.pop_front().unwrap();
                 model.retain(|who, known| (*who, known.2) != (gone, arrival));
             }
@@ -314,7 +320,10 @@ mod tests {
             window.advance(10_000 + n.cast_signed());
             window.note(id(n), 0, offset(n));
         }
-        assert_eq!((window.len(), window.find(id(49)), window.find(id(50)).map(|key| key.offset)), (100, None, Some(offset(50))));
+        assert_eq!(
+            (window.len(), window.find(id(49)), window.find(id(50)).map(|key| key.offset)),
+            (100, None, Some(offset(50)))
+        );
         assert_eq!(window.held_ms(), 100, "the last that went came at 10,049");
         window.advance(10_049 + 1_000);
         assert_eq!(window.held_ms(), 1_000);

@@ -1,5 +1,5 @@
-//! `%020d.snapshot`, Kafka's file: the last batch of each producer before the offset in the name. Kafka's tools read it. A start uses it
-//! only for batches that are no longer in the log.
+//! `%020d.snapshot`, Kafka's file: the last batch of each producer before the offset in the name. Kafka's tools read
+//! it. A start uses it only for batches that are no longer in the log.
 //!
 //! ```text
 //! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i32 entries │ entries of 46 bytes
@@ -55,7 +55,8 @@ pub(crate) fn decode(bytes: &[u8]) -> Option<Vec<(i64, ProducerEntry)>> {
     let sum = u32::from_be_bytes([head[2], head[3], head[4], head[5]]);
     let count = usize::try_from(i32::from_be_bytes([head[6], head[7], head[8], head[9]])).ok()?;
     let (entries, tail) = rest.as_chunks::<ENTRY_BYTES>();
-    let is_whole = head[..2] == [0, 1] && sum == crc32c::crc32c(&bytes[CRC_START..]) && entries.len() == count && tail.is_empty();
+    let is_whole =
+        head[..2] == [0, 1] && sum == crc32c::crc32c(&bytes[CRC_START..]) && entries.len() == count && tail.is_empty();
     if !is_whole {
         return None;
     }

@@ -1,5 +1,6 @@
-//! What a partition remembers of producers and idempotency keys, to recognise repeated requests. All of it follows from the headers of the
-//! log's batches. It is also kept in files next to the log, so that a start need not read all headers.
+//! What a partition remembers of producers and idempotency keys, to recognise repeated requests. All of it follows from
+//! the headers of the log's batches. It is also kept in files next to the log, so that a start need not read all
+//! headers.
 //!
 //! ```text
 //!              check ──> DuplicateCheck             note(header), after the write
@@ -28,8 +29,8 @@ pub use sequences::DuplicateCheck;
 pub(crate) use sequences::ProducerEntry;
 use sequences::{Planned, ProducerTable};
 
-/// The idempotency keys of a partition, for readers on other threads. Only the log's writer changes them. It can therefore write a million
-/// keys to a file without blocking the readers.
+/// The idempotency keys of a partition, for readers on other threads. Only the log's writer changes them. It can
+/// therefore write a million keys to a file without blocking the readers.
 #[derive(Debug, Clone)]
 pub struct SharedIdempotencyKeys(Arc<RwLock<IdempotencyKeys>>);
 
@@ -73,7 +74,8 @@ pub(crate) const JUMP_MS: i64 = 1_000;
 
 /// The producers and idempotency keys of a partition.
 ///
-/// Times are those of the wall clock, since they are kept in files. If the wall clock jumps, all times move with it, so ages stay right.
+/// Times are those of the wall clock, since they are kept in files. If the wall clock jumps, all times move with it, so
+/// ages stay right.
 #[derive(Debug)]
 pub struct ProducerState {
     sequences: ProducerTable,
@@ -109,8 +111,8 @@ impl ProducerState {
         self.keys.write().set_rules(rules);
     }
 
-    /// Sets the time, which is the arrival time of the next batches. Removes expired keys, and producers without a batch for
-    /// `expiration_ms`.
+    /// Sets the time, which is the arrival time of the next batches. Removes expired keys, and producers without a
+    /// batch for `expiration_ms`.
     pub fn advance(&mut self, now: Moment, expiration_ms: i64) {
         let gone_by = now.monotonic.saturating_sub(self.told.monotonic).as_millis();
         let moved = now.wall.millis().saturating_sub(self.told.wall.millis());
@@ -124,8 +126,8 @@ impl ProducerState {
         self.keys.write().advance(now.wall.millis());
     }
 
-    /// Removes the oldest entries until the rest needs at most `most` bytes. Producers and keys each keep what they need, up to half of
-    /// `most`.
+    /// Removes the oldest entries until the rest needs at most `most` bytes. Producers and keys each keep what they
+    /// need, up to half of `most`.
     pub fn keep_bytes(&mut self, most: usize) {
         if self.bytes() <= most {
             return;
@@ -151,13 +153,14 @@ impl ProducerState {
         self.sequences.fill_up(entries);
     }
 
-    /// Adds the keys and producers of `other` that this state lacks, as far as they concern offsets below `end`. Returns whether there were
-    /// any.
+    /// Adds the keys and producers of `other` that this state lacks, as far as they concern offsets below `end`.
+    /// Returns whether there were any.
     pub(crate) fn adopt(&mut self, other: &Self, end: Offset) -> bool {
         let last_offset = |entry: &ProducerEntry| entry.last().map(|batch| batch.offset);
         let own: HashMap<_, _> = self.producers().map(|(id, entry)| (id, last_offset(entry))).collect();
-        let is_news =
-            |(id, entry): &(i64, &ProducerEntry)| last_offset(entry) < Some(end) && last_offset(entry) > own.get(id).copied().flatten();
+        let is_news = |(id, entry): &(i64, &ProducerEntry)| {
+            last_offset(entry) < Some(end) && last_offset(entry) > own.get(id).copied().flatten()
+        };
         let producers: Vec<_> = other.producers().filter(is_news).map(|(id, entry)| (id, *entry)).collect();
 
         let mut keys = other.all_keys();

@@ -66,7 +66,12 @@ impl Batch {
     /// The batch with this header, as it was before compaction.
     fn of(header: &BatchHeader) -> Self {
         let last_sequence = sequence_after(header.base_sequence, header.last_offset_delta.unsigned_abs());
-        Self { first_sequence: header.base_sequence, last_sequence, offset: header.first_offset(), timestamp: header.max_timestamp }
+        Self {
+            first_sequence: header.base_sequence,
+            last_sequence,
+            offset: header.first_offset(),
+            timestamp: header.max_timestamp,
+        }
     }
 
     /// The last offset minus the first.
@@ -127,7 +132,10 @@ impl ProducerEntry {
         self.batches[usize::from(self.count)] = batch;
         self.count += 1;
         // Beyond half of all sequences, the order of two sequences is ambiguous.
-        if self.begins.is_some_and(|begins| sequences_behind(begins, batch.last_sequence).is_none_or(|since| since > 1 << 29)) {
+        if self
+            .begins
+            .is_some_and(|begins| sequences_behind(begins, batch.last_sequence).is_none_or(|since| since > 1 << 29))
+        {
             self.begins = None;
         }
     }
@@ -154,7 +162,8 @@ impl ProducerEntry {
         if stamp.sequence == expected {
             return DuplicateCheck::New;
         }
-        let is_all_behind = sequences_behind(stamp.sequence, last.last_sequence).is_some_and(|behind| behind >= records.saturating_sub(1));
+        let is_all_behind = sequences_behind(stamp.sequence, last.last_sequence)
+            .is_some_and(|behind| behind >= records.saturating_sub(1));
         if !is_all_behind {
             return DuplicateCheck::Gap { expected };
         }
@@ -163,7 +172,11 @@ impl ProducerEntry {
         }
         // Sequences before the first known one were never written here.
         let is_before = self.begins.is_some_and(|begins| sequences_behind(begins, stamp.sequence).is_none());
-        if is_before { DuplicateCheck::Gap { expected } } else { DuplicateCheck::Forgotten { below: last.last_offset().next() } }
+        if is_before {
+            DuplicateCheck::Gap { expected }
+        } else {
+            DuplicateCheck::Forgotten { below: last.last_offset().next() }
+        }
     }
 }
 
@@ -180,7 +193,8 @@ impl ProducerTable {
     /// Memory that counts for a producer: 153 bytes in the table, and up to as much in spare capacity.
     pub(super) const PRODUCER_BYTES: usize = 300;
 
-    /// No producers, at `now`, in ms. They do not expire until [`ProducerTable::advance`] sets the time after which they do.
+    /// No producers, at `now`, in ms. They do not expire until [`ProducerTable::advance`] sets the time after which
+    /// they do.
     pub(super) fn new(now: i64) -> Self {
         Self { known: HashMap::new(), now, expiration_ms: i64::MAX, swept_at: now }
     }
@@ -243,8 +257,8 @@ impl ProducerTable {
         self.known.insert(id, known);
     }
 
-    /// If there are more than `most` producers, removes those without a batch for the longest time. Removes an eighth more than needed, so
-    /// that the next call has nothing to do.
+    /// If there are more than `most` producers, removes those without a batch for the longest time. Removes an eighth
+    /// more than needed, so that the next call has nothing to do.
     pub(super) fn keep(&mut self, most: usize) {
         if self.known.len() <= most {
             return;
@@ -256,7 +270,11 @@ impl ProducerTable {
             self.known.remove(id);
         }
         self.give_back_room();
-        tracing::warn!(producers = most, gone, "more producers than are remembered: those silent for the longest are forgotten");
+        tracing::warn!(
+            producers = most,
+            gone,
+            "more producers than are remembered: those silent for the longest are forgotten"
+        );
     }
 
     fn give_back_room(&mut self) {

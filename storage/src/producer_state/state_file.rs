@@ -1,5 +1,6 @@
-//! `%020d.idempotency`: the state of all producers and idempotency keys before the offset in the name. The next start reads only the
-//! headers after this offset; without the file, or if it is damaged, the headers of the whole log. Kafka has no such file.
+//! `%020d.idempotency`: the state of all producers and idempotency keys before the offset in the name. The next start
+//! reads only the headers after this offset; without the file, or if it is damaged, the headers of the whole log. Kafka
+//! has no such file.
 //!
 //! ```text
 //! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i64 last arrival of keys removed early, −1 │ u32 producers │ u32 keys
@@ -61,7 +62,8 @@ pub(crate) fn encode(producers: &ProducerState) -> Vec<u8> {
     bytes
 }
 
-/// Reads the file at the time `now`; `None` if it is damaged. Later times in it, written when the clock was ahead, become `now`.
+/// Reads the file at the time `now`; `None` if it is damaged. Later times in it, written when the clock was ahead,
+/// become `now`.
 pub(crate) fn decode(bytes: &[u8], rules: IdempotencyConfig, now: Moment) -> Option<ProducerState> {
     let latest = now.wall.millis();
     let rest = &mut bytes.get(..)?;
@@ -87,7 +89,8 @@ pub(crate) fn decode(bytes: &[u8], rules: IdempotencyConfig, now: Moment) -> Opt
         let mut window = producers.keys.write();
         for key in packed {
             let words = &mut key.as_slice();
-            let packed = [u64::from_be_bytes(take(words)?), u64::from_be_bytes(take(words)?), u64::from_be_bytes(take(words)?)];
+            let packed =
+                [u64::from_be_bytes(take(words)?), u64::from_be_bytes(take(words)?), u64::from_be_bytes(take(words)?)];
             let key = IdempotencyEntry::unpack(packed)?;
             window.push(IdempotencyEntry { arrival: key.arrival.min(latest), ..key });
         }
@@ -102,7 +105,8 @@ fn producer(rest: &mut &[u8]) -> Option<(i64, ProducerEntry)> {
     let arrival = i64::from_be_bytes(take(rest)?);
     let begins = i32::from_be_bytes(take(rest)?);
     let [count] = take(rest)?;
-    if ProducerId::from_i64(id).is_none_or(ProducerId::is_idempotency_key) || epoch < 0 || usize::from(count) > BATCHES {
+    if ProducerId::from_i64(id).is_none_or(ProducerId::is_idempotency_key) || epoch < 0 || usize::from(count) > BATCHES
+    {
         return None;
     }
     let mut known = ProducerEntry::new(epoch, (begins >= 0).then_some(begins), arrival);

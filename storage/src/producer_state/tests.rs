@@ -60,8 +60,9 @@ fn after(batches: u32) -> ProducerState {
     producers
 }
 
-/// A batch is new if its sequence is the next one. It is found if it is one of the last five batches or a part of one, and known as written
-/// if it is older. It is refused if records before it are missing, if only a part of it was written, or if a later epoch has begun.
+/// A batch is new if its sequence is the next one. It is found if it is one of the last five batches or a part of one,
+/// and known as written if it is older. It is refused if records before it are missing, if only a part of it was
+/// written, or if a later epoch has begun.
 #[test]
 fn sequences_are_checked() {
     let known = after(8);
@@ -137,7 +138,8 @@ fn planned_batches_are_considered() {
     assert_eq!(check(&known, 7, 3, 2, 2), DuplicateCheck::New, "nothing of it was noted");
 }
 
-/// Producers expire by their arrival times, not by the records' timestamps. A producer that keeps writing does not expire.
+/// Producers expire by their arrival times, not by the records' timestamps. A producer that keeps writing does not
+/// expire.
 #[test]
 fn inactive_producers_expire() {
     let mut known = after(1);
@@ -170,12 +172,15 @@ fn producers_are_bounded() {
     assert_eq!(check(&known, i64::try_from(PRODUCERS_MAX).unwrap(), 0, 7, 1), DuplicateCheck::Gap { expected: 1 });
 }
 
-/// If there are too many entries, the latest stay, also those that a start has read from headers, which have no arrival time.
+/// If there are too many entries, the latest stay, also those that a start has read from headers, which have no arrival
+/// time.
 #[test]
 fn the_latest_entries_stay() {
     let mut known = producers();
     let template = header(stamp(0, 0, 0), 1, 0);
-    let note = |known: &mut ProducerState, id| known.note(&BatchHeader { producer_id: id, ..template }, HistoryCoverage::Whole);
+    let note = |known: &mut ProducerState, id| {
+        known.note(&BatchHeader { producer_id: id, ..template }, HistoryCoverage::Whole)
+    };
     let half = i64::try_from(PRODUCERS_MAX / 2).unwrap();
     (0..half).for_each(|id| note(&mut known, id));
     let mut started = state_file::decode(&state_file::encode(&known), RULES, after_ms(DAY / 2)).unwrap();
@@ -188,13 +193,16 @@ fn the_latest_entries_stay() {
     );
 }
 
-/// For any jumps of the wall clock, keys and producers are remembered for their full time and not longer, also across a restart after a
-/// jump.
+/// For any jumps of the wall clock, keys and producers are remembered for their full time and not longer, also across a
+/// restart after a jump.
 #[test]
 fn a_jump_of_the_wall_clock_expires_nothing() {
     let window = RULES.window_ms;
     let is_known = |known: &ProducerState| {
-        (check(known, 7, 3, 6, 1) != DuplicateCheck::Unknown, check(known, IDEMPOTENCY_KEY_IDS | 1, 0, 5, 1) != DuplicateCheck::New)
+        (
+            check(known, 7, 3, 6, 1) != DuplicateCheck::Unknown,
+            check(known, IDEMPOTENCY_KEY_IDS | 1, 0, 5, 1) != DuplicateCheck::New,
+        )
     };
     for jump in [-NOW, -DAY, -1_001, 0, 1_001, DAY, 365 * DAY] {
         let at = |ms| jumped(jump, after_ms(ms));
@@ -214,7 +222,8 @@ fn a_jump_of_the_wall_clock_expires_nothing() {
     }
 }
 
-/// Entries of a file that was written when the clock was far ahead are remembered for their full time after the start, and not longer.
+/// Entries of a file that was written when the clock was far ahead are remembered for their full time after the start,
+/// and not longer.
 #[test]
 fn entries_from_a_clock_that_was_ahead_expire() {
     let ahead = jumped(365 * DAY, after_ms(0));
@@ -230,8 +239,8 @@ fn entries_from_a_clock_that_was_ahead_expire() {
     assert_eq!(check(&started, 7, 0, 5, 1), DuplicateCheck::Unknown);
 }
 
-/// The state can be limited to any size. The oldest entries are removed, `held_ms` gets shorter, and producers and keys each keep up to
-/// half of the size.
+/// The state can be limited to any size. The oldest entries are removed, `held_ms` gets shorter, and producers and keys
+/// each keep up to half of the size.
 #[test]
 fn memory_is_bounded() {
     let key = 48;
@@ -257,13 +266,16 @@ fn memory_is_bounded() {
         known.keep_bytes(most);
         assert!(known.bytes() <= most);
         assert_eq!(known.counts(), left, "{keys} keys and {producers_before} producers in {most} bytes");
-        assert!(left.1 == 0 || check(&known, IDEMPOTENCY_KEY_IDS | (keys - 1), 0, 5, 1) != DuplicateCheck::New, "the last stays");
+        assert!(
+            left.1 == 0 || check(&known, IDEMPOTENCY_KEY_IDS | (keys - 1), 0, 5, 1) != DuplicateCheck::New,
+            "the last stays"
+        );
         assert_eq!(known.keys().held_ms() < RULES.window_ms, i64::try_from(left.1).unwrap() < keys);
     }
 }
 
-/// In any sequence of operations, including files and reads of headers, a batch counts as new exactly if it is the next one, and a written
-/// batch is always found at its own offset.
+/// In any sequence of operations, including files and reads of headers, a batch counts as new exactly if it is the next
+/// one, and a written batch is always found at its own offset.
 #[test]
 fn random_histories_are_checked_correctly() {
     for seed in 0..300 {
@@ -275,7 +287,8 @@ fn random_histories_are_checked_correctly() {
         let mut end = 0_u64;
         for _ in 0..120 {
             let id = i64::try_from(random.below(4)).unwrap();
-            let (epoch, first, offsets) = model.get(&id).cloned().unwrap_or((0, [0, i32::MAX - 20][usize::from(id == 2)], Vec::new()));
+            let (epoch, first, offsets) =
+                model.get(&id).cloned().unwrap_or((0, [0, i32::MAX - 20][usize::from(id == 2)], Vec::new()));
             let records = u32::try_from(1 + random.below(4)).unwrap();
             // The position of the batch, counted from the first record of the epoch.
             let at = (offsets.len() as u64 + random.below(4)).saturating_sub(random.below(9));
@@ -299,7 +312,10 @@ fn random_histories_are_checked_correctly() {
                     assert_eq!(offsets[range], stand, "seed {seed}");
                 }
                 DuplicateCheck::Forgotten { below } => {
-                    assert!(at + u64::from(records) <= length && offsets.last().is_some_and(|last| *last < below.get()), "seed {seed}");
+                    assert!(
+                        at + u64::from(records) <= length && offsets.last().is_some_and(|last| *last < below.get()),
+                        "seed {seed}"
+                    );
                 }
                 DuplicateCheck::Fenced { .. } | DuplicateCheck::Reused => panic!("seed {seed}: {verdict:?}"),
             }
@@ -308,7 +324,11 @@ fn random_histories_are_checked_correctly() {
                 let header = header(stamp(id, epoch, sequence), records, end);
                 known.note(&header, HistoryCoverage::Whole);
                 headers.push(header);
-                let entry = if is_new_epoch || offsets.is_empty() { (epoch, sequence, Vec::new()) } else { (epoch, first, offsets) };
+                let entry = if is_new_epoch || offsets.is_empty() {
+                    (epoch, sequence, Vec::new())
+                } else {
+                    (epoch, first, offsets)
+                };
                 let (epoch, first, mut offsets) = entry;
                 offsets.extend(end..end + u64::from(records));
                 model.insert(id, (epoch, first, offsets));
@@ -372,7 +392,11 @@ fn damaged_files_are_ignored() {
     let kept = state_file::encode(&known);
     let snapshot = kafka_snapshot::encode(&known);
     let says = |is_kept: bool, bytes: &[u8]| {
-        if is_kept { state_file::decode(bytes, RULES, after_ms(0)).is_some() } else { kafka_snapshot::decode(bytes).is_some() }
+        if is_kept {
+            state_file::decode(bytes, RULES, after_ms(0)).is_some()
+        } else {
+            kafka_snapshot::decode(bytes).is_some()
+        }
     };
     for (is_kept, whole) in [(true, kept), (false, snapshot)] {
         assert!(says(is_kept, &whole));

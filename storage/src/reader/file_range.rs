@@ -1,7 +1,7 @@
 //! Stored batches as ranges of files, which can be sent without reading them.
 //!
-//! [`LogReader::locate`] finds the batches for a range of offsets, in one or more segments. It reads only the headers at both ends. A
-//! [`FileRange`] keeps its file open, so a deleted segment can still be read through it.
+//! [`LogReader::locate`] finds the batches for a range of offsets, in one or more segments. It reads only the headers
+//! at both ends. A [`FileRange`] keeps its file open, so a deleted segment can still be read through it.
 
 use std::io;
 use std::os::fd::BorrowedFd;
@@ -25,8 +25,8 @@ pub struct FileRange {
     bytes: u64,
 }
 
-/// The distance of the pages that are checked for being cached. Pages are cached and dropped in long runs, so samples are enough. Each
-/// check is a system call: at every 16 KiB, they took a sixth of the time of sending.
+/// The distance of the pages that are checked for being cached. Pages are cached and dropped in long runs, so samples
+/// are enough. Each check is a system call: at every 16 KiB, they took a sixth of the time of sending.
 const SAMPLE_BYTES: usize = 128 << 10;
 /// Bytes after a range that the disk is asked to read ahead.
 const AHEAD_BYTES: u64 = 4 << 20;
@@ -131,8 +131,9 @@ struct Part {
 }
 
 impl LogReader {
-    /// Finds complete batches with offsets in `[start, upper)`: at most `max_bytes` bytes, but at least one batch if there is one. Reads
-    /// only headers near both ends of the range; the batches between them were checked when they were written or recovered.
+    /// Finds complete batches with offsets in `[start, upper)`: at most `max_bytes` bytes, but at least one batch if
+    /// there is one. Reads only headers near both ends of the range; the batches between them were checked when they
+    /// were written or recovered.
     ///
     /// # Errors
     /// [`Error::Io`], or [`Error::Corrupt`] if the file has no valid batch where one should be.
@@ -204,14 +205,20 @@ fn part_of(headers: &mut Headers<'_>, successor: Option<Offset>, wanted: &Wanted
     let mut fits = index.floor_position(begin.saturating_add(wanted.room));
     let may_have_gaps = headers.segment.may_have_gaps();
     if may_have_gaps {
-        // With gaps, the next offset to read is known only from the last batch. So at least one batch is read after this entry.
+        // With gaps, the next offset to read is known only from the last batch. So at least one batch is read after
+        // this entry.
         fits = fits.and_then(|entry| index.floor_position(u64::from(entry.position).saturating_sub(1)));
     }
     let floors = index.floor(last).zip(fits);
     let floor = floors.map(|(a, b)| if a.position < b.position { a } else { b });
     // The index may have an entry for a batch that is not complete yet.
     let floor = floor.filter(|entry| (begin + 1..headers.end).contains(&u64::from(entry.position)));
-    let mut part = Part { begin, end: floor.map_or(begin, |entry| headers.jump(entry)), is_to_end: false, next_offset: wanted.start };
+    let mut part = Part {
+        begin,
+        end: floor.map_or(begin, |entry| headers.jump(entry)),
+        is_to_end: false,
+        next_offset: wanted.start,
+    };
     while part.end < headers.end {
         let Some(header) = headers.at(part.end)? else { return Ok(None) };
         let is_first = part.end == begin;

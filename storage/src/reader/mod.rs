@@ -1,5 +1,5 @@
-//! Reading a log while it is written. A read takes a snapshot of the list of segments, without a lock, and returns complete batches as they
-//! are stored.
+//! Reading a log while it is written. A read takes a snapshot of the list of segments, without a lock, and returns
+//! complete batches as they are stored.
 
 use std::sync::Arc;
 
@@ -56,7 +56,8 @@ impl LogReader {
         })
     }
 
-    /// Reads complete batches with offsets in `[start, upper)`: at most `max_bytes` bytes, but at least one batch if there is one.
+    /// Reads complete batches with offsets in `[start, upper)`: at most `max_bytes` bytes, but at least one batch if
+    /// there is one.
     ///
     /// A read returns batches of one segment only, so there may be more.
     ///
@@ -87,7 +88,8 @@ impl LogReader {
         Ok(ReadResult::Batches { bytes: Bytes::new(), next_offset: start })
     }
 
-    /// The first record below `upper` with a timestamp of at least `timestamp`. Timestamps may be in any order. Waits for the disk.
+    /// The first record below `upper` with a timestamp of at least `timestamp`. Timestamps may be in any order. Waits
+    /// for the disk.
     ///
     /// # Errors
     /// As [`LogReader::read`].
@@ -98,8 +100,11 @@ impl LogReader {
     fn find_timestamp_once(&self, timestamp: Timestamp, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
         let segments = self.shared.segments.load_full();
         let log_start = self.log_start();
-        for segment in segments.iter().filter(|segment| segment.max_timestamp() >= timestamp.millis() && segment.base < upper) {
-            if let Some(found) = self.unless_trimmed(segment, first_in(segment, timestamp, log_start, upper))?.flatten() {
+        for segment in
+            segments.iter().filter(|segment| segment.max_timestamp() >= timestamp.millis() && segment.base < upper)
+        {
+            if let Some(found) = self.unless_trimmed(segment, first_in(segment, timestamp, log_start, upper))?.flatten()
+            {
                 return Ok(Some(found));
             }
         }
@@ -120,8 +125,9 @@ impl LogReader {
         let mut best: Option<i64> = None;
         for (i, segment) in segments.iter().enumerate().take_while(|(_, segment)| segment.base < upper) {
             // The largest timestamp of a compacted segment may be that of a removed record.
-            let is_whole =
-                !segment.may_have_gaps() && segment.base >= log_start && segments.get(i + 1).is_some_and(|next| next.base <= upper);
+            let is_whole = !segment.may_have_gaps()
+                && segment.base >= log_start
+                && segments.get(i + 1).is_some_and(|next| next.base <= upper);
             let largest = if is_whole {
                 Some(segment.max_timestamp())
             } else {
@@ -145,8 +151,14 @@ impl LogReader {
 }
 
 /// The first record of a segment in `[log_start, upper)` with a timestamp of at least `timestamp`.
-fn first_in(segment: &Segment, timestamp: Timestamp, log_start: Offset, upper: Offset) -> Result<Option<(Offset, Timestamp)>, Error> {
-    let indexed = segment.open()?.times.lookup(timestamp.millis()).map_or(segment.base, |entry| offset_of(segment, entry));
+fn first_in(
+    segment: &Segment,
+    timestamp: Timestamp,
+    log_start: Offset,
+    upper: Offset,
+) -> Result<Option<(Offset, Timestamp)>, Error> {
+    let indexed =
+        segment.open()?.times.lookup(timestamp.millis()).map_or(segment.base, |entry| offset_of(segment, entry));
     let mut next = indexed.max(log_start);
     while let Some((bytes, after)) = read_more(segment, next, upper)? {
         if let Some(found) = first_at_or_after(segment, bytes, timestamp, log_start)? {
@@ -157,8 +169,8 @@ fn first_in(segment: &Segment, timestamp: Timestamp, log_start: Offset, upper: O
     Ok(None)
 }
 
-/// The largest timestamp of a segment's records in `[log_start, upper)`. That of the whole segment may belong to a record outside this
-/// range.
+/// The largest timestamp of a segment's records in `[log_start, upper)`. That of the whole segment may belong to a
+/// record outside this range.
 fn largest_in(segment: &Segment, log_start: Offset, upper: Offset) -> Result<Option<i64>, Error> {
     let mut next = segment.base.max(log_start);
     let mut best = None;

@@ -9,7 +9,8 @@ use crate::segment::Segment;
 
 /// Bytes that are read in addition to the requested ones: the batch may begin this far after its index entry.
 pub(crate) const SCAN_BYTES: u64 = 8 << 10;
-/// A read of more bytes first looks at the header of the batch before it. Copying them takes longer than another system call.
+/// A read of more bytes first looks at the header of the batch before it. Copying them takes longer than another system
+/// call.
 const LARGE_READ_BYTES: u64 = 32 << 10;
 
 /// Whether a read may wait for the disk.
@@ -42,7 +43,13 @@ pub(crate) fn corrupt(segment: &Segment, position: u64, reason: String) -> Error
 }
 
 /// Fills `buf` from the file; `None` if the read would have to wait for the disk and may not.
-pub(crate) fn fill(segment: &Segment, file: &dyn File, buf: &mut [u8], position: u64, mode: ReadMode) -> Result<Option<()>, Error> {
+pub(crate) fn fill(
+    segment: &Segment,
+    file: &dyn File,
+    buf: &mut [u8],
+    position: u64,
+    mode: ReadMode,
+) -> Result<Option<()>, Error> {
     let io = Error::io("read", &segment.path);
     let result = match mode {
         ReadMode::Blocking => crate::io::read_exact_at(file, buf, position).map(Some),
@@ -56,8 +63,8 @@ pub(crate) fn fill(segment: &Segment, file: &dyn File, buf: &mut [u8], position:
     result.map_err(io)
 }
 
-/// The expected offset of a batch, from an index entry, the segment's base offset or the previous batch. No CRC covers offsets, so readers
-/// compare them: with a flipped bit, they would skip records.
+/// The expected offset of a batch, from an index entry, the segment's base offset or the previous batch. No CRC covers
+/// offsets, so readers compare them: with a flipped bit, they would skip records.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum ExpectedOffset {
     /// The batch begins with this offset or, in a compacted segment, not before it.
@@ -90,7 +97,13 @@ struct Window {
     bytes: Vec<u8>,
 }
 
-pub(super) fn read_segment(segment: &Segment, start: Offset, upper: Offset, max_bytes: usize, mode: ReadMode) -> Result<ReadResult, Error> {
+pub(super) fn read_segment(
+    segment: &Segment,
+    start: Offset,
+    upper: Offset,
+    max_bytes: usize,
+    mode: ReadMode,
+) -> Result<ReadResult, Error> {
     let opened = match mode {
         ReadMode::Cached => segment.if_open(),
         ReadMode::Blocking => Some(segment.open()?),
@@ -111,7 +124,9 @@ pub(super) fn read_segment(segment: &Segment, start: Offset, upper: Offset, max_
 
     let mut want = SCAN_BYTES + max_bytes as u64;
     // The index names a batch before the requested one, and that batch can fill the whole window.
-    if matches!(expected, ExpectedOffset::Last(last) if last < start) && want.min(end.saturating_sub(position)) > LARGE_READ_BYTES {
+    if matches!(expected, ExpectedOffset::Last(last) if last < start)
+        && want.min(end.saturating_sub(position)) > LARGE_READ_BYTES
+    {
         want = limits::BATCH_HEADER_BYTES as u64;
     }
     loop {
@@ -129,11 +144,17 @@ pub(super) fn read_segment(segment: &Segment, start: Offset, upper: Offset, max_
             }
             Selected::ReadOn { from, expected: ExpectedOffset::First(next), .. } if from == end => {
                 if segment.end().is_some_and(|end| end != next) {
-                    return Err(corrupt(segment, from, format!("the segment ends at offset {next}, which is too early")));
+                    return Err(corrupt(
+                        segment,
+                        from,
+                        format!("the segment ends at offset {next}, which is too early"),
+                    ));
                 }
                 return Ok(ReadResult::Batches { bytes: Bytes::new(), next_offset: start });
             }
-            Selected::ReadOn { from, .. } => return Err(corrupt(segment, from, "the last batch is cut short".to_owned())),
+            Selected::ReadOn { from, .. } => {
+                return Err(corrupt(segment, from, "the last batch is cut short".to_owned()));
+            }
         }
     }
 }
@@ -149,7 +170,13 @@ enum Selected {
 }
 
 /// Selects the requested batches from a part of a segment.
-fn select(segment: &Segment, window: Window, start: Offset, upper: Offset, max_bytes: usize) -> Result<Selected, Error> {
+fn select(
+    segment: &Segment,
+    window: Window,
+    start: Offset,
+    upper: Offset,
+    max_bytes: usize,
+) -> Result<Selected, Error> {
     let mut at = 0;
     let mut expected = window.expected;
     let mut chosen: Option<(usize, Offset)> = None;
@@ -158,7 +185,9 @@ fn select(segment: &Segment, window: Window, start: Offset, upper: Offset, max_b
         let from = window.position + at as u64;
         let header = match BatchHeader::parse(here) {
             Ok(header) => header,
-            Err(BatchError::Truncated { needed, .. }) if chosen.is_none() => return Ok(Selected::ReadOn { from, bytes: needed, expected }),
+            Err(BatchError::Truncated { needed, .. }) if chosen.is_none() => {
+                return Ok(Selected::ReadOn { from, bytes: needed, expected });
+            }
             Err(BatchError::Truncated { .. }) => break,
             Err(error) => return Err(corrupt(segment, from, error.to_string())),
         };

@@ -39,8 +39,9 @@ pub(crate) struct ActiveSegment {
 
 /// The number of zeros that are written after the batches, so that following writes need not extend the file.
 ///
-/// A sync after a write into existing blocks writes only the data. If the file was extended, it also writes the file's length and blocks,
-/// which takes nearly twice as long on ext4. Therefore a small write also writes zeros for the next writes.
+/// A sync after a write into existing blocks writes only the data. If the file was extended, it also writes the file's
+/// length and blocks, which takes nearly twice as long on ext4. Therefore a small write also writes zeros for the next
+/// writes.
 pub(crate) const PREPARE_BYTES: u64 = 256 << 10;
 /// Larger writes write no zeros, which would double their size.
 const PREPARED_WRITE_BYTES_MAX: u64 = 64 << 10;
@@ -56,16 +57,24 @@ pub(crate) fn prepare_to(begin: u64, end: u64, prepared: u64, segment_bytes: u64
 
 impl ActiveSegment {
     /// Creates the file and syncs its directory entry. Leaves no file if the disk is full.
-    pub(crate) fn create(io: &dyn Io, directory: &Path, base: Offset, index_interval_bytes: u64) -> Result<Self, Error> {
+    pub(crate) fn create(
+        io: &dyn Io,
+        directory: &Path,
+        base: Offset,
+        index_interval_bytes: u64,
+    ) -> Result<Self, Error> {
         let path = directory.join(file_name(base, "log"));
         // A full disk can leave an empty file.
         match io.remove_file(&path) {
-            Err(error) if error.kind() != std::io::ErrorKind::NotFound => return Err(Error::io("remove", &path)(error)),
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                return Err(Error::io("remove", &path)(error));
+            }
             _ => {}
         }
         let file = io.create(&path).map_err(Error::io("create", &path))?;
         if let Err(source) = io.sync_dir(directory) {
-            // The log may continue past this base offset without the segment, so the file must not come back after a crash.
+            // The log may continue past this base offset without the segment, so the file must not come back after a
+            // crash.
             let undone = io.remove_file(&path).and_then(|()| io.sync_dir(directory));
             let source = match undone {
                 Ok(()) => source,
@@ -96,11 +105,20 @@ impl ActiveSegment {
         let arrivals = SharedArrivals::new(Arrivals::NONE);
         let shared = Arc::new(Segment { base, path, bytes, max_timestamp, arrivals, body });
         let rule = IndexRule::new(index_interval_bytes);
-        Self { shared, opened, gate: Arc::default(), rule, latest: None, first_timestamp: None, prepared: 0, cut_unsynced: false }
+        Self {
+            shared,
+            opened,
+            gate: Arc::default(),
+            rule,
+            latest: None,
+            first_timestamp: None,
+            prepared: 0,
+            cut_unsynced: false,
+        }
     }
 
-    /// A segment over an open file that has the batches in `known`, with these indexes. `first` is the header of its first batch,
-    /// which is needed only if the arrivals are unknown. The caller notes the following batches.
+    /// A segment over an open file that has the batches in `known`, with these indexes. `first` is the header of its
+    /// first batch, which is needed only if the arrivals are unknown. The caller notes the following batches.
     pub(crate) fn resumed(
         known: &ManifestEntry,
         path: PathBuf,
@@ -159,11 +177,14 @@ impl ActiveSegment {
 
     /// The time since the first append, in ms.
     pub(crate) fn age_at(&self, now: i64) -> u64 {
-        let first = Some(self.shared.arrivals.get()).filter(|arrivals| arrivals.is_known()).map_or(now, |arrivals| arrivals.first);
+        let first = Some(self.shared.arrivals.get())
+            .filter(|arrivals| arrivals.is_known())
+            .map_or(now, |arrivals| arrivals.first);
         u64::try_from(now.saturating_sub(first)).unwrap_or(0)
     }
 
-    /// Estimates unknown arrivals. `modified` is the time of the file, `before` the last arrival in the previous segment.
+    /// Estimates unknown arrivals. `modified` is the time of the file, `before` the last arrival in the previous
+    /// segment.
     pub(crate) fn estimate_arrivals(&self, modified: Option<i64>, before: i64, now: i64) {
         if self.bytes() > 0 {
             let known = self.shared.arrivals.get();
@@ -197,8 +218,8 @@ impl ActiveSegment {
         prepare_to(begin, end, self.prepared, segment_bytes) - end
     }
 
-    /// Appends the batches in one call and makes them visible to readers. With `segment_bytes`, the largest size of the file, the write may
-    /// add zeros for the next ones.
+    /// Appends the batches in one call and makes them visible to readers. With `segment_bytes`, the largest size of the
+    /// file, the write may add zeros for the next ones.
     pub(crate) fn write(&mut self, batches: &[SequencedBatch], segment_bytes: Option<u64>) -> std::io::Result<()> {
         let mut parts: Vec<_> = batches.iter().flat_map(SequencedBatch::parts).collect();
         let begin = self.bytes();
@@ -233,7 +254,10 @@ impl ActiveSegment {
 
     /// The manifest entry for the segment up to `end`, and the index files that belong to it.
     pub(crate) fn indexes(&self, end: Offset) -> (ManifestEntry, IndexFiles) {
-        let files = IndexFiles { index: self.opened.index.to_bytes(), times: self.opened.times.to_bytes_closed_by(self.latest) };
+        let files = IndexFiles {
+            index: self.opened.index.to_bytes(),
+            times: self.opened.times.to_bytes_closed_by(self.latest),
+        };
         let sums = IndexChecksums { index: crc32c::crc32c(&files.index), times: crc32c::crc32c(&files.times) };
         (ManifestEntry { sums, ..self.entry_without_checksums(end) }, files)
     }
@@ -256,7 +280,13 @@ impl ActiveSegment {
     }
 
     /// The segment as a sealed one that ends at `end`. `entry` is its manifest entry if the indexes were written.
-    pub(crate) fn seal(&self, disk: &Disk, end: Offset, entry: Option<&ManifestEntry>, may_have_gaps: bool) -> Arc<Segment> {
+    pub(crate) fn seal(
+        &self,
+        disk: &Disk,
+        end: Offset,
+        entry: Option<&ManifestEntry>,
+        may_have_gaps: bool,
+    ) -> Arc<Segment> {
         self.note_latest();
         let path = self.shared.path.clone();
         let sums = entry.map(|entry| entry.sums);

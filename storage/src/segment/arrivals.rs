@@ -1,18 +1,18 @@
-//! The times at which records arrived. Retention and compaction count a record's age from its arrival in this log, never from its
-//! timestamp, which the producer chooses.
+//! The times at which records arrived. Retention and compaction count a record's age from its arrival in this log,
+//! never from its timestamp, which the producer chooses.
 //!
-//! A log keeps the time of the first and the last append of each segment, and `segment-checkpoint` stores these times. If
-//! they are lost, they are estimated from the file's time ([`Traces`]). An estimate is never earlier than the known arrivals before it, so
-//! records live longer after a loss, never shorter. The only exception are a few seconds after a power cut, when the file's time may be
-//! old.
+//! A log keeps the time of the first and the last append of each segment, and `segment-checkpoint` stores these times.
+//! If they are lost, they are estimated from the file's time ([`Traces`]). An estimate is never earlier than the known
+//! arrivals before it, so records live longer after a loss, never shorter. The only exception are a few seconds after a
+//! power cut, when the file's time may be old.
 //!
-//! Arrivals are wall-clock times, since they must outlive the process. The wall clock may jump; the monotonic clock shows by how much
-//! ([`LogClock`]). A jump never makes a segment older: after a jump forward, all arrivals move forward by the same amount; after a jump
-//! back, only those that would lie in the future move.
+//! Arrivals are wall-clock times, since they must outlive the process. The wall clock may jump; the monotonic clock
+//! shows by how much ([`LogClock`]). A jump never makes a segment older: after a jump forward, all arrivals move
+//! forward by the same amount; after a jump back, only those that would lie in the future move.
 //!
-//! Two cases cannot be detected. A clock that is far ahead when the node starts, and stays so until retention runs, looks like a machine
-//! that was off for a long time. If the clock is ahead when records arrive and is set right while the node is stopped, these records live
-//! longer by as much as it was ahead.
+//! Two cases cannot be detected. A clock that is far ahead when the node starts, and stays so until retention runs,
+//! looks like a machine that was off for a long time. If the clock is ahead when records arrive and is set right while
+//! the node is stopped, these records live longer by as much as it was ahead.
 
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
@@ -97,8 +97,8 @@ pub(crate) struct Traces {
 }
 
 impl Traces {
-    /// The estimated arrivals. The file's time decides, but the last append is not earlier than any known time before it, and not earlier
-    /// than the timestamps of its records: tools that unpack archives may set any file time.
+    /// The estimated arrivals. The file's time decides, but the last append is not earlier than any known time before
+    /// it, and not earlier than the timestamps of its records: tools that unpack archives may set any file time.
     pub(crate) fn arrivals(self, now: i64) -> Arrivals {
         let made = |timestamp: &i64| *timestamp <= now;
         let floor = Some(self.max_timestamp).filter(made).unwrap_or(i64::MIN).max(self.before).max(self.known.last);
@@ -165,7 +165,8 @@ mod tests {
 
     const NOW: i64 = 1_000;
 
-    /// Lost arrivals are estimated from the file's time, but never later than now or earlier than the known arrivals before them.
+    /// Lost arrivals are estimated from the file's time, but never later than now or earlier than the known arrivals
+    /// before them.
     #[test]
     fn lost_arrivals_are_estimated() {
         let none = Arrivals::NONE;
@@ -194,10 +195,14 @@ mod tests {
         }
     }
 
-    /// A jump of the wall clock makes no segment older, and leaves no arrival in the future. Ages stay the same wherever possible.
+    /// A jump of the wall clock makes no segment older, and leaves no arrival in the future. Ages stay the same
+    /// wherever possible.
     #[test]
     fn a_jump_makes_nothing_older() {
-        let at = |wall: i64, monotonic: u64| Moment { wall: Timestamp::from_millis(wall), monotonic: Duration::from_millis(monotonic) };
+        let at = |wall: i64, monotonic: u64| Moment {
+            wall: Timestamp::from_millis(wall),
+            monotonic: Duration::from_millis(monotonic),
+        };
         let clock = LogClock::new(at(100_000, 0));
         assert!(clock.tell(at(110_900, 10_000)).is_none(), "the clock is corrected little by little");
         let known = Arrivals { first: 50_000, last: 90_000 };

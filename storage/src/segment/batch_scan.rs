@@ -5,9 +5,9 @@ use tidegate_types::{BatchError, BatchHeader, Offset, StoredBatch, limits};
 
 use crate::io::{File, read_exact_at};
 
-/// Reads the file from byte `from` on, checks the CRC of each batch, and passes the batch and its position to `visit`. Returns `None` if
-/// the file ends with a whole batch, or with a batch and zeros. Otherwise returns the error after the last good batch, which may be that of
-/// `visit`.
+/// Reads the file from byte `from` on, checks the CRC of each batch, and passes the batch and its position to `visit`.
+/// Returns `None` if the file ends with a whole batch, or with a batch and zeros. Otherwise returns the error after the
+/// last good batch, which may be that of `visit`.
 ///
 /// # Errors
 /// Only if the file cannot be read.
@@ -28,7 +28,11 @@ pub(crate) fn scan(
         };
         if window.len() < needed.max(limits::BATCH_HEADER_BYTES) {
             if end - position < needed as u64 {
-                return no_batch(file, position, format!("the batch is cut short: {} of {needed} bytes", end - position));
+                return no_batch(
+                    file,
+                    position,
+                    format!("the batch is cut short: {} of {needed} bytes", end - position),
+                );
             }
             let length = CHUNK_BYTES.max(needed as u64).min(end - position);
             let mut buf = BytesMut::zeroed(usize::try_from(length).map_err(std::io::Error::other)?);

@@ -23,8 +23,8 @@ pub(crate) struct Disk {
     pub(crate) journal: Arc<Journal>,
 }
 
-/// Reserves the last free space of a disk for everything but records. Trims, retention, deleting topics and the metadata have to write a
-/// little before they can free space. If records could fill the disk, no space could be freed.
+/// Reserves the last free space of a disk for everything but records. Trims, retention, deleting topics and the
+/// metadata have to write a little before they can free space. If records could fill the disk, no space could be freed.
 #[derive(Debug)]
 pub(crate) struct FreeSpaceGuard {
     io: Arc<dyn Io>,
@@ -36,7 +36,8 @@ pub(crate) struct FreeSpaceGuard {
     is_full: AtomicBool,
     /// If records are refused: the free bytes that are needed before they are accepted again.
     wanted: AtomicU64,
-    /// Whether the system refused a write although it reported free space, as with a quota. Only a successful write ends this state.
+    /// Whether the system refused a write although it reported free space, as with a quota. Only a successful write
+    /// ends this state.
     is_refused_by_system: AtomicBool,
 }
 
@@ -66,7 +67,10 @@ impl FreeSpaceGuard {
             return Ok(());
         }
         self.note_full(true);
-        let text = format!("records may not take the last {} bytes of the disk, at most a sixteenth of it (log.min.free.bytes)", self.kept);
+        let text = format!(
+            "records may not take the last {} bytes of the disk, at most a sixteenth of it (log.min.free.bytes)",
+            self.kept
+        );
         let source = std::io::Error::new(std::io::ErrorKind::StorageFull, text);
         Err(Error::Io { action: "write to", path: self.root.clone(), source })
     }
@@ -201,13 +205,15 @@ mod tests {
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let root = Path::new("/data");
         let capacity = |capacity| disk.set_plan(FaultPlan { capacity: Some(capacity), ..FaultPlan::default() });
-        let refuses =
-            |room: &FreeSpaceGuard, bytes| matches!(room.take(bytes), Err(error) if error.code() == tidegate_types::ErrorCode::StorageFull);
+        let refuses = |room: &FreeSpaceGuard, bytes| matches!(room.take(bytes), Err(error) if error.code() == tidegate_types::ErrorCode::StorageFull);
         capacity(1_000_000);
         let room = FreeSpaceGuard::new(Arc::clone(&io), root, 10_000);
         assert!(refuses(&room, 990_001));
         room.take(990_000).unwrap();
-        assert!(room.take(400_000).is_ok() && room.take(90_000).is_ok(), "half of the free space is taken without a measurement");
+        assert!(
+            room.take(400_000).is_ok() && room.take(90_000).is_ok(),
+            "half of the free space is taken without a measurement"
+        );
         let room = FreeSpaceGuard::new(Arc::clone(&io), root, 10_000);
         capacity(9_999);
         assert!(refuses(&room, 9_999), "a sixteenth is kept of a small disk");
@@ -217,8 +223,8 @@ mod tests {
         assert!(room.take(u64::MAX).is_ok(), "nothing is reserved, so nothing is measured");
     }
 
-    /// A full disk is detected without a failed write, and so is free space. After a refusal by a quota, the disk counts as full until a
-    /// write succeeds.
+    /// A full disk is detected without a failed write, and so is free space. After a refusal by a quota, the disk
+    /// counts as full until a write succeeds.
     #[test]
     fn a_full_disk_is_detected_without_a_write() {
         let disk = Faulty::new();

@@ -1,6 +1,6 @@
-//! The sparse offset index of a segment: the position to begin reading at for an offset. It is kept in memory, and written next to a sealed
-//! segment in Kafka's format: 8 bytes an entry, the last offset of the batch relative to the segment's base offset, and the batch's
-//! position.
+//! The sparse offset index of a segment: the position to begin reading at for an offset. It is kept in memory, and
+//! written next to a sealed segment in Kafka's format: 8 bytes an entry, the last offset of the batch relative to the
+//! segment's base offset, and the batch's position.
 
 use tidegate_types::{BatchHeader, Offset};
 
@@ -44,7 +44,10 @@ impl OffsetIndex {
         let index = Self::default();
         let mut last: Option<IndexEntry> = None;
         for [a, b, c, d, e, f, g, h] in entries {
-            let entry = IndexEntry { relative: u32::from_be_bytes([*a, *b, *c, *d]), position: u32::from_be_bytes([*e, *f, *g, *h]) };
+            let entry = IndexEntry {
+                relative: u32::from_be_bytes([*a, *b, *c, *d]),
+                position: u32::from_be_bytes([*e, *f, *g, *h]),
+            };
             if last.is_some_and(|last| last.relative >= entry.relative || last.position >= entry.position) {
                 return None;
             }

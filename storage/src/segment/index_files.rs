@@ -30,8 +30,13 @@ impl IndexFiles {
     }
 }
 
-/// Reads the indexes next to the segment `log`. `None` if one is missing or does not match its checksum: it can be rebuilt.
-pub(crate) fn read_indexes(io: &dyn Io, log: &Path, sums: IndexChecksums) -> Result<Option<(OffsetIndex, TimeIndex)>, Error> {
+/// Reads the indexes next to the segment `log`. `None` if one is missing or does not match its checksum: it can be
+/// rebuilt.
+pub(crate) fn read_indexes(
+    io: &dyn Io,
+    log: &Path,
+    sums: IndexChecksums,
+) -> Result<Option<(OffsetIndex, TimeIndex)>, Error> {
     let read = |suffix: &str, sum: u32| -> Result<Option<Vec<u8>>, Error> {
         let path = log.with_extension(suffix);
         let bytes = match read_small(io, &path) {
@@ -43,7 +48,9 @@ pub(crate) fn read_indexes(io: &dyn Io, log: &Path, sums: IndexChecksums) -> Res
         }
         Ok(bytes)
     };
-    let (Some(index), Some(times)) = (read("index", sums.index)?, read("timeindex", sums.times)?) else { return Ok(None) };
+    let (Some(index), Some(times)) = (read("index", sums.index)?, read("timeindex", sums.times)?) else {
+        return Ok(None);
+    };
     Ok(OffsetIndex::from_bytes(&index).zip(TimeIndex::from_bytes(&times)))
 }
 
@@ -59,7 +66,11 @@ pub(super) struct SegmentExtent {
 ///
 /// # Errors
 /// [`Error::Corrupt`] if the file does not have the expected batches; [`Error::Io`].
-pub(crate) fn rebuild_indexes(path: &Path, file: &dyn File, extent: &SegmentExtent) -> Result<(OffsetIndex, TimeIndex), Error> {
+pub(crate) fn rebuild_indexes(
+    path: &Path,
+    file: &dyn File,
+    extent: &SegmentExtent,
+) -> Result<(OffsetIndex, TimeIndex), Error> {
     let index = OffsetIndex::default();
     let times = TimeIndex::default();
     let mut rule = IndexRule::new(INDEX_INTERVAL_BYTES);
@@ -88,6 +99,8 @@ pub(crate) fn rebuild_indexes(path: &Path, file: &dyn File, extent: &SegmentExte
     if next_offset == extent.end && good_bytes == extent.bytes {
         return Ok((index, times));
     }
-    let reason = damage.unwrap_or_else(|| format!("the segment ends at offset {next_offset}, but the next one begins at {}", extent.end));
+    let reason = damage.unwrap_or_else(|| {
+        format!("the segment ends at offset {next_offset}, but the next one begins at {}", extent.end)
+    });
     Err(Error::Corrupt { path: path.to_owned(), position: good_bytes, reason })
 }

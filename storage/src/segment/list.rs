@@ -1,4 +1,5 @@
-//! The segments of a log as its readers see them. The log's writer replaces the list; readers take a snapshot of it without a lock.
+//! The segments of a log as its readers see them. The log's writer replaces the list; readers take a snapshot of it
+//! without a lock.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,15 +17,16 @@ use crate::segment::Segment;
 #[derive(Debug)]
 pub(crate) struct SegmentList {
     pub(crate) segments: ArcSwap<Vec<Arc<Segment>>>,
-    /// May be within the first segment. The writer raises it before it removes segments from the list. So a reader that sees the shorter
-    /// list also sees the new log start.
+    /// May be within the first segment. The writer raises it before it removes segments from the list. So a reader that
+    /// sees the shorter list also sees the new log start.
     log_start: AtomicU64,
     /// The writer adds an epoch before its first record. Epochs of trimmed records may still be listed.
     pub(crate) epochs: ArcSwap<LeaderEpochs>,
     pub(crate) clock: LogClock,
     /// How often the log was truncated.
     truncations: AtomicU64,
-    /// Held while files are removed or renamed, so that a truncation and the cleanup after a trim or a compaction do not meet.
+    /// Held while files are removed or renamed, so that a truncation and the cleanup after a trim or a compaction do
+    /// not meet.
     files: Mutex<()>,
 }
 

@@ -1,8 +1,8 @@
-//! The segment manifest: which segments a start can use without reading them. For each segment it has the synced size, the end, and the
-//! checksums of the indexes.
+//! The segment manifest: which segments a start can use without reading them. For each segment it has the synced size,
+//! the end, and the checksums of the indexes.
 //!
-//! The manifest is the file `segment-checkpoint` in a partition's directory. It is replaced atomically, after a sync of the data that it
-//! describes:
+//! The manifest is the file `segment-checkpoint` in a partition's directory. It is replaced atomically, after a sync of
+//! the data that it describes:
 //!
 //! ```text
 //! 1                                                               version
@@ -12,10 +12,12 @@
 //! 9abcdef0                                                        CRC-32C of all lines above
 //! ```
 //!
-//! An entry has: base offset, end, bytes, largest timestamp, CRC-32C of `.index` and of `.timeindex`, and the arrivals of the segment's
-//! first and last append (ms of the wall clock). The last segment may have grown since. Version 0 has no arrivals and can still be read.
+//! An entry has: base offset, end, bytes, largest timestamp, CRC-32C of `.index` and of `.timeindex`, and the arrivals
+//! of the segment's first and last append (ms of the wall clock). The last segment may have grown since. Version 0 has
+//! no arrivals and can still be read.
 //!
-//! Kafka has no such file, and ignores it. A start reads segments without an entry, and those whose checksums are `ffffffff`.
+//! Kafka has no such file, and ignores it. A start reads segments without an entry, and those whose checksums are
+//! `ffffffff`.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -129,8 +131,11 @@ fn parse_line(line: &str, has_arrivals: bool) -> Option<ManifestEntry> {
     let max_timestamp = words.next()?.parse().ok()?;
     let index = u32::from_str_radix(words.next()?, 16).ok()?;
     let times = u32::from_str_radix(words.next()?, 16).ok()?;
-    let arrivals =
-        if has_arrivals { Arrivals { first: words.next()?.parse().ok()?, last: words.next()?.parse().ok()? } } else { Arrivals::NONE };
+    let arrivals = if has_arrivals {
+        Arrivals { first: words.next()?.parse().ok()?, last: words.next()?.parse().ok()? }
+    } else {
+        Arrivals::NONE
+    };
     let sums = IndexChecksums { index, times };
     (words.next().is_none() && base <= end).then_some(ManifestEntry { base, end, bytes, max_timestamp, sums, arrivals })
 }
@@ -152,7 +157,14 @@ mod tests {
                 sums,
                 arrivals: Arrivals { first: 1_700_000_000_003, last: 1_700_000_000_207 },
             },
-            ManifestEntry { base: offset(52_044), end: offset(52_044), bytes: 0, max_timestamp: i64::MIN, sums, arrivals: Arrivals::NONE },
+            ManifestEntry {
+                base: offset(52_044),
+                end: offset(52_044),
+                bytes: 0,
+                max_timestamp: i64::MIN,
+                sums,
+                arrivals: Arrivals::NONE,
+            },
         ]
     }
 

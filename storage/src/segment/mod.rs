@@ -1,5 +1,5 @@
-//! Segments: files of batches. The log's writer appends to the [`ActiveSegment`]; when the log rolls, it is sealed and never written again.
-//! Readers share the [`Segment`] of either kind, and see only complete batches.
+//! Segments: files of batches. The log's writer appends to the [`ActiveSegment`]; when the log rolls, it is sealed and
+//! never written again. Readers share the [`Segment`] of either kind, and see only complete batches.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -115,7 +115,13 @@ impl Segment {
     }
 
     /// A sealed segment as `known` describes it. `sums` are the checksums of its indexes, if they were written.
-    pub(crate) fn sealed(disk: Disk, path: PathBuf, known: &ManifestEntry, sums: Option<IndexChecksums>, may_have_gaps: bool) -> Self {
+    pub(crate) fn sealed(
+        disk: Disk,
+        path: PathBuf,
+        known: &ManifestEntry,
+        sums: Option<IndexChecksums>,
+        may_have_gaps: bool,
+    ) -> Self {
         let key = disk.cache.new_key();
         Self {
             base: known.base,
@@ -123,7 +129,14 @@ impl Segment {
             bytes: AtomicU64::new(known.bytes),
             max_timestamp: AtomicI64::new(known.max_timestamp),
             arrivals: SharedArrivals::new(known.arrivals),
-            body: Body::Sealed(Sealed { disk, end: known.end, sums, may_have_gaps, key, pinned: ArcSwapOption::empty() }),
+            body: Body::Sealed(Sealed {
+                disk,
+                end: known.end,
+                sums,
+                may_have_gaps,
+                key,
+                pinned: ArcSwapOption::empty(),
+            }),
         }
     }
 
@@ -165,7 +178,11 @@ impl Segment {
             None => {
                 let bytes = self.bytes();
                 let may_have_gaps = sealed.may_have_gaps;
-                rebuild_indexes(&self.path, file.as_ref(), &SegmentExtent { base: self.base, end: sealed.end, bytes, may_have_gaps })?
+                rebuild_indexes(
+                    &self.path,
+                    file.as_ref(),
+                    &SegmentExtent { base: self.base, end: sealed.end, bytes, may_have_gaps },
+                )?
             }
         };
         Ok(Arc::new(OpenSegment { file, index, times }))

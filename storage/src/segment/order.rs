@@ -1,22 +1,29 @@
-//! Rules for the segments of a log: none is missing, each begins where the previous one ends, and no synced record is lost. Recovery
-//! refuses a log that breaks one of them; `inspect` reports all.
+//! Rules for the segments of a log: none is missing, each begins where the previous one ends, and no synced record is
+//! lost. Recovery refuses a log that breaks one of them; `inspect` reports all.
 
 use tidegate_types::Offset;
 
 use super::manifest::ManifestEntry;
 
-/// Checks that no segment before `first` is missing. `first` is the base offset of the first segment, if there is one. The log begins at
-/// `start`, and all records below `synced` were synced.
+/// Checks that no segment before `first` is missing. `first` is the base offset of the first segment, if there is one.
+/// The log begins at `start`, and all records below `synced` were synced.
 ///
 /// # Errors
 /// The reason, also in the following functions.
-pub(crate) fn check_first_segment(first: Option<Offset>, manifest: &[ManifestEntry], start: Offset, synced: Offset) -> Result<(), String> {
+pub(crate) fn check_first_segment(
+    first: Option<Offset>,
+    manifest: &[ManifestEntry],
+    start: Offset,
+    synced: Offset,
+) -> Result<(), String> {
     let Some(first) = first else {
         let reason = || format!("there is no segment, but everything below offset {synced} was synced");
         return if synced > Offset::ZERO { Err(reason()) } else { Ok(()) };
     };
     match manifest.iter().find(|known| known.base < first && known.end > start) {
-        Some(lost) => Err(format!("the segment that begins at offset {} is missing, but its records were not trimmed", lost.base)),
+        Some(lost) => {
+            Err(format!("the segment that begins at offset {} is missing, but its records were not trimmed", lost.base))
+        }
         None => Ok(()),
     }
 }
@@ -31,15 +38,27 @@ pub(crate) fn check_segment_start(base: Offset, previous_end: Offset) -> Result<
 
 /// Checks that a segment's file, which has `length` bytes, has all bytes that were synced.
 pub(crate) fn check_synced_bytes(length: u64, known: &ManifestEntry) -> Result<(), String> {
-    if length >= known.bytes { Ok(()) } else { Err(format!("the file has {length} bytes, but {} were synced", known.bytes)) }
+    if length >= known.bytes {
+        Ok(())
+    } else {
+        Err(format!("the file has {length} bytes, but {} were synced", known.bytes))
+    }
 }
 
 /// Checks that the batches of a segment, which end at `end`, include all that were synced.
 pub(crate) fn check_synced_records(end: Offset, known: &ManifestEntry) -> Result<(), String> {
-    if end >= known.end { Ok(()) } else { Err(format!("the segment ends at offset {end}, but everything below {} was synced", known.end)) }
+    if end >= known.end {
+        Ok(())
+    } else {
+        Err(format!("the segment ends at offset {end}, but everything below {} was synced", known.end))
+    }
 }
 
 /// Checks that the log, which ends at `end`, has all records below `synced`.
 pub(crate) fn check_log_end(end: Offset, synced: Offset) -> Result<(), String> {
-    if end >= synced { Ok(()) } else { Err(format!("the log ends at offset {end}, but everything below {synced} was synced")) }
+    if end >= synced {
+        Ok(())
+    } else {
+        Err(format!("the log ends at offset {end}, but everything below {synced} was synced"))
+    }
 }

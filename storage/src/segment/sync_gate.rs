@@ -1,7 +1,7 @@
 //! The syncs of an active segment's file, which the log's writer and other threads start.
 //!
-//! Linux reports a failed write-back to only one of two concurrent syncs of an open file. So the syncs run one after the other, and after
-//! a failure none succeeds.
+//! Linux reports a failed write-back to only one of two concurrent syncs of an open file. So the syncs run one after
+//! the other, and after a failure none succeeds.
 
 use parking_lot::Mutex;
 use tidegate_types::Offset;
@@ -37,8 +37,8 @@ struct State {
 }
 
 impl SyncGate {
-    /// Asks for a sync up to `end`, which is written. Returns true if the caller has to call [`SyncGate::sync_requested`] until that
-    /// returns false; otherwise another thread does.
+    /// Asks for a sync up to `end`, which is written. Returns true if the caller has to call
+    /// [`SyncGate::sync_requested`] until that returns false; otherwise another thread does.
     pub(crate) fn request(&self, end: SegmentEnd) -> bool {
         let mut state = self.state.lock();
         state.requested = Some(end);

@@ -1,10 +1,11 @@
-//! The sparse time index of a segment: the position to begin searching at for a timestamp. It is kept in memory, and written next to a
-//! sealed segment in Kafka's format: 12 bytes an entry, the largest timestamp so far, and the last offset of its batch relative to the
-//! segment's base offset.
+//! The sparse time index of a segment: the position to begin searching at for a timestamp. It is kept in memory, and
+//! written next to a sealed segment in Kafka's format: 12 bytes an entry, the largest timestamp so far, and the last
+//! offset of its batch relative to the segment's base offset.
 //!
 //! Timestamps of batches may be in any order. The largest timestamp so far only grows, so the index can be searched.
 
-/// No batch up to this one has a later timestamp. The batch ends with offset `base + relative`, and is the first with this timestamp.
+/// No batch up to this one has a later timestamp. The batch ends with offset `base + relative`, and is the first with
+/// this timestamp.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeEntry {
     /// In ms since 1970-01-01 UTC.
@@ -79,7 +80,8 @@ impl TimeIndex {
         self.len() == 0
     }
 
-    /// The last entry whose timestamp is at most `timestamp`. No record before its batch has this timestamp or a later one.
+    /// The last entry whose timestamp is at most `timestamp`. No record before its batch has this timestamp or a later
+    /// one.
     pub fn lookup(&self, timestamp: i64) -> Option<TimeEntry> {
         self.last_where(|entry| entry.timestamp <= timestamp)
     }
@@ -132,8 +134,8 @@ mod tests {
     use super::*;
 
     proptest! {
-        /// For timestamps in any order, no record with the wanted timestamp or a later one is before the result of a lookup, and the result
-        /// is as late as the entries allow.
+        /// For timestamps in any order, no record with the wanted timestamp or a later one is before the result of a
+        /// lookup, and the result is as late as the entries allow.
         #[test]
         fn a_lookup_skips_no_record(
             timestamps in proptest::collection::vec(0_i64..60, 0..80), every in 1_usize..7, wanted in 0_i64..70,

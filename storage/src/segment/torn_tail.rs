@@ -1,7 +1,8 @@
-//! Decides whether damage at a log's end is an incomplete write, which recovery cuts, or damage to synced data, which it refuses.
+//! Decides whether damage at a log's end is an incomplete write, which recovery cuts, or damage to synced data, which
+//! it refuses.
 //!
-//! A crash can only tear the writes since the last sync. A segment is synced before the next one exists, so they are at the end of the last
-//! segment, after the recovery point. With `durability=fsync` their size is bounded.
+//! A crash can only tear the writes since the last sync. A segment is synced before the next one exists, so they are at
+//! the end of the last segment, after the recovery point. With `durability=fsync` their size is bounded.
 
 use bytes::BytesMut;
 use tidegate_types::{Offset, StoredBatch, limits};
@@ -22,8 +23,8 @@ pub(crate) struct RecoveryBounds {
     pub(crate) unsynced_bytes_max: Option<u64>,
 }
 
-/// The reason why damage is not an incomplete write; `None` if it is one. The last good batch ends at the byte `position`, and the next
-/// offset is `next_offset`.
+/// The reason why damage is not an incomplete write; `None` if it is one. The last good batch ends at the byte
+/// `position`, and the next offset is `next_offset`.
 ///
 /// # Errors
 /// Only if the file cannot be read.
@@ -45,15 +46,18 @@ pub(crate) fn why_refused(
         return Ok(Some(format!("{} bytes follow, more than one unsynced write has", damage.bytes)));
     }
     if trust.unsynced_bytes_max.is_some() && is_rot(file, position, damage, next_offset)? {
-        return Ok(Some("good batches follow and nothing is missing before them, so this was synced and is no torn write".to_owned()));
+        return Ok(Some(
+            "good batches follow and nothing is missing before them, so this was synced and is no torn write"
+                .to_owned(),
+        ));
     }
     Ok(None)
 }
 
 /// Whether damage before good batches is damage to synced data, and not an incomplete write.
 ///
-/// No sync has covered anything after an incomplete batch. After a power cut, blocks that did not reach the disk read as zeros.
-/// So if there is no block of zeros before the good batch, all bytes were once on the disk.
+/// No sync has covered anything after an incomplete batch. After a power cut, blocks that did not reach the disk read
+/// as zeros. So if there is no block of zeros before the good batch, all bytes were once on the disk.
 fn is_rot(file: &dyn File, position: u64, damage: &Damage, next_offset: Offset) -> std::io::Result<bool> {
     /// The smallest unit that a disk writes as a whole. Units begin at multiples of this size in the file.
     const BLOCK: usize = 512;
@@ -66,16 +70,18 @@ fn is_rot(file: &dyn File, position: u64, damage: &Damage, next_offset: Offset) 
         let rest = bytes.slice(*at..);
         // The magic byte is compared first because that is cheap and nearly always enough.
         rest.get(16) == Some(&2)
-            && StoredBatch::parse(&rest).is_ok_and(|batch| batch.header.first_offset() > next_offset && batch.verify().is_ok())
+            && StoredBatch::parse(&rest)
+                .is_ok_and(|batch| batch.header.first_offset() > next_offset && batch.verify().is_ok())
     };
     let Some(good) = (1..bytes.len()).find(is_good_batch) else { return Ok(false) };
     let in_block = usize::try_from(position % BLOCK as u64).map_err(std::io::Error::other)?;
     let block_rest = BLOCK - in_block;
     let whole_blocks = bytes.get(block_rest % BLOCK..good).unwrap_or_default().chunks_exact(BLOCK);
     let has_hole = whole_blocks.into_iter().any(|block| block.iter().all(|byte| *byte == 0));
-    // The first lost block may hold the end of good batches, so only its rest is zero. A batch there begins with its offset, which has
-    // fewer leading zeros than a lost block.
+    // The first lost block may hold the end of good batches, so only its rest is zero. A batch there begins with its
+    // offset, which has fewer leading zeros than a lost block.
     let zeros_of_offset = next_offset.get().to_be_bytes().iter().take_while(|byte| **byte == 0).count();
-    let has_short_hole = block_rest > zeros_of_offset && bytes.iter().take_while(|byte| **byte == 0).count() >= block_rest;
+    let has_short_hole =
+        block_rest > zeros_of_offset && bytes.iter().take_while(|byte| **byte == 0).count() >= block_rest;
     Ok(!has_hole && !has_short_hole)
 }

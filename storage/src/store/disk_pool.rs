@@ -27,12 +27,13 @@ struct JournalJob {
 
 /// How [`DiskPool::write_and_sync`] runs a write and its sync.
 pub enum WriteMode {
-    /// The journal's thread runs the write, and the writes of other logs wait for it: see [`PartitionLog::is_quick_append`].
+    /// The journal's thread runs the write, and the writes of other logs wait for it: see
+    /// [`PartitionLog::is_quick_append`].
     Quick,
     /// A thread of the pool runs the write.
     Plain,
-    /// As `Plain`, but the log may come back before its segment is synced, so that the next write runs during the sync. The function is
-    /// called after each such sync; [`PartitionLog::take_detached_syncs`] gets the result.
+    /// As `Plain`, but the log may come back before its segment is synced, so that the next write runs during the sync.
+    /// The function is called after each such sync; [`PartitionLog::take_detached_syncs`] gets the result.
     Overlapped(Box<dyn Fn() + Send>),
 }
 
@@ -189,7 +190,8 @@ impl DiskPool {
             };
             pool.threads.push(std::thread::Builder::new().name(format!("disk-{i}")).spawn(run)?);
         }
-        pool.journal_thread = Some(std::thread::Builder::new().name("journal".to_owned()).spawn(move || shared.run_journal())?);
+        pool.journal_thread =
+            Some(std::thread::Builder::new().name("journal".to_owned()).spawn(move || shared.run_journal())?);
         Ok(pool)
     }
 
@@ -198,8 +200,8 @@ impl DiskPool {
         self.shared.submit(job);
     }
 
-    /// Runs `write` with the log, makes the log's records durable, and passes the log and both results to `done`. The error of the sync is
-    /// that of [`PartitionLog::sync`].
+    /// Runs `write` with the log, makes the log's records durable, and passes the log and both results to `done`. The
+    /// error of the sync is that of [`PartitionLog::sync`].
     pub fn write_and_sync<T: Send + 'static>(
         &self,
         mut log: Box<PartitionLog>,
@@ -223,7 +225,8 @@ impl DiskPool {
                 return shared.sync_detached(log, done, notify);
             }
             let job = JournalJob { log, write: Box::new(|_| done) };
-            if let Err(JournalJob { mut log, write }) = if is_small { shared.journal_jobs.push(job) } else { Err(job) } {
+            if let Err(JournalJob { mut log, write }) = if is_small { shared.journal_jobs.push(job) } else { Err(job) }
+            {
                 let done = write(&mut log);
                 shared.sync_segment(log, done);
             }

@@ -13,13 +13,15 @@ impl Store {
         &self.disk.journal
     }
 
-    /// Gives the directory a journal of at most `bytes` bytes, and frees the files whose logs are settled. With 0 it removes the files of
-    /// an empty journal. Call this at the start, and after the logs of [`Journal::due`] are settled. Blocks while it creates a file.
+    /// Gives the directory a journal of at most `bytes` bytes, and frees the files whose logs are settled. With 0 it
+    /// removes the files of an empty journal. Call this at the start, and after the logs of [`Journal::due`] are
+    /// settled. Blocks while it creates a file.
     ///
     /// The first journal raises the directory's format version: earlier programs then refuse the directory.
     ///
     /// # Errors
-    /// [`Error::Io`], also if the disk has no room for a file. Logs sync their own segments until a later call succeeds.
+    /// [`Error::Io`], also if the disk has no room for a file. Logs sync their own segments until a later call
+    /// succeeds.
     pub fn maintain_journal(&self, bytes: u64) -> Result<(), Error> {
         if bytes > 0 {
             let mut identity = self.identity.lock();
@@ -33,7 +35,8 @@ impl Store {
         self.disk.journal.maintain(bytes, |file_bytes| self.disk.free_space.check_spare(file_bytes))
     }
 
-    /// Gives up the records in the journal of logs for which `is_known` returns false. Call this at the start, before any log is opened.
+    /// Gives up the records in the journal of logs for which `is_known` returns false. Call this at the start, before
+    /// any log is opened.
     ///
     /// # Errors
     /// [`Error::Io`].

@@ -29,7 +29,9 @@ use tidegate_types::{ClusterId, Moment, NodeId, Offset, TopicConfig, TopicId, To
 use uuid::Uuid;
 
 use crate::Error;
-use crate::files::checkpoint::{CheckpointEntry, FIRST_DIRTY, HIGH_WATERMARK, LOG_START, LogCheckpoints, OffsetCheckpoint, RECOVERY_POINT};
+use crate::files::checkpoint::{
+    CheckpointEntry, FIRST_DIRTY, HIGH_WATERMARK, LOG_START, LogCheckpoints, OffsetCheckpoint, RECOVERY_POINT,
+};
 use crate::files::directory_identity::{lock_root, read_identity, refuse, write_identity};
 use crate::files::partition_metadata::{METADATA, parse_topic_id, partition_ids, partition_of, write_topic_id};
 use crate::files::segment_files::SWAP;
@@ -68,12 +70,12 @@ pub struct Store {
 }
 
 impl Store {
-    /// Locks the directory for this process, and creates it if it does not exist. A new directory gets the id `new_directory_id`.
-    /// Blocks until the journal is replayed.
+    /// Locks the directory for this process, and creates it if it does not exist. A new directory gets the id
+    /// `new_directory_id`. Blocks until the journal is replayed.
     ///
     /// # Errors
-    /// [`Error::Directory`] if another process uses the directory, or if it belongs to another node or has another format version;
-    /// [`Error::Io`], [`Error::Corrupt`].
+    /// [`Error::Directory`] if another process uses the directory, or if it belongs to another node or has another
+    /// format version; [`Error::Io`], [`Error::Corrupt`].
     pub fn open(io: Arc<dyn Io>, root: &Path, node_id: NodeId, new_directory_id: Uuid) -> Result<Self, Error> {
         io.create_dir_all(root).map_err(Error::io("create", root))?;
         let lock = lock_root(io.as_ref(), root)?;
@@ -85,7 +87,12 @@ impl Store {
             }
             Some(found) => found,
             None => {
-                let identity = DirectoryIdentity { node_id, directory_id: new_directory_id, cluster_id: None, format: FIRST_FORMAT };
+                let identity = DirectoryIdentity {
+                    node_id,
+                    directory_id: new_directory_id,
+                    cluster_id: None,
+                    format: FIRST_FORMAT,
+                };
                 write_identity(io.as_ref(), root, &identity)?;
                 identity
             }
@@ -123,8 +130,8 @@ impl Store {
         })
     }
 
-    /// Reserves `bytes` bytes of the disk, or a sixteenth of the disk if that is less, for everything but records. Freeing space needs some
-    /// space.
+    /// Reserves `bytes` bytes of the disk, or a sixteenth of the disk if that is less, for everything but records.
+    /// Freeing space needs some space.
     #[must_use]
     pub fn keeping_free(mut self, bytes: u64) -> Self {
         self.disk.free_space = Arc::new(FreeSpaceGuard::new(Arc::clone(&self.io), &self.root, bytes));
@@ -143,7 +150,8 @@ impl Store {
         self.disk.free_space.check()
     }
 
-    /// Why records are refused because the disk is full; `None` if they are not. From the last write or [`Store::check_room`].
+    /// Why records are refused because the disk is full; `None` if they are not. From the last write or
+    /// [`Store::check_room`].
     pub fn why_full(&self) -> Option<String> {
         self.disk.free_space.why_full()
     }
@@ -178,8 +186,8 @@ impl Store {
 
     /// Opens the log of a partition, and creates it if it does not exist. Blocks until the log is recovered.
     ///
-    /// Producer entries without a stored arrival time get `now`. If the directory belongs to an earlier topic with the same name, it is
-    /// renamed and kept.
+    /// Producer entries without a stored arrival time get `now`. If the directory belongs to an earlier topic with the
+    /// same name, it is renamed and kept.
     ///
     /// # Errors
     /// [`Error::Corrupt`] with path and position if the log is damaged; [`Error::Io`].
@@ -200,7 +208,8 @@ impl Store {
         match known.map(|bytes| parse_topic_id(&bytes)) {
             Some(Some(found)) if found == topic => {}
             Some(Some(found)) => {
-                // The high watermark stays. If the other topic was not deleted, the file is damaged, and its records count as lost.
+                // The high watermark stays. If the other topic was not deleted, the file is damaged, and its records
+                // count as lost.
                 self.retain_log_notes(|other| other != tp)?;
                 // The directory is kept: damage in this small file must not delete a log.
                 let aside = self.set_aside(&directory, "stray")?;
@@ -208,7 +217,11 @@ impl Store {
                 self.make_log_directory(&directory, topic)?;
             }
             Some(None) => {
-                return Err(Error::Corrupt { path: identity_path, position: 0, reason: "not a partition's metadata".to_owned() });
+                return Err(Error::Corrupt {
+                    path: identity_path,
+                    position: 0,
+                    reason: "not a partition's metadata".to_owned(),
+                });
             }
             None if self.holds_segments(&directory)? => {
                 let reason = "the partition's metadata is missing beside its segments".to_owned();
@@ -226,7 +239,8 @@ impl Store {
             log_start: CheckpointEntry::new(&self.log_starts, tp),
             first_dirty: CheckpointEntry::new(&self.first_dirty, tp),
         };
-        let (mut log, mut report) = recovery::open(&self.disk, &directory, LogConfig::from(config), unsynced_bytes_max, checkpoints, now)?;
+        let (mut log, mut report) =
+            recovery::open(&self.disk, &directory, LogConfig::from(config), unsynced_bytes_max, checkpoints, now)?;
         log.set_key(key);
         self.log_ends.insert(tp, log.ends());
         report.lost_records = self.high_watermarks.get(tp).since(report.log_end);
@@ -244,7 +258,8 @@ impl Store {
         self.high_watermarks.raise(logs, Offset::ZERO)
     }
 
-    /// Counts one record as lost if a known log has no segments. It may have taken records since its high watermark was saved.
+    /// Counts one record as lost if a known log has no segments. It may have taken records since its high watermark was
+    /// saved.
     fn note_lost_segments(&self, tp: &TopicPartition, topic: TopicId, directory: &Path) -> Result<(), Error> {
         let is_foreign = || self.topic_of(tp).is_some_and(|found| found != topic);
         if self.high_watermarks.find(tp) != Some(Offset::ZERO) || (self.holds_segments(directory)? && !is_foreign()) {
@@ -276,11 +291,17 @@ impl Store {
     /// [`Error::Io`].
     pub fn partition_directories(&self) -> Result<Vec<String>, Error> {
         let entries = self.io.list(&self.root).map_err(Error::io("list", &self.root))?;
-        let is_partition = |name: &str| name.rsplit_once('-').is_some_and(|(topic, n)| !topic.is_empty() && n.parse::<u32>().is_ok());
-        Ok(entries.into_iter().filter(|entry| entry.is_dir && is_partition(&entry.name)).map(|entry| entry.name).collect())
+        let is_partition =
+            |name: &str| name.rsplit_once('-').is_some_and(|(topic, n)| !topic.is_empty() && n.parse::<u32>().is_ok());
+        Ok(entries
+            .into_iter()
+            .filter(|entry| entry.is_dir && is_partition(&entry.name))
+            .map(|entry| entry.name)
+            .collect())
     }
 
-    /// The topic that the directory of a partition belongs to; `None` if there is no such directory, or if it does not say.
+    /// The topic that the directory of a partition belongs to; `None` if there is no such directory, or if it does not
+    /// say.
     pub fn topic_of(&self, tp: &TopicPartition) -> Option<TopicId> {
         partition_ids(self.io.as_ref(), &self.root.join(tp.to_string())).map(|(topic, _)| topic)
     }
@@ -310,12 +331,17 @@ impl Store {
         self.last_stop
     }
 
-    /// Empties the journal and saves that all logs are closed, unless a log still needs the journal. This must be the last call.
+    /// Empties the journal and saves that all logs are closed, unless a log still needs the journal. This must be the
+    /// last call.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn note_clean_stop(&self, broker_epoch: u64) -> Result<(), Error> {
-        if self.disk.journal.stop()? { shutdown_marker::end(self.io.as_ref(), &self.root, broker_epoch) } else { Ok(()) }
+        if self.disk.journal.stop()? {
+            shutdown_marker::end(self.io.as_ref(), &self.root, broker_epoch)
+        } else {
+            Ok(())
+        }
     }
 
     /// Saves the high watermarks. A start compares them with the logs, and reports lost records.
@@ -326,7 +352,8 @@ impl Store {
         self.high_watermarks.set(self.log_ends.bounded(readable, LogEnds::written))
     }
 
-    /// Removes the saved offsets of partitions, before their files are removed. A new topic with the same name then starts empty.
+    /// Removes the saved offsets of partitions, before their files are removed. A new topic with the same name then
+    /// starts empty.
     ///
     /// # Errors
     /// [`Error::Io`].

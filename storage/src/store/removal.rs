@@ -15,14 +15,16 @@ use crate::journal::LogKey;
 const DAMAGED: &str = "damaged";
 
 impl Store {
-    /// Removes the directory of a partition. It is renamed first, so it is no longer used even if removing takes long or fails. Blocks
-    /// until it is removed.
+    /// Removes the directory of a partition. It is renamed first, so it is no longer used even if removing takes long
+    /// or fails. Blocks until it is removed.
     ///
     /// # Errors
     /// [`Error::Io`].
     pub fn remove_log(&self, tp: &TopicPartition) -> Result<(), Error> {
         let retired = self.set_aside(&self.root.join(tp.to_string()), DELETED_DIRECTORY);
-        unless_missing(retired.and_then(|retired| self.io.remove_dir_all(&retired).map_err(Error::io("remove", &retired))))
+        unless_missing(
+            retired.and_then(|retired| self.io.remove_dir_all(&retired).map_err(Error::io("remove", &retired))),
+        )
     }
 
     /// Forgets a closed log and renames its directory, so that [`Store::open_log`] begins an empty one.

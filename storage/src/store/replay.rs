@@ -11,7 +11,8 @@ use crate::files::suspect_segments::SuspectSegments;
 use crate::io::Io;
 use crate::journal::Journal;
 
-/// Opens and replays the journal of a directory with the format version `format`, before the marker of a clean shutdown is removed.
+/// Opens and replays the journal of a directory with the format version `format`, before the marker of a clean shutdown
+/// is removed.
 pub(super) fn recover(
     io: &Arc<dyn Io>,
     root: &Path,

@@ -33,9 +33,11 @@ fn a_foreign_directory_is_refused() {
     assert_eq!(store.identity().cluster_id, Some(cluster));
     assert!(store.join_cluster(ClusterId::new(Uuid::nil())).is_err());
     drop(store);
-    for (bad, why) in
-        [("tidegate.format=99\n", "version is 99"), ("garbage", "no format version"), ("tidegate.format=1\n", "an id is missing")]
-    {
+    for (bad, why) in [
+        ("tidegate.format=99\n", "version is 99"),
+        ("garbage", "no format version"),
+        ("tidegate.format=1\n", "an id is missing"),
+    ] {
         write_atomically(io.as_ref(), &root.join("meta.properties"), bad.as_bytes()).unwrap();
         let error = open(1).unwrap_err().to_string();
         assert!(error.contains(why), "{error}");
@@ -53,7 +55,10 @@ fn a_topic_created_again_starts_empty() {
         let second = TopicId::new(Uuid::from_u128(2));
         store.open_log(&tp(name), first, &TopicConfig::default(), Moment::default()).unwrap();
         let metadata = Path::new("/data").join(tp(name).to_string()).join("partition.metadata");
-        assert_eq!(read_small(io.as_ref(), &metadata).unwrap().unwrap(), b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ\n");
+        assert_eq!(
+            read_small(io.as_ref(), &metadata).unwrap().unwrap(),
+            b"version: 0\ntopic_id: AAAAAAAAAAAAAAAAAAAAAQ\n"
+        );
         store.open_log(&tp(name), second, &TopicConfig::default(), Moment::default()).unwrap();
         assert_eq!(store.partition_directories().unwrap(), [tp(name).to_string()]);
         store.remove_log(&tp(name)).unwrap();

@@ -28,7 +28,9 @@ impl Addresses {
     pub fn new() -> Self {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         static RANGE: LazyLock<(u8, TcpListener)> = LazyLock::new(|| {
-            let claim = |range| Some((range, TcpListener::bind(Addresses { range: [range, 0], authorization: None }.client(254)).ok()?));
+            let claim = |range| {
+                Some((range, TcpListener::bind(Addresses { range: [range, 0], authorization: None }.client(254)).ok()?))
+            };
             // The first choice differs between processes, because the nodes of a killed test may still use its range.
             let first = std::process::id().to_le_bytes()[0].clamp(1, 254);
             (first..=254).chain(1..first).find_map(claim).expect("a range of addresses is free")
@@ -61,7 +63,14 @@ impl Addresses {
     }
 
     /// Sends JSON, or no body for `Value::Null`.
-    pub fn call_within(self, timeout: Duration, node: u8, method: &str, target: &str, body: &Value) -> std::io::Result<Answer> {
+    pub fn call_within(
+        self,
+        timeout: Duration,
+        node: u8,
+        method: &str,
+        target: &str,
+        body: &Value,
+    ) -> std::io::Result<Answer> {
         let address = self.client(node);
         let mut request = self.signed(Request::new(method, target));
         if !body.is_null() {
@@ -84,11 +93,17 @@ impl Addresses {
         (answer.status == 200).then(|| answer.json())
     }
 
-    /// The lines of a node's metrics with its term and its role in the quorum. A node without a controller answers little else.
+    /// The lines of a node's metrics with its term and its role in the quorum. A node without a controller answers
+    /// little else.
     pub(super) fn raft_metrics(self, node: u8) -> Vec<String> {
-        let Ok(answer) = self.call_within(Duration::from_secs(5), node, "GET", "/metrics", &Value::Null) else { return Vec::new() };
+        let Ok(answer) = self.call_within(Duration::from_secs(5), node, "GET", "/metrics", &Value::Null) else {
+            return Vec::new();
+        };
         let text = String::from_utf8_lossy(&answer.body);
-        text.lines().filter(|line| line.starts_with("tidegate_raft_") && !line.contains('{')).map(str::to_owned).collect()
+        text.lines()
+            .filter(|line| line.starts_with("tidegate_raft_") && !line.contains('{'))
+            .map(str::to_owned)
+            .collect()
     }
 }
 

@@ -22,7 +22,8 @@ const WINDOW: usize = 256;
 /// The faults between the nodes. The default has none. Bytes that were held arrive when their fault ends.
 #[derive(Debug, Clone, Default)]
 pub struct Network {
-    /// No byte passes on the connections that the first node opens to the second. Those that the second opens still work.
+    /// No byte passes on the connections that the first node opens to the second. Those that the second opens still
+    /// work.
     pub blocked: BTreeSet<[u8; 2]>,
     /// No byte passes from the first node to the second, whoever has opened the connection.
     pub muted: BTreeSet<[u8; 2]>,
@@ -127,7 +128,8 @@ impl Gate {
         caller.set_nodelay(true).and(called.set_nodelay(true))?;
         let (from_caller, to_caller) = caller.into_split();
         let (from_called, to_called) = called.into_split();
-        tokio::try_join!(self.clone().copy(there, from_caller, to_called), self.copy(back, from_called, to_caller)).map(|_| ())
+        tokio::try_join!(self.clone().copy(there, from_caller, to_called), self.copy(back, from_called, to_caller))
+            .map(|_| ())
     }
 
     /// Reading goes on while earlier bytes wait, so that delays do not add up.
@@ -139,7 +141,9 @@ impl Gate {
             let mut goes_on = true;
             while goes_on {
                 let read = from.read(&mut buffer).await.map(|bytes| buffer[..bytes].to_vec());
-                let due = Some(network.borrow().latency).filter(|latency| !latency.is_zero()).map(|latency| Instant::now() + latency);
+                let due = Some(network.borrow().latency)
+                    .filter(|latency| !latency.is_zero())
+                    .map(|latency| Instant::now() + latency);
                 goes_on = read.as_ref().is_ok_and(|bytes| !bytes.is_empty()) & sender.send((due, read)).await.is_ok();
             }
             Ok(())

@@ -1,4 +1,5 @@
-//! A cluster of real processes. Each node has a loopback address of its own, so that it keeps its ports when it starts again.
+//! A cluster of real processes. Each node has a loopback address of its own, so that it keeps its ports when it starts
+//! again.
 
 mod addresses;
 mod links;
@@ -95,9 +96,13 @@ impl Nodes {
             ("listeners", format!("CLIENT://{},PEER://{}", self.at.client(node), self.at.peer(node))),
             ("log.dirs", self.root.path().join(node.to_string()).display().to_string()),
             ("cluster.secret", SECRET.to_owned()),
-            ("controller.quorum.bootstrap.servers", if node == 1 { String::new() } else { self.at.peer(1).to_string() }),
+            (
+                "controller.quorum.bootstrap.servers",
+                if node == 1 { String::new() } else { self.at.peer(1).to_string() },
+            ),
         ];
-        let config = self.configs.entry(node).or_insert_with(|| defaults.map(|(key, value)| (key.to_owned(), value)).into());
+        let config =
+            self.configs.entry(node).or_insert_with(|| defaults.map(|(key, value)| (key.to_owned(), value)).into());
         config.insert(key.to_owned(), value.to_owned());
         self
     }
@@ -115,29 +120,35 @@ impl Nodes {
         let mut command = Command::new(&self.program);
         // An earlier program may not know the variable.
         command.envs((self.program == crate::process::binary()?).then_some(crate::process::SMALL_JOURNAL));
-        command.arg("serve").args(self.configs[&node].iter().flat_map(|(key, value)| ["--set".to_owned(), format!("{key}={value}")]));
+        command
+            .arg("serve")
+            .args(self.configs[&node].iter().flat_map(|(key, value)| ["--set".to_owned(), format!("{key}={value}")]));
         let log = fs::File::options().create(true).append(true).open(self.log_path(node))?;
         self.children.insert(node, command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(log).spawn()?);
         self.set_running(node, true)
     }
 
-    /// Starts all configured nodes that are not running, and waits until the cluster is healthy. Returns the controller.
+    /// Starts all configured nodes that are not running, and waits until the cluster is healthy. Returns the
+    /// controller.
     pub fn start_all(&mut self) -> anyhow::Result<u8> {
         let stopped: Vec<_> = self.configs.keys().copied().filter(|node| !self.children.contains_key(node)).collect();
         stopped.into_iter().try_for_each(|node| self.start(node))?;
         self.healthy()
     }
 
-    /// As [`Nodes::start_all`], for a new cluster that needs credentials. All later calls are those of its administrator.
+    /// As [`Nodes::start_all`], for a new cluster that needs credentials. All later calls are those of its
+    /// administrator.
     pub fn start_with_accounts(&mut self) -> anyhow::Result<u8> {
         let ids = self.set_all("auth.required", "true").ids();
         ids.iter().try_for_each(|node| self.start(*node))?;
 
-        // Each node that starts writes a key. Before it is ready, it deletes that key if the cluster has taken another one.
+        // Each node that starts writes a key. Before it is ready, it deletes that key if the cluster has taken another
+        // one.
         for node in &ids {
             self.until("the node is ready", || self.at.look(*node, "/readyz"))?;
         }
-        let read = |node: &u8| fs::read_to_string(self.data(*node).join("admin.token")).ok().filter(|key| key.ends_with('\n'));
+        let read =
+            |node: &u8| fs::read_to_string(self.data(*node).join("admin.token")).ok().filter(|key| key.ends_with('\n'));
         let key = self.until("the administrator has a key", || ids.iter().find_map(read))?;
         self.at.authorization = Some(format!("Bearer {}", key.trim()).leak());
         self.healthy()
@@ -150,7 +161,8 @@ impl Nodes {
 
     /// Returns the nodes that have ended by themselves. They no longer count as running.
     pub fn take_ended(&mut self) -> anyhow::Result<Vec<u8>> {
-        let ended = Vec::from_iter(self.children.iter_mut().filter_map(|(node, child)| child.try_wait().ok()?.map(|_| *node)));
+        let ended =
+            Vec::from_iter(self.children.iter_mut().filter_map(|(node, child)| child.try_wait().ok()?.map(|_| *node)));
         ended.iter().try_for_each(|node| self.ended(*node).map(|_| ()))?;
         Ok(ended)
     }
@@ -217,7 +229,11 @@ impl Nodes {
     /// Puts the snapshot in the place of a stopped node's data directory.
     pub fn restore(&self, node: u8) -> anyhow::Result<()> {
         fs::remove_dir_all(self.data(node))?;
-        let copied = Command::new("cp").args(["-a", "--sparse=always"]).arg(self.snapshot_path(node)).arg(self.data(node)).status()?;
+        let copied = Command::new("cp")
+            .args(["-a", "--sparse=always"])
+            .arg(self.snapshot_path(node))
+            .arg(self.data(node))
+            .status()?;
         // A later power cut must not take the copy.
         let synced = Command::new("sync").arg("-f").arg(self.data(node)).status()?;
         ensure!(copied.success() && synced.success(), "the snapshot was not copied");
@@ -273,16 +289,24 @@ impl Nodes {
         self.until(&format!("node {node} shows the expected {target}"), || self.at.look(node, target).filter(&is_meant))
     }
 
-    /// Waits until all running nodes are online, see the same controller, and know of no partition with a missing replica. Of three or more
-    /// nodes, at least three must vote. Returns the controller.
+    /// Waits until all running nodes are online, see the same controller, and know of no partition with a missing
+    /// replica. Of three or more nodes, at least three must vote. Returns the controller.
     pub fn healthy(&self) -> anyhow::Result<u8> {
         let is_healthy = |cluster: &Value| {
-            let online = cluster["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "online").count();
-            let has_voters = self.children.len() < 3 || cluster["voters"].as_array().is_some_and(|voters| voters.len() >= 3);
-            online == self.children.len() && has_voters && cluster["under_replicated_partitions"] == 0 && cluster["offline_partitions"] == 0
+            let online =
+                cluster["nodes"].as_array().into_iter().flatten().filter(|node| node["state"] == "online").count();
+            let has_voters =
+                self.children.len() < 3 || cluster["voters"].as_array().is_some_and(|voters| voters.len() >= 3);
+            online == self.children.len()
+                && has_voters
+                && cluster["under_replicated_partitions"] == 0
+                && cluster["offline_partitions"] == 0
         };
         self.until("the cluster is healthy", || {
-            let mut seen = self.children.keys().map(|node| self.at.look(*node, "/v1/cluster").filter(is_healthy)?["controller"].as_u64());
+            let mut seen = self
+                .children
+                .keys()
+                .map(|node| self.at.look(*node, "/v1/cluster").filter(is_healthy)?["controller"].as_u64());
             let controller = seen.next()??;
             seen.all(|other| other == Some(controller)).then(|| u8::try_from(controller).ok())?
         })
@@ -291,15 +315,23 @@ impl Nodes {
     /// Waits until all running nodes have the same metadata version, and checks that their metadata is the same.
     pub fn same_metadata(&self) -> anyhow::Result<()> {
         let seen = self.until("all nodes have the same version", || {
-            let seen = self.children.keys().map(|node| self.at.look(*node, "/v1/cluster/quorum")).collect::<Option<Vec<_>>>()?;
+            let seen = self
+                .children
+                .keys()
+                .map(|node| self.at.look(*node, "/v1/cluster/quorum"))
+                .collect::<Option<Vec<_>>>()?;
             seen.iter().all(|one| one["metadata_version"] == seen[0]["metadata_version"]).then_some(seen)
         })?;
-        ensure!(seen.iter().all(|one| one["metadata_hash"] == seen[0]["metadata_hash"]), "the metadata differs: {seen:?}");
+        ensure!(
+            seen.iter().all(|one| one["metadata_hash"] == seen[0]["metadata_hash"]),
+            "the metadata differs: {seen:?}"
+        );
         Ok(())
     }
 }
 
-/// A thread stops only after its sync. A copy during a sync could have later blocks without earlier ones, which no power cut leaves.
+/// A thread stops only after its sync. A copy during a sync could have later blocks without earlier ones, which no
+/// power cut leaves.
 pub(crate) fn has_stopped(pid: u32) -> bool {
     let mut threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
     threads.all(|thread| fs::read_to_string(thread.path().join("stat")).is_ok_and(|stat| stat.contains(") T ")))

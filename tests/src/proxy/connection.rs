@@ -1,7 +1,7 @@
 //! One client's connection: its requests, one after the other, with their faults.
 //!
-//! A duplicate or late request is sent by a task of its own, a *stray*, which outlives the client's connection. It goes to the node's
-//! address at the time of sending, so a restarted node can receive it.
+//! A duplicate or late request is sent by a task of its own, a *stray*, which outlives the client's connection. It goes
+//! to the node's address at the time of sending, so a restarted node can receive it.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -95,7 +95,13 @@ impl Connection {
         Ok(())
     }
 
-    async fn exchange(&mut self, request: Arc<Message>, fate: Fate, late: Duration, hold: Duration) -> anyhow::Result<()> {
+    async fn exchange(
+        &mut self,
+        request: Arc<Message>,
+        fate: Fate,
+        late: Duration,
+        hold: Duration,
+    ) -> anyhow::Result<()> {
         let counters = Arc::clone(&self.shared);
         let counters = &counters.counters;
         let mut copy = None;

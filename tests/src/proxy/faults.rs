@@ -17,11 +17,13 @@ pub struct Faults {
     pub duplicated: u64,
     /// The request is forwarded, and within `late` the node gets another copy, whose response is dropped.
     pub late_copies: u64,
-    /// The client's connection breaks at once. Within `late`, after the client has tried again, the node gets the first request.
+    /// The client's connection breaks at once. Within `late`, after the client has tried again, the node gets the first
+    /// request.
     pub late_requests: u64,
     /// The response is delayed by `late`, which is longer than the client waits.
     pub late_answers: u64,
-    /// The request waits until up to [`OVERTAKERS`] later ones of other connections have been forwarded, or `hold` is over.
+    /// The request waits until up to [`OVERTAKERS`] later ones of other connections have been forwarded, or `hold` is
+    /// over.
     pub held_back: u64,
     /// The request is delayed. This can be combined with one of the other faults.
     pub delayed: u64,
@@ -162,7 +164,8 @@ mod tests {
     /// Two sequences of a seed have no number in common, and each is reproducible.
     #[test]
     fn sequences_are_independent() {
-        let draw = |number| (0..1_000).scan(Random::stream(7, number), |random, _| Some(random.draw())).collect::<Vec<_>>();
+        let draw =
+            |number| (0..1_000).scan(Random::stream(7, number), |random, _| Some(random.draw())).collect::<Vec<_>>();
         assert_eq!(draw(3), draw(3));
         let all: std::collections::HashSet<u64> = (0..100).flat_map(draw).collect();
         assert_eq!(all.len(), 100_000);

@@ -1,5 +1,5 @@
-//! A bad network in front of a node: connections break before, during and after a request; responses are lost or late; requests are
-//! duplicated, late or reordered; the node is gone or has another port.
+//! A bad network in front of a node: connections break before, during and after a request; responses are lost or late;
+//! requests are duplicated, late or reordered; the node is gone or has another port.
 //!
 //! ```text
 //!   client ──> [ request ── which fate? ── node ── answer ] ──> client
@@ -9,8 +9,8 @@
 //!                    └── once more, at once or late ──> node
 //! ```
 //!
-//! The proxy parses requests and responses only to find their ends, so that a fault happens exactly where it should. It counts all faults.
-//! They come from a seed: for the same connection they are the same in every run.
+//! The proxy parses requests and responses only to find their ends, so that a fault happens exactly where it should. It
+//! counts all faults. They come from a seed: for the same connection they are the same in every run.
 //!
 //! | module | subject |
 //! |---|---|
@@ -76,9 +76,14 @@ impl Proxy {
         let port = ReservedPort::new()?;
         let address = port.address();
         let listener = Listener::bind(address).await?;
-        let (settings, receiver) = watch::channel(Settings { node: Some(node), faults: Faults::default(), is_gone: false });
+        let (settings, receiver) =
+            watch::channel(Settings { node: Some(node), faults: Faults::default(), is_gone: false });
         let (listening_sender, listening) = watch::channel(true);
-        let shared = Arc::new(Shared { settings: receiver.clone(), counters: Counters::default(), passed: watch::Sender::new(0) });
+        let shared = Arc::new(Shared {
+            settings: receiver.clone(),
+            counters: Counters::default(),
+            passed: watch::Sender::new(0),
+        });
         let failure = Arc::new(Mutex::new(None));
         let accepting = {
             let shared = Arc::clone(&shared);
@@ -112,13 +117,14 @@ impl Proxy {
         self.settings.send_modify(|settings| settings.node = Some(node));
     }
 
-    /// Breaks each new connection at its first request, as if the node were gone. Existing connections stay. To be called before a node is
-    /// killed, because another process may get its port.
+    /// Breaks each new connection at its first request, as if the node were gone. Existing connections stay. To be
+    /// called before a node is killed, because another process may get its port.
     pub fn unset_node(&self) {
         self.settings.send_modify(|settings| settings.node = None);
     }
 
-    /// With `true`, refuses new connections and breaks existing ones; with `false`, accepts them again. Returns when that is done.
+    /// With `true`, refuses new connections and breaks existing ones; with `false`, accepts them again. Returns when
+    /// that is done.
     ///
     /// # Errors
     /// The port is not available any more.

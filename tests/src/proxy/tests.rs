@@ -10,7 +10,8 @@ use wire::Side;
 
 const LONG: Duration = Duration::from_secs(20);
 
-/// The received requests in order: the number of the connection, and the body. `None` is a connection that ended within a request.
+/// The received requests in order: the number of the connection, and the body. `None` is a connection that ended within
+/// a request.
 type Received = Vec<(usize, Option<String>)>;
 
 struct Node {
@@ -115,7 +116,10 @@ async fn requests_break() {
     assert!(ask(&proxy, "this is cut").await.is_err());
     assert_eq!(node.received(1).await, [(0, None)], "a part of the second");
     let counts = proxy.counts();
-    assert_eq!((counts.dropped, counts.cut_requests, counts.broken(), counts.requests, counts.answers), (1, 1, 2, 2, 0));
+    assert_eq!(
+        (counts.dropped, counts.cut_requests, counts.broken(), counts.requests, counts.answers),
+        (1, 1, 2, 2, 0)
+    );
 }
 
 /// If a response is lost or cut, the server has received the request.
@@ -163,7 +167,8 @@ async fn late_copies_are_received_after_the_response() {
     assert_eq!((proxy.counts().late_copies, proxy.counts().answers), (1, 1));
 }
 
-/// A late request is received after its connection broke and the client has tried again, also by a restarted node on another port.
+/// A late request is received after its connection broke and the client has tried again, also by a restarted node on
+/// another port.
 #[tokio::test]
 async fn late_requests_are_received_after_the_retry() {
     let (node, proxy) = start(Faults { late_requests: 1_000, late: Duration::from_secs(2), ..Faults::default() }).await;
@@ -180,7 +185,8 @@ async fn late_requests_are_received_after_the_retry() {
     assert_eq!((proxy.counts().late_requests, proxy.counts().broken()), (1, 1));
 }
 
-/// A client that waits long enough gets a late response, and its connection continues. The server received the request without delay.
+/// A client that waits long enough gets a late response, and its connection continues. The server received the request
+/// without delay.
 #[tokio::test]
 async fn late_responses_are_late() {
     let late = Duration::from_millis(300);

@@ -61,7 +61,8 @@ impl Message {
     }
 }
 
-/// The length of the body as stated in the head. Chunked bodies are not supported: they are used only for clients that ask for them.
+/// The length of the body as stated in the head. Chunked bodies are not supported: they are used only for clients that
+/// ask for them.
 fn body_length(head: &[u8]) -> anyhow::Result<usize> {
     let text = std::str::from_utf8(head).context("a head that is no text")?;
     let mut length = 0;

@@ -42,7 +42,11 @@ impl Vault {
     pub(crate) fn expect(&self, caller: &Caller, words: &str, code: i32, message: &str) {
         let output = self.command(caller, words).output().unwrap();
         let messages = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.code() == Some(code) && messages.contains(message), "{words}: {}: {messages}", output.status);
+        assert!(
+            output.status.code() == Some(code) && messages.contains(message),
+            "{words}: {}: {messages}",
+            output.status
+        );
     }
 }
 
@@ -59,7 +63,9 @@ fn source() -> (Guarded, Caller) {
 
 /// The statuses of reading both topics.
 fn reads(node: &Guarded, authorization: &str) -> [u16; 2] {
-    let read = |topic| Request::get(&format!("/v1/topics/{topic}/partitions/0/records")).header("authorization", authorization);
+    let read = |topic| {
+        Request::get(&format!("/v1/topics/{topic}/partitions/0/records")).header("authorization", authorization)
+    };
     ["t", "t-secret"].map(|topic| read(topic).send(node.admin.address).unwrap().status)
 }
 
@@ -67,14 +73,17 @@ fn bearer(caller: &Caller) -> String {
     format!("Bearer {}", caller.token)
 }
 
-/// Keys, tokens, passwords, ACLs and quotas are as before, also if they take several requests. No later restore undoes a revocation.
+/// Keys, tokens, passwords, ACLs and quotas are as before, also if they take several requests. No later restore undoes
+/// a revocation.
 #[test]
 fn accounts_are_restored_once() {
     let (old, alice) = source();
     let grandchild = alice.mint(&json!({})).unwrap().mint(&json!({})).unwrap();
     let many: Vec<_> = (0..900).map(|number| format!("allow read topic a{number:0200}")).collect();
     old.admin.alter("add", "alice", &Vec::from_iter(many.iter().map(String::as_str))).unwrap();
-    old.admin.must("PUT", "/v1/security/quotas", &json!({"principal": "User:alice", "rate": {"in_flight": 5}})).unwrap();
+    old.admin
+        .must("PUT", "/v1/security/quotas", &json!({"principal": "User:alice", "rate": {"in_flight": 5}}))
+        .unwrap();
     let vault = Vault::new();
     vault.expect(&old.admin, "create --key-file right", 0, "");
     for file in super::files(&vault.folder()) {
@@ -108,7 +117,8 @@ fn accounts_are_restored_once() {
     assert!(audit.contains("importAccounts") && !audit.contains("stored_key"), "{audit}");
 }
 
-/// An open node, a missing or wrong key, and a damaged file are refused before anything is written. A namesake gets no rights.
+/// An open node, a missing or wrong key, and a damaged file are refused before anything is written. A namesake gets no
+/// rights.
 #[test]
 fn restores_that_would_let_strangers_in_are_refused() {
     let (old, _) = source();
@@ -124,7 +134,10 @@ fn restores_that_would_let_strangers_in_are_refused() {
     vault.expect(&old.admin, "create --key-file right", 0, "");
     vault.expect(&open, "restore --without-accounts", 1, "auth.required=true");
     vault.expect(&new.admin, "restore", 2, "--key-file");
-    let sealed = super::files(&vault.folder()).into_iter().find(|file| file.extension().is_some_and(|it| it == "sealed")).unwrap();
+    let sealed = super::files(&vault.folder())
+        .into_iter()
+        .find(|file| file.extension().is_some_and(|it| it == "sealed"))
+        .unwrap();
     let whole = fs::read(&sealed).unwrap();
     for verb in ["verify", "restore"] {
         vault.expect(&new.admin, &format!("{verb} --key-file wrong"), 1, "the key is not that of");
@@ -144,7 +157,8 @@ fn restores_that_would_let_strangers_in_are_refused() {
     assert_eq!(reads(&new, ALICE), [200, 403]);
 }
 
-/// Lists are filtered by rights, so a backup by a user with few rights lacks groups. It says so, and so does its restore.
+/// Lists are filtered by rights, so a backup by a user with few rights lacks groups. It says so, and so does its
+/// restore.
 #[test]
 fn missing_rights_are_named() {
     let (node, _) = source();
@@ -167,7 +181,11 @@ fn restored_groups_have_no_owner() {
 
     let owns = |node: &Guarded| {
         let usage = node.admin.must("GET", "/v1/security/usage", &NULL).unwrap();
-        usage["items"].as_array().unwrap().iter().any(|item| item["principal"] == "User:admin" && item.to_string().contains("group_bytes"))
+        usage["items"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|item| item["principal"] == "User:admin" && item.to_string().contains("group_bytes"))
     };
     assert_eq!([&old, &new].map(owns), [true, false]);
 }

@@ -1,4 +1,5 @@
-//! Backup and restore over HTTP while producers write. Restored records have the same offsets, timestamps, headers and encodings.
+//! Backup and restore over HTTP while producers write. Restored records have the same offsets, timestamps, headers and
+//! encodings.
 
 pub(crate) mod accounts;
 mod positions;
@@ -55,7 +56,14 @@ fn content(node: &Process, topic: &str, partition: u32, end: Option<u64>) -> (u6
     let mut records = Vec::new();
     while next < end {
         let page = http::get(node.address(), &format!("{path}/records?offset={next}")).unwrap().json();
-        records.extend(page["records"].as_array().unwrap().iter().filter(|record| record["offset"].as_u64().unwrap() < end).cloned());
+        records.extend(
+            page["records"]
+                .as_array()
+                .unwrap()
+                .iter()
+                .filter(|record| record["offset"].as_u64().unwrap() < end)
+                .cloned(),
+        );
         next = page["next_offset"].as_u64().unwrap();
     }
     (earliest, latest, records)
@@ -82,7 +90,11 @@ async fn fill(node: &Process) {
     make(&client, "table", 1, &table).await;
     for n in 0..20_i64 {
         let records = [
-            NewRecord::text(format!("text {n}")).key(format!("k{n}")).header("h", "1").header("h", "2").timestamp(1_700_000_000_000 - n),
+            NewRecord::text(format!("text {n}"))
+                .key(format!("k{n}"))
+                .header("h", "1")
+                .header("h", "2")
+                .timestamp(1_700_000_000_000 - n),
             NewRecord::json(&json!({"n": n})).unwrap(),
             NewRecord::bytes(vec![0, 255, 7]),
             NewRecord::new(tidegate_client::Value::Tombstone).key("gone"),
@@ -96,10 +108,15 @@ async fn fill(node: &Process) {
     // The first trim ends within a batch, the second one deletes all records.
     assert_eq!((client.trim("trimmed", 0, 31).await.unwrap(), client.trim("trimmed", 1, 40).await.unwrap()), (31, 40));
     // This batch has a producer id.
-    let keyed = Request::json("/v1/topics/orders/partitions/0/records", r#"{"records":[{"value":1}]}"#).header("Idempotency-Key", "k");
+    let keyed = Request::json("/v1/topics/orders/partitions/0/records", r#"{"records":[{"value":1}]}"#)
+        .header("Idempotency-Key", "k");
     assert_eq!(keyed.send(node.address()).unwrap().status, 200);
     for n in 0..400_u64 {
-        let value = if n % 50 == 7 { tidegate_client::Value::Tombstone } else { tidegate_client::Value::Text(format!("{n:010000}")) };
+        let value = if n % 50 == 7 {
+            tidegate_client::Value::Tombstone
+        } else {
+            tidegate_client::Value::Text(format!("{n:010000}"))
+        };
         produce(&client, "table", 0, &[NewRecord::new(value).key((n % 20).to_string())]).await;
     }
     let begun = Instant::now();
@@ -119,7 +136,8 @@ fn table(records: &[Value]) -> std::collections::BTreeMap<String, Value> {
     table
 }
 
-/// Compares the restored topics with the originals. The topic that was written during the backup must have at least `least` records.
+/// Compares the restored topics with the originals. The topic that was written during the backup must have at least
+/// `least` records.
 fn compare(node: &Process, other: &Process, least: u64) {
     for (topic, partitions) in [("orders", 2), ("stamped", 1), ("trimmed", 2)] {
         for partition in 0..partitions {
@@ -139,18 +157,22 @@ fn compare(node: &Process, other: &Process, least: u64) {
     assert!(here.2.len() < 300, "{} of 400 records are left", here.2.len());
 }
 
-/// A backup that runs while records are written, and is continued by a second run, restores every record that existed when the second run
-/// began. It has the same offset, timestamp, headers and encoding. This holds over a network that loses requests and responses, and for
-/// trimmed and compacted topics. The restored log is valid and survives a kill.
+/// A backup that runs while records are written, and is continued by a second run, restores every record that existed
+/// when the second run began. It has the same offset, timestamp, headers and encoding. This holds over a network that
+/// loses requests and responses, and for trimmed and compacted topics. The restored log is valid and survives a kill.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_restore_all_records() {
     let folder = tempfile::tempdir().unwrap();
     let backup = folder.path().join("backup");
     let path = backup.to_str().unwrap();
-    let node = Arc::new(Process::start_with(&folder.path().join("one"), &["--set", "log.cleaner.backoff.ms=10"]).unwrap());
+    let node =
+        Arc::new(Process::start_with(&folder.path().join("one"), &["--set", "log.cleaner.backoff.ms=10"]).unwrap());
     fill(&node).await;
     let defaults = Request::new("PATCH", "/v1/cluster/config").header("content-type", "application/json");
-    assert_eq!(defaults.body(json!({"config": {"log.retention.ms": "-1"}}).to_string()).send(node.address()).unwrap().status, 200);
+    assert_eq!(
+        defaults.body(json!({"config": {"log.retention.ms": "-1"}}).to_string()).send(node.address()).unwrap().status,
+        200
+    );
     let is_over = Arc::new(AtomicBool::new(false));
     let client = Client::new(&node.url()).unwrap();
     let stop = Arc::clone(&is_over);
@@ -174,7 +196,11 @@ async fn backups_restore_all_records() {
     for file in files(&backup) {
         assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
         assert_eq!(std::fs::metadata(file.parent().unwrap()).unwrap().permissions().mode() & 0o777, 0o700);
-        assert!(!file.ends_with("progress.json") && file.extension().is_none_or(|extension| extension != "part"), "{}", file.display());
+        assert!(
+            !file.ends_with("progress.json") && file.extension().is_none_or(|extension| extension != "part"),
+            "{}",
+            file.display()
+        );
     }
     assert_eq!(run(&node.url(), &["verify", path]).0, Some(0));
 
@@ -194,7 +220,10 @@ async fn backups_restore_all_records() {
     let described = Client::new(&other.url()).unwrap().describe_topic("orders").await.unwrap();
     let config = &described.config["compression.type"];
     assert_eq!((config.value.as_str(), config.source.as_str()), ("zstd", "topic"));
-    assert_eq!(described.config["retention.ms"].value, "-1", "this cluster's defaults would delete records that the other one keeps");
+    assert_eq!(
+        described.config["retention.ms"].value, "-1",
+        "this cluster's defaults would delete records that the other one keeps"
+    );
     assert!(described.config.values().filter(|entry| entry.source == "topic").count() == 2, "defaults stay defaults");
     // A repeated restore finds all records and writes none.
     let again = run_successfully(&other.url(), &["restore", path]);
@@ -216,8 +245,8 @@ async fn requests(proxy: &Proxy, count: u64) {
     }
 }
 
-/// If the node disappears during a backup, or a restore is killed, the same command continues and does not repeat finished work. An
-/// unfinished backup is not restored. A topic with other records is never written to.
+/// If the node disappears during a backup, or a restore is killed, the same command continues and does not repeat
+/// finished work. An unfinished backup is not restored. A topic with other records is never written to.
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_commands_continue() {
     const PARTITIONS: u32 = 30;
@@ -267,7 +296,10 @@ async fn interrupted_commands_continue() {
 
     produce(&Client::new(&other.url()).unwrap(), "t", 3, &[NewRecord::text("another")]).await;
     let (code, _, err) = run(&other.url(), &["restore", path]);
-    assert!(code == Some(1) && err.contains("holds records that are not in the backup") && err.contains("--as"), "{err}");
+    assert!(
+        code == Some(1) && err.contains("holds records that are not in the backup") && err.contains("--as"),
+        "{err}"
+    );
     assert_eq!(content(&other, "t", 3, None).1, 4);
     let renamed = run_successfully(&other.url(), &["restore", path, "t", "--as", "u"]);
     assert_eq!((renamed[0]["topic"].as_str(), renamed[0]["written_records"].as_u64()), (Some("u"), Some(90)));
@@ -320,11 +352,15 @@ async fn a_damaged_backup_is_refused() {
     assert_eq!(run(&other.url(), &["restore", path, "c"]).0, Some(3));
     client.trim("a", 0, 1).await.unwrap();
     let (code, _, err) = run(&node.url(), &["restore", path, "a"]);
-    assert!(code == Some(1) && err.contains("no longer has the records before offset 1"), "what is deleted is not there: {err}");
+    assert!(
+        code == Some(1) && err.contains("no longer has the records before offset 1"),
+        "what is deleted is not there: {err}"
+    );
     assert_eq!(run(&other.url(), &["create", folder.path().to_str().unwrap()]).0, Some(1), "a folder with other files");
 }
 
-/// Copied batches are accepted only at the end of the log, so a repeated request changes nothing. Offsets may have gaps but must rise.
+/// Copied batches are accepted only at the end of the log, so a repeated request changes nothing. Offsets may have gaps
+/// but must rise.
 #[tokio::test]
 async fn copies_are_appended_at_the_log_end() {
     let data = tempfile::tempdir().unwrap();
@@ -355,7 +391,10 @@ async fn copies_are_appended_at_the_log_end() {
     }
     assert_eq!(content(&node, "to", 0, None).1, 0);
     let answer = post("expected_offset=0", &[]);
-    assert_eq!((answer.status, answer.json()), (200, json!({"base_offset": 0, "last_offset": 2, "durability": "fsync"})));
+    assert_eq!(
+        (answer.status, answer.json()),
+        (200, json!({"base_offset": 0, "last_offset": 2, "durability": "fsync"}))
+    );
     let again = post("expected_offset=0", &[]);
     assert_eq!((again.status, again.code().as_str()), (409, "offset-mismatch"));
     assert_eq!((&again.json()["expected_offset"], &again.json()["log_end_offset"]), (&json!(0), &json!(3)));

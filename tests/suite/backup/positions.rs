@@ -77,7 +77,8 @@ fn groups_and_cursors_go_on() {
     }
 }
 
-/// Cursors outlast a restore of a restore. Two restores of one backup have different records, so they refuse each other's cursors.
+/// Cursors outlast a restore of a restore. Two restores of one backup have different records, so they refuse each
+/// other's cursors.
 #[test]
 fn each_restore_has_its_own_cursors() {
     let site = Site::new(1);
@@ -172,10 +173,17 @@ fn clients_wait_for_the_end_of_a_restore() {
     }
     let mut answer = site.call("PUT", "/v1/groups/g/members/early", &json!({"topics": ["t"]}));
     assert_eq!(answer["assignment"], json!([]));
-    assert!(process::run(&["topic", "describe", "t", "--server", &site.node.url()]).is_ok_and(|(_, out, _)| out.contains("closed until")));
+    assert!(
+        process::run(&["topic", "describe", "t", "--server", &site.node.url()])
+            .is_ok_and(|(_, out, _)| out.contains("closed until"))
+    );
 
     backup(&site, "restore", &folder);
-    answer = site.call("POST", "/v1/groups/g/members/early/poll", &json!({"cursor": answer["cursor"], "max_wait_ms": 20_000}));
+    answer = site.call(
+        "POST",
+        "/v1/groups/g/members/early/poll",
+        &json!({"cursor": answer["cursor"], "max_wait_ms": 20_000}),
+    );
     assert_eq!(events(&answer), ["b"]);
 
     site.call("POST", "/v1/groups/g/members/early/leave", &json!({"cursor": answer["cursor"]}));
@@ -201,7 +209,11 @@ fn a_group_reads_the_topics_that_it_has_missed() {
     let site = Site::new(1);
     site.call("DELETE", "/v1/topics/t", &NULL);
     site.call("PUT", "/v1/topics/older", &json!({}));
-    site.call("PUT", "/v1/groups/g/offsets", &json!({"offsets": [{"topic": "older", "partition": 0, "next_offset": 0}]}));
+    site.call(
+        "PUT",
+        "/v1/groups/g/offsets",
+        &json!({"offsets": [{"topic": "older", "partition": 0, "next_offset": 0}]}),
+    );
     site.call("PUT", "/v1/topics/t", &json!({}));
     site.caller().write(0, "a").unwrap();
 
@@ -222,11 +234,13 @@ fn a_restore_ends_the_streams_of_its_topic() {
     let target = Site::new(1);
     let mut stream = Stream::open(target.node.address(), "/v1/topics/t/stream?format=ndjson", "").unwrap();
     backup(&target, "restore", &folder);
-    let last = std::iter::repeat_with(|| stream.frame().unwrap()).find(|frame| frame["op"] == "error" || frame["op"] == "records");
+    let last = std::iter::repeat_with(|| stream.frame().unwrap())
+        .find(|frame| frame["op"] == "error" || frame["op"] == "records");
     assert_eq!(last.unwrap()["problem"]["code"], "topic-restoring");
 }
 
-/// Before cluster version 6 a topic is open during its restore. An offset that a group has got meanwhile does not count.
+/// Before cluster version 6 a topic is open during its restore. An offset that a group has got meanwhile does not
+/// count.
 #[test]
 fn an_older_cluster_gets_the_saved_offsets() {
     let site = Site::new(1);
@@ -260,7 +274,9 @@ fn interrupted_at(node: SocketAddr, path: &'static str, event: impl FnOnce() + S
             thread::spawn(move || {
                 let mut bytes = [0; 4096];
                 while let Ok(count @ 1..) = client.read(&mut bytes) {
-                    if let Some(event) = event.lock().take_if(|_| String::from_utf8_lossy(&bytes[..count]).contains(path)) {
+                    if let Some(event) =
+                        event.lock().take_if(|_| String::from_utf8_lossy(&bytes[..count]).contains(path))
+                    {
                         event();
                     }
                     upstream.write_all(&bytes[..count]).unwrap();

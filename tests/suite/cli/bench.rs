@@ -1,5 +1,5 @@
-//! `tidegate bench`: stable names in its results, detection of wrong records, and its end when the node is gone. No test expects a certain
-//! speed.
+//! `tidegate bench`: stable names in its results, detection of wrong records, and its end when the node is gone. No
+//! test expects a certain speed.
 
 use std::fs;
 use std::path::Path;
@@ -12,7 +12,8 @@ use tidegate_tests::process::{Process, binary, run};
 /// Runs a short `tidegate bench` with JSON output.
 fn bench(node: &Process, arguments: &str) -> (Option<i32>, String, String) {
     let url = node.url();
-    let words = ["bench"].into_iter().chain(arguments.split_whitespace()).chain(["--server", url.as_str(), "-o", "json"]);
+    let words =
+        ["bench"].into_iter().chain(arguments.split_whitespace()).chain(["--server", url.as_str(), "-o", "json"]);
     run(&words.collect::<Vec<_>>()).unwrap()
 }
 
@@ -65,7 +66,8 @@ const COUNTS: [&str; 13] = [
 fn a_result_has_stable_names() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    let result = good(&node, "produce --records 300 --connections 2 --partitions 2 --durability replicated --rate 100000");
+    let result =
+        good(&node, "produce --records 300 --connections 2 --partitions 2 --durability replicated --rate 100000");
     let mut want: Vec<String> = COUNTS.iter().map(|name| format!("produce.{name}")).collect();
     let rest = [
         "bench",
@@ -99,13 +101,18 @@ fn a_result_has_stable_names() {
     have.sort();
     want.sort();
     assert_eq!(have, want);
-    assert_eq!((&result["bench"], &result["settings"]["corrected_for_coordinated_omission"]), (&"produce".into(), &true.into()));
+    assert_eq!(
+        (&result["bench"], &result["settings"]["corrected_for_coordinated_omission"]),
+        (&"produce".into(), &true.into())
+    );
     assert_eq!(names(&result["integrity"]["partitions"][0]), ["hash", "partition", "ranges", "records"]);
     assert_eq!(topics(&node), [""; 0]);
     let (code, text, _) = run(&["bench", "produce", "--records", "100", "--server", &node.url()]).unwrap();
     assert_eq!(code, Some(0));
     assert!(
-        ["records/s", "p99.9", "client CPU", "100 acknowledged records were read back"].iter().all(|word| text.contains(word)),
+        ["records/s", "p99.9", "client CPU", "100 acknowledged records were read back"]
+            .iter()
+            .all(|word| text.contains(word)),
         "{text}"
     );
 }
@@ -123,13 +130,18 @@ fn every_format_is_compared() {
         ("--form json --acks leader --records-per-request 7", 70),
     ] {
         let result = good(&node, &format!("produce --records {records} --connections 3 {arguments}"));
-        let integrity = (&result["integrity"]["verdict"], &result["integrity"]["records"], &result["produce"]["records"]);
+        let integrity =
+            (&result["integrity"]["verdict"], &result["integrity"]["records"], &result["produce"]["records"]);
         assert_eq!(integrity, (&"equal".into(), &records.into(), &records.into()), "{arguments}: {result}");
         assert_eq!(result["produce"]["errors"], serde_json::json!({}));
     }
     for arguments in ["--form ndjson", "--acks none", "--no-verify"] {
         let result = good(&node, &format!("produce --records 200 {arguments}"));
-        assert_eq!((&result["integrity"]["verdict"], &result["produce"]["records"]), (&"not-checked".into(), &200.into()), "{arguments}");
+        assert_eq!(
+            (&result["integrity"]["verdict"], &result["produce"]["records"]),
+            (&"not-checked".into(), &200.into()),
+            "{arguments}"
+        );
     }
     assert_eq!(topics(&node), [""; 0]);
 }
@@ -141,17 +153,33 @@ fn every_bench_reports_counts() {
     let node = Process::start(data.path()).unwrap();
     for form in ["json", "batches"] {
         // A busy machine needs longer to read all records once.
-        let consume = |duration| good(&node, &format!("consume --records 2000 --duration {duration} --warmup 0s --form {form}"));
+        let consume =
+            |duration| good(&node, &format!("consume --records 2000 --duration {duration} --warmup 0s --form {form}"));
         let has_all = |consumed: &serde_json::Value| consumed["consume"]["records"].as_u64() >= Some(2000);
         let consumed = ["200ms", "2s", "20s"].into_iter().map(consume).find(has_all).unwrap();
-        assert_eq!((&consumed["integrity"]["verdict"], consumed["produce"].is_null()), (&"equal".into(), true), "{consumed}");
+        assert_eq!(
+            (&consumed["integrity"]["verdict"], consumed["produce"].is_null()),
+            (&"equal".into(), true),
+            "{consumed}"
+        );
 
-        let end_to_end = good(&node, &format!("e2e --records 400 --records-per-request 4 --partitions 2 --rate 4000 --form {form}"));
-        assert_eq!((&end_to_end["end_to_end"]["records"], &end_to_end["unseen_records"]), (&400.into(), &0.into()), "{end_to_end}");
-        assert_eq!((&end_to_end["produce"]["records"], &end_to_end["integrity"]["verdict"]), (&400.into(), &"equal".into()));
+        let end_to_end =
+            good(&node, &format!("e2e --records 400 --records-per-request 4 --partitions 2 --rate 4000 --form {form}"));
+        assert_eq!(
+            (&end_to_end["end_to_end"]["records"], &end_to_end["unseen_records"]),
+            (&400.into(), &0.into()),
+            "{end_to_end}"
+        );
+        assert_eq!(
+            (&end_to_end["produce"]["records"], &end_to_end["integrity"]["verdict"]),
+            (&400.into(), &"equal".into())
+        );
 
         let mixed = good(&node, &format!("mixed --connections 2 --duration 300ms --warmup 0s --form {form}"));
-        assert!(mixed["produce"]["records"].as_u64() > Some(0) && mixed["consume"]["records"].as_u64() > Some(0), "{mixed}");
+        assert!(
+            mixed["produce"]["records"].as_u64() > Some(0) && mixed["consume"]["records"].as_u64() > Some(0),
+            "{mixed}"
+        );
         assert_eq!(mixed["integrity"]["verdict"], "equal");
     }
     assert_eq!(topics(&node), [""; 0]);
@@ -173,7 +201,8 @@ fn verify(node: &Process, topic: &str, file: &str, form: &str) -> (Option<i32>, 
     (code, json(&out), err)
 }
 
-/// After a restart, another process verifies the records of a kept result. If one record differs, it reports that and exits with 1.
+/// After a restart, another process verifies the records of a kept result. If one record differs, it reports that and
+/// exits with 1.
 #[test]
 fn an_altered_record_is_found() {
     let data = tempfile::tempdir().unwrap();
@@ -189,7 +218,8 @@ fn an_altered_record_is_found() {
     // The same records at the same offsets, except for one.
     let path = format!("/v1/topics/{topic}/partitions/0/records?offset=0&max_records=300");
     let page = tidegate_tests::http::get(node.address(), &path).unwrap().json();
-    let mut records: Vec<Value> = page["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect();
+    let mut records: Vec<Value> =
+        page["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect();
     assert_eq!(records.len(), 300);
     records[217]["d"] = "altered".into();
     let deleted = Request::new("DELETE", &format!("/v1/topics/{topic}"));
@@ -211,7 +241,10 @@ fn an_altered_record_is_found() {
         let (code, altered, err) = verify(&node, &topic, &file, form);
         assert_eq!((code, &altered["integrity"]["verdict"]), (Some(1), &"different".into()), "one record is another");
         assert!(json(&err)["detail"].as_str().unwrap().contains("not those that were acknowledged"), "{err}");
-        assert_eq!(altered["integrity"]["partitions"], result["integrity"]["partitions"], "it shows what was acknowledged");
+        assert_eq!(
+            altered["integrity"]["partitions"], result["integrity"]["partitions"],
+            "it shows what was acknowledged"
+        );
     }
 }
 
@@ -245,20 +278,24 @@ fn the_node_disappears() {
         let result = json(&out);
         let errors = result["produce"]["errors"].as_object().unwrap();
         assert!(errors.keys().any(|code| code == "unreachable" || code == "connection-broken"), "{what}: {errors:?}");
-        assert!(result["ended_early"].as_str().is_some_and(|why| why.contains("no server answers")), "{what}: {result}");
+        assert!(
+            result["ended_early"].as_str().is_some_and(|why| why.contains("no server answers")),
+            "{what}: {result}"
+        );
         assert_eq!(result["integrity"]["verdict"], "not-checked", "{what}");
         assert!(err.contains("was not deleted") && !err.contains("panicked"), "{what}: {err}");
     }
 }
 
-/// With a fixed rate, latencies count from the time at which a record should have been sent. So they include the time in which the node
-/// hangs.
+/// With a fixed rate, latencies count from the time at which a record should have been sent. So they include the time
+/// in which the node hangs.
 #[test]
 fn latencies_include_a_hanging_node() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let signal = |signal| {
-        rustix::process::kill_process(rustix::process::Pid::from_raw(node.id().try_into().unwrap()).unwrap(), signal).unwrap();
+        rustix::process::kill_process(rustix::process::Pid::from_raw(node.id().try_into().unwrap()).unwrap(), signal)
+            .unwrap();
     };
     let mut command = std::process::Command::new(binary().unwrap());
     let words = "bench produce --rate 500 --records-per-request 1 --connections 4 --warmup 0s --duration 2s -o json";
@@ -299,11 +336,14 @@ fn has_records(node: &Process) -> bool {
     topics(node).iter().any(|topic| bytes(topic) > 100)
 }
 
-/// After Ctrl-C or SIGTERM, the bench prints its result so far, deletes its topic, and exits with the code of the signal.
+/// After Ctrl-C or SIGTERM, the bench prints its result so far, deletes its topic, and exits with the code of the
+/// signal.
 #[test]
 fn signals_end_the_bench() {
     use rustix::process::Signal;
-    for (signal, code, word) in [(Signal::INT, 130, "it was interrupted"), (Signal::TERM, 143, "it was ended by SIGTERM")] {
+    for (signal, code, word) in
+        [(Signal::INT, 130, "it was interrupted"), (Signal::TERM, 143, "it was ended by SIGTERM")]
+    {
         ends_by(signal, code, word);
     }
 }

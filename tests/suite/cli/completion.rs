@@ -49,8 +49,8 @@ fn in_bash(person: &Person, line: &str) -> Vec<String> {
     shell(person, "bash", &["-c", &script]).lines().filter(|line| !line.is_empty()).map(str::to_owned).collect()
 }
 
-/// bash completes commands, keys with their values, and names of topics, which it gets from the node that the line names. It does not offer
-/// topics that the line already has. Without a node it completes nothing, and quickly.
+/// bash completes commands, keys with their values, and names of topics, which it gets from the node that the line
+/// names. It does not offer topics that the line already has. Without a node it completes nothing, and quickly.
 #[test]
 fn bash_completes() {
     let (_data, node) = node();
@@ -97,7 +97,8 @@ fn zsh_completes() {
     let Some(_) = installed("zsh") else { return };
     let (_data, node) = node();
     let person = Person::new(Some(node.url()));
-    // The function is loaded from `fpath` at its first call, as zsh does at Tab. Completions are printed instead of displayed.
+    // The function is loaded from `fpath` at its first call, as zsh does at Tab. Completions are printed instead of
+    // displayed.
     let script = r#"
         mkdir -p ~/.zfunc && tidegate completion zsh > ~/.zfunc/_tidegate
         fpath=(~/.zfunc $fpath)

@@ -54,6 +54,9 @@ fn every_command_has_a_transcript() {
     }
     assert_eq!(lacking, BTreeSet::new(), "what no transcript shows");
     for (verb, reason) in NOT_SHOWN {
-        assert!(commands::all().iter().any(|(known, _)| known == verb), "there is no command {verb}, of which is said: {reason}");
+        assert!(
+            commands::all().iter().any(|(known, _)| known == verb),
+            "there is no command {verb}, of which is said: {reason}"
+        );
     }
 }

@@ -18,12 +18,16 @@ fn interrupt(child: &Child) {
 async fn failures_report_progress() {
     let site = Site::new();
     site.topic("t", 1).await;
-    let bad = site.run(&["produce", "t", "-i", "ndjson"], "{\"text\":\"a\"}\n{\"text\":\"b\"}\n{\"txet\":\"c\"}\n{\"text\":\"d\"}\n");
+    let bad = site.run(
+        &["produce", "t", "-i", "ndjson"],
+        "{\"text\":\"a\"}\n{\"text\":\"b\"}\n{\"txet\":\"c\"}\n{\"text\":\"d\"}\n",
+    );
     bad.failed(1, &["line 3:", "unknown field `txet`", "2 records are written: all up to line 2"]);
     assert_eq!(site.records("t", 0).await.len(), 2);
 
     let long = format!("a\n{}\nb\n", "x".repeat(3 << 20));
-    site.run(&["produce", "t"], long).failed(1, &["line 2:", "longer than", "max.message.bytes", "1 record is written: all up to line 1"]);
+    site.run(&["produce", "t"], long)
+        .failed(1, &["line 2:", "longer than", "max.message.bytes", "1 record is written: all up to line 1"]);
     let large = format!("a\n{}\nb\n", "x".repeat(1 << 20));
     site.run(&["produce", "t"], large).failed(1, &["line 2", "1 record is written: all up to line 1"]);
 
@@ -55,7 +59,8 @@ async fn a_broken_pipe_is_quiet() {
     }
 }
 
-/// Ctrl-C during `produce` loses no record that was read. The summary counts them, and the exit code is that of the signal.
+/// Ctrl-C during `produce` loses no record that was read. The summary counts them, and the exit code is that of the
+/// signal.
 #[tokio::test]
 async fn interrupted_producing() {
     let site = Site::new();
@@ -75,7 +80,8 @@ async fn interrupted_producing() {
     assert_eq!(site.records("t", 0).await.len(), 3);
 
     // The line of the last record can have more of them.
-    let mut child = site.command(&["produce", "t", "-i", "json-values", "-o", "ndjson", "--linger", "0ms"]).spawn().unwrap();
+    let mut child =
+        site.command(&["produce", "t", "-i", "json-values", "-o", "ndjson", "--linger", "0ms"]).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     stdin.write_all(b"1\n[2,3,").unwrap();
     let mut positions = BufReader::new(child.stdout.take().unwrap());
@@ -94,12 +100,20 @@ async fn interrupted_producing() {
     interrupt(&child);
     let ran = end(child).failed(130, &["interrupted: ", " written: all up to line "]);
     drop(stdin);
-    let said: String = ran.err.split("interrupted: ").last().unwrap().chars().take_while(|c| c.is_ascii_digit() || *c == ',').collect();
+    let said: String = ran
+        .err
+        .split("interrupted: ")
+        .last()
+        .unwrap()
+        .chars()
+        .take_while(|c| c.is_ascii_digit() || *c == ',')
+        .collect();
     let topic = site.client.describe_topic("t").await.unwrap();
     assert_eq!(topic.partitions[0].latest_offset, Some(6 + said.replace(',', "").parse::<u64>().unwrap()));
 }
 
-/// `consume --follow` prints each record at once, in any format. Ctrl-C ends it without an error and with complete output.
+/// `consume --follow` prints each record at once, in any format. Ctrl-C ends it without an error and with complete
+/// output.
 #[tokio::test]
 async fn interrupted_following() {
     let site = Site::new();
@@ -121,7 +135,8 @@ async fn interrupted_following() {
         for line in before {
             assert_eq!(next(), *line);
         }
-        // No event tells when the command waits for new records. So records are written until it has printed the first one.
+        // No event tells when the command waits for new records. So records are written until it has printed the first
+        // one.
         let client = site.client.clone();
         let coming = tokio::spawn(async move {
             loop {

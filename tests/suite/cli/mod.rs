@@ -71,7 +71,10 @@ impl Person {
             stderr: String::from_utf8(output.stderr).unwrap(),
         };
         assert!(!ran.stderr.contains("panicked") && !ran.stderr.contains("backtrace"), "{arguments:?}: {}", ran.stderr);
-        assert!(!ran.stdout.contains('\x1b') && !ran.stderr.contains('\x1b'), "no colours but on a terminal: {arguments:?}");
+        assert!(
+            !ran.stdout.contains('\x1b') && !ran.stderr.contains('\x1b'),
+            "no colours but on a terminal: {arguments:?}"
+        );
         ran
     }
 
@@ -95,7 +98,8 @@ fn node() -> (TempDir, Process) {
         let two = NewTopic { partitions: Some(2), ..NewTopic::default() };
         client.create_topic("orders", &two).await.unwrap();
         client.create_topic("payments", &NewTopic::default()).await.unwrap();
-        let records: Vec<_> = (0..5).map(|n| NewRecord::text(format!("order {n}")).timestamp(1_700_000_000_000 + n * 1000)).collect();
+        let records: Vec<_> =
+            (0..5).map(|n| NewRecord::text(format!("order {n}")).timestamp(1_700_000_000_000 + n * 1000)).collect();
         client.produce_to("orders", 0, &records, &ProduceOptions::default()).await.unwrap();
     });
     (data, node)
@@ -182,10 +186,16 @@ fn help() {
 fn no_server() {
     let refusing = ReservedPort::new().unwrap();
     let person = Person::new(Some(refusing.url()));
-    for verb in [&["topic", "list"][..], &["topic", "delete", "x", "--yes"], &["cluster", "status"], &["cluster", "health"]] {
+    for verb in
+        [&["topic", "list"][..], &["topic", "delete", "x", "--yes"], &["cluster", "status"], &["cluster", "health"]]
+    {
         let ran = person.run(verb);
         assert_eq!((ran.code, ran.stdout.as_str()), (Some(5), ""), "{verb:?}");
-        assert!(ran.stderr.contains("no server answers at") && ran.stderr.contains("TIDEGATE_SERVER"), "{}", ran.stderr);
+        assert!(
+            ran.stderr.contains("no server answers at") && ran.stderr.contains("TIDEGATE_SERVER"),
+            "{}",
+            ran.stderr
+        );
         let ran = person.run(&[verb, &["-o", "json"]].concat());
         let problem: Value = serde_json::from_str(&ran.stderr).unwrap();
         assert_eq!((&problem["code"], &problem["side_effects"]), (&"unreachable".into(), &"none".into()));
@@ -196,7 +206,12 @@ fn no_server() {
     assert_eq!(ran.stdout.matches("needs a node that answers").count(), 4, "{}", ran.stdout);
     let ran = person.run(&["cluster", "health", "--exit-when-healthy", "--timeout", "300ms", "--interval", "50ms"]);
     assert_eq!(ran.code, Some(5));
-    assert!(ran.stdout.contains("no server answers") && ran.stderr.contains("not healthy within 0.3 s"), "{} {}", ran.stdout, ran.stderr);
+    assert!(
+        ran.stdout.contains("no server answers") && ran.stderr.contains("not healthy within 0.3 s"),
+        "{} {}",
+        ran.stdout,
+        ran.stderr
+    );
 }
 
 /// If the reader of the output closes its end, the command ends without an error, in every format.
@@ -204,8 +219,13 @@ fn no_server() {
 fn a_broken_pipe_is_silent() {
     let (_data, node) = node();
     let person = Person::new(Some(node.url()));
-    for arguments in [&["topic", "list"][..], &["topic", "list", "-o", "name"], &["config", "options", "-o", "yaml"], &["--help"], &["man"]]
-    {
+    for arguments in [
+        &["topic", "list"][..],
+        &["topic", "list", "-o", "name"],
+        &["config", "options", "-o", "yaml"],
+        &["--help"],
+        &["man"],
+    ] {
         let (reader, writer) = std::io::pipe().unwrap();
         drop(reader);
         let output = person
@@ -217,7 +237,11 @@ fn a_broken_pipe_is_silent() {
             .unwrap()
             .wait_with_output()
             .unwrap();
-        assert_eq!((output.status.code(), String::from_utf8(output.stderr).unwrap().as_str()), (Some(0), ""), "{arguments:?}");
+        assert_eq!(
+            (output.status.code(), String::from_utf8(output.stderr).unwrap().as_str()),
+            (Some(0), ""),
+            "{arguments:?}"
+        );
     }
 }
 
@@ -245,7 +269,9 @@ fn watching_outlives_the_node() {
     let mut command = person.command(&binary().unwrap());
     command.args(["cluster", "health", "-w", "--interval", "20ms", "-o", "ndjson"]).stdout(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+    let mut lines = BufReader::new(child.stdout.take().unwrap())
+        .lines()
+        .map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
     assert_eq!(lines.next().unwrap()["healthy"], true);
     let _refusing = node.port();
     node.kill().unwrap();
@@ -255,8 +281,8 @@ fn watching_outlives_the_node() {
     child.wait().unwrap();
 }
 
-/// The address comes from the context unless an option or variable gives one. Only its owner can read the file of contexts, and an invalid
-/// file is refused.
+/// The address comes from the context unless an option or variable gives one. Only its owner can read the file of
+/// contexts, and an invalid file is refused.
 #[test]
 fn contexts_provide_addresses() {
     let (_data, node) = node();
@@ -270,7 +296,11 @@ fn contexts_provide_addresses() {
     assert_eq!(person.run(&["topic", "list", "--context", "nowhere"]).code, Some(5));
     assert_eq!(person.run(&["context", "use", "nowhere"]).code, Some(0));
     assert_eq!(person.run(&["topic", "list"]).code, Some(5));
-    assert_eq!(person.run(&["topic", "list", "--server", &node.url()]).code, Some(0), "a flag wins over the current context");
+    assert_eq!(
+        person.run(&["topic", "list", "--server", &node.url()]).code,
+        Some(0),
+        "a flag wins over the current context"
+    );
     let ran = person.run(&["topic", "list", "--context", "her"]);
     assert_eq!(ran.code, Some(3));
     assert!(ran.stderr.contains("did you mean 'here'?"), "{}", ran.stderr);
@@ -289,14 +319,19 @@ fn the_doctor() {
     let (data, node) = node();
     let person = Person::new(Some(node.url()));
     let verdicts = |checks: &Value| {
-        let one = |check: &Value| (check["check"].as_str().unwrap().to_owned(), check["verdict"].as_str().unwrap().to_owned());
+        let one = |check: &Value| {
+            (check["check"].as_str().unwrap().to_owned(), check["verdict"].as_str().unwrap().to_owned())
+        };
         checks.as_array().unwrap().iter().map(one).collect::<std::collections::BTreeMap<_, _>>()
     };
     let found = verdicts(&person.json(&["doctor", "--data-dir", data.path().to_str().unwrap()]));
     for check in ["reachable", "ready", "clock", "version", "cluster"] {
         assert_eq!(found[check], "ok", "{found:?}");
     }
-    assert!(found.contains_key("disk room") && found.contains_key("sync") && found.contains_key("file handles"), "{found:?}");
+    assert!(
+        found.contains_key("disk room") && found.contains_key("sync") && found.contains_key("file handles"),
+        "{found:?}"
+    );
 
     let file = person.home.path().join("node.toml");
     std::fs::write(&file, "num.partition = 3\n").unwrap();
@@ -326,9 +361,11 @@ fn manual() {
 #[test]
 fn help_and_version_as_commands() {
     let person = Person::new(None);
-    for (verb, flag) in
-        [(&["help"][..], &["--help"][..]), (&["help", "topic", "create"], &["topic", "create", "--help"]), (&["version"], &["--version"])]
-    {
+    for (verb, flag) in [
+        (&["help"][..], &["--help"][..]),
+        (&["help", "topic", "create"], &["topic", "create", "--help"]),
+        (&["version"], &["--version"]),
+    ] {
         let word = person.run(verb);
         let flag = person.run(flag);
         assert_eq!((word.code, &word.stdout), (Some(0), &flag.stdout), "{verb:?}");
@@ -342,7 +379,9 @@ fn help_and_version_as_commands() {
 #[test]
 fn a_full_disk_is_an_error() {
     let person = Person::new(None);
-    for arguments in [&["--help"][..], &["--version"], &["version"], &["topic", "--help"], &["man"], &["config", "options"]] {
+    for arguments in
+        [&["--help"][..], &["--version"], &["version"], &["topic", "--help"], &["man"], &["config", "options"]]
+    {
         let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
         let output = person.command(&binary().unwrap()).args(arguments).stdout(full).output().unwrap();
         let words = String::from_utf8(output.stderr).unwrap();
@@ -360,8 +399,11 @@ fn empty_variables_are_ignored() {
         command.env(name, "");
     }
     for arguments in [&["context", "current"][..], &["config", "check"]] {
-        let output =
-            person.command(&binary().unwrap()).envs(command.get_envs().filter_map(|(k, v)| Some((k, v?)))).args(arguments).output();
+        let output = person
+            .command(&binary().unwrap())
+            .envs(command.get_envs().filter_map(|(k, v)| Some((k, v?))))
+            .args(arguments)
+            .output();
         let output = output.unwrap();
         assert_eq!(output.status.code(), Some(0), "{arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
     }
@@ -373,14 +415,31 @@ fn a_quiet_node_prints_nothing() {
     let data = tempfile::tempdir().unwrap();
     let person = Person::new(None);
     let mut command = person.command(&binary().unwrap());
-    command.args(["-q", "serve", "--listen", "127.0.0.1:0", "--data-dir"]).arg(data.path()).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+        .args(["-q", "serve", "--listen", "127.0.0.1:0", "--data-dir"])
+        .arg(data.path())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut log = BufReader::new(child.stderr.take().unwrap()).lines().map_while(Result::ok);
     let line = log.find(|line| line.contains("address=")).unwrap();
     let address = line.split("address=").nth(1).unwrap().split(' ').next().unwrap();
-    let waiting = person.run(&["cluster", "health", "--exit-when-healthy", "--timeout", "30s", "--server", &format!("http://{address}")]);
+    let waiting = person.run(&[
+        "cluster",
+        "health",
+        "--exit-when-healthy",
+        "--timeout",
+        "30s",
+        "--server",
+        &format!("http://{address}"),
+    ]);
     assert_eq!(waiting.code, Some(0), "{}", waiting.stderr);
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
     let output = child.wait_with_output().unwrap();
-    assert_eq!((output.status.code(), String::from_utf8(output.stdout).unwrap().as_str()), (Some(0), ""), "{}", log.collect::<String>());
+    assert_eq!(
+        (output.status.code(), String::from_utf8(output.stdout).unwrap().as_str()),
+        (Some(0), ""),
+        "{}",
+        log.collect::<String>()
+    );
 }

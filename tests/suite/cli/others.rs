@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use super::Person;
 use super::transcript::Scene;
 
-/// Starts a server that answers one request for each connection. `answer` gets the first line of the request. The server runs until the
-/// process ends.
+/// Starts a server that answers one request for each connection. `answer` gets the first line of the request. The
+/// server runs until the process ends.
 fn server(answer: impl Fn(&str) -> Vec<u8> + Send + 'static) -> String {
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let address = format!("http://{}", listener.local_addr().unwrap());
@@ -30,12 +30,15 @@ fn server(answer: impl Fn(&str) -> Vec<u8> + Send + 'static) -> String {
 
 /// An HTTP response.
 fn http(status: &str, content_type: &str, body: &str) -> Vec<u8> {
-    let head = format!("HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n", body.len());
+    let head = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: {content_type}\r\nConnection: close\r\nContent-Length: {}\r\n\r\n",
+        body.len()
+    );
     [head.as_bytes(), body.as_bytes()].concat()
 }
 
-/// A server that is no Tidegate node is reported as such, with its address and the origin of that address. The exit code is 1, and a 404 is
-/// not taken for a missing topic.
+/// A server that is no Tidegate node is reported as such, with its address and the origin of that address. The exit
+/// code is 1, and a 404 is not taken for a missing topic.
 #[test]
 fn wrong_server() {
     type Answer = fn() -> Vec<u8>;
@@ -53,13 +56,21 @@ fn wrong_server() {
             let ran = person.run(verb);
             assert_eq!((ran.code, ran.stdout.as_str()), (Some(1), ""), "{name} {verb:?}: {}", ran.stderr);
             assert!(ran.stderr.contains("a Tidegate node? ("), "{name} {verb:?}: {}", ran.stderr);
-            assert!(ran.stderr.contains(&url) && ran.stderr.contains("TIDEGATE_SERVER"), "{name} {verb:?}: {}", ran.stderr);
+            assert!(
+                ran.stderr.contains(&url) && ran.stderr.contains("TIDEGATE_SERVER"),
+                "{name} {verb:?}: {}",
+                ran.stderr
+            );
         }
         let ran = person.run(&["doctor"]);
         assert_eq!(ran.code, Some(6), "{name}");
         let sentence = format!("the server at {url} is not a Tidegate node");
         assert_eq!(ran.stdout.matches(&sentence).count(), 1, "{name}: {}", ran.stdout);
-        assert!(!ran.stdout.contains("a Tidegate node?") && !ran.stdout.contains("does not answer"), "{name}: {}", ran.stdout);
+        assert!(
+            !ran.stdout.contains("a Tidegate node?") && !ran.stdout.contains("does not answer"),
+            "{name}: {}",
+            ran.stdout
+        );
     }
 }
 
@@ -73,7 +84,9 @@ fn hostile_server() {
         _ => http("500 Internal Server Error", "application/problem+json", problem),
     });
     let person = Person::new(Some(url));
-    for verb in [&["topic", "list"][..], &["topic", "describe", "x"], &["cluster", "status"], &["doctor"], &["consume", "x"]] {
+    for verb in
+        [&["topic", "list"][..], &["topic", "describe", "x"], &["cluster", "status"], &["doctor"], &["consume", "x"]]
+    {
         let ran = person.run(verb);
         let said = format!("{}{}", ran.stdout, ran.stderr);
         assert!(!said.chars().any(|c| (c.is_control() && c != '\n') || c == '\u{202e}'), "{verb:?}: {said:?}");
@@ -130,9 +143,11 @@ fn faulty_response(line: &str) -> Vec<u8> {
         "/v1/cluster" => http("200 OK", "application/json", cluster),
         "/v1/topics/orders" => http("200 OK", "application/json", &topic),
         path if path.starts_with("/v1/topics?") => http("200 OK", "application/json", topics),
-        _ => {
-            http("404 Not Found", "application/problem+json", r#"{"status":404,"code":"route-not-found","detail":"there is no such path"}"#)
-        }
+        _ => http(
+            "404 Not Found",
+            "application/problem+json",
+            r#"{"status":404,"code":"route-not-found","detail":"there is no such path"}"#,
+        ),
     }
 }
 

@@ -61,8 +61,11 @@ impl Site {
     }
 
     pub(crate) async fn topic(&self, name: &str, partitions: u32) {
-        let topic =
-            NewTopic { partitions: Some(partitions), config: [("retention.ms".to_owned(), "-1".to_owned())].into(), ..NewTopic::default() };
+        let topic = NewTopic {
+            partitions: Some(partitions),
+            config: [("retention.ms".to_owned(), "-1".to_owned())].into(),
+            ..NewTopic::default()
+        };
         self.client.create_topic(name, &topic).await.unwrap();
     }
 
@@ -141,10 +144,26 @@ async fn every_input_format() {
     let mut from_object = json(r#"{ "n":1234567890123456789012345 }"#).key("k").header("h", "1").timestamp(5);
     from_object.headers.push(Header { name: "h".to_owned(), value: None });
     let cases: [(&[&str], Vec<u8>, Vec<NewRecord>); 12] = [
-        (&[], b"[1.10]\r\n\n\xff\nlast".to_vec(), vec![json("[1.10]"), NewRecord::text(""), bytes(b"\xff"), NewRecord::text("last")]),
-        (&["-k", "K", "-H", "a=1", "-H", "a="], b"x\n".to_vec(), vec![NewRecord::text("x").key("K").header("a", "1").header("a", "")]),
-        (&["--key-sep", ":"], b"k:v:w\n:\n".to_vec(), vec![NewRecord::text("v:w").key("k"), NewRecord::text("").key("")]),
-        (&["-f", r"%T %k{hex}\t%v\0"], b"7 ff\ta\nb\0".to_vec(), vec![NewRecord::text("a\nb").key(vec![0xff]).timestamp(7)]),
+        (
+            &[],
+            b"[1.10]\r\n\n\xff\nlast".to_vec(),
+            vec![json("[1.10]"), NewRecord::text(""), bytes(b"\xff"), NewRecord::text("last")],
+        ),
+        (
+            &["-k", "K", "-H", "a=1", "-H", "a="],
+            b"x\n".to_vec(),
+            vec![NewRecord::text("x").key("K").header("a", "1").header("a", "")],
+        ),
+        (
+            &["--key-sep", ":"],
+            b"k:v:w\n:\n".to_vec(),
+            vec![NewRecord::text("v:w").key("k"), NewRecord::text("").key("")],
+        ),
+        (
+            &["-f", r"%T %k{hex}\t%v\0"],
+            b"7 ff\ta\nb\0".to_vec(),
+            vec![NewRecord::text("a\nb").key(vec![0xff]).timestamp(7)],
+        ),
         (&["-i", "ndjson"], format!("{object}\n\n").into_bytes(), vec![from_object.clone()]),
         (&["-i", "json"], format!("[\n{object},\n{object}]").into_bytes(), vec![from_object.clone(), from_object]),
         (
@@ -155,9 +174,18 @@ async fn every_input_format() {
         (
             &["-i", "csv", "--key-field", "id", "--header-field", "unit", "--timestamp-field", "at"],
             b"id,unit,at\n1,C,1970-01-01T00:00:05Z\n".to_vec(),
-            vec![json(r#"{"id":"1","unit":"C","at":"1970-01-01T00:00:05Z"}"#).key("1").header("unit", "C").timestamp(5_000)],
+            vec![
+                json(r#"{"id":"1","unit":"C","at":"1970-01-01T00:00:05Z"}"#)
+                    .key("1")
+                    .header("unit", "C")
+                    .timestamp(5_000),
+            ],
         ),
-        (&["-i", "csv", "--infer", "--delimiter", ";"], b"a;b\n1.50;007\n".to_vec(), vec![json(r#"{"a":1.50,"b":"007"}"#)]),
+        (
+            &["-i", "csv", "--infer", "--delimiter", ";"],
+            b"a;b\n1.50;007\n".to_vec(),
+            vec![json(r#"{"a":1.50,"b":"007"}"#)],
+        ),
         (&["-i", "raw"], b"all\nof it\n".to_vec(), vec![NewRecord::text("all\nof it\n")]),
         (&["-k", "gone", "--tombstone"], Vec::new(), vec![NewRecord::new(Value::Tombstone).key("gone")]),
         (&["--key-sep", "=", "-Z"], b"a=\r\n".to_vec(), vec![NewRecord::new(Value::Tombstone).key("a")]),
@@ -170,7 +198,8 @@ async fn every_input_format() {
             assert!(ran.out.is_empty() && ran.err.contains("s; partition 0: "), "{flags:?}: {ran:?}");
             let found = site.records(&topic, 0).await;
             let plain = |r: Record| (r.key, r.value, r.headers);
-            let wanted_plain: Vec<_> = wanted.iter().map(|r| (r.key.clone(), r.value.clone(), r.headers.clone())).collect();
+            let wanted_plain: Vec<_> =
+                wanted.iter().map(|r| (r.key.clone(), r.value.clone(), r.headers.clone())).collect();
             for (record, wanted) in found.iter().zip(&wanted) {
                 assert!(wanted.timestamp.is_none_or(|own| own == record.timestamp), "{flags:?}");
             }
@@ -198,7 +227,8 @@ async fn lines_in_lines_out() {
     assert!(out.text() == text && out.err.is_empty());
 
     let positions = site.run(&["produce", "lines", "-o", "ndjson"], "a\nb\n").ok();
-    let positions: Vec<serde_json::Value> = positions.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let positions: Vec<serde_json::Value> =
+        positions.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     assert_eq!(positions.iter().map(|p| p["offset"].as_u64()).collect::<Vec<_>>(), [Some(5_000), Some(5_001)]);
 }
 
@@ -207,10 +237,14 @@ async fn lines_in_lines_out() {
 async fn every_output_format() {
     let site = Site::new();
     site.topic("out", 1).await;
-    let mut odd = NewRecord::new(json_value("{\n\"n\":1234567890123456789012345}")).header("h", "1").timestamp(TIME + 1);
+    let mut odd =
+        NewRecord::new(json_value("{\n\"n\":1234567890123456789012345}")).header("h", "1").timestamp(TIME + 1);
     odd.headers.push(Header { name: "h".to_owned(), value: None });
-    let records =
-        [NewRecord::text("v\u{1b}").key("k").timestamp(TIME), odd, NewRecord::new(Value::Tombstone).key(vec![0xff]).timestamp(TIME + 2)];
+    let records = [
+        NewRecord::text("v\u{1b}").key("k").timestamp(TIME),
+        odd,
+        NewRecord::new(Value::Tombstone).key(vec![0xff]).timestamp(TIME + 2),
+    ];
     site.client.produce("out", &records, &ProduceOptions::default()).await.unwrap();
     let lines = [
         r#"{"partition":0,"offset":0,"timestamp":1763709600000,"key":"k","text":"v\u001b"}"#,
@@ -257,10 +291,20 @@ TIME                      PARTITION        OFFSET  KEY                   VALUE
 
 fn odd_records() -> Vec<NewRecord> {
     let texts = ["", "\0", "a\nb\r\n", "\u{2028}\u{feff}", "{}"];
-    let jsons = ["null", "1234567890123456789012345", "-0.0", "1e400", r#""\ud800\u0000""#, r#"{"a":1,"a":2}"#, "[1 ,\n2]", "\"\u{9b}\""];
+    let jsons = [
+        "null",
+        "1234567890123456789012345",
+        "-0.0",
+        "1e400",
+        r#""\ud800\u0000""#,
+        r#"{"a":1,"a":2}"#,
+        "[1 ,\n2]",
+        "\"\u{9b}\"",
+    ];
     let binary: [&[u8]; 3] = [b"", b"\xff\0\xfe", b"plain"];
     let values = texts.map(|t| Value::Text(t.to_owned())).into_iter().chain(jsons.map(json_value));
-    let values = values.chain(binary.map(|b| Value::Bytes(b.to_vec().into()))).chain([Value::Tombstone, Value::Tombstone]);
+    let values =
+        values.chain(binary.map(|b| Value::Bytes(b.to_vec().into()))).chain([Value::Tombstone, Value::Tombstone]);
     let keys: [Option<&[u8]>; 4] = [None, Some(b""), Some(b"\xfe\n"), Some("订单\0".as_bytes())];
     let names = ["", "again", "again", "Again", "h\n"];
     let contents: [Option<bytes::Bytes>; 4] = [None, Some("".into()), Some(vec![0x80].into()), Some("=,".into())];
@@ -320,7 +364,9 @@ async fn csv_of_flights() {
     }
     let path = site.folder.path().join("flights.csv");
     std::fs::write(&path, writer.into_inner().unwrap()).unwrap();
-    let ran = site.run(&["produce", "flights", path.to_str().unwrap(), "-i", "csv", "--infer", "--key-field", "tailnum"], "").ok();
+    let ran = site
+        .run(&["produce", "flights", path.to_str().unwrap(), "-i", "csv", "--infer", "--key-field", "tailnum"], "")
+        .ok();
     assert!(ran.err.starts_with("2,300 records in "), "{}", ran.err);
 
     let out = site.run(&["consume", "flights", "-f", r"%v\n"], "").ok();
@@ -331,7 +377,8 @@ async fn csv_of_flights() {
     assert_eq!(found, wanted);
 
     let tail_number = flights[0].tail_number.clone().unwrap();
-    let of_key: Vec<&str> = flights.iter().filter(|f| f.tail_number.as_ref() == Some(&tail_number)).map(|f| f.json.as_str()).collect();
+    let of_key: Vec<&str> =
+        flights.iter().filter(|f| f.tail_number.as_ref() == Some(&tail_number)).map(|f| f.json.as_str()).collect();
     let ran = site.run(&["find", "flights", "--key", &tail_number], "").ok();
     assert_eq!(ran.text().lines().collect::<Vec<_>>(), of_key);
     assert!(ran.err.contains("found:") && ran.err.contains("read in"), "{}", ran.err);
@@ -356,13 +403,17 @@ async fn keys_in_other_partitions() {
     assert!(everywhere.err.contains("2 records outside partition"), "{}", everywhere.err);
 }
 
-/// `tail` shows the last records of all partitions in the order of their timestamps. Positions lead to the expected records.
+/// `tail` shows the last records of all partitions in the order of their timestamps. Positions lead to the expected
+/// records.
 #[tokio::test]
 async fn tails_and_positions() {
     let site = Site::new();
     site.topic("t", 2).await;
     for n in 0..10_i64 {
-        let record = NewRecord { partition: Some(u32::from(n % 3 == 0)), ..NewRecord::text(n.to_string()).timestamp(TIME + n * 1000) };
+        let record = NewRecord {
+            partition: Some(u32::from(n % 3 == 0)),
+            ..NewRecord::text(n.to_string()).timestamp(TIME + n * 1000)
+        };
         site.client.produce("t", &[record], &ProduceOptions::default()).await.unwrap();
     }
     let out = |arguments: &[&str]| site.run(arguments, "").ok().text().replace('\n', " ");
@@ -438,7 +489,8 @@ async fn time_zones_are_used() {
     site.run(&["produce", "t", "-i", "csv", "--timestamp-field", "at"], csv).ok();
     let times = site.run(&["consume", "t", "-f", r"%T{rfc3339} "], "").ok();
     assert_eq!(times.text(), "2026-11-21T06:00:00.000Z 2026-11-21T07:00:00.000Z 2026-11-21T08:00:00.000Z ");
-    let offsets = |flags: &[&str]| site.run(&[&["consume", "t", "-f", "%o "], flags].concat(), "").ok().text().to_owned();
+    let offsets =
+        |flags: &[&str]| site.run(&[&["consume", "t", "-f", "%o "], flags].concat(), "").ok().text().to_owned();
     assert_eq!(offsets(&["--from", "@2026-11-21T07:30[Europe/Berlin]"]), "1 2 ");
     assert_eq!(offsets(&["--until", "@2026-11-21T08:00[Europe/Berlin]"]), "0 ");
     let bad = site.run(&["produce", "t", "-i", "csv", "--timestamp-field", "at"], "v,at\na,2026-11-21T07:00\n");
@@ -448,8 +500,8 @@ async fn time_zones_are_used() {
     assert_eq!(site.client.offsets("t", 0, None).await.unwrap().earliest_offset, 1);
 }
 
-/// `log dump` shows a node's files as one document in each format, with the same names as `consume`. A wrong path has its own exit code,
-/// and files that a running node uses are refused.
+/// `log dump` shows a node's files as one document in each format, with the same names as `consume`. A wrong path has
+/// its own exit code, and files that a running node uses are refused.
 #[tokio::test]
 async fn dumps() {
     let site = Site::new();
@@ -462,16 +514,25 @@ async fn dumps() {
     let lines = site.run(&["log", "dump", &partition, "--records", "-o", "ndjson"], "").ok();
     assert!(lines.err.contains("a node is using this directory"), "{}", lines.err);
     let found: Vec<serde_json::Value> = lines.text().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
-    assert_eq!(found.iter().map(|object| object["kind"].as_str().unwrap()).collect::<Vec<_>>(), ["batch", "record", "record"]);
-    let as_consumed: Vec<_> = lines.text().lines().skip(1).map(|line| line.replacen("\"kind\":\"record\",", "", 1)).collect();
+    assert_eq!(
+        found.iter().map(|object| object["kind"].as_str().unwrap()).collect::<Vec<_>>(),
+        ["batch", "record", "record"]
+    );
+    let as_consumed: Vec<_> =
+        lines.text().lines().skip(1).map(|line| line.replacen("\"kind\":\"record\",", "", 1)).collect();
     assert_eq!(as_consumed, consumed.text().lines().collect::<Vec<_>>());
     let array = site.run(&["log", "dump", &partition, "--records", "-o", "json"], "").ok();
     assert_eq!(serde_json::from_str::<Vec<serde_json::Value>>(array.text()).unwrap(), found);
 
     let text = site.run(&["log", "dump", &partition], "").ok();
-    assert!(text.text().contains("2 records, ") && text.text().contains("newest 20") && text.text().contains("Z, crc"), "{}", text.text());
+    assert!(
+        text.text().contains("2 records, ") && text.text().contains("newest 20") && text.text().contains("Z, crc"),
+        "{}",
+        text.text()
+    );
     site.run(&["log", "dump", &path(data.join("nope"))], "").failed(3, &["no such file or directory"]);
     site.run(&["log", "verify", &path(data.join("nope"))], "").failed(3, &["no such file or directory"]);
     site.run(&["log", "dump", &path(data.join("nope.log"))], "").failed(3, &["no such file or directory"]);
-    site.run(&["log", "dump", data.to_str().unwrap()], "").failed(1, &["no .log files of its own", &path(data.join("t-0"))]);
+    site.run(&["log", "dump", data.to_str().unwrap()], "")
+        .failed(1, &["no .log files of its own", &path(data.join("t-0"))]);
 }

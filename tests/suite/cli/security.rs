@@ -41,21 +41,30 @@ async fn transcript() {
     Scene { person: &person, names, measures: false }.check("security.txt");
 }
 
-/// A login stores a token and no password, in a file that only its owner reads. No other server gets it. `logout` revokes it.
+/// A login stores a token and no password, in a file that only its owner reads. No other server gets it. `logout`
+/// revokes it.
 #[tokio::test]
 async fn logins() {
     let site = Secured::start().await;
     let other = Secured::start().await;
     site.admin.put_user("anna", &UserChange { password: Some("correct horse".into()), groups: None }).await.unwrap();
     let person = Person::new(None);
-    assert!(run(&person, "login --user anna --server events.invalid:8080", "").stderr.contains("needs an address with https://"));
+    assert!(
+        run(&person, "login --user anna --server events.invalid:8080", "")
+            .stderr
+            .contains("needs an address with https://")
+    );
     ok(run(&person, &format!("login --user anna --server {}", site.node.url()), "correct horse\n"));
     let file = std::fs::read_to_string(person.contexts()).unwrap();
     assert!(file.contains("tg_") && !file.contains("horse") && !file.contains("Basic"), "{file}");
     assert_eq!(std::fs::metadata(person.contexts()).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(ok(run(&person, "whoami -o name", "")), "User:anna\n");
     assert!(!ok(run(&person, "context list -o json", "")).contains("tg_"));
-    assert!(run(&person, &format!("whoami -o json --server {}", other.node.url()), "").stderr.contains(r#""reason":"missing""#));
+    assert!(
+        run(&person, &format!("whoami -o json --server {}", other.node.url()), "")
+            .stderr
+            .contains(r#""reason":"missing""#)
+    );
     ok(run(&person, "logout", ""));
     assert!(!std::fs::read_to_string(person.contexts()).unwrap().contains("tg_"));
     assert_eq!(site.admin.list_tokens(Some("User:anna")).await.unwrap(), []);
@@ -69,7 +78,8 @@ async fn passwords_are_not_shown() {
     let home = tempfile::tempdir().unwrap();
     let program = binary().unwrap();
     let url = site.node.url();
-    let login = format!("XDG_CONFIG_HOME={} {} login --user anna --server {url}", home.path().display(), program.display());
+    let login =
+        format!("XDG_CONFIG_HOME={} {} login --user anna --server {url}", home.path().display(), program.display());
     for (typed, words) in [("correct horse\n", "logged in as User:anna"), ("correct horse\x03", "code 130")] {
         let (mut child, done) = on_terminal(&format!("trap : INT; {login}; echo code $?; stty -a"));
         let mut keys = child.stdin.take().unwrap();
@@ -80,7 +90,10 @@ async fn passwords_are_not_shown() {
         keys.write_all(typed.as_bytes()).unwrap();
         let mut seen = String::new();
         out.read_to_string(&mut seen).unwrap();
-        assert!(seen.contains(words) && !seen.contains("horse") && seen.split_whitespace().any(|mode| mode == "echo"), "{seen}");
+        assert!(
+            seen.contains(words) && !seen.contains("horse") && seen.split_whitespace().any(|mode| mode == "echo"),
+            "{seen}"
+        );
         drop((keys, done));
         child.wait().unwrap();
     }
@@ -99,12 +112,17 @@ async fn commands_with_tokens() {
     for line in ["consume t", "consume t --group g --from start", "tail t", "find t --key k"] {
         assert_eq!(ok(run(&person, &format!("{line} --token {reader}"), "")), "one\ntwo\n", "{line}");
     }
-    for (line, advice) in
-        [(format!("produce t --token {reader}"), "User:r write topic:"), (format!("consume t --token {writer}"), "User:w read topic:t")]
-    {
+    for (line, advice) in [
+        (format!("produce t --token {reader}"), "User:r write topic:"),
+        (format!("consume t --token {writer}"), "User:w read topic:t"),
+    ] {
         let ran = run(&person, &line, "three\n");
         assert_eq!(ran.code, Some(4), "{}", ran.stderr);
-        assert!(ran.stderr.contains(&format!("tidegate acl check {advice}")) && !ran.stderr.contains("tg_"), "{}", ran.stderr);
+        assert!(
+            ran.stderr.contains(&format!("tidegate acl check {advice}")) && !ran.stderr.contains("tg_"),
+            "{}",
+            ran.stderr
+        );
     }
     let admin = site.data.path().join("admin.token");
     let copy = person.home.path().join("copy");
@@ -135,7 +153,8 @@ async fn token_files_are_read_again() {
     let mut id = rotate().await;
     let mut children = [["tail", "t", "-f"], ["consume", "t", "--follow"]].map(|words| {
         let mut command = person.command(&binary().unwrap());
-        let mut child = command.args(words).arg(format!("--token=@{}", file.display())).stdout(Stdio::piped()).spawn().unwrap();
+        let mut child =
+            command.args(words).arg(format!("--token=@{}", file.display())).stdout(Stdio::piped()).spawn().unwrap();
         (BufReader::new(child.stdout.take().unwrap()).lines(), child)
     });
     for number in 0..4 {
@@ -161,7 +180,8 @@ async fn proxy(node: std::net::SocketAddr, authority: &CertifiedIssuer<'_, KeyPa
     let certificate = CertificateParams::new(["localhost".to_owned()]).unwrap().signed_by(&key, authority).unwrap();
     let config = rustls::ServerConfig::builder_with_provider(provider).with_safe_default_protocol_versions().unwrap();
     let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
-    let config = config.with_client_cert_verifier(verifier).with_single_cert(vec![certificate.der().clone()], key).unwrap();
+    let config =
+        config.with_client_cert_verifier(verifier).with_single_cert(vec![certificate.der().clone()], key).unwrap();
     let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(config));
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let port = listener.local_addr().unwrap().port();
@@ -170,7 +190,9 @@ async fn proxy(node: std::net::SocketAddr, authority: &CertifiedIssuer<'_, KeyPa
             let accepting = acceptor.accept(stream).into_fallible();
             tokio::spawn(async move {
                 match accepting.await {
-                    Ok(mut stream) => tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(node).await?).await.map(drop),
+                    Ok(mut stream) => {
+                        tokio::io::copy_bidirectional(&mut stream, &mut TcpStream::connect(node).await?).await.map(drop)
+                    }
                     // A connection that is closed with unread bytes is reset, and the client could miss the alert.
                     Err((_, mut stream)) => tokio::io::copy(&mut stream, &mut tokio::io::sink()).await.map(drop),
                 }
@@ -189,7 +211,8 @@ fn client_certificates() {
     settings.distinguished_name.push(rcgen::DnType::CommonName, "authority");
     let authority = CertifiedIssuer::self_signed(settings, KeyPair::generate().unwrap()).unwrap();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-    let person = Person::new(Some(format!("https://localhost:{}", runtime.block_on(proxy(node.address(), &authority)))));
+    let person =
+        Person::new(Some(format!("https://localhost:{}", runtime.block_on(proxy(node.address(), &authority)))));
     let key = KeyPair::generate().unwrap();
     let home = person.home.path().to_str().unwrap();
     let certificate = CertificateParams::default().signed_by(&key, &authority).unwrap().pem();
@@ -216,6 +239,11 @@ fn client_certificates() {
         ("topic list --cert-key ~/key", 2, "needs --cert"),
     ] {
         let ran = run(&person, &format!("{line} --ca ~/ca").replace('~', home), "");
-        assert!(ran.code == Some(code) && format!("{}{}", ran.stdout, ran.stderr).contains(words), "{line}: {:?} {}", ran.code, ran.stderr);
+        assert!(
+            ran.code == Some(code) && format!("{}{}", ran.stdout, ran.stderr).contains(words),
+            "{line}: {:?} {}",
+            ran.code,
+            ran.stderr
+        );
     }
 }

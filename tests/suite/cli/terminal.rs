@@ -26,7 +26,11 @@ pub(crate) fn on_terminal(script: &str) -> (Child, std::sync::mpsc::Sender<()>) 
 
 /// The command as a line for a shell.
 fn words(command: &Command) -> String {
-    std::iter::once(command.get_program()).chain(command.get_args()).map(|word| word.to_str().unwrap()).collect::<Vec<_>>().join(" ")
+    std::iter::once(command.get_program())
+        .chain(command.get_args())
+        .map(|word| word.to_str().unwrap())
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// The first Ctrl-D on a terminal ends the input. What is typed after it goes to the shell.
@@ -141,6 +145,7 @@ async fn progress_is_removed() {
     out.read_to_end(&mut seen).unwrap();
     drop((lines, keys, done));
     assert_eq!(child.wait().unwrap().code(), Some(130));
-    let rows: Vec<_> = screen(&String::from_utf8_lossy(&seen), 80).into_iter().filter(|row| !row.trim().is_empty()).collect();
+    let rows: Vec<_> =
+        screen(&String::from_utf8_lossy(&seen), 80).into_iter().filter(|row| !row.trim().is_empty()).collect();
     assert!(rows[0].starts_with("interrupted: ") && !rows.concat().contains("B/s"), "{rows:#?}");
 }

@@ -1,9 +1,10 @@
-//! Runs the transcripts `cli/*.txt`. Each line `$ tidegate …` is run against a node. Below it stands the output: standard output as it is,
-//! standard error behind `!`, and the exit code in brackets unless it is 0. Ids, addresses and paths are masked (`DATA` is the node's data
-//! directory), and in `measures.txt` numbers as well. `UPDATE=1` updates the transcripts. [`super::coverage`] checks that they contain all
-//! commands.
+//! Runs the transcripts `cli/*.txt`. Each line `$ tidegate …` is run against a node. Below it stands the output:
+//! standard output as it is, standard error behind `!`, and the exit code in brackets unless it is 0. Ids, addresses
+//! and paths are masked (`DATA` is the node's data directory), and in `measures.txt` numbers as well. `UPDATE=1`
+//! updates the transcripts. [`super::coverage`] checks that they contain all commands.
 //!
-//! A command can end with `< FILE`, `<<< TEXT` or `> FILE`, as in a shell. `LAST_ID` is the first token id of the last output that has one.
+//! A command can end with `< FILE`, `<<< TEXT` or `> FILE`, as in a shell. `LAST_ID` is the first token id of the last
+//! output that has one.
 
 use std::fmt::Write as _;
 
@@ -28,7 +29,10 @@ fn words(line: &str) -> Vec<String> {
 fn masked(text: &str) -> String {
     let is_id = |word: &str| {
         word.len() == 36
-            && word.bytes().enumerate().all(|(n, b)| if [8, 13, 18, 23].contains(&n) { b == b'-' } else { b.is_ascii_hexdigit() })
+            && word
+                .bytes()
+                .enumerate()
+                .all(|(n, b)| if [8, 13, 18, 23].contains(&n) { b == b'-' } else { b.is_ascii_hexdigit() })
     };
     let mut masked = String::new();
     let mut rest = text;
@@ -167,7 +171,8 @@ fn without_numbers(text: &str) -> String {
         let indent = &line[..line.len() - line.trim_start().len()];
         let mut words: Vec<String> = Vec::new();
         for part in line.split_whitespace() {
-            let is_unit = matches!(part.trim_end_matches(','), "B" | "KiB" | "MiB" | "GiB" | "ns" | "µs" | "us" | "ms" | "s");
+            let is_unit =
+                matches!(part.trim_end_matches(','), "B" | "KiB" | "MiB" | "GiB" | "ns" | "µs" | "us" | "ms" | "s");
             if !(is_unit && words.last().is_some_and(|last| last == "N")) {
                 words.push(word(part));
             }

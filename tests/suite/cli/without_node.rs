@@ -46,7 +46,10 @@ fn wrong_arguments() {
 #[test]
 fn help_and_version() {
     let version = tidegate(&["--version"]);
-    assert_eq!((version.status.code(), stdout(&version).as_str()), (Some(0), concat!("tidegate ", env!("CARGO_PKG_VERSION"), "\n")));
+    assert_eq!(
+        (version.status.code(), stdout(&version).as_str()),
+        (Some(0), concat!("tidegate ", env!("CARGO_PKG_VERSION"), "\n"))
+    );
     let help = tidegate(&["topic", "--help"]);
     assert_eq!(help.status.code(), Some(0));
     assert!(stdout(&help).contains("describe"));
@@ -59,7 +62,10 @@ fn no_node() {
     let output = tidegate(&["topic", "list", "--server", &refusing.url(), "-o", "json"]);
     assert_eq!(output.status.code(), Some(5));
     let problem: Value = serde_json::from_str(&stderr(&output)).unwrap();
-    assert_eq!((&problem["code"], &problem["side_effects"], &problem["retryable"]), (&"unreachable".into(), &"none".into(), &true.into()));
+    assert_eq!(
+        (&problem["code"], &problem["side_effects"], &problem["retryable"]),
+        (&"unreachable".into(), &"none".into(), &true.into())
+    );
 }
 
 /// `config show` has each key's value and source.
@@ -72,7 +78,10 @@ fn config_show_names_sources() {
     assert_eq!((&find("log.dirs")["value"], &find("log.dirs")["source"]), (&"d".into(), &"flag --data-dir".into()));
     assert_eq!(find("node.id")["source"], "default");
     let table = stdout(&tidegate(&["config", "show"]));
-    assert!(table.lines().any(|line| line.split_whitespace().collect::<Vec<_>>() == ["node.id", "1", "default"]), "{table}");
+    assert!(
+        table.lines().any(|line| line.split_whitespace().collect::<Vec<_>>() == ["node.id", "1", "default"]),
+        "{table}"
+    );
 }
 
 /// `config check` and `serve` report the same errors.
@@ -97,7 +106,8 @@ fn wrong_configuration() {
 /// A closed output is no error.
 #[test]
 fn closed_output() {
-    let script = format!("set -o pipefail; '{}' config show -o json | head -c 1 >/dev/null", binary().unwrap().display());
+    let script =
+        format!("set -o pipefail; '{}' config show -o json | head -c 1 >/dev/null", binary().unwrap().display());
     let output = Command::new("bash").args(["-c", &script]).output().unwrap();
     assert_eq!((output.status.code(), stderr(&output).as_str()), (Some(0), ""));
 }
@@ -117,7 +127,9 @@ fn nothing_to_verify() {
 #[test]
 fn manual_pages() {
     let first = stdout(&tidegate(&["man"]));
-    for part in [".SH \"EXAMPLES\"", ".SH \"EXIT STATUS\"", "TIDEGATE_SERVER", "NO_COLOR", "130  Ctrl", ".TH tidegate 1"] {
+    for part in
+        [".SH \"EXAMPLES\"", ".SH \"EXIT STATUS\"", "TIDEGATE_SERVER", "NO_COLOR", "130  Ctrl", ".TH tidegate 1"]
+    {
         assert!(first.contains(part), "{part}\n{first}");
     }
     assert!(!first.contains("EXTRA"));

@@ -1,5 +1,5 @@
-//! The client's producer and consumer over a bad network and with a missing or killed node: acknowledged records are not lost, their order
-//! is kept, and memory and waits are limited.
+//! The client's producer and consumer over a bad network and with a missing or killed node: acknowledged records are
+//! not lost, their order is kept, and memory and waits are limited.
 
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -27,10 +27,18 @@ fn partition_of(number: u64) -> u32 {
     u32::try_from(number % u64::from(PARTITIONS)).unwrap()
 }
 
-/// All numbers in the log, by partition and in the order of their offsets, which must have no gap. `url` may be a proxy.
+/// All numbers in the log, by partition and in the order of their offsets, which must have no gap. `url` may be a
+/// proxy.
 async fn read_all(url: &str) -> Vec<Vec<u64>> {
     let client = Client::new(url).unwrap();
-    let mut consumer = client.consumer().topic("t").until(Until::Latest).retry_backoff(Duration::from_millis(5)).build().await.unwrap();
+    let mut consumer = client
+        .consumer()
+        .topic("t")
+        .until(Until::Latest)
+        .retry_backoff(Duration::from_millis(5))
+        .build()
+        .await
+        .unwrap();
     let mut found = vec![Vec::new(); PARTITIONS as usize];
     while let Some(batch) = consumer.next().await.unwrap() {
         let log = &mut found[batch.partition as usize];
@@ -43,13 +51,19 @@ async fn read_all(url: &str) -> Vec<Vec<u64>> {
     found
 }
 
-/// Sends the numbers `[from, to)`, each to its partition, and waits for all deliveries, whose offsets must rise. Returns those that failed.
+/// Sends the numbers `[from, to)`, each to its partition, and waits for all deliveries, whose offsets must rise.
+/// Returns those that failed.
 async fn send_all(producer: &Producer, from: u64, to: u64) -> Vec<(u64, ProducerError)> {
     send(producer, from, to, Some(vec![None; PARTITIONS as usize])).await
 }
 
 /// The same. If the offsets of deliveries must rise, `next` has the lowest possible offset for each partition.
-async fn send(producer: &Producer, from: u64, to: u64, mut next: Option<Vec<Option<u64>>>) -> Vec<(u64, ProducerError)> {
+async fn send(
+    producer: &Producer,
+    from: u64,
+    to: u64,
+    mut next: Option<Vec<Option<u64>>>,
+) -> Vec<(u64, ProducerError)> {
     let mut open = VecDeque::new();
     let mut failed = Vec::new();
     for number in from..to {
@@ -66,7 +80,12 @@ async fn send(producer: &Producer, from: u64, to: u64, mut next: Option<Vec<Opti
     failed
 }
 
-async fn hear(number: u64, delivery: Delivery, next: Option<&mut [Option<u64>]>, failed: &mut Vec<(u64, ProducerError)>) {
+async fn hear(
+    number: u64,
+    delivery: Delivery,
+    next: Option<&mut [Option<u64>]>,
+    failed: &mut Vec<(u64, ProducerError)>,
+) {
     match delivery.await {
         Ok(position) => {
             let partition = position.partition as usize;
@@ -83,7 +102,8 @@ async fn hear(number: u64, delivery: Delivery, next: Option<&mut [Option<u64>]>,
 /// The numbers in the order of their first copies, and the number of further copies.
 fn first_copies(log: &[u64], count: u64) -> (Vec<u64>, usize) {
     let mut seen = vec![false; usize::try_from(count).unwrap()];
-    let first: Vec<u64> = log.iter().copied().filter(|n| !std::mem::replace(&mut seen[usize::try_from(*n).unwrap()], true)).collect();
+    let first: Vec<u64> =
+        log.iter().copied().filter(|n| !std::mem::replace(&mut seen[usize::try_from(*n).unwrap()], true)).collect();
     let repeated = log.len() - first.len();
     (first, repeated)
 }
@@ -92,12 +112,17 @@ fn first_copies(log: &[u64], count: u64) -> (Vec<u64>, usize) {
 fn assert_once_in_order(logs: &[Vec<u64>], count: u64) {
     for (partition, log) in logs.iter().enumerate() {
         let wanted = (0..count).filter(|number| partition_of(*number) as usize == partition);
-        assert!(log.iter().copied().eq(wanted), "partition {partition}: {} of {}", log.len(), count / u64::from(PARTITIONS));
+        assert!(
+            log.iter().copied().eq(wanted),
+            "partition {partition}: {} of {}",
+            log.len(),
+            count / u64::from(PARTITIONS)
+        );
     }
 }
 
-/// A million records over a bad network, with five requests in progress for each partition, are written once and in order. A consumer over
-/// the same network reads each of them once.
+/// A million records over a bad network, with five requests in progress for each partition, are written once and in
+/// order. A consumer over the same network reads each of them once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_million_records_over_a_bad_network() {
     const COUNT: u64 = 1_000_000;
@@ -139,8 +164,8 @@ async fn a_million_records_over_a_bad_network() {
     }
 }
 
-/// Without idempotence and with five requests in progress, a million records over a bad network are all written. A record can be overtaken
-/// only by the four batches that are sent at the same time.
+/// Without idempotence and with five requests in progress, a million records over a bad network are all written. A
+/// record can be overtaken only by the four batches that are sent at the same time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_million_records_without_idempotence() {
     const COUNT: u64 = 1_000_000;
@@ -184,15 +209,21 @@ async fn a_million_records_without_idempotence() {
         let mut all = first;
         all.sort_unstable();
         let wanted = (0..COUNT).filter(|number| partition_of(*number) as usize == partition);
-        assert!(all.iter().copied().eq(wanted), "partition {partition}: {} of {}", all.len(), COUNT / u64::from(PARTITIONS));
+        assert!(
+            all.iter().copied().eq(wanted),
+            "partition {partition}: {} of {}",
+            all.len(),
+            COUNT / u64::from(PARTITIONS)
+        );
     }
     println!("{overtaken} records were overtaken, by {farthest} places at most");
     assert!(overtaken > 0, "failures were felt");
     assert!(farthest <= IN_FLIGHT * RECORDS, "a record was overtaken by one that stood {farthest} places behind it");
 }
 
-/// While the node is unreachable, `send` waits and then fails because the buffer is full. The buffer and the process's memory stay within
-/// their limits, and accepted records fail after their timeout. When the node is back, sending continues.
+/// While the node is unreachable, `send` waits and then fails because the buffer is full. The buffer and the process's
+/// memory stay within their limits, and accepted records fail after their timeout. When the node is back, sending
+/// continues.
 #[test]
 fn an_unreachable_node() {
     let _alone = ALONE.blocking_lock();
@@ -209,7 +240,8 @@ async fn send_to_an_unreachable_node() {
     make_topic(&node).await;
     let proxy = Proxy::start(node.address(), 1).await.unwrap();
     let client = Client::new(&proxy.url()).unwrap();
-    let producer = client.producer().buffer_bytes(BUFFER).max_block(MAX_BLOCK).delivery_timeout(DELIVERY).build().unwrap();
+    let producer =
+        client.producer().buffer_bytes(BUFFER).max_block(MAX_BLOCK).delivery_timeout(DELIVERY).build().unwrap();
     producer.send("t", record(0)).await.unwrap().await.unwrap();
 
     proxy.set_gone(true).await.unwrap();
@@ -256,14 +288,20 @@ async fn send_to_an_unreachable_node() {
     assert_eq!(producer.metrics().buffered_bytes, 0);
 }
 
-/// Many tasks send half a gigabyte to a producer whose node is unreachable. All records beyond the buffer are refused, and memory stays
-/// within its limit.
+/// Many tasks send half a gigabyte to a producer whose node is unreachable. All records beyond the buffer are refused,
+/// and memory stays within its limit.
 async fn offer_half_a_gigabyte(client: &Client, buffer: usize) {
     const TASKS: usize = 500;
     const EACH: usize = 100;
     const BYTES: usize = 10_000;
     let lasting = Duration::from_secs(600);
-    let producer = client.producer().buffer_bytes(buffer).max_block(Duration::from_millis(20)).delivery_timeout(lasting).build().unwrap();
+    let producer = client
+        .producer()
+        .buffer_bytes(buffer)
+        .max_block(Duration::from_millis(20))
+        .delivery_timeout(lasting)
+        .build()
+        .unwrap();
     // The client knows the topic's partitions from before.
     let before = resident_bytes();
     let mut offers = tokio::task::JoinSet::new();
@@ -294,19 +332,25 @@ async fn offer_half_a_gigabyte(client: &Client, buffer: usize) {
     }
     let grown = most.saturating_sub(before);
     let taken = TASKS * EACH - refused;
-    println!("{refused} of {} offers were refused; memory grew by {} KiB; {:?}", TASKS * EACH, grown >> 10, producer.metrics());
+    println!(
+        "{refused} of {} offers were refused; memory grew by {} KiB; {:?}",
+        TASKS * EACH,
+        grown >> 10,
+        producer.metrics()
+    );
     assert!(taken > 0 && taken * BYTES <= buffer && refused > TASKS * EACH * 9 / 10, "{refused} were refused");
     assert!(grown < 64 << 20, "memory grew by {grown} bytes");
 }
 
 /// The resident memory of this process.
 fn resident_bytes() -> usize {
-    let pages = std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(1).unwrap().parse::<usize>().unwrap();
+    let pages =
+        std::fs::read_to_string("/proc/self/statm").unwrap().split(' ').nth(1).unwrap().parse::<usize>().unwrap();
     pages * 4_096
 }
 
-/// If the node is killed repeatedly while records are sent, no acknowledged record is lost, none is written twice, and the producer
-/// continues by itself.
+/// If the node is killed repeatedly while records are sent, no acknowledged record is lost, none is written twice, and
+/// the producer continues by itself.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_records_survive_kills() {
     const LIVES: u64 = 4;

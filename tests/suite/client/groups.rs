@@ -1,4 +1,5 @@
-//! The Rust client's members of consumer groups: over a bad network and kills of the node, and with control of their positions.
+//! The Rust client's members of consumer groups: over a bad network and kills of the node, and with control of their
+//! positions.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader};
@@ -9,8 +10,8 @@ use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 use tidegate_client::{
-    Client, Error, GroupConsumer, GroupConsumerBuilder, GroupOffset, GroupPoll, GroupTopicPartition, NewRecord, NewTopic, ProduceOptions,
-    RebalanceListener,
+    Client, Error, GroupConsumer, GroupConsumerBuilder, GroupOffset, GroupPoll, GroupTopicPartition, NewRecord,
+    NewTopic, ProduceOptions, RebalanceListener,
 };
 use tidegate_tests::http::Request;
 use tidegate_tests::process::Process;
@@ -24,7 +25,8 @@ const LONG: Duration = Duration::from_secs(20);
 
 async fn produce(client: &Client, partitions: u32, from: u32, to: u32) {
     for partition in 0..partitions {
-        let records: Vec<_> = (from..to).filter(|n| n % partitions == partition).map(|n| NewRecord::text(n.to_string())).collect();
+        let records: Vec<_> =
+            (from..to).filter(|n| n % partitions == partition).map(|n| NewRecord::text(n.to_string())).collect();
         client.produce_to("t", partition, &records, &ProduceOptions::default()).await.unwrap();
     }
 }
@@ -34,7 +36,11 @@ async fn topic(client: &Client, partitions: u32) {
 }
 
 fn numbers(polled: &GroupPoll) -> Vec<u32> {
-    polled.records.iter().map(|record| std::str::from_utf8(record.record.value.as_bytes().unwrap()).unwrap().parse().unwrap()).collect()
+    polled
+        .records
+        .iter()
+        .map(|record| std::str::from_utf8(record.record.value.as_bytes().unwrap()).unwrap().parse().unwrap())
+        .collect()
 }
 
 /// Polls until there are `count` records.
@@ -51,8 +57,8 @@ fn code<T: std::fmt::Debug>(result: Result<T, Error>) -> String {
     result.unwrap_err().problem().unwrap().code.clone()
 }
 
-/// Two members share a topic over a bad network, while the node is killed and started again. Each record arrives, and arrives once, because
-/// no member was silent for too long.
+/// Two members share a topic over a bad network, while the node is killed and started again. Each record arrives, and
+/// arrives once, because no member was silent for too long.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_get_each_record() {
     const COUNT: u32 = 12_000;
@@ -89,7 +95,10 @@ async fn members_get_each_record() {
         produce(&Client::new(&node.url()).unwrap(), PARTITIONS, from, to).await;
         // The node is killed while the members read.
         let part = (from + COUNT / LIVES / 3) as usize;
-        tokio::time::timeout(LONG * 3, progress.subscribe().wait_for(|read| *read >= part)).await.expect("the members read on").unwrap();
+        tokio::time::timeout(LONG * 3, progress.subscribe().wait_for(|read| *read >= part))
+            .await
+            .expect("the members read on")
+            .unwrap();
         proxy.unset_node();
         node.kill().unwrap();
         node = Process::start(data.path()).unwrap();
@@ -122,14 +131,19 @@ async fn members_control_their_positions() {
     member.seek("t", 0, 5).unwrap();
     member.pause("t", 1).unwrap();
     produce(&client, 2, 20, 22).await;
-    assert_eq!(read(&mut member, 6).await, BTreeSet::from([10, 12, 14, 16, 18, 20]), "partition 0 has the even numbers");
+    assert_eq!(
+        read(&mut member, 6).await,
+        BTreeSet::from([10, 12, 14, 16, 18, 20]),
+        "partition 0 has the even numbers"
+    );
     assert_eq!(member.poll(Duration::from_millis(200)).await.unwrap(), GroupPoll::default(), "partition 1 is paused");
     member.resume("t", 1).unwrap();
     assert_eq!(read(&mut member, 1).await, BTreeSet::from([21]));
     member.commit().await.unwrap();
     assert_eq!(lag().await, 0);
 
-    let back = |expected| GroupOffset { topic: "t".to_owned(), partition: 0, next_offset: 9, expected_next_offset: expected };
+    let back =
+        |expected| GroupOffset { topic: "t".to_owned(), partition: 0, next_offset: 9, expected_next_offset: expected };
     assert_eq!(code(member.commit_offsets(&[back(Some(3))]).await), "offset-changed");
     member.commit_offsets(&[back(Some(11))]).await.unwrap();
     assert_eq!(lag().await, 2);
@@ -153,7 +167,9 @@ async fn instances_come_back() {
     let node = Process::start(data.path()).unwrap();
     let client = Client::new(&node.url()).unwrap();
     topic(&client, 2).await;
-    let instance = |name: &str, takeover| -> GroupConsumerBuilder { client.group_consumer("g").topic("t").instance_id(name, takeover) };
+    let instance = |name: &str, takeover| -> GroupConsumerBuilder {
+        client.group_consumer("g").topic("t").instance_id(name, takeover)
+    };
     let mut first = instance("pod-1", false).build();
     let mut second = instance("pod-2", false).build();
     first.poll(Duration::ZERO).await.unwrap();
@@ -184,10 +200,12 @@ async fn browsers_leave() {
     topic(&client, 1).await;
     produce(&client, 1, 0, 3).await;
     let send = |method: &str, path: &str, body: String| {
-        let request = Request::new(method, &format!("/v1/groups/g/members/page{path}")).header("content-type", "text/plain;charset=UTF-8");
+        let request = Request::new(method, &format!("/v1/groups/g/members/page{path}"))
+            .header("content-type", "text/plain;charset=UTF-8");
         request.body(body).send(node.address()).unwrap()
     };
-    let join = Request::new("PUT", "/v1/groups/g/members/page").body(json!({"topics": ["t"], "offset_reset": "earliest"}).to_string());
+    let join = Request::new("PUT", "/v1/groups/g/members/page")
+        .body(json!({"topics": ["t"], "offset_reset": "earliest"}).to_string());
     let joined = join.send(node.address()).unwrap().json();
     let polled = Request::json("/v1/groups/g/members/page/poll", json!({"cursor": joined["cursor"]}).to_string());
     let polled = polled.send(node.address()).unwrap().json();
@@ -199,13 +217,16 @@ async fn browsers_leave() {
     assert_eq!(send("POST", "/leave", "{\"curser\":1}".to_owned()).code(), "unknown-field");
 }
 
-/// `consume --group` leaves the group after SIGTERM, and when its output is closed. Records count as read only if they are written.
+/// `consume --group` leaves the group after SIGTERM, and when its output is closed. Records count as read only if they
+/// are written.
 #[tokio::test]
 async fn the_command_leaves() {
     let site = Site::new();
     site.topic("t", 1).await;
     site.run(&["produce", "t"], "a line of some length\n".repeat(50_000)).ok();
-    for (arguments, is_closed) in [(&["consume", "t", "-g", "g"][..], true), (&["consume", "t", "-g", "g", "--follow"], false)] {
+    for (arguments, is_closed) in
+        [(&["consume", "t", "-g", "g"][..], true), (&["consume", "t", "-g", "g", "--follow"], false)]
+    {
         let mut child = site.command(arguments).spawn().unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         if is_closed {
@@ -238,7 +259,11 @@ impl RebalanceListener for Listener {
         Ok(())
     }
 
-    async fn assigned(&mut self, consumer: &mut GroupConsumer, partitions: &[GroupTopicPartition]) -> Result<(), Error> {
+    async fn assigned(
+        &mut self,
+        consumer: &mut GroupConsumer,
+        partitions: &[GroupTopicPartition],
+    ) -> Result<(), Error> {
         self.0.push(("assigned", partitions.len()));
         partitions.iter().try_for_each(|at| consumer.seek(&at.topic, at.partition, 3))
     }

@@ -1,12 +1,13 @@
-//! The guide's page about the Rust client: this file contains all its code blocks word for word, so they are compiled and run.
+//! The guide's page about the Rust client: this file contains all its code blocks word for word, so they are compiled
+//! and run.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use tidegate_client::{
-    Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, OAuthClient, ProduceOptions, ProducerConfig, RequestHeaders, Token,
-    TokenSource, Until,
+    Client, ConsumerConfig, Error, Fetch, NewRecord, NewTopic, OAuthClient, ProduceOptions, ProducerConfig,
+    RequestHeaders, Token, TokenSource, Until,
 };
 use tidegate_storage::io::Faulty;
 use tidegate_tests::cluster::TestNode;
@@ -39,7 +40,12 @@ pub(crate) async fn behind_a_proxy(address: &str, token: &str, pem: Vec<u8>) -> 
 }
 
 /// [`super::tokens`] runs it.
-pub(crate) fn with_credentials(address: &str, secret: &str, token_url: &str, path: PathBuf) -> Result<[Client; 3], Error> {
+pub(crate) fn with_credentials(
+    address: &str,
+    secret: &str,
+    token_url: &str,
+    path: PathBuf,
+) -> Result<[Client; 3], Error> {
     let by_password = Client::builder(address).password("billing", secret).build()?;
 
     let provider = OAuthClient::new(token_url, "billing", secret).parameter("scope", "events");
@@ -61,7 +67,9 @@ async fn what_a_failure_means(client: &Client) {
     let records = [NewRecord::text("a")];
     match client.produce("orders", &records, &ProduceOptions::default()).await {
         Ok(produced) => println!("{} records are in", produced.results.len()),
-        Err(error) if error.side_effects() == SideEffects::None && error.is_retryable() => println!("send them again: {error}"),
+        Err(error) if error.side_effects() == SideEffects::None && error.is_retryable() => {
+            println!("send them again: {error}")
+        }
         Err(error) if error.side_effects() == SideEffects::None => println!("correct them: {error}"),
         Err(error) => println!("they may be in; sent again they may be there twice: {error}"),
     }
@@ -72,7 +80,8 @@ async fn many_records_in(client: &Client) -> Outcome {
     let mut deliveries = Vec::new();
     for n in 0..1_000 {
         // Waits only while the buffer is full.
-        deliveries.push(producer.send("orders", NewRecord::text(n.to_string()).key(format!("customer {}", n % 10))).await?);
+        deliveries
+            .push(producer.send("orders", NewRecord::text(n.to_string()).key(format!("customer {}", n % 10))).await?);
     }
     for delivery in deliveries {
         let position = delivery.await?; // Its record is on disk, there.
@@ -181,8 +190,10 @@ fn the_page_has_every_setting() {
     let tables = |section: &str| -> BTreeSet<String> {
         let page = page();
         let section = page.split(&format!("## {section}\n")).nth(1).unwrap().split("\n## ").next().unwrap().to_owned();
-        let names =
-            section.lines().filter(|line| line.starts_with("| `")).flat_map(|line| line[2..].split('|').next().unwrap().split(", "));
+        let names = section
+            .lines()
+            .filter(|line| line.starts_with("| `"))
+            .flat_map(|line| line[2..].split('|').next().unwrap().split(", "));
         names.map(|name| name.trim().trim_matches('`').to_owned()).collect()
     };
     assert_eq!(tables("Write many records"), fields(format!("{:#?}", ProducerConfig::default())));

@@ -57,7 +57,11 @@ impl axum::serve::Listener for Encrypted {
 fn make_certificate(folder: &Path) {
     let arguments = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:prime256v1 -nodes -days 2 -subj /CN=localhost \
         -addext subjectAltName=DNS:localhost -keyout key.pem -out cert.pem";
-    let made = Command::new("openssl").args(arguments.split_whitespace()).current_dir(folder).output().expect("openssl is installed");
+    let made = Command::new("openssl")
+        .args(arguments.split_whitespace())
+        .current_dir(folder)
+        .output()
+        .expect("openssl is installed");
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
 }
 
@@ -73,9 +77,11 @@ async fn pass(State(front): State<Arc<Front>>, request: Request) -> Response {
     let (parts, body) = request.into_parts();
     let target = parts.uri.path_and_query().unwrap().as_str();
     if let Some(target) = target.strip_prefix("/moved") {
-        return (StatusCode::PERMANENT_REDIRECT, [(LOCATION, format!("http://{}{target}", front.other))]).into_response();
+        return (StatusCode::PERMANENT_REDIRECT, [(LOCATION, format!("http://{}{target}", front.other))])
+            .into_response();
     }
-    let has = |name: &str, value: &str| parts.headers.get(name).is_some_and(|found| found.as_bytes() == value.as_bytes());
+    let has =
+        |name: &str, value: &str| parts.headers.get(name).is_some_and(|found| found.as_bytes() == value.as_bytes());
     if !has(AUTHORIZATION.as_str(), &format!("Bearer {TOKEN}")) || !has("x-team", "blue") {
         return (StatusCode::UNAUTHORIZED, "who are you?").into_response();
     }
@@ -83,7 +89,13 @@ async fn pass(State(front): State<Arc<Front>>, request: Request) -> Response {
     let mut headers = parts.headers.clone();
     headers.remove(HOST);
     let body = reqwest::Body::wrap_stream(body.into_data_stream());
-    let sent = front.client.request(parts.method, format!("http://{}{target}", front.node)).headers(headers).body(body).send().await;
+    let sent = front
+        .client
+        .request(parts.method, format!("http://{}{target}", front.node))
+        .headers(headers)
+        .body(body)
+        .send()
+        .await;
     let answer = sent.unwrap();
     let status = answer.status();
     let mut headers = answer.headers().clone();
@@ -108,29 +120,32 @@ impl Site {
         let file = |name: &str| std::fs::read(folder.path().join(name)).unwrap();
         let certificates = CertificateDer::pem_slice_iter(&file("cert.pem")).collect::<Result<_, _>>().unwrap();
         let key = PrivateKeyDer::from_pem_slice(&file("key.pem")).unwrap();
-        let tls =
-            ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider())).with_safe_default_protocol_versions();
+        let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+            .with_safe_default_protocol_versions();
         let mut tls = tls.unwrap().with_no_client_auth().with_single_cert(certificates, key).unwrap();
         tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
         let node = Process::start(&folder.path().join("data")).unwrap();
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
         let elsewhere = Arc::<AtomicU64>::default();
         let port = runtime.block_on(async {
-            let [listener, other] = [TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap()];
+            let [listener, other] =
+                [TcpListener::bind("127.0.0.1:0").await.unwrap(), TcpListener::bind("127.0.0.1:0").await.unwrap()];
             let port = listener.local_addr().unwrap().port();
             let client = http::library().no_proxy().build().unwrap();
             let front = Arc::new(Front { client, node: node.address(), other: other.local_addr().unwrap() });
             let listener = Encrypted { listener, acceptor: TlsAcceptor::from(Arc::new(tls)) };
             tokio::spawn(axum::serve(listener, Router::new().fallback(pass).with_state(front)).into_future());
             let count = Arc::clone(&elsewhere);
-            let counting = Router::new().fallback(move || async move { count.fetch_add(1, Ordering::SeqCst).to_string() });
+            let counting =
+                Router::new().fallback(move || async move { count.fetch_add(1, Ordering::SeqCst).to_string() });
             tokio::spawn(axum::serve(other, counting).into_future());
             port
         });
         Self { node, port, folder, elsewhere, runtime }
     }
 
-    /// Runs a command in the user's home directory. Variables can stand before it, as in a shell. No output may show the token.
+    /// Runs a command in the user's home directory. Variables can stand before it, as in a shell. No output may show
+    /// the token.
     fn run(&self, line: &str, input: &str) -> Ran {
         let mut command = Command::new(binary().unwrap());
         for (name, _) in std::env::vars_os().filter(|(name, _)| name.to_string_lossy().starts_with("TIDEGATE_")) {
@@ -140,7 +155,9 @@ impl Site {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let line = line.replace("PORT", &self.port.to_string());
         let mut words = line.split_whitespace().peekable();
-        while let Some((name, value)) = words.next_if(|word| word.starts_with("TIDEGATE_")).and_then(|word| word.split_once('=')) {
+        while let Some((name, value)) =
+            words.next_if(|word| word.starts_with("TIDEGATE_")).and_then(|word| word.split_once('='))
+        {
             command.env(name, value);
         }
         let mut child = command.args(words).spawn().unwrap();
@@ -156,7 +173,8 @@ impl Site {
 fn commands_behind_a_proxy() {
     let site = Site::new();
     std::fs::write(site.folder.path().join("token"), format!("{TOKEN}\n")).unwrap();
-    site.run("context add cloud https://localhost:PORT/events --ca cert.pem --token @token --header X-Team:blue", "").ok();
+    site.run("context add cloud https://localhost:PORT/events --ca cert.pem --token @token --header X-Team:blue", "")
+        .ok();
     for (line, input, output) in [
         ("context list", "", "cloud"),
         ("context list -o wide", "", "authorization, x-team"),
@@ -194,7 +212,8 @@ fn mistakes_behind_a_proxy() {
     site.run(&format!("topic list {server}"), "").failed(1, &["not accepted", "--ca"]);
     site.run("topic list --ca cert.pem --server https://127.0.0.1:PORT", "").failed(1, &["not valid for name"]);
     site.run(&format!("topic list --server https://{}", site.node.address()), "").failed(5, &["does not speak TLS"]);
-    site.run("topic list --ca cert.pem --server https://localhost:PORT/moved", "").failed(1, &["redirect to http://127.0.0.1"]);
+    site.run("topic list --ca cert.pem --server https://localhost:PORT/moved", "")
+        .failed(1, &["redirect to http://127.0.0.1"]);
     site.run("topic list --header X:1", "").failed(2, &["--http-header"]);
     site.run(&format!("topic list --http-header {TOKEN}"), "").failed(2, &["'Name: value'"]);
     site.run(&format!("topic list --server https://me:{TOKEN}@localhost"), "").failed(2, &["password"]);

@@ -1,9 +1,12 @@
-//! The consumer against a node: start and end positions, seeks, pauses, new partitions, typed values, and its memory limit.
+//! The consumer against a node: start and end positions, seeks, pauses, new partitions, typed values, and its memory
+//! limit.
 
 use std::time::Duration;
 
 use tidegate_client::serializer::{Json, Text, TypedConsumer, TypedProducer};
-use tidegate_client::{Client, Consumer, NewRecord, NewTopic, OffsetReset, ProduceOptions, StartPosition, TopicChange, Until};
+use tidegate_client::{
+    Client, Consumer, NewRecord, NewTopic, OffsetReset, ProduceOptions, StartPosition, TopicChange, Until,
+};
 use tidegate_storage::io::Faulty;
 use tidegate_tests::cluster::TestNode;
 use tidegate_types::{ErrorCode, Limits};
@@ -61,14 +64,20 @@ async fn start_and_end_positions() {
     node.stop().await.unwrap();
 }
 
-/// Records that are written after the start of a consumer are read, also if it began at the end. New partitions are read from their
-/// beginning.
+/// Records that are written after the start of a consumer are read, also if it began at the end. New partitions are
+/// read from their beginning.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_records_and_partitions_are_read() {
     let (node, client) = node_with("t", 2).await;
     produce(&client, 0, 0, 5).await;
-    let mut consumer =
-        client.consumer().topic("t").from(StartPosition::Latest).metadata_max_age(Duration::from_millis(20)).build().await.unwrap();
+    let mut consumer = client
+        .consumer()
+        .topic("t")
+        .from(StartPosition::Latest)
+        .metadata_max_age(Duration::from_millis(20))
+        .build()
+        .await
+        .unwrap();
     produce(&client, 0, 5, 7).await;
     let batch = consumer.next().await.unwrap().unwrap();
     assert_eq!((batch.partition, batch.iter().map(|r| r.offset.get()).collect::<Vec<_>>()), (0, vec![5, 6]));
@@ -80,7 +89,8 @@ async fn new_records_and_partitions_are_read() {
     node.stop().await.unwrap();
 }
 
-/// A seek works forwards and backwards, also out of prefetched records. A paused partition returns nothing and loses nothing.
+/// A seek works forwards and backwards, also out of prefetched records. A paused partition returns nothing and loses
+/// nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn seek_and_pause() {
     let (node, client) = node_with("t", 2).await;
@@ -100,7 +110,8 @@ async fn seek_and_pause() {
     consumer.pause("t", 0).unwrap();
     consumer.resume("t", 1).unwrap();
     consumer.resume("t", 0).unwrap();
-    let rest: Vec<_> = rest(&mut consumer).await.into_iter().map(|(partition, offset, _)| (partition, offset)).collect();
+    let rest: Vec<_> =
+        rest(&mut consumer).await.into_iter().map(|(partition, offset, _)| (partition, offset)).collect();
     assert_eq!(rest, (0..6).map(|offset| (1, offset)).collect::<Vec<_>>());
     assert!(consumer.seek("t", 2, StartPosition::Earliest).is_err() && consumer.pause("x", 0).is_err());
     consumer.seek("t", 1, StartPosition::Offset(5)).unwrap();
@@ -112,12 +123,19 @@ async fn seek_and_pause() {
     node.stop().await.unwrap();
 }
 
-/// An offset out of range is an error once, or a reset, as configured. A missing partition or topic is an error at once.
+/// An offset out of range is an error once, or a reset, as configured. A missing partition or topic is an error at
+/// once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn offsets_out_of_range() {
     let (node, client) = node_with("t", 1).await;
     produce(&client, 0, 0, 6).await;
-    let mut strict = client.consumer().partition_from("t", 0, StartPosition::Offset(100)).until(Until::Latest).build().await.unwrap();
+    let mut strict = client
+        .consumer()
+        .partition_from("t", 0, StartPosition::Offset(100))
+        .until(Until::Latest)
+        .build()
+        .await
+        .unwrap();
     assert!(strict.next().await.unwrap().is_none(), "its end lies before its beginning");
     let mut strict = client.consumer().partition_from("t", 0, StartPosition::Offset(100)).build().await.unwrap();
     let error = strict.next().await.unwrap_err();
@@ -126,7 +144,8 @@ async fn offsets_out_of_range() {
     strict.seek("t", 0, StartPosition::Offset(5)).unwrap();
     assert_eq!(strict.next().await.unwrap().unwrap().len(), 1);
     for (reset, first) in [(OffsetReset::Earliest, 0), (OffsetReset::Latest, 6)] {
-        let mut consumer = client.consumer().partition_from("t", 0, StartPosition::Offset(100)).reset(reset).build().await.unwrap();
+        let mut consumer =
+            client.consumer().partition_from("t", 0, StartPosition::Offset(100)).reset(reset).build().await.unwrap();
         let wait = async {
             while consumer.metrics().resets == 0 || consumer.position("t", 0) == Some(100) {
                 tokio::select! {
@@ -156,7 +175,8 @@ async fn prefetch_is_bounded() {
         let records = [NewRecord::bytes(vec![1; 10_000])];
         client.produce_to("t", n % 2, &records, &ProduceOptions::default()).await.unwrap();
     }
-    let mut consumer = client.consumer().topic("t").until(Until::Latest).prefetch_bytes(PREFETCH).build().await.unwrap();
+    let mut consumer =
+        client.consumer().topic("t").until(Until::Latest).prefetch_bytes(PREFETCH).build().await.unwrap();
     // It prefetches up to its limit and then stops.
     while consumer.metrics().buffered_bytes <= PREFETCH / 2 {
         tokio::time::sleep(Duration::from_millis(1)).await;
@@ -183,7 +203,8 @@ async fn prefetch_is_bounded() {
     node.stop().await.unwrap();
 }
 
-/// Typed keys and values are read as they were written. An unreadable one is an error with its offset, and a seek can skip it.
+/// Typed keys and values are read as they were written. An unreadable one is an error with its offset, and a seek can
+/// skip it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn typed_values() {
     let (node, client) = node_with("t", 1).await;
@@ -198,7 +219,9 @@ async fn typed_values() {
     let mut found = Vec::new();
     loop {
         match consumer.next::<String, (u64, String)>().await {
-            Ok(Some(records)) => found.extend(records.into_iter().map(|r| (r.offset, r.key.unwrap(), r.value.unwrap().0))),
+            Ok(Some(records)) => {
+                found.extend(records.into_iter().map(|r| (r.offset, r.key.unwrap(), r.value.unwrap().0)))
+            }
             Ok(None) => break,
             Err(error) => {
                 assert!(error.to_string().contains("offset 3"), "{error}");
@@ -211,7 +234,8 @@ async fn typed_values() {
     node.stop().await.unwrap();
 }
 
-/// A snapshot returns the existing records, partition after partition and each between its own positions, and ends without waiting.
+/// A snapshot returns the existing records, partition after partition and each between its own positions, and ends
+/// without waiting.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn snapshots_come_in_order() {
     let (node, client) = node_with("t", 9).await;
@@ -220,7 +244,8 @@ async fn snapshots_come_in_order() {
     }
     let snapshot = || client.consumer().snapshot(true);
     let mut all = snapshot().topic("t").build().await.unwrap();
-    let wanted: Vec<_> = [0, 1, 3, 5, 6, 7, 8].into_iter().flat_map(|p| (0..20).map(move |n| (p, n, n.to_string()))).collect();
+    let wanted: Vec<_> =
+        [0, 1, 3, 5, 6, 7, 8].into_iter().flat_map(|p| (0..20).map(move |n| (p, n, n.to_string()))).collect();
     assert_eq!(rest(&mut all).await, wanted);
 
     let builder = snapshot().partition_between("t", 8, StartPosition::Offset(4), Until::Offset(6)).partition_between(
@@ -230,13 +255,16 @@ async fn snapshots_come_in_order() {
         Until::Never,
     );
     // The end is beyond the log, so all existing records are read.
-    let mut some = builder.partition_between("t", 7, StartPosition::Offset(19), Until::Offset(100)).build().await.unwrap();
+    let mut some =
+        builder.partition_between("t", 7, StartPosition::Offset(19), Until::Offset(100)).build().await.unwrap();
     let found: Vec<_> = rest(&mut some).await.into_iter().map(|(partition, offset, _)| (partition, offset)).collect();
     assert_eq!(found, [(1, 19), (7, 19), (8, 4), (8, 5)]);
 
     // The error of an unreadable position comes after the records before it.
-    let builder = snapshot().partition_from("t", 0, StartPosition::Offset(19)).partition_from("t", 2, StartPosition::Offset(1));
-    let mut gone = builder.partition_from("t", 3, StartPosition::Offset(19)).until(Until::Offset(100)).build().await.unwrap();
+    let builder =
+        snapshot().partition_from("t", 0, StartPosition::Offset(19)).partition_from("t", 2, StartPosition::Offset(1));
+    let mut gone =
+        builder.partition_from("t", 3, StartPosition::Offset(19)).until(Until::Offset(100)).build().await.unwrap();
     assert_eq!(gone.next().await.unwrap().map(|batch| batch.partition), Some(0));
     assert_eq!(gone.next().await.unwrap_err().partition, 2);
     assert_eq!(gone.next().await.unwrap().map(|batch| batch.partition), Some(3));
@@ -257,7 +285,8 @@ async fn a_finished_partition_ends() {
     node.stop().await.unwrap();
 }
 
-/// Hundreds of partitions without new records cause no repeated requests, and a new record in any of them is delivered at once.
+/// Hundreds of partitions without new records cause no repeated requests, and a new record in any of them is delivered
+/// at once.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_partitions_cause_no_requests() {
     const PARTITIONS: u32 = 300;

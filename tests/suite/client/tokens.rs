@@ -10,7 +10,8 @@ use serde_json::json;
 use tempfile::TempDir;
 use tidegate_client::security::{AclChange, AclTemplate, Grant, NamePattern, NewToken, Quota, Rate, UserChange};
 use tidegate_client::{
-    Client, Error, Followed, Follower, NewRecord, NewTopic, OAuthClient, ProduceOptions, RequestHeaders, Secret, Token, TokenSource, Until,
+    Client, Error, Followed, Follower, NewRecord, NewTopic, OAuthClient, ProduceOptions, RequestHeaders, Secret, Token,
+    TokenSource, Until,
 };
 use tidegate_tests::http::Request;
 use tidegate_tests::nodes::Nodes;
@@ -45,7 +46,13 @@ fn client_with(url: &str, token: &Secret) -> Client {
 
 fn grant(template: AclTemplate, user: &str) -> Grant {
     let group = (template == AclTemplate::Consumer).then(|| NamePattern::Name("g".to_owned()));
-    Grant { template, principal: format!("User:{user}"), topic: Some(NamePattern::Name("t".to_owned())), group, host: None }
+    Grant {
+        template,
+        principal: format!("User:{user}"),
+        topic: Some(NamePattern::Name("t".to_owned())),
+        group,
+        host: None,
+    }
 }
 
 fn code(error: &Error) -> (&str, bool) {
@@ -114,7 +121,8 @@ async fn next_numbers(follower: &mut Follower) -> Vec<usize> {
     records.iter().map(|record| number(record.value.as_bytes().unwrap())).collect()
 }
 
-/// A producer and a member of a group, each with only its template, outlive several tokens. No record is lost or repeated.
+/// A producer and a member of a group, each with only its template, outlive several tokens. No record is lost or
+/// repeated.
 async fn records_pass(knows_end: bool) -> Secured {
     let site = Secured::start().await;
     let (writer, written_with) = site.refreshing(&site.user("w", AclTemplate::Producer).await, SHORT, knows_end);
@@ -187,7 +195,8 @@ async fn refusals_are_final() {
     assert_eq!((code(&client.describe_cluster().await.unwrap_err()), count(&minted)), (("forbidden", false), 1));
 }
 
-/// One socket outlives several tokens. After a revocation the follower opens another one. No record is lost or repeated.
+/// One socket outlives several tokens. After a revocation the follower opens another one. No record is lost or
+/// repeated.
 #[tokio::test]
 async fn a_follower_outlives_its_tokens() {
     let site = Secured::start().await;
@@ -201,7 +210,11 @@ async fn a_follower_outlives_its_tokens() {
         next += 1;
     }
     assert_eq!(site.responses("\"101\""), 1.0, "the first socket has stayed open");
-    assert!(count(&minted) as u64 <= start.elapsed().as_secs() * 2, "{} tokens: the renewals are paced", count(&minted));
+    assert!(
+        count(&minted) as u64 <= start.elapsed().as_secs() * 2,
+        "{} tokens: the renewals are paced",
+        count(&minted)
+    );
     while site.responses("\"101\"") < 2.0 {
         site.revoke_last(&minted).await;
         site.write(next).await;
@@ -215,7 +228,8 @@ async fn a_follower_outlives_its_tokens() {
 async fn a_follower_without_a_right_ends() {
     let site = Secured::start().await;
     let key = site.user("r", AclTemplate::BrowserTail).await;
-    let short = site.admin.create_key("r", &NewToken { expires_in_ms: Some(2_000), ..NewToken::default() }).await.unwrap();
+    let short =
+        site.admin.create_key("r", &NewToken { expires_in_ms: Some(2_000), ..NewToken::default() }).await.unwrap();
     let mut follower = client_with(&site.node.url(), &short.token).follow("t", [(0, 0)]).await.unwrap();
     assert_eq!(code(&follower.next().await.unwrap_err()), ("unauthenticated", false));
 
@@ -223,7 +237,10 @@ async fn a_follower_without_a_right_ends() {
     let mut follower = client.follow("t", [(0, 0)]).await.unwrap();
     site.write(0).await;
     assert_eq!(next_numbers(&mut follower).await, [0]);
-    site.admin.alter_acls(&AclChange { revoke: vec![grant(AclTemplate::BrowserTail, "r")], ..AclChange::default() }).await.unwrap();
+    site.admin
+        .alter_acls(&AclChange { revoke: vec![grant(AclTemplate::BrowserTail, "r")], ..AclChange::default() })
+        .await
+        .unwrap();
     assert_eq!((code(&follower.next().await.unwrap_err()), count(&minted)), (("forbidden", false), 1));
 }
 
@@ -233,8 +250,10 @@ async fn least_rights() {
     let site = Secured::start().await;
     let writer = client_with(&site.node.url(), &site.user("w", AclTemplate::Producer).await);
     let reader = client_with(&site.node.url(), &site.user("r", AclTemplate::Consumer).await);
-    let write = async |client: &Client| client.producer().build().unwrap().send("t", NewRecord::text("x")).await.unwrap().await;
-    let read = async |client: &Client| client.consumer().topic("t").until(Until::Latest).build().await.unwrap().next().await;
+    let write =
+        async |client: &Client| client.producer().build().unwrap().send("t", NewRecord::text("x")).await.unwrap().await;
+    let read =
+        async |client: &Client| client.consumer().topic("t").until(Until::Latest).build().await.unwrap().next().await;
     write(&writer).await.unwrap();
     assert_eq!(read(&reader).await.unwrap().unwrap().len(), 1);
     assert!(write(&reader).await.unwrap_err().to_string().contains("forbidden"));
@@ -242,7 +261,8 @@ async fn least_rights() {
     assert_eq!(code(&reader.describe_cluster().await.unwrap_err()), ("forbidden", false));
 }
 
-/// A user with only the templates reaches the leaders on all nodes of a cluster, with a token that one node has just created.
+/// A user with only the templates reaches the leaders on all nodes of a cluster, with a token that one node has just
+/// created.
 #[tokio::test]
 async fn least_rights_in_a_cluster() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -253,7 +273,10 @@ async fn least_rights_in_a_cluster() {
     let key = (1..=3).find_map(|node| std::fs::read_to_string(nodes.data(node).join("admin.token")).ok()).unwrap();
     let url = nodes.at.client(1).to_string();
     let admin = client_with(&url, &key.trim().into());
-    admin.create_topic("t", &NewTopic { partitions: Some(3), replication_factor: Some(3), ..NewTopic::default() }).await.unwrap();
+    admin
+        .create_topic("t", &NewTopic { partitions: Some(3), replication_factor: Some(3), ..NewTopic::default() })
+        .await
+        .unwrap();
     admin.put_user("anna", &UserChange { password: Some("correct horse".into()), groups: None }).await.unwrap();
     let grant = [AclTemplate::Producer, AclTemplate::Consumer].map(|template| grant(template, "anna")).into();
     admin.alter_acls(&AclChange { grant, ..AclChange::default() }).await.unwrap();
@@ -271,8 +294,9 @@ async fn least_rights_in_a_cluster() {
     for node in 1..=3 {
         let request = Request::get("/metrics").header("authorization", format!("Bearer {}", key.trim()));
         let metrics = request.send(nodes.at.client(node)).unwrap().text();
-        let is_write =
-            |line: &str| line.starts_with(r#"tidegate_requests_total{api="produceBatches",code="200"}"#) && !line.ends_with(" 0");
+        let is_write = |line: &str| {
+            line.starts_with(r#"tidegate_requests_total{api="produceBatches",code="200"}"#) && !line.ends_with(" 0")
+        };
         assert!(metrics.lines().any(is_write), "node {node} has got a write from the client");
     }
 }
@@ -303,20 +327,25 @@ async fn client_credentials() {
     let token = key.clone();
     let provide = move |headers: HeaderMap, form: String| async move {
         // The Base64 of `billing:s3cret%3A%20%2B`.
-        if headers["authorization"] != "Basic YmlsbGluZzpzM2NyZXQlM0ElMjAlMkI=" || form != "grant_type=client_credentials&scope=events" {
+        if headers["authorization"] != "Basic YmlsbGluZzpzM2NyZXQlM0ElMjAlMkI="
+            || form != "grant_type=client_credentials&scope=events"
+        {
             return (StatusCode::UNAUTHORIZED, json!({"error": "invalid_client"}).to_string());
         }
         (StatusCode::OK, json!({"access_token": token, "token_type": "Bearer", "expires_in": 300}).to_string())
     };
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}/token", listener.local_addr().unwrap());
-    tokio::spawn(axum::serve(listener, axum::Router::new().route("/token", axum::routing::post(provide))).into_future());
+    tokio::spawn(
+        axum::serve(listener, axum::Router::new().route("/token", axum::routing::post(provide))).into_future(),
+    );
     let file = site.data.path().join("billing.token");
     std::fs::write(&file, format!("{}\n", key.expose())).unwrap();
     for client in with_credentials(&site.node.url(), "s3cret: +", &url, file).unwrap() {
         assert_eq!(client.whoami().await.unwrap().principal, "User:billing");
     }
-    let wrong = Client::builder(&site.node.url()).token_source(OAuthClient::new(&url, "billing", "wrong").source().unwrap());
+    let wrong =
+        Client::builder(&site.node.url()).token_source(OAuthClient::new(&url, "billing", "wrong").source().unwrap());
     assert_eq!(code(&wrong.build().unwrap().whoami().await.unwrap_err()), ("token-refused", false));
 }
 
@@ -335,7 +364,10 @@ async fn quotas_delay_a_producer() {
         assert_eq!(producer.send("t", NewRecord::text("x")).await.unwrap().await.unwrap().offset, sent);
         sent += 1;
     }
-    assert!(site.responses("\"429\"") <= start.elapsed().as_secs_f64(), "each refusal was followed by a second without requests");
+    assert!(
+        site.responses("\"429\"") <= start.elapsed().as_secs_f64(),
+        "each refusal was followed by a second without requests"
+    );
 }
 
 /// Tickets and sessions are credentials of the client's principal.
@@ -343,7 +375,13 @@ async fn quotas_delay_a_producer() {
 async fn tickets_and_sessions() {
     let site = Secured::start().await;
     let ticket = site.admin.create_ticket("/v1/topics/t").await.unwrap();
-    assert_eq!(Request::get(&format!("/v1/topics/t?ticket={}", ticket.ticket.expose())).send(site.node.address()).unwrap().status, 200);
+    assert_eq!(
+        Request::get(&format!("/v1/topics/t?ticket={}", ticket.ticket.expose()))
+            .send(site.node.address())
+            .unwrap()
+            .status,
+        200
+    );
     let session = site.admin.create_session().await.unwrap();
     let mut headers = RequestHeaders::default();
     headers.set("Cookie", session.set_cookie.expose().split(';').next().unwrap()).unwrap();

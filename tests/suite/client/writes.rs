@@ -28,7 +28,8 @@ async fn texts(client: &Client) -> BTreeMap<u32, Vec<String>> {
     found
 }
 
-/// The partition of a record is the one that it names, that of its key, or the partitioner's choice. Its delivery contains the partition.
+/// The partition of a record is the one that it names, that of its key, or the partitioner's choice. Its delivery
+/// contains the partition.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_go_to_their_partition() {
     let (node, client) = node_with(4, &[]).await;
@@ -52,8 +53,13 @@ async fn records_go_to_their_partition() {
     assert!(matches!(producer.send_to("t", 4, NewRecord::text("x")).await, Err(ProducerError::Input(_))));
 
     let round = client.producer().partitioner(RoundRobin).build().unwrap();
-    let last = client.producer().partitioner(|_: &NewRecord, choice: &PartitionChoice<'_>| choice.partitions - 1).build().unwrap();
-    let wrong = client.producer().partitioner(|_: &NewRecord, choice: &PartitionChoice<'_>| choice.partitions).build().unwrap();
+    let last = client
+        .producer()
+        .partitioner(|_: &NewRecord, choice: &PartitionChoice<'_>| choice.partitions - 1)
+        .build()
+        .unwrap();
+    let wrong =
+        client.producer().partitioner(|_: &NewRecord, choice: &PartitionChoice<'_>| choice.partitions).build().unwrap();
     for n in 0..8 {
         assert_eq!(round.send("t", NewRecord::text("r")).await.unwrap().await.unwrap().partition, n % 4);
     }
@@ -62,8 +68,8 @@ async fn records_go_to_their_partition() {
     node.stop().await.unwrap();
 }
 
-/// Records are sent in batches. Those without a key fill one partition at a time and reach all in the end. Every codec returns the same
-/// records.
+/// Records are sent in batches. Those without a key fill one partition at a time and reach all in the end. Every codec
+/// returns the same records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_are_sent_in_batches() {
     const COUNT: usize = 20_000;
@@ -75,7 +81,10 @@ async fn records_are_sent_in_batches() {
         }
         producer.close().await.unwrap();
         let metrics = producer.metrics();
-        assert_eq!((metrics.acknowledged_records, metrics.failed_records, metrics.buffered_bytes), (COUNT as u64, 0, 0));
+        assert_eq!(
+            (metrics.acknowledged_records, metrics.failed_records, metrics.buffered_bytes),
+            (COUNT as u64, 0, 0)
+        );
         assert!(metrics.batches < COUNT as u64 / 50, "{codec:?}: {metrics:?}");
         let refused = producer.send("t", NewRecord::text("late")).await;
         assert!(matches!(refused, Err(ProducerError::Closed { .. })));
@@ -84,14 +93,15 @@ async fn records_are_sent_in_batches() {
     assert!(found.len() == 3 && found.values().all(|texts| texts.len() > COUNT / 3), "all partitions take part");
     let mut all: Vec<_> = found.into_values().flatten().collect();
     all.sort_unstable();
-    let mut wanted: Vec<_> = Codec::ALL.iter().flat_map(|codec| (0..COUNT).map(move |n| format!("{} {n}", codec.name()))).collect();
+    let mut wanted: Vec<_> =
+        Codec::ALL.iter().flat_map(|codec| (0..COUNT).map(move |n| format!("{} {n}", codec.name()))).collect();
     wanted.sort_unstable();
     assert!(all == wanted);
     node.stop().await.unwrap();
 }
 
-/// A record that is too large is refused before it is queued. A batch that has become too large is split. A record that breaks a rule does
-/// not affect the others.
+/// A record that is too large is refused before it is queued. A batch that has become too large is split. A record that
+/// breaks a rule does not affect the others.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_fail_alone() {
     let (node, client) = node_with(1, &[("max.message.bytes", "20000")]).await;
@@ -145,7 +155,10 @@ async fn acks_and_missing_topics() {
     let error = leader.send("t", NewRecord::text("x")).await.unwrap().await.unwrap_err();
     let code = error.cause().and_then(|error| error.problem()).and_then(|problem| problem.known_code());
     assert_eq!(code, Some(ErrorCode::TopicNotFound), "{error}");
-    assert!(matches!(leader.send("t", NewRecord::text("x")).await, Err(ProducerError::Unroutable { .. })), "and is known from then on");
+    assert!(
+        matches!(leader.send("t", NewRecord::text("x")).await, Err(ProducerError::Unroutable { .. })),
+        "and is known from then on"
+    );
     node.stop().await.unwrap();
 }
 

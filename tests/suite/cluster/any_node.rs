@@ -11,15 +11,23 @@ use tidegate_tests::nodes::Nodes;
 
 use super::{command, must};
 
-/// A cluster with the topics `t1` to `t3`. Node 1 leads their two partitions, node 2 follows, and node 3 has no replica.
+/// A cluster with the topics `t1` to `t3`. Node 1 leads their two partitions, node 2 follows, and node 3 has no
+/// replica.
 fn cluster() -> Nodes {
     let mut nodes = Nodes::new(3).unwrap();
-    nodes.set_all("auto.leader.rebalance.enable", "false").set_all("broker.session.timeout.ms", "30000").start_all().unwrap();
+    nodes
+        .set_all("auto.leader.rebalance.enable", "false")
+        .set_all("broker.session.timeout.ms", "30000")
+        .start_all()
+        .unwrap();
     for topic in ["t1", "t2", "t3"] {
         must(&nodes, 1, "PUT", &format!("/v1/topics/{topic}"), &json!({"partitions": 2}));
         for replicas in [&[1][..], &[1, 2]] {
-            let partitions = [0, 1].map(|partition| json!({"topic": topic, "partition": partition, "replicas": replicas}));
-            let id = must(&nodes, 1, "POST", "/v1/reassignments", &json!({"partitions": partitions}))["reassignment_id"].take();
+            let partitions =
+                [0, 1].map(|partition| json!({"topic": topic, "partition": partition, "replicas": replicas}));
+            let id =
+                must(&nodes, 1, "POST", "/v1/reassignments", &json!({"partitions": partitions}))["reassignment_id"]
+                    .take();
             for node in 1..=3 {
                 nodes.shows(node, &format!("/v1/reassignments/{id}"), |moved| moved["state"] == "completed").unwrap();
             }
@@ -28,21 +36,25 @@ fn cluster() -> Nodes {
     nodes
 }
 
-/// Runs `work` while the nodes 1 and 2 hand all partitions to each other. A transfer begins when `work` calls its argument, or
-/// after `interval`.
+/// Runs `work` while the nodes 1 and 2 hand all partitions to each other. A transfer begins when `work` calls its
+/// argument, or after `interval`.
 fn while_leaders_move(nodes: &Nodes, interval: Duration, work: impl FnOnce(&dyn Fn())) {
     let (ask, asked) = mpsc::sync_channel(0);
     std::thread::scope(|scope| {
         scope.spawn(move || {
             for replicas in [[2, 1], [1, 2]].into_iter().cycle() {
-                let all = ["t1", "t2", "t3"].map(|it| [0, 1].map(|number| json!({"topic": it, "partition": number, "replicas": replicas})));
+                let all = ["t1", "t2", "t3"]
+                    .map(|it| [0, 1].map(|number| json!({"topic": it, "partition": number, "replicas": replicas})));
                 must(nodes, 1, "POST", "/v1/reassignments", &json!({"partitions": all.as_flattened()}));
                 if asked.recv_timeout(interval) == Err(RecvTimeoutError::Disconnected) {
                     break;
                 }
                 let has_moved = || {
                     must(nodes, 1, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
-                    ["t1", "t2", "t3"].iter().all(|topic| load::leader(nodes.at, 3, topic, 0) == Some(replicas[0])).then_some(())
+                    ["t1", "t2", "t3"]
+                        .iter()
+                        .all(|topic| load::leader(nodes.at, 3, topic, 0) == Some(replicas[0]))
+                        .then_some(())
                 };
                 nodes.until("the leaders have moved", has_moved).unwrap();
             }
@@ -92,7 +104,8 @@ POST /v1/topics/T/partitions/1/trim {"before_offset":3} => 200 "earliest_offset"
 GET /v1/topics/T/partitions/1/records?offset=2 - => 416 "reason":"trimmed"
 "#;
 
-/// All endpoints for records and groups, through each node, while leaders move. The group's coordinator is another node for two of them.
+/// All endpoints for records and groups, through each node, while leaders move. The group's coordinator is another node
+/// for two of them.
 #[test]
 fn every_endpoint_is_answered_by_every_node() {
     let nodes = cluster();
@@ -101,7 +114,9 @@ fn every_endpoint_is_answered_by_every_node() {
     while_leaders_move(&nodes, Duration::from_secs(3), |next_move| {
         for node in 1..=3 {
             let mut cursor = String::new();
-            for line in SCRIPT.trim().replace("/T", &format!("/t{node}")).replace("\"T\"", &format!("\"t{node}\"")).lines() {
+            for line in
+                SCRIPT.trim().replace("/T", &format!("/t{node}")).replace("\"T\"", &format!("\"t{node}\"")).lines()
+            {
                 let line = line.replace("=T", &format!("=t{node}")).replace("CURSOR", &cursor);
                 let (sent, expected) = line.split_once(" => ").unwrap();
                 let words: Vec<_> = sent.split(' ').collect();
@@ -109,8 +124,10 @@ fn every_endpoint_is_answered_by_every_node() {
                 let request = if words[2] == "-" { request } else { request.body(words[2]) };
                 let headers = words[3..].iter().filter_map(|header| header.split_once(':'));
                 next_move();
-                let answer =
-                    headers.fold(request, |request, (name, value)| request.header(name, value)).send(nodes.at.client(node)).unwrap();
+                let answer = headers
+                    .fold(request, |request, (name, value)| request.header(name, value))
+                    .send(nodes.at.client(node))
+                    .unwrap();
                 if answer.status.to_string() != expected[..3] || !answer.text().contains(expected[3..].trim()) {
                     wrong.push(format!("node {node}: {line}\n  {} {}", answer.status, answer.text()));
                 }
@@ -122,7 +139,8 @@ fn every_endpoint_is_answered_by_every_node() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
-/// Bodies of 30 MiB are written once and read while leaders move: through a node without a replica, and through one that leads in turns.
+/// Bodies of 30 MiB are written once and read while leaders move: through a node without a replica, and through one
+/// that leads in turns.
 #[test]
 fn large_bodies_are_forwarded() {
     let nodes = cluster();
@@ -135,10 +153,18 @@ fn large_bodies_are_forwarded() {
                 answer
             };
             let lines = format!("{}\n", json!({"partition": partition, "value": "x".repeat(100 << 10)})).repeat(300);
-            send(Request::new("POST", "/v1/topics/t1/records/stream").header("content-type", "application/x-ndjson").body(lines));
+            send(
+                Request::new("POST", "/v1/topics/t1/records/stream")
+                    .header("content-type", "application/x-ndjson")
+                    .body(lines),
+            );
             let path = |topic: &str, rest: &str| format!("/v1/topics/{topic}/partitions/{partition}/{rest}");
             let read = |topic: &str| {
-                assert_eq!(send(Request::get(&path(topic, "offsets"))).json()["latest_offset"], 300, "{topic} through node {node}");
+                assert_eq!(
+                    send(Request::get(&path(topic, "offsets"))).json()["latest_offset"],
+                    300,
+                    "{topic} through node {node}"
+                );
                 let mut all = Vec::new();
                 let mut next = "0".to_owned();
                 while next != "300" {
@@ -150,7 +176,8 @@ fn large_bodies_are_forwarded() {
             };
             let batches = read("t1");
             for (topic, rest) in [("t2", "batches?producers=drop"), ("t3", "batches?expected_offset=0")] {
-                let request = Request::new("POST", &path(topic, rest)).header("content-type", "application/vnd.tidegate.batches");
+                let request =
+                    Request::new("POST", &path(topic, rest)).header("content-type", "application/vnd.tidegate.batches");
                 assert_eq!(send(request.body(batches.clone())).json()["last_offset"], 299);
                 assert!(batches.len() > 30_000_000 && read(topic).len() == batches.len());
             }
@@ -169,7 +196,8 @@ fn clients_can_demand_the_leader_and_a_version() {
     let refused = get(2, "route", "direct");
     assert_eq!((direct.status, refused.status, &refused.json()["leader"]), (200, 421, &json!(1)));
     let version: u64 = direct.header("metadata-version").unwrap().parse().unwrap();
-    let statuses = [version.to_string(), (version + 1_000).to_string(), "x".to_owned()].map(|it| get(3, "metadata-version", &it).status);
+    let statuses = [version.to_string(), (version + 1_000).to_string(), "x".to_owned()]
+        .map(|it| get(3, "metadata-version", &it).status);
     assert_eq!(statuses, [200, 503, 400]);
 }
 
@@ -201,7 +229,13 @@ fn live_readers_outlast_leaders() {
 fn a_grown_cluster_survives_the_loss_of_its_first_node() {
     let mut nodes = Nodes::running(1).unwrap();
     must(&nodes, 1, "PUT", "/v1/topics/t", &json!({"partitions": 4}));
-    must(&nodes, 1, "POST", "/v1/topics/t/partitions/3/records", &json!({"records": [{"value": "read"}, {"value": "unread"}]}));
+    must(
+        &nodes,
+        1,
+        "POST",
+        "/v1/topics/t/partitions/3/records",
+        &json!({"records": [{"value": "read"}, {"value": "unread"}]}),
+    );
     let offsets = json!({"offsets": [{"topic": "t", "partition": 3, "next_offset": 1}]});
     assert_eq!(nodes.at.call(1, "PUT", "/v1/groups/g/offsets", &offsets).unwrap().status, 204);
     nodes.set(2, "broker.rack", "a").set(3, "broker.rack", "b").start_all().unwrap();
@@ -214,6 +248,14 @@ fn a_grown_cluster_survives_the_loss_of_its_first_node() {
     nodes.wipe(1).unwrap();
     let joined = must(&nodes, 3, "PUT", "/v1/groups/g/members/m", &json!({"topics": ["t"]}));
     let poll = json!({"cursor": joined["cursor"], "max_wait_ms": 100});
-    let read = || must(&nodes, 2, "POST", "/v1/groups/g/members/m/poll", &poll)["records"].as_array().filter(|it| !it.is_empty()).cloned();
-    assert_eq!(Vec::from_iter(nodes.until("the group reads", read).unwrap().iter().map(|record| &record["value"])), ["unread"]);
+    let read = || {
+        must(&nodes, 2, "POST", "/v1/groups/g/members/m/poll", &poll)["records"]
+            .as_array()
+            .filter(|it| !it.is_empty())
+            .cloned()
+    };
+    assert_eq!(
+        Vec::from_iter(nodes.until("the group reads", read).unwrap().iter().map(|record| &record["value"])),
+        ["unread"]
+    );
 }

@@ -1,4 +1,5 @@
-//! One node returns with an older copy of its directory, with wrong bytes, or with a gap in its history. And the majority is lost.
+//! One node returns with an older copy of its directory, with wrong bytes, or with a gap in its history. And the
+//! majority is lost.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -20,11 +21,13 @@ fn write_all(nodes: &Nodes, node: u8, numbers: std::ops::Range<u64>) {
 /// The stamps that a node has last saved, by store. They are read from the write-ahead log of its metadata store.
 fn saved_stamps(nodes: &Nodes, node: u8) -> Option<BTreeMap<String, u64>> {
     let files = fs::read_dir(nodes.data(node).join("metadata")).ok()?.flatten().map(|entry| entry.path());
-    let bytes = fs::read(files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max()?).ok()?;
+    let bytes =
+        fs::read(files.filter(|path| path.extension().is_some_and(|extension| extension == "log")).max()?).ok()?;
 
     let text = String::from_utf8_lossy(&bytes);
     let start = text[..text.rfind(r#""count":"#)?].rfind('\u{1}')? + 1;
-    let stamps: BTreeMap<String, Value> = serde_json::Deserializer::from_str(&text[start..]).into_iter().next()?.ok()?;
+    let stamps: BTreeMap<String, Value> =
+        serde_json::Deserializer::from_str(&text[start..]).into_iter().next()?.ok()?;
     stamps.into_iter().map(|(store, stamp)| Some((store, stamp["count"].as_u64()?))).collect()
 }
 
@@ -55,8 +58,8 @@ fn older_logs_of_one_node_lose_nothing() {
     assert_eq!(values(&nodes, 1, "t"), (0..10).collect::<Vec<_>>());
 }
 
-/// The restored node led the partition and the quorum. The second node went down after the copy, and the metadata had not changed
-/// in between. Only the third node has the later records, and it stays away at first.
+/// The restored node led the partition and the quorum. The second node went down after the copy, and the metadata had
+/// not changed in between. Only the third node has the later records, and it stays away at first.
 #[test]
 fn an_older_copy_of_one_node_loses_nothing() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -66,7 +69,8 @@ fn an_older_copy_of_one_node_loses_nothing() {
     write_all(&nodes, second, 0..3);
     nodes.snapshot(restored).unwrap();
 
-    let copied = nodes.until("there are stamps", || saved_stamps(&nodes, restored).filter(|stamps| stamps.len() == 3)).unwrap();
+    let copied =
+        nodes.until("there are stamps", || saved_stamps(&nodes, restored).filter(|stamps| stamps.len() == 3)).unwrap();
     let is_later = |stamps: &BTreeMap<_, _>| copied.iter().all(|(store, count)| stamps.get(store) > Some(count));
     nodes.until("the second node has later stamps", || saved_stamps(&nodes, second).filter(is_later)).unwrap();
     nodes.kill(second).unwrap();
@@ -79,7 +83,8 @@ fn an_older_copy_of_one_node_loses_nothing() {
     nodes.start(second).unwrap();
     let why = format!("the metadata store of node {restored} is an older copy, so the election waits for node {third}");
     for node in [restored, second] {
-        let says_why = || nodes.at.call(node, "GET", "/readyz", &Value::Null).ok().filter(|answer| answer.text().contains(&why));
+        let says_why =
+            || nodes.at.call(node, "GET", "/readyz", &Value::Null).ok().filter(|answer| answer.text().contains(&why));
         nodes.until("the node names the copy", says_why).unwrap();
     }
 
@@ -116,7 +121,8 @@ fn older_copies_of_all_nodes_elect_a_controller() {
     assert_eq!(values(&nodes, 1, "t"), [1, 2, 3]);
 }
 
-/// The older copy and a node that has missed the same changes are a majority. The third node starts a moment after them.
+/// The older copy and a node that has missed the same changes are a majority. The third node starts a moment after
+/// them.
 #[test]
 fn an_older_copy_and_a_lagging_voter_elect_no_controller() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -175,14 +181,16 @@ fn a_wrong_epoch_is_not_copied() {
     assert_eq!(fs::read(segment(3)).unwrap()[..16], fs::read(segment(2)).unwrap()[..16]);
 }
 
-/// Node 3 stops at the end of an epoch. Compaction removes the records on both sides of that end, and node 4 copies the log and leads.
+/// Node 3 stops at the end of an epoch. Compaction removes the records on both sides of that end, and node 4 copies the
+/// log and leads.
 #[test]
 fn a_copy_of_a_compacted_log_knows_where_epochs_end() {
     let mut nodes = Nodes::new(4).unwrap();
     nodes.set_all("log.cleaner.backoff.ms", "100").start_all().unwrap();
     let config = json!({"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0", "min.insync.replicas": "1"});
     place(&nodes, "t", &[&[3, 1]], &config);
-    let send = |nodes: &Nodes| must(nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [{"key": "k", "value": 1}]}));
+    let send =
+        |nodes: &Nodes| must(nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [{"key": "k", "value": 1}]}));
     (0..3).for_each(|_| _ = send(&nodes));
     nodes.signal(3, Signal::TERM).unwrap();
     nodes.ended(3).unwrap();
@@ -197,8 +205,18 @@ fn a_copy_of_a_compacted_log_knows_where_epochs_end() {
             .filter(|it| *it > 4)
     };
     nodes.until("the border is compacted", is_compacted).unwrap();
-    must(&nodes, 1, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "t", "partition": 0, "replicas": [4, 3]}]}));
-    nodes.shows(1, "/v1/topics/t", |topic| topic["partitions"][0]["in_sync_replicas"].as_array().is_some_and(|it| it.len() == 2)).unwrap();
+    must(
+        &nodes,
+        1,
+        "POST",
+        "/v1/reassignments",
+        &json!({"partitions": [{"topic": "t", "partition": 0, "replicas": [4, 3]}]}),
+    );
+    nodes
+        .shows(1, "/v1/topics/t", |topic| {
+            topic["partitions"][0]["in_sync_replicas"].as_array().is_some_and(|it| it.len() == 2)
+        })
+        .unwrap();
     must(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null);
     nodes.shows(1, "/v1/topics/t", |topic| topic["partitions"][0]["leader"] == 4).unwrap();
     must(&nodes, 1, "POST", "/v1/nodes/1/undrain", &Value::Null);
@@ -224,7 +242,8 @@ fn an_older_copy_of_a_follower_ends_no_other_node() {
     assert_eq!(values(&nodes, restored, "t"), [0, 1, 2]);
 }
 
-/// One restarted replica of two does not lead on its own word. Health names the other node, and a person can go on without it.
+/// One restarted replica of two does not lead on its own word. Health names the other node, and a person can go on
+/// without it.
 #[test]
 fn one_restarted_replica_waits_for_a_witness() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -233,8 +252,17 @@ fn one_restarted_replica_waits_for_a_witness() {
     nodes.kill_all().unwrap();
     nodes.start(1).unwrap();
     nodes.start(3).unwrap();
-    nodes.until("health names node 2", || (fault(&nodes, 3, "no-leader")["detail"] == "it waits for node 2").then_some(())).unwrap();
-    let refused = nodes.at.call(3, "POST", "/v1/topics/t/records?acks=leader&timeout_ms=2000", &json!({"records": [{"value": 3}]}));
+    nodes
+        .until("health names node 2", || {
+            (fault(&nodes, 3, "no-leader")["detail"] == "it waits for node 2").then_some(())
+        })
+        .unwrap();
+    let refused = nodes.at.call(
+        3,
+        "POST",
+        "/v1/topics/t/records?acks=leader&timeout_ms=2000",
+        &json!({"records": [{"value": 3}]}),
+    );
     assert_eq!(refused.unwrap().code(), "leader-unavailable");
 
     assert_eq!(command(&nodes, 3, "partition elect t 0 --unclean").0, 0);
@@ -261,7 +289,8 @@ fn wrong_bytes_are_mended() {
             let page = must(&nodes, 1, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null);
             assert_eq!(page["records"][5]["value"], "value-5");
         }
-        let is_discarded = || metric(nodes.at.client(node), "tidegate_replicas_discarded_total").ok().filter(|count| *count >= 1.0);
+        let is_discarded =
+            || metric(nodes.at.client(node), "tidegate_replicas_discarded_total").ok().filter(|count| *count >= 1.0);
         nodes.until("the replica is given up", is_discarded).unwrap();
         nodes.until("the record is whole again", find).unwrap();
         nodes.healthy().unwrap();
@@ -277,9 +306,12 @@ fn a_replica_that_has_missed_a_tombstone_forgets_the_key() {
     nodes.set_all("log.cleaner.backoff.ms", "100").start_all().unwrap();
     let config = json!({"cleanup.policy": "compact", "delete.retention.ms": "1", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"});
     place(&nodes, "t", &[&[1, 2, 3]], &config);
-    let send = |nodes: &Nodes, record: Value| must(nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [record]}));
+    let send =
+        |nodes: &Nodes, record: Value| must(nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [record]}));
     let has_key = |nodes: &Nodes, node| {
-        must(nodes, node, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null).to_string().contains("anna")
+        must(nodes, node, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null)
+            .to_string()
+            .contains("anna")
     };
     send(&nodes, json!({"key": "anna", "value": "secret"}));
 
@@ -302,8 +334,13 @@ fn a_replica_that_has_missed_a_tombstone_forgets_the_key() {
 fn a_new_replica_knows_the_idempotency_keys_of_its_leader() {
     let nodes = Nodes::running(3).unwrap();
     place(&nodes, "t", &[&[1]], &json!({}));
-    let request = Request::json("/v1/topics/t/records", json!({"records": [{"value": 1}]}).to_string()).header("idempotency-key", "k");
-    let send = || nodes.until("it is written", || request.send(nodes.at.client(3)).ok().filter(|answer| answer.status == 200)).unwrap();
+    let request = Request::json("/v1/topics/t/records", json!({"records": [{"value": 1}]}).to_string())
+        .header("idempotency-key", "k");
+    let send = || {
+        nodes
+            .until("it is written", || request.send(nodes.at.client(3)).ok().filter(|answer| answer.status == 200))
+            .unwrap()
+    };
     send();
 
     must(&nodes, 1, "POST", "/v1/topics/t/partitions/0/trim", &json!({"before_offset": 1}));
@@ -312,7 +349,8 @@ fn a_new_replica_knows_the_idempotency_keys_of_its_leader() {
     assert_eq!(must(&nodes, 2, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["latest_offset"], 1);
 }
 
-/// Each request is sent again after each change, in each form of body. The records with keys spread over all partitions.
+/// Each request is sent again after each change, in each form of body. The records with keys spread over all
+/// partitions.
 #[test]
 fn added_partitions_repeat_no_request() {
     let nodes = Nodes::running(3).unwrap();
@@ -327,19 +365,23 @@ fn added_partitions_repeat_no_request() {
 
     for (round, partitions) in (1..).zip([2, 3, 7]) {
         must(&nodes, 1, "PATCH", "/v1/topics/t", &json!({"partitions": partitions}));
-        for (key, (form, request)) in (0..5 * round).flat_map(|key| forms.iter().enumerate().map(move |form| (key, form))) {
+        for (key, (form, request)) in
+            (0..5 * round).flat_map(|key| forms.iter().enumerate().map(move |form| (key, form)))
+        {
             let request = request.clone().header("idempotency-key", format!("{form}-{key}"));
             let send = || request.send(nodes.at.client(round)).ok().filter(|answer| answer.status == 200);
             nodes.until("it is written", send).unwrap();
         }
 
         let topic = must(&nodes, round, "GET", "/v1/topics/t", &Value::Null);
-        let written: u64 = topic["partitions"].as_array().unwrap().iter().map(|it| it["latest_offset"].as_u64().unwrap()).sum();
+        let written: u64 =
+            topic["partitions"].as_array().unwrap().iter().map(|it| it["latest_offset"].as_u64().unwrap()).sum();
         assert_eq!(written, 50 * u64::from(round));
     }
 }
 
-/// Two of three nodes are lost. The third goes on alone with its records, and the others join it with empty directories.
+/// Two of three nodes are lost. The third goes on alone with its records, and the others join it with empty
+/// directories.
 #[test]
 fn one_node_brings_back_a_lost_majority() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -366,7 +408,11 @@ fn one_node_brings_back_a_lost_majority() {
     assert_eq!(values(&nodes, 3, "t"), [0, 1, 2, 3]);
 
     // The only copy is gone, so the partition waits for a person.
-    nodes.until("the loss is known", || (fault(&nodes, 3, "no-leader")["detail"] == "no replica has all records").then_some(())).unwrap();
+    nodes
+        .until("the loss is known", || {
+            (fault(&nodes, 3, "no-leader")["detail"] == "no replica has all records").then_some(())
+        })
+        .unwrap();
     assert_eq!(command(&nodes, 3, "partition elect elsewhere 0 --unclean").0, 0);
     nodes.healthy().unwrap();
     nodes.same_metadata().unwrap();

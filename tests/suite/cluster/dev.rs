@@ -23,7 +23,14 @@ impl Drop for Running {
 }
 
 fn start(arguments: &[&str]) -> Running {
-    Running(Command::new(process::binary().unwrap()).args(arguments).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap())
+    Running(
+        Command::new(process::binary().unwrap())
+            .args(arguments)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::null())
+            .spawn()
+            .unwrap(),
+    )
 }
 
 fn until_ready(dev: &mut Running) {
@@ -36,13 +43,15 @@ fn pid(folder: &Path, node: u16) -> Pid {
 
 fn claim_ports() -> (u16, TcpListener) {
     // These ports are below those that the system assigns. A test claims twenty of them by listening on the last one.
-    let is_free = |port: &u16| [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpStream::connect(("127.0.0.1", port + offset)).is_err());
+    let is_free = |port: &u16| {
+        [0, 1, 2, 10, 11, 12].iter().all(|offset| TcpStream::connect(("127.0.0.1", port + offset)).is_err())
+    };
     let claim = |port| Some((port, TcpListener::bind(("127.0.0.1", port + 19)).ok()?));
     (23_000..30_000).step_by(20).filter(is_free).find_map(claim).unwrap()
 }
 
-/// Three nodes start on the ports and in the folders that were asked for. A killed one starts again from its file. Ctrl-C ends all, and the
-/// next start finds the data.
+/// Three nodes start on the ports and in the folders that were asked for. A killed one starts again from its file.
+/// Ctrl-C ends all, and the next start finds the data.
 #[test]
 fn dev_runs_three_nodes() {
     let (port, _claim) = claim_ports();
@@ -54,10 +63,16 @@ fn dev_runs_three_nodes() {
     let mut dev = start(&arguments);
     until_ready(&mut dev);
     let cluster = http::get(at(3), "/v1/cluster").unwrap().json();
-    assert_eq!((&cluster["voters"], &cluster["nodes"][2]["peer_address"]), (&serde_json::json!([1, 2, 3]), &at(13).to_string().into()));
+    assert_eq!(
+        (&cluster["voters"], &cluster["nodes"][2]["peer_address"]),
+        (&serde_json::json!([1, 2, 3]), &at(13).to_string().into())
+    );
     assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(at(2)).unwrap().json()["replication_factor"], 3);
     let (code, _, said) = process::run(&arguments).unwrap();
-    assert!(code == Some(1) && said.contains("another process has it open"), "a second one fails, and ends no node: {said}");
+    assert!(
+        code == Some(1) && said.contains("another process has it open"),
+        "a second one fails, and ends no node: {said}"
+    );
 
     kill_process(pid(folder.path(), 2), Signal::KILL).unwrap();
     let begun = Instant::now();
@@ -66,7 +81,8 @@ fn dev_runs_three_nodes() {
         std::thread::sleep(Duration::from_millis(10));
     }
     let mut again = start(&["serve", "--config", &format!("{path}/2/node.toml")]);
-    let (code, out, err) = process::run(&["cluster", "health", "--exit-when-healthy", "--server", &format!("http://{}", at(1))]).unwrap();
+    let (code, out, err) =
+        process::run(&["cluster", "health", "--exit-when-healthy", "--server", &format!("http://{}", at(1))]).unwrap();
     assert_eq!((code, pid(folder.path(), 2)), (Some(0), Pid::from_child(&again.0)), "{out}{err}");
     kill_process(Pid::from_child(&dev.0), Signal::INT).unwrap();
     assert!(dev.0.wait().unwrap().success() && again.0.wait().unwrap().success());
@@ -83,8 +99,14 @@ fn dev_supplies_the_first_key() {
     let (port, _claim) = claim_ports();
     let folder = tempfile::tempdir().unwrap();
     let mut command = Command::new("timeout");
-    command.arg("60").arg(process::binary().unwrap()).args(["dev", "--port", &port.to_string(), "--data-dir"]).arg(folder.path());
-    let mut dev = Running(command.env("TIDEGATE_AUTH_REQUIRED", "true").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap());
+    command
+        .arg("60")
+        .arg(process::binary().unwrap())
+        .args(["dev", "--port", &port.to_string(), "--data-dir"])
+        .arg(folder.path());
+    let mut dev = Running(
+        command.env("TIDEGATE_AUTH_REQUIRED", "true").stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap(),
+    );
     until_ready(&mut dev);
 
     for node in 1..=3 {

@@ -9,7 +9,8 @@ use tidegate_tests::process;
 use super::{place, shift, write};
 use crate::live::history::{remove_a_tombstone, table_config, until_removed, without_other};
 
-/// The replica that has removed the tombstone is gone. Its successor knows of the removal, and so do the nodes without a replica.
+/// The replica that has removed the tombstone is gone. Its successor knows of the removal, and so do the nodes without
+/// a replica.
 #[test]
 fn all_nodes_know_of_a_removed_tombstone() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -27,7 +28,8 @@ fn all_nodes_know_of_a_removed_tombstone() {
     }
 }
 
-/// Node 2 never compacts, so it has a deleted value. A reader that gets the value there must find its tombstone on node 1.
+/// Node 2 never compacts, so it has a deleted value. A reader that gets the value there must find its tombstone on
+/// node 1.
 #[test]
 fn no_replica_has_a_value_whose_tombstone_is_removed() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -36,7 +38,10 @@ fn no_replica_has_a_value_whose_tombstone_is_removed() {
     config["min.insync.replicas"] = json!("1");
     place(&nodes, "t", &[&[1, 2]], &config);
     let leader = Caller::anonymous(nodes.at.client(1));
-    let send = |record| leader.must("POST", "/v1/topics/t/records", &json!({"records": [record]})).unwrap()["results"][0]["offset"].take();
+    let send = |record| {
+        leader.must("POST", "/v1/topics/t/records", &json!({"records": [record]})).unwrap()["results"][0]["offset"]
+            .take()
+    };
     leader.write(0, "gone").unwrap();
     let tombstone = send(json!({"key": "gone", "tombstone": true}));
 
@@ -51,7 +56,8 @@ fn no_replica_has_a_value_whose_tombstone_is_removed() {
     let mut keys = 0..;
     let is_removed = || {
         send(json!({"key": keys.next()?.to_string(), "value": "other"}));
-        let answer = leader.call("GET", &format!("/v1/topics/t/partitions/0/records/{tombstone}"), &Value::Null).ok()?;
+        let answer =
+            leader.call("GET", &format!("/v1/topics/t/partitions/0/records/{tombstone}"), &Value::Null).ok()?;
         (answer.status == 404).then_some(())
     };
     nodes.until("the tombstone is removed", is_removed).unwrap();

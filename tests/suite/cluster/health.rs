@@ -51,8 +51,9 @@ fn one_end_of_a_cut_link_leaves_the_service() {
     place(&nodes, "t", &[&[one, other, controller]], &json!({}));
 
     nodes.network(|network| network.cut(one, other)).unwrap();
-    let has_left =
-        |node: &u8| nodes.at.call(*node, "GET", "/v1/topics", &Value::Null).is_ok_and(|answer| answer.code() == "node-unconfirmed");
+    let has_left = |node: &u8| {
+        nodes.at.call(*node, "GET", "/v1/topics", &Value::Null).is_ok_and(|answer| answer.code() == "node-unconfirmed")
+    };
     let left = nodes.until("one node has left", || (1..=3).find(has_left)).unwrap();
     for node in others(left) {
         must(&nodes, node, "POST", "/v1/topics/t/records", &json!({"records": [{"value": node}]}));
@@ -67,8 +68,9 @@ fn one_end_of_a_cut_link_leaves_the_service() {
 fn placement_knows_what_each_node_can_open() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set(3, "limit.partitions", "4").start_all().unwrap();
-    let has_reports =
-        |stats: &Value| stats["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["disk_free_bytes"].is_u64()));
+    let has_reports = |stats: &Value| {
+        stats["nodes"].as_array().is_some_and(|nodes| nodes.iter().all(|node| node["disk_free_bytes"].is_u64()))
+    };
     nodes.shows(1, "/v1/stats/cluster", has_reports).unwrap();
 
     let refused = call(&nodes, 1, "PUT", "/v1/topics/large", &json!({"partitions": 5}));
@@ -82,7 +84,10 @@ fn replicas_that_lack_a_rack_are_named() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set_all("broker.rack", "a").set(3, "broker.rack", "b").start_all().unwrap();
     place(&nodes, "t", &[&[1, 3], &[1, 2]], &json!({}));
-    assert_eq!(must(&nodes, 1, "GET", "/v1/cluster", &Value::Null)["partitions_lacking_racks"], json!([{"topic": "t", "partition": 1}]));
+    assert_eq!(
+        must(&nodes, 1, "GET", "/v1/cluster", &Value::Null)["partitions_lacking_racks"],
+        json!([{"topic": "t", "partition": 1}])
+    );
     assert!(command(&nodes, 1, "cluster status").1.contains("fewer racks"));
 }
 
@@ -97,7 +102,12 @@ fn writes_to_an_offline_partition_leave_room_for_others() {
     fault(&nodes, 1, "no-leader");
 
     let body = json!({"records": [{"value": "x".repeat(500_000)}]});
-    let send = || nodes.at.call_within(Duration::from_millis(200), 1, "POST", "/v1/topics/down/records?timeout_ms=120000", &body).ok();
+    let send = || {
+        nodes
+            .at
+            .call_within(Duration::from_millis(200), 1, "POST", "/v1/topics/down/records?timeout_ms=120000", &body)
+            .ok()
+    };
     nodes.until("a write is refused", send).unwrap();
     must(&nodes, 1, "POST", "/v1/topics/well/records", &body);
 }
@@ -114,7 +124,10 @@ fn the_last_of_two_replicas_serves_reads() {
     // The follower may not have heard that the last record was acknowledged.
     let page = must(&nodes, 1, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null);
     assert_eq!([&page["records"][0]["value"], &page["records"][1]["value"]], [0, 1]);
-    assert_eq!(call(&nodes, 1, "PUT", "/v1/topics/t", &json!({"config": {"min.insync.replicas": "1"}})).code(), "topic-differs");
+    assert_eq!(
+        call(&nodes, 1, "PUT", "/v1/topics/t", &json!({"config": {"min.insync.replicas": "1"}})).code(),
+        "topic-differs"
+    );
 }
 
 /// The only replica left has restarted, and has forgotten that the last commit was acknowledged.
@@ -124,7 +137,9 @@ fn the_last_of_two_coordinators_returns_no_older_commit() {
     let mut nodes = Nodes::running(3).unwrap();
     place(&nodes, "t", &[&[1]], &json!({}));
     (0..2).for_each(|n| write(&nodes, 1, "t", &json!(n)));
-    let commit = |next: u64| must(&nodes, 1, "PUT", OFFSETS, &json!({"offsets": [{"topic": "t", "partition": 0, "next_offset": next}]}));
+    let commit = |next: u64| {
+        must(&nodes, 1, "PUT", OFFSETS, &json!({"offsets": [{"topic": "t", "partition": 0, "next_offset": next}]}))
+    };
     commit(1);
     shift(&nodes, "__consumer_offsets", &[&[3_u8, 2][..]; 50]);
     commit(2);
@@ -134,7 +149,8 @@ fn the_last_of_two_coordinators_returns_no_older_commit() {
     nodes.start(2).unwrap();
     nodes.shows(2, "/readyz", |_| true).unwrap();
     nodes.shows(2, "/v1/cluster", |cluster| cluster["offline_partitions"] == 50).unwrap();
-    let partitions = Vec::from_iter((0..50).map(|partition| json!({"topic": "__consumer_offsets", "partition": partition})));
+    let partitions =
+        Vec::from_iter((0..50).map(|partition| json!({"topic": "__consumer_offsets", "partition": partition})));
     must(&nodes, 2, "POST", "/v1/leader-elections", &json!({"kind": "unclean", "partitions": partitions}));
     fault(&nodes, 1, "not-enough-replicas");
     let answer = nodes.at.call(1, "GET", OFFSETS, &Value::Null).unwrap();
@@ -162,13 +178,20 @@ fn all_nodes_count_the_same_faults() {
     }
 }
 
-/// Streams and members that begin before and during the outage get the other partition, and then the rest of both, each record once.
+/// Streams and members that begin before and during the outage get the other partition, and then the rest of both, each
+/// record once.
 #[test]
 fn live_readers_go_on_beside_an_offline_partition() {
     let mut nodes = Nodes::running(3).unwrap();
     place(&nodes, "t", &[&[2], &[3]], &json!({}));
     let send = |nodes: &Nodes, partition: u8, value: &str| {
-        must(nodes, 1, "POST", &format!("/v1/topics/t/partitions/{partition}/records"), &json!({"records": [{"value": value}]}));
+        must(
+            nodes,
+            1,
+            "POST",
+            &format!("/v1/topics/t/partitions/{partition}/records"),
+            &json!({"records": [{"value": value}]}),
+        );
     };
     let address = nodes.at.client(1);
     send(&nodes, 1, "old");
@@ -182,7 +205,8 @@ fn live_readers_go_on_beside_an_offline_partition() {
     let mut member = Socket::open(address, false).unwrap();
     member.send(&json!({"op": "hello"})).unwrap();
     member.send(&json!({"op": "join", "sub": 1, "group": "g", "member_id": "m", "topics": ["t"], "offset_reset": "earliest"})).unwrap();
-    // A new group at the end needs each partition. It is refused after the longest wait for a leader, which the readers outlast.
+    // A new group at the end needs each partition. It is refused after the longest wait for a leader, which the readers
+    // outlast.
     let at_end = nodes.at.call(1, "PUT", "/v1/groups/late/members/m", &json!({"topics": ["t"]})).unwrap();
     assert_eq!(at_end.code(), "leader-unavailable");
     send(&nodes, 0, "during");
@@ -193,7 +217,8 @@ fn live_readers_go_on_beside_an_offline_partition() {
 
     nodes.start_all().unwrap();
     send(&nodes, 1, "after");
-    let mut resumed = Stream::open(address, "/v1/topics/t/stream", &format!("Last-Event-ID: {}\r\n", during.id)).unwrap();
+    let mut resumed =
+        Stream::open(address, "/v1/topics/t/stream", &format!("Last-Event-ID: {}\r\n", during.id)).unwrap();
     for stream in [&mut before, &mut during, &mut second, &mut resumed] {
         assert_eq!(next_values(1, || stream.frame()), ["after"]);
     }
@@ -207,7 +232,10 @@ fn requests_for_a_whole_topic_go_on_beside_an_offline_partition() {
     place(&nodes, "t", &[&[3], &[2]], &json!({}));
     nodes.kill(3).unwrap();
     fault(&nodes, 1, "no-leader");
-    assert_eq!(must(&nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [{"value": 1}]}))["results"][0]["partition"], 1);
+    assert_eq!(
+        must(&nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [{"value": 1}]}))["results"][0]["partition"],
+        1
+    );
 
     let at = |ends: [u64; 2]| json!([0, 1].map(|n| json!({"topic": "t", "partition": n, "next_offset": ends[n]})));
     let page = must(&nodes, 1, "POST", "/v1/fetch", &json!({"partitions": at([7, 0])}));

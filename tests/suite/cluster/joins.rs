@@ -15,13 +15,24 @@ fn is_refused(nodes: &mut Nodes, node: u8, (key, value): (&str, &str), words: &s
     assert!(nodes.log(node).contains(words), "{}", nodes.log(node));
 }
 
-/// A node with another cluster id, another secret, the id of a running node, or the data of another cluster ends, and says why.
+/// A node with another cluster id, another secret, the id of a running node, or the data of another cluster ends, and
+/// says why.
 #[test]
 fn wrong_nodes_do_not_join() {
     let mut nodes = Nodes::running(3).unwrap();
     let other = "0199f0a8-5b1e-7c3d-8f2a-1b2c3d4e5f60";
-    is_refused(&mut nodes, 4, ("cluster.id", other), &format!("node 4 belongs to cluster {other}, but this is cluster"));
-    is_refused(&mut nodes, 5, ("cluster.secret", "another secret than theirs"), "the nodes have different values of cluster.secret");
+    is_refused(
+        &mut nodes,
+        4,
+        ("cluster.id", other),
+        &format!("node 4 belongs to cluster {other}, but this is cluster"),
+    );
+    is_refused(
+        &mut nodes,
+        5,
+        ("cluster.secret", "another secret than theirs"),
+        "the nodes have different values of cluster.secret",
+    );
     is_refused(&mut nodes, 6, ("cluster.secret", ""), "the nodes have different values of cluster.secret");
     let in_use = format!("node.id 2 is in use: another node with this id runs at {}", nodes.at.peer(2));
     let client = nodes.at.client(1);
@@ -37,7 +48,10 @@ fn wrong_nodes_do_not_join() {
     let nobody = call(&nodes, 3, "POST", "/v1/nodes", &json!({"peer_address": nodes.at.peer(10).to_string()}));
     assert!(nobody.status == 409 && nobody.text().contains("no node answers"), "{}", nobody.text());
     nodes.healthy().unwrap();
-    assert_eq!(call(&nodes, 1, "GET", "/v1/cluster/quorum", &Value::Null).json()["members"].as_array().unwrap().len(), 3);
+    assert_eq!(
+        call(&nodes, 1, "GET", "/v1/cluster/quorum", &Value::Null).json()["members"].as_array().unwrap().len(),
+        3
+    );
 
     nodes.kill(1).unwrap();
     let alone = format!("CLIENT://{client}");
@@ -56,8 +70,8 @@ fn without_a_secret_an_operator_adds_nodes() {
     nodes.healthy().unwrap();
 }
 
-/// The peer listener tells HTTP clients what it is, names both ranges to a node without a common message version, and takes no call
-/// without a proof. It closes each such connection, and one that says nothing.
+/// The peer listener tells HTTP clients what it is, names both ranges to a node without a common message version, and
+/// takes no call without a proof. It closes each such connection, and one that says nothing.
 #[test]
 fn strangers_are_turned_away() {
     let nodes = Nodes::running(1).unwrap();
@@ -65,7 +79,9 @@ fn strangers_are_turned_away() {
     let host = "peer.tidegate.invalid";
     let mut silent = http::connect(peer).unwrap();
     let hello = |versions: &str| {
-        Request::new("POST", "/peer/hello").header("tidegate-peer-versions", versions).header("tidegate-nonce", "AAAAAAAAAAAAAAAAAAAAAA==")
+        Request::new("POST", "/peer/hello")
+            .header("tidegate-peer-versions", versions)
+            .header("tidegate-nonce", "AAAAAAAAAAAAAAAAAAAAAA==")
     };
     for (request, status, words) in [
         (Request::get("/v1/topics"), 403, "this is the peer listener of a Tidegate node"),
@@ -78,12 +94,21 @@ fn strangers_are_turned_away() {
         (hello("0-2").host(host), 200, ""),
     ] {
         let answer = request.send(peer).unwrap();
-        assert!(answer.status == status && answer.text().contains(words), "{request:?}: {} {}", answer.status, answer.text());
+        assert!(
+            answer.status == status && answer.text().contains(words),
+            "{request:?}: {} {}",
+            answer.status,
+            answer.text()
+        );
     }
     for second in ["/peer/proof", "/peer/call"] {
-        let keep = |request: Request| String::from_utf8(request.host(host).bytes(peer)).unwrap().replace("connection: close\r\n", "");
+        let keep = |request: Request| {
+            String::from_utf8(request.host(host).bytes(peer)).unwrap().replace("connection: close\r\n", "")
+        };
         let mut stream = http::connect(peer).unwrap();
-        for (request, status) in [(hello("1-1"), 200), (Request::new("POST", second).header("tidegate-proof", "AAAA"), 403)] {
+        for (request, status) in
+            [(hello("1-1"), 200), (Request::new("POST", second).header("tidegate-proof", "AAAA"), 403)]
+        {
             stream.write_all(keep(request).as_bytes()).unwrap();
             assert_eq!(http::read_answer(&mut stream, false).unwrap().status, status);
         }

@@ -32,7 +32,8 @@ fn change_last_epoch(nodes: &Nodes, node: u8, topic: &str, change: impl FnOnce(u
     fs::write(path, format!("{before}\n{}\n", change(epoch.parse().unwrap(), start.parse().unwrap()))).unwrap();
 }
 
-/// Node 1 dies as the leader, with a record that nobody has copied. When it returns, node 2 leads with a wrong list of epochs.
+/// Node 1 dies as the leader, with a record that nobody has copied. When it returns, node 2 leads with a wrong list of
+/// epochs.
 #[test]
 fn wrong_epochs_of_a_leader_make_no_replicas_differ() {
     const TOPICS: [&str; 3] = ["late", "early", "lost"];
@@ -77,7 +78,8 @@ fn wrong_epochs_of_a_leader_make_no_replicas_differ() {
     }
 }
 
-/// The last epoch of a follower's list is one that has not begun, with and without records. Or the list is an older one.
+/// The last epoch of a follower's list is one that has not begun, with and without records. Or the list is an older
+/// one.
 #[test]
 fn a_follower_with_wrong_epochs_gets_in_sync() {
     const TOPICS: [&str; 3] = ["future", "empty", "older"];
@@ -133,7 +135,12 @@ fn the_only_replica_in_sync_has_wrong_epochs() {
 fn a_compacted_log_without_its_epochs_is_copied_anew() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set_all("log.cleaner.backoff.ms", "100").start_all().unwrap();
-    place(&nodes, "t", &[&[1, 2, 3]], &json!({"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}));
+    place(
+        &nodes,
+        "t",
+        &[&[1, 2, 3]],
+        &json!({"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0"}),
+    );
     let is_compacted = || {
         must(&nodes, 1, "POST", "/v1/topics/t/records", &json!({"records": [{"key": "k", "value": 1}]}));
         nodes.log(3).contains("compacted partition=t-0").then_some(())
@@ -143,7 +150,8 @@ fn a_compacted_log_without_its_epochs_is_copied_anew() {
     stop(&mut nodes, 3);
     fs::remove_file(epochs_file(&nodes, 3, "t")).unwrap();
     nodes.start_all().unwrap();
-    let is_discarded = || metric(nodes.at.client(3), "tidegate_replicas_discarded_total").ok().filter(|count| *count >= 1.0);
+    let is_discarded =
+        || metric(nodes.at.client(3), "tidegate_replicas_discarded_total").ok().filter(|count| *count >= 1.0);
     nodes.until("the replica is given up", is_discarded).unwrap();
     nodes.healthy().unwrap();
 }
@@ -192,7 +200,13 @@ fn a_lost_only_replica_does_not_begin_again() {
         assert!(answer.status >= 500, "{topic}: {}", answer.text());
     }
     let has_fault = |cluster: &Value, topic: &str, code: &str| {
-        cluster["health"]["faults"].as_array().is_some_and(|faults| faults.iter().any(|it| it["topic"] == topic && it["code"] == code))
+        cluster["health"]["faults"]
+            .as_array()
+            .is_some_and(|faults| faults.iter().any(|it| it["topic"] == topic && it["code"] == code))
     };
-    nodes.shows(3, "/v1/cluster", |it| has_fault(it, "removed", "no-leader") && has_fault(it, "emptied", "partition-offline")).unwrap();
+    nodes
+        .shows(3, "/v1/cluster", |it| {
+            has_fault(it, "removed", "no-leader") && has_fault(it, "emptied", "partition-offline")
+        })
+        .unwrap();
 }

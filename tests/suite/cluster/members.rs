@@ -8,12 +8,13 @@ use tidegate_tests::nodes::Nodes;
 use super::{call, command, must, values, write};
 
 fn has_voters(nodes: &Nodes, node: u8, count: usize) -> Vec<Value> {
-    let cluster = nodes.shows(node, "/v1/cluster", |cluster| cluster["voters"].as_array().unwrap().len() == count).unwrap();
+    let cluster =
+        nodes.shows(node, "/v1/cluster", |cluster| cluster["voters"].as_array().unwrap().len() == count).unwrap();
     cluster["voters"].as_array().unwrap().clone()
 }
 
-/// The founder loses its data directory under load. It neither founds another cluster nor votes, also not when its vote is the only one
-/// that is missing. After `cluster replace` it votes again and has all records.
+/// The founder loses its data directory under load. It neither founds another cluster nor votes, also not when its vote
+/// is the only one that is missing. After `cluster replace` it votes again and has all records.
 #[test]
 fn a_wiped_voter_does_not_vote_until_it_is_replaced() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -25,15 +26,20 @@ fn a_wiped_voter_does_not_vote_until_it_is_replaced() {
     nodes.start(1).unwrap();
     nodes.logs(1, "tidegate cluster replace 1").unwrap();
     load.progresses(&nodes).unwrap();
-    let leader = nodes.shows(2, "/v1/cluster", |cluster| cluster["controller"].is_u64()).unwrap()["controller"].as_u64().unwrap();
+    let leader = nodes.shows(2, "/v1/cluster", |cluster| cluster["controller"].is_u64()).unwrap()["controller"]
+        .as_u64()
+        .unwrap();
     let (leader, follower) = if leader == 2 { (2, 3) } else { (3, 2) };
     nodes.kill(leader).unwrap();
     nodes.logs(1, "so this node does not vote").unwrap();
     let refused = nodes.at.call(follower, "PUT", "/v1/topics/none", &json!({})).unwrap();
     assert!(["leader-unavailable", "node-unconfirmed"].contains(&refused.code().as_str()), "{}", refused.text());
-    for series in
-        ["tidegate_raft_votes_granted_total", "tidegate_raft_elections_total", "tidegate_raft_term", "tidegate_raft_applied_index"]
-    {
+    for series in [
+        "tidegate_raft_votes_granted_total",
+        "tidegate_raft_elections_total",
+        "tidegate_raft_term",
+        "tidegate_raft_applied_index",
+    ] {
         assert_eq!(http::metric(nodes.at.client(1), series).unwrap(), 0.0, "{series}");
     }
     nodes.start(leader).unwrap();
@@ -62,7 +68,11 @@ fn two_wiped_voters_refuse_to_form_a_cluster() {
     says(
         &nodes,
         1,
-        &format!("node 2 at {} has an empty metadata store; {}: the connection was refused", nodes.at.peer(2), nodes.at.peer(3)),
+        &format!(
+            "node 2 at {} has an empty metadata store; {}: the connection was refused",
+            nodes.at.peer(2),
+            nodes.at.peer(3)
+        ),
     );
     nodes.start(3).unwrap();
     for node in [1, 2] {
@@ -72,8 +82,8 @@ fn two_wiped_voters_refuse_to_form_a_cluster() {
     assert_eq!(nodes.log(1).matches("has founded the cluster").count(), 1);
 }
 
-/// A single node with data grows to three voters, by `cluster add` and by the secret, then to five, and shrinks again. Internal topics get
-/// more replicas by themselves; other topics are named.
+/// A single node with data grows to three voters, by `cluster add` and by the secret, then to five, and shrinks again.
+/// Internal topics get more replicas by themselves; other topics are named.
 #[test]
 fn one_voter_grows_to_five_and_shrinks() {
     let mut nodes = Nodes::running(1).unwrap();
@@ -89,7 +99,11 @@ fn one_voter_grows_to_five_and_shrinks() {
     assert_eq!(has_voters(&nodes, 4, 3), [1, 2, 3]);
     let offsets = nodes.shows(4, "/v1/topics/__consumer_offsets", |topic| topic["replication_factor"] == 3).unwrap();
     assert!(
-        offsets["partitions"].as_array().unwrap().iter().all(|partition| !partition["replicas"].as_array().unwrap().contains(&json!(3)))
+        offsets["partitions"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .all(|partition| !partition["replicas"].as_array().unwrap().contains(&json!(3)))
     );
     assert!(command(&nodes, 4, "cluster status").1.ends_with("topics with fewer replicas than the default: t"));
 
@@ -100,18 +114,28 @@ fn one_voter_grows_to_five_and_shrinks() {
     nodes.set(5, "process.roles", "controller").set(6, "process.roles", "controller").start_all().unwrap();
     assert_eq!(has_voters(&nodes, 6, 3), [1, 2, 3], "further nodes are learners");
     for size in [5, 3] {
-        must(&nodes, 4, "PATCH", "/v1/cluster/config", &json!({"config": {"controller.quorum.size": size.to_string()}}));
+        must(
+            &nodes,
+            4,
+            "PATCH",
+            "/v1/cluster/config",
+            &json!({"config": {"controller.quorum.size": size.to_string()}}),
+        );
         assert!(!has_voters(&nodes, 4, size).contains(&json!(4)), "a broker does not vote");
     }
     assert_eq!(command(&nodes, 4, "cluster remove 3"), (0, "removed node 3".to_owned()));
-    assert!(!nodes.ended(3).unwrap().success() && nodes.log(3).contains("node 3 was removed from the cluster"), "{}", nodes.log(3));
+    assert!(
+        !nodes.ended(3).unwrap().success() && nodes.log(3).contains("node 3 was removed from the cluster"),
+        "{}",
+        nodes.log(3)
+    );
     nodes.healthy().unwrap();
     assert!(!has_voters(&nodes, 4, 3).contains(&json!(3)));
     assert_eq!(values(&nodes, 4, "t"), [1]);
 }
 
-/// The controller can be removed too. A learner that is dead for long gets no more metadata, and joins again when it returns, also with
-/// another address.
+/// The controller can be removed too. A learner that is dead for long gets no more metadata, and joins again when it
+/// returns, also with another address.
 #[test]
 fn the_controller_is_removed_and_a_dead_learner_returns() {
     let mut nodes = Nodes::running(3).unwrap();

@@ -28,8 +28,10 @@ use tidegate_tests::process;
 /// Sends a request, and again while the cluster has no controller: a busy machine can cause an election at any time.
 #[track_caller]
 fn call(nodes: &Nodes, node: u8, method: &str, target: &str, body: &Value) -> Answer {
-    let is_decided =
-        |answer: &Answer| !["leader-unavailable", "metadata-unavailable", "node-unconfirmed", "starting"].contains(&answer.code().as_str());
+    let is_decided = |answer: &Answer| {
+        !["leader-unavailable", "metadata-unavailable", "node-unconfirmed", "starting"]
+            .contains(&answer.code().as_str())
+    };
     nodes.until(target, || nodes.at.call(node, method, target, body).ok().filter(is_decided)).unwrap()
 }
 
@@ -47,7 +49,11 @@ fn command(nodes: &Nodes, node: u8, words: &str) -> (i32, String) {
     let arguments: Vec<_> = words.split(' ').chain(["--server", &server]).collect();
     // A command prints this line if an election delays the answer.
     let waiting = format!("still waiting for {server}");
-    let run = || process::run(&arguments).ok().map(|(code, out, err)| (code.unwrap_or(-1), out + err.replace(&waiting, "").trim_start()));
+    let run = || {
+        process::run(&arguments)
+            .ok()
+            .map(|(code, out, err)| (code.unwrap_or(-1), out + err.replace(&waiting, "").trim_start()))
+    };
     nodes
         .until(words, || {
             run().filter(|(_, said)| {
@@ -86,7 +92,8 @@ fn place(nodes: &Nodes, topic: &str, partitions: &[&[u8]], config: &Value) {
 #[track_caller]
 fn shift(nodes: &Nodes, topic: &str, partitions: &[&[u8]]) {
     let node = partitions[0][0];
-    let moves: Vec<_> = partitions.iter().enumerate().map(|(n, to)| json!({"topic": topic, "partition": n, "replicas": to})).collect();
+    let moves: Vec<_> =
+        partitions.iter().enumerate().map(|(n, to)| json!({"topic": topic, "partition": n, "replicas": to})).collect();
     must(nodes, node, "POST", "/v1/reassignments", &json!({"partitions": moves}));
 
     let is_placed = |(state, replicas): (&Value, &&[u8])| {
@@ -95,7 +102,12 @@ fn shift(nodes: &Nodes, topic: &str, partitions: &[&[u8]]) {
     };
     let look = || {
         must(nodes, node, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}));
-        nodes.at.look(node, &format!("/v1/topics/{topic}"))?["partitions"].as_array()?.iter().zip(partitions).all(is_placed).then_some(())
+        nodes.at.look(node, &format!("/v1/topics/{topic}"))?["partitions"]
+            .as_array()?
+            .iter()
+            .zip(partitions)
+            .all(is_placed)
+            .then_some(())
     };
     nodes.until("the replicas are in their places", look).unwrap();
 }
@@ -103,7 +115,13 @@ fn shift(nodes: &Nodes, topic: &str, partitions: &[&[u8]]) {
 /// Waits until a node shows a fault with this code, and returns it.
 #[track_caller]
 fn fault(nodes: &Nodes, node: u8, code: &str) -> Value {
-    let look = || nodes.at.look(node, "/v1/cluster")?["health"]["faults"].as_array()?.iter().find(|fault| fault["code"] == code).cloned();
+    let look = || {
+        nodes.at.look(node, "/v1/cluster")?["health"]["faults"]
+            .as_array()?
+            .iter()
+            .find(|fault| fault["code"] == code)
+            .cloned()
+    };
     nodes.until(&format!("node {node} shows the fault {code}"), look).unwrap()
 }
 
@@ -136,11 +154,14 @@ fn a_controller_that_gets_no_calls_steps_aside() {
     let others = [controller % 3 + 1, (controller + 1) % 3 + 1];
     must(&nodes, controller, "PUT", "/v1/topics/t", &json!({"partitions": 1}));
     nodes.network(|network| network.blocked.extend(others.map(|other| [other, controller]))).unwrap();
-    nodes.shows(others[0], "/v1/cluster", |cluster| others.iter().any(|other| cluster["controller"] == *other)).unwrap();
+    nodes
+        .shows(others[0], "/v1/cluster", |cluster| others.iter().any(|other| cluster["controller"] == *other))
+        .unwrap();
     write(&nodes, others[0], "t", &json!(1));
 }
 
-/// After all nodes were killed and started in any order, they have the same metadata, and every partition has a leader and all replicas.
+/// After all nodes were killed and started in any order, they have the same metadata, and every partition has a leader
+/// and all replicas.
 #[test]
 fn all_nodes_are_killed_and_started_in_every_order() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -151,7 +172,11 @@ fn all_nodes_are_killed_and_started_in_every_order() {
         killed.into_iter().try_for_each(|node| nodes.kill(node)).unwrap();
         nodes.start(first).unwrap();
         let is_waiting = |answer: &Answer| answer.code() == "starting" && answer.text().contains("without a majority");
-        nodes.until("one node alone waits", || nodes.at.call(first, "GET", "/readyz", &Value::Null).ok().filter(is_waiting)).unwrap();
+        nodes
+            .until("one node alone waits", || {
+                nodes.at.call(first, "GET", "/readyz", &Value::Null).ok().filter(is_waiting)
+            })
+            .unwrap();
         nodes.start(second).unwrap();
         nodes.shows(second, "/readyz", |_| true).unwrap();
         nodes.start(third).unwrap();

@@ -11,15 +11,19 @@ use super::{call, command, must, values, write};
 /// Waits until partition 0 of `t` has this leader and these in-sync replicas.
 #[track_caller]
 fn has(nodes: &Nodes, node: u8, leader: Option<u8>, in_sync: &[u8]) {
-    let is_meant =
-        |topic: &Value| topic["partitions"][0]["leader"] == json!(leader) && topic["partitions"][0]["in_sync_replicas"] == json!(in_sync);
+    let is_meant = |topic: &Value| {
+        topic["partitions"][0]["leader"] == json!(leader)
+            && topic["partitions"][0]["in_sync_replicas"] == json!(in_sync)
+    };
     nodes.shows(node, "/v1/topics/t", is_meant).unwrap();
 }
 
 /// Begins to move partitions of a topic. Returns the path of the reassignment.
 fn reassign(nodes: &Nodes, topic: &str, replicas: &[&[u8]], throttle: Option<u64>) -> String {
-    let partitions: Vec<_> =
-        (0..).zip(replicas).map(|(index, replicas)| json!({"topic": topic, "partition": index, "replicas": replicas})).collect();
+    let partitions: Vec<_> = (0..)
+        .zip(replicas)
+        .map(|(index, replicas)| json!({"topic": topic, "partition": index, "replicas": replicas}))
+        .collect();
     let mut body = json!({"partitions": partitions});
     if let Some(throttle) = throttle {
         body["throttle_bytes_per_second"] = throttle.into();
@@ -39,10 +43,13 @@ fn topic_on(nodes: &Nodes, replicas: &[u8]) {
 
 /// Waits until the directory of a partition is gone from a node.
 fn is_removed(nodes: &Nodes, node: u8, partition: &str) {
-    nodes.until(&format!("{partition} is removed"), || (!nodes.data(node).join(partition).exists()).then_some(())).unwrap();
+    nodes
+        .until(&format!("{partition} is removed"), || (!nodes.data(node).join(partition).exists()).then_some(()))
+        .unwrap();
 }
 
-/// A node that stops, is drained or is killed gives its partition to the first replica in sync, and gets it back on request or by itself.
+/// A node that stops, is drained or is killed gives its partition to the first replica in sync, and gets it back on
+/// request or by itself.
 #[test]
 fn leaders_move_and_return() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -55,7 +62,8 @@ fn leaders_move_and_return() {
     }
     has(&nodes, 1, Some(2), &[2, 1]);
     let elect = json!({"kind": "preferred", "partitions": [{"topic": "t", "partition": 0}]});
-    let elect = |nodes: &Nodes| must(nodes, 1, "POST", "/v1/leader-elections", &elect)["partitions"][0]["result"].clone();
+    let elect =
+        |nodes: &Nodes| must(nodes, 1, "POST", "/v1/leader-elections", &elect)["partitions"][0]["result"].clone();
     assert_eq!(elect(&nodes), "not-available");
     nodes.start_all().unwrap();
     assert_eq!([elect(&nodes), elect(&nodes)], ["elected", "not-needed"]);
@@ -66,14 +74,20 @@ fn leaders_move_and_return() {
     nodes.kill(2).unwrap();
     has(&nodes, 1, Some(1), &[3, 1]);
     write(&nodes, 1, "t", &json!(3));
-    must(&nodes, 1, "PATCH", "/v1/cluster/config", &json!({"config": {"leader.imbalance.check.interval.seconds": "1"}}));
+    must(
+        &nodes,
+        1,
+        "PATCH",
+        "/v1/cluster/config",
+        &json!({"config": {"leader.imbalance.check.interval.seconds": "1"}}),
+    );
     assert_eq!(command(&nodes, 1, "node undrain 3").0, 0);
     has(&nodes, 1, Some(3), &[3, 1]);
     assert_eq!(values(&nodes, 1, "t"), [1, 2, 3]);
 }
 
-/// A follower that cannot copy leaves the in-sync replicas although its node is online. With too few of them, writes are refused. A replica
-/// that is not in sync leads only after an unclean election, which loses what it lacks.
+/// A follower that cannot copy leaves the in-sync replicas although its node is online. With too few of them, writes
+/// are refused. A replica that is not in sync leads only after an unclean election, which loses what it lacks.
 #[test]
 fn only_an_unclean_election_loses_records() {
     let mut nodes = Nodes::running(3).unwrap();
@@ -114,14 +128,16 @@ fn only_an_unclean_election_loses_records() {
     has(&nodes, 1, Some(4), &[4]);
 }
 
-/// Partitions move from the nodes 1, 2, 3 to 4, 5, 6 while clients write. The old nodes remove their copies, also one that is down
-/// meanwhile.
+/// Partitions move from the nodes 1, 2, 3 to 4, 5, 6 while clients write. The old nodes remove their copies, also one
+/// that is down meanwhile.
 #[test]
 fn partitions_move_to_other_nodes_under_load() {
     let mut nodes = Nodes::running(3).unwrap();
     let load = Load::start(&nodes, &[1, 2]).unwrap();
     must(&nodes, 1, "PUT", "/v1/topics/deleted", &json!({}));
-    nodes.until("node 3 has the topic", || nodes.data(3).join("deleted-0/partition.metadata").exists().then_some(())).unwrap();
+    nodes
+        .until("node 3 has the topic", || nodes.data(3).join("deleted-0/partition.metadata").exists().then_some(()))
+        .unwrap();
     (4..=6).for_each(|node| _ = nodes.set(node, "process.roles", "broker"));
     nodes.start_all().unwrap();
     load.progresses(&nodes).unwrap();
@@ -133,7 +149,9 @@ fn partitions_move_to_other_nodes_under_load() {
     assert_eq!(topic["partitions"][1]["replicas"], json!([5, 6, 4]));
     load.progresses(&nodes).unwrap();
     nodes.start_all().unwrap();
-    (1..=3).for_each(|node| [&format!("{TOPIC}-0"), "deleted-0"].into_iter().for_each(|partition| is_removed(&nodes, node, partition)));
+    (1..=3).for_each(|node| {
+        [&format!("{TOPIC}-0"), "deleted-0"].into_iter().for_each(|partition| is_removed(&nodes, node, partition))
+    });
     load.check(&nodes, 4).unwrap();
 }
 
@@ -147,7 +165,13 @@ fn a_throttled_move_is_cancelled() {
     let path = reassign(&nodes, "t", &[&[2]], Some(1_024));
     let size = || std::fs::metadata(nodes.data(2).join("t-0/00000000000000000000.log")).map_or(0, |file| file.len());
     nodes.until("the first part is copied", || (size() > 0).then_some(())).unwrap();
-    let again = call(&nodes, 2, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2]}]}));
+    let again = call(
+        &nodes,
+        2,
+        "POST",
+        "/v1/reassignments",
+        &json!({"partitions": [{"topic": "t", "partition": 0, "replicas": [1, 2]}]}),
+    );
     assert_eq!((again.status, again.code().as_str()), (409, "reassignment-in-progress"));
     write(&nodes, 1, "t", &json!(4));
     let moving = json!([{"topic": "t", "partition": 0, "from": [1], "to": [2], "waiting_for": [2]}]);

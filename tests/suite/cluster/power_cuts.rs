@@ -27,8 +27,8 @@ pub(super) fn until_journal_accepts(nodes: &Nodes, node: u8) {
     nodes.until("the journal accepts appends", accepts).unwrap();
 }
 
-/// Records that only the journal has on the disk survive power cuts, also after its files were reused. Until the next start `log verify`
-/// names them; after a clean stop the segments are whole.
+/// Records that only the journal has on the disk survive power cuts, also after its files were reused. Until the next
+/// start `log verify` names them; after a clean stop the segments are whole.
 #[test]
 fn the_journal_survives_power_cuts() {
     let mut nodes = Nodes::new(1).unwrap();
@@ -43,7 +43,9 @@ fn the_journal_survives_power_cuts() {
     let mut written = 0;
     for records in [1, 20, 33] {
         until_journal_accepts(&nodes, 1);
-        for (value, partition) in (written..written + records).flat_map(|value| (0..8).map(move |partition| (value, partition))) {
+        for (value, partition) in
+            (written..written + records).flat_map(|value| (0..8).map(move |partition| (value, partition)))
+        {
             super::must(
                 &nodes,
                 1,
@@ -57,8 +59,15 @@ fn the_journal_survives_power_cuts() {
         assert!(verify(&disks).contains("are only in the journal") || records > 1, "the segments were on the disk");
         nodes.start_all().unwrap();
         for partition in 0..8 {
-            let page = super::must(&nodes, 1, "GET", &format!("/v1/topics/t/partitions/{partition}/records?offset=0"), &Value::Null);
-            let values: Vec<_> = page["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect();
+            let page = super::must(
+                &nodes,
+                1,
+                "GET",
+                &format!("/v1/topics/t/partitions/{partition}/records?offset=0"),
+                &Value::Null,
+            );
+            let values: Vec<_> =
+                page["records"].as_array().unwrap().iter().map(|record| record["value"].clone()).collect();
             assert_eq!(values, (0..written).collect::<Vec<_>>());
         }
     }
@@ -83,7 +92,8 @@ fn the_log_survives_power_cuts() {
     nodes.same_metadata().unwrap();
 }
 
-/// Acknowledged records are on the disks of the followers too: they survive a power cut after which the leader does not return.
+/// Acknowledged records are on the disks of the followers too: they survive a power cut after which the leader does not
+/// return.
 #[test]
 fn followers_have_synced_what_is_acknowledged() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -100,8 +110,8 @@ fn followers_have_synced_what_is_acknowledged() {
     assert_eq!(super::values(&nodes, leader % 3 + 1, "t"), written);
 }
 
-/// A node that has voted does not vote for a lesser candidate of the same term after a power cut. The candidates are this test, because a
-/// real winner would send an entry at once, whose sync covers the vote too.
+/// A node that has voted does not vote for a lesser candidate of the same term after a power cut. The candidates are
+/// this test, because a real winner would send an entry at once, whose sync covers the vote too.
 #[test]
 fn a_vote_survives_a_power_cut() {
     let mut nodes = Nodes::new(2).unwrap();
@@ -116,7 +126,9 @@ fn a_vote_survives_a_power_cut() {
     let is_granted = |nodes: &Nodes, candidate: u64| {
         let from = NodeIdentity { node_id: NodeId::new(candidate), store_id: uuid::Uuid::nil() };
         let node = nodes.until("the node answers", || send(Kind::Hello, from, from, Value::Null)).unwrap().from;
-        let reply = send(Kind::RaftVote, from, node, json!({"vote": {"term": 7, "node": candidate, "committed": false}})).unwrap();
+        let reply =
+            send(Kind::RaftVote, from, node, json!({"vote": {"term": 7, "node": candidate, "committed": false}}))
+                .unwrap();
         serde_json::from_slice::<Value>(&reply.result.unwrap()).unwrap()["granted"] == true
     };
     nodes.start(1).unwrap();

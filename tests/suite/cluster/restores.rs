@@ -31,9 +31,11 @@ impl Member {
         let path = format!("/v1/groups/{}/members/m", self.group);
         let answer = match &self.cursor {
             Value::Null => self.caller.call("PUT", &path, &json!({"topics": ["t"]})),
-            cursor => {
-                self.caller.call("POST", &format!("{path}/poll"), &json!({"cursor": cursor, "max_records": self.pace, "max_wait_ms": 0}))
-            }
+            cursor => self.caller.call(
+                "POST",
+                &format!("{path}/poll"),
+                &json!({"cursor": cursor, "max_records": self.pace, "max_wait_ms": 0}),
+            ),
         };
         let answer = answer.unwrap();
         if answer.status < 500 {
@@ -73,7 +75,8 @@ impl Readers {
 fn start() -> (Nodes, Caller) {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.start_with_accounts().unwrap();
-    let admin = Caller::anonymous(nodes.at.client(1)).with(nodes.at.authorization.unwrap().trim_start_matches("Bearer "));
+    let admin =
+        Caller::anonymous(nodes.at.client(1)).with(nodes.at.authorization.unwrap().trim_start_matches("Bearer "));
     (nodes, admin)
 }
 
@@ -103,7 +106,8 @@ fn back_up_under_load(nodes: &Nodes, admin: &Caller, writer: &Caller, readers: &
     for partition in 0..PARTITIONS {
         nodes.until("a record is written", || writer.write(partition, &format!("lost-{partition}")).ok()).unwrap();
     }
-    let has_lost = |readers: &Readers| (0..PARTITIONS).all(|partition| readers.streamed.contains(&format!("lost-{partition}")));
+    let has_lost =
+        |readers: &Readers| (0..PARTITIONS).all(|partition| readers.streamed.contains(&format!("lost-{partition}")));
     step_until(nodes, readers, has_lost);
 }
 
@@ -115,21 +119,24 @@ fn step_until(nodes: &Nodes, readers: &mut Readers, is_done: impl Fn(&Readers) -
     nodes.until("the readers have all that they need", step).unwrap();
 }
 
-/// Kills a restore when it has written to its first partition. A proxy holds each request back, so it is far from its end.
+/// Kills a restore when it has written to its first partition. A proxy holds each request back, so it is far from its
+/// end.
 fn kill_a_restore(nodes: &Nodes, admin: &Caller, vault: &Vault) {
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let proxy = runtime.block_on(Proxy::start(admin.address, 1)).unwrap();
     proxy.set_faults(Faults { delayed: 1_000, delay: Duration::from_millis(300), ..Faults::default() });
     let slow = Caller { address: proxy.address(), ..admin.clone() };
 
-    let mut restore = vault.command(&slow, "restore --key-file right").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    let mut restore =
+        vault.command(&slow, "restore --key-file right").stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     let begun = nodes.shows(1, "/v1/topics/t", |topic| topic["partitions"][0]["latest_offset"].as_u64() > Some(0));
     restore.kill().unwrap();
     restore.wait().unwrap();
     begun.unwrap();
 }
 
-/// Three groups and a stream get each record of the new cluster. The stream gets none twice, and is told of those that are lost.
+/// Three groups and a stream get each record of the new cluster. The stream gets none twice, and is told of those that
+/// are lost.
 #[test]
 fn all_readers_go_on_in_a_new_cluster() {
     let vault = Vault::new();
@@ -150,23 +157,32 @@ fn all_readers_go_on_in_a_new_cluster() {
         member.pace = 500;
     }
     kill_a_restore(&new, &admin, &vault);
-    new.until("a write is refused", || writer.write(0, "early").unwrap_err().to_string().contains("topic-restoring").then_some(()))
-        .unwrap();
+    new.until("a write is refused", || {
+        writer.write(0, "early").unwrap_err().to_string().contains("topic-restoring").then_some(())
+    })
+    .unwrap();
     step_until(&new, &mut readers, have_joined);
     vault.expect(&admin, "restore --key-file right", 0, "");
 
     // New records take the offsets of all lost ones.
-    let records = (0..readers.streamed.len() + 40).map(|n| json!({"partition": n % PARTITIONS as usize, "value": format!("new-{n}")}));
+    let records = (0..readers.streamed.len() + 40)
+        .map(|n| json!({"partition": n % PARTITIONS as usize, "value": format!("new-{n}")}));
     writer.must("POST", "/v1/topics/t/records", &json!({"records": Vec::from_iter(records)})).unwrap();
     let all = BTreeSet::from_iter(new.until("the topic is read", || admin.stream("at=earliest").ok()).unwrap().events);
     let has_streamed = |readers: &Readers| BTreeSet::from_iter(readers.streamed.clone()).is_superset(&all);
-    step_until(&new, &mut readers, |readers| has_streamed(readers) && readers.members.iter().all(|member| member.seen.is_superset(&all)));
+    step_until(&new, &mut readers, |readers| {
+        has_streamed(readers) && readers.members.iter().all(|member| member.seen.is_superset(&all))
+    });
 
     let gaps: Vec<_> = readers.streamed.iter().filter(|event| event.starts_with("truncation")).collect();
     println!("each reader has all {} records; the stream was told of {gaps:?}", all.len());
     assert_eq!(gaps.len(), PARTITIONS as usize);
     assert_eq!(readers.streamed.iter().filter(|event| all.contains(*event)).count(), all.len());
-    let refusals = [writer.stream("").map(drop), readers.page.write(0, "no"), readers.members[0].caller.consume("g3").map(drop)];
-    assert!(refusals.iter().all(|it| it.as_ref().is_err_and(|error| error.to_string().contains("forbidden"))), "{refusals:?}");
+    let refusals =
+        [writer.stream("").map(drop), readers.page.write(0, "no"), readers.members[0].caller.consume("g3").map(drop)];
+    assert!(
+        refusals.iter().all(|it| it.as_ref().is_err_and(|error| error.to_string().contains("forbidden"))),
+        "{refusals:?}"
+    );
     new.same_metadata().unwrap();
 }

@@ -25,7 +25,9 @@ fn a_node_that_is_cut_off_answers_nothing_from_the_past() {
     let mut socket = Socket::open(address, false).unwrap();
     socket.send(&json!({"op": "hello"})).unwrap();
     let at = nodes.at;
-    let poll = std::thread::spawn(move || at.call(isolated, "GET", &format!("{RECORDS}?offset=0&max_wait_ms=30000"), &Value::Null));
+    let poll = std::thread::spawn(move || {
+        at.call(isolated, "GET", &format!("{RECORDS}?offset=0&max_wait_ms=30000"), &Value::Null)
+    });
     let member = must(&nodes, isolated, "PUT", "/v1/groups/g/members/m", &json!({"topics": ["t"]}));
     let body = json!({"cursor": member["cursor"], "max_wait_ms": 30_000});
     let group_poll = std::thread::spawn(move || at.call(isolated, "POST", "/v1/groups/g/members/m/poll", &body));
@@ -70,11 +72,16 @@ fn a_revoked_key_works_on_no_node() {
     (1..=3).for_each(|node| nodes.start(node).unwrap());
     let admin = nodes.until("there is a key", || {
         let mut admins = (1..=3).filter_map(|node| Caller::admin(nodes.at.client(node), &nodes.data(node)).ok());
-        admins.find(|admin| admin.must("GET", "/v1/cluster", &Value::Null).is_ok_and(|cluster| cluster["voters"] == json!([1, 2, 3])))
+        admins.find(|admin| {
+            admin.must("GET", "/v1/cluster", &Value::Null).is_ok_and(|cluster| cluster["voters"] == json!([1, 2, 3]))
+        })
     });
     let admin = admin.unwrap();
-    let key = nodes.until("a second key", || admin.must("POST", "/v1/security/users/admin/keys", &json!({})).ok()).unwrap();
-    let controller = nodes.until("a controller", || admin.must("GET", "/v1/cluster", &Value::Null).ok()?["controller"].as_u64()).unwrap();
+    let key =
+        nodes.until("a second key", || admin.must("POST", "/v1/security/users/admin/keys", &json!({})).ok()).unwrap();
+    let controller = nodes
+        .until("a controller", || admin.must("GET", "/v1/cluster", &Value::Null).ok()?["controller"].as_u64())
+        .unwrap();
     let controller = u8::try_from(controller).unwrap();
     let [fenced, other] = others(controller);
     let thief = Caller { address: nodes.at.client(fenced), token: key["token"].as_str().unwrap().to_owned() };
@@ -84,7 +91,8 @@ fn a_revoked_key_works_on_no_node() {
     let admin = Caller { address: nodes.at.client(other), ..admin };
     let revoke = || admin.call("DELETE", &format!("/v1/security/tokens/{}", key["id"].as_str()?), &Value::Null).ok();
     nodes.until("the key is revoked", || revoke().filter(|answer| answer.status < 500)).unwrap();
-    let refused = || thief.call("GET", "/v1/topics", &Value::Null).ok().filter(|answer| [401, 503].contains(&answer.status));
+    let refused =
+        || thief.call("GET", "/v1/topics", &Value::Null).ok().filter(|answer| [401, 503].contains(&answer.status));
     nodes.until("the key is refused", refused).unwrap();
 }
 
@@ -96,19 +104,24 @@ fn reads_write_no_metadata() {
     must(&nodes, 1, "PUT", "/v1/topics/t", &json!({}));
     let before = version();
     for node in (1..=3).cycle().take(60) {
-        assert_eq!(call(&nodes, node, "GET", &format!("{RECORDS}?offset=1000"), &Value::Null).code(), "offset-out-of-range");
+        assert_eq!(
+            call(&nodes, node, "GET", &format!("{RECORDS}?offset=1000"), &Value::Null).code(),
+            "offset-out-of-range"
+        );
     }
     assert!(version() - before < 30, "each read has written an entry");
 }
 
-/// Each sync on each node takes longer than an election may. The cluster changes its metadata, and elects another controller.
+/// Each sync on each node takes longer than an election may. The cluster changes its metadata, and elects another
+/// controller.
 #[test]
 fn slow_is_not_dead() {
     let mut nodes = Nodes::new(3).unwrap();
     let controller = nodes.start_all().unwrap();
     let [other, _] = others(controller);
     must(&nodes, other, "PUT", "/v1/topics/t", &json!({}));
-    let slow: Option<Vec<_>> = (1..=3).map(|node| ChangedSyncs::slow(nodes.pid(node), Duration::from_millis(900))).collect();
+    let slow: Option<Vec<_>> =
+        (1..=3).map(|node| ChangedSyncs::slow(nodes.pid(node), Duration::from_millis(900))).collect();
     let Some(_slow) = slow else { return };
 
     must(&nodes, other, "PATCH", "/v1/topics/t", &json!({"config": {"retention.ms": "1000000"}}));

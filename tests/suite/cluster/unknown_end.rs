@@ -1,4 +1,5 @@
-//! A new leader below `min.insync.replicas` serves the records below its high watermark, and does not name that offset as the end.
+//! A new leader below `min.insync.replicas` serves the records below its high watermark, and does not name that offset
+//! as the end.
 
 use std::fs;
 use std::path::Path;
@@ -9,7 +10,8 @@ use tidegate_tests::nodes::Nodes;
 
 use super::{command, fault, must, place, write};
 
-/// Node 2 becomes the only replica left, and has forgotten that the records were acknowledged. Returns the end of the log.
+/// Node 2 becomes the only replica left, and has forgotten that the records were acknowledged. Returns the end of the
+/// log.
 fn elect_forgetful_replica(nodes: &mut Nodes) -> u64 {
     place(nodes, "t", &[&[3, 2]], &json!({}));
     (0..3).for_each(|n| write(nodes, 3, "t", &json!(n)));
@@ -23,7 +25,13 @@ fn elect_forgetful_replica(nodes: &mut Nodes) -> u64 {
     nodes.shows(2, "/readyz", |_| true).unwrap();
 
     fault(nodes, 2, "no-leader");
-    must(nodes, 2, "POST", "/v1/leader-elections", &json!({"kind": "unclean", "partitions": [{"topic": "t", "partition": 0}]}));
+    must(
+        nodes,
+        2,
+        "POST",
+        "/v1/leader-elections",
+        &json!({"kind": "unclean", "partitions": [{"topic": "t", "partition": 0}]}),
+    );
     fault(nodes, 1, "not-enough-replicas");
     end
 }
@@ -35,7 +43,10 @@ fn answers(nodes: &Nodes, node: u8, end: u64) -> Value {
 
     let group = format!("/v1/groups/new-{node}");
     must(nodes, node, "PUT", &format!("{group}/members/m"), &json!({"topics": ["t"], "offset_reset": "latest"}));
-    let reset = nodes.at.call(node, "POST", "/v1/groups/reset/offsets/reset", &json!({"topics": ["t"], "at": "latest"})).unwrap();
+    let reset = nodes
+        .at
+        .call(node, "POST", "/v1/groups/reset/offsets/reset", &json!({"topics": ["t"], "at": "latest"}))
+        .unwrap();
 
     json!({
         "description": get("").json()["partitions"][0]["latest_offset"],
@@ -91,10 +102,14 @@ fn a_leader_that_does_not_know_the_end_names_none() {
         "reset": 503,
     });
     for node in [1, 2] {
-        assert_eq!((answers(&nodes, node, end), wrong_commands(&nodes, node, scratch.path())), (expected.clone(), Vec::new()));
+        assert_eq!(
+            (answers(&nodes, node, end), wrong_commands(&nodes, node, scratch.path())),
+            (expected.clone(), Vec::new())
+        );
     }
 
-    let streams = [1, 2].map(|node| Stream::open(nodes.at.client(node), "/v1/topics/t/stream?at=earliest", "").unwrap());
+    let streams =
+        [1, 2].map(|node| Stream::open(nodes.at.client(node), "/v1/topics/t/stream?at=earliest", "").unwrap());
     nodes.start(3).unwrap();
     for mut stream in streams {
         let frames = std::iter::repeat_with(|| stream.frame().unwrap()).take_while(|frame| frame["op"] != "caught_up");

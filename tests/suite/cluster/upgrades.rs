@@ -28,15 +28,23 @@ fn a_directory_of_cluster_version_1_is_upgraded_in_place() {
     assert_eq!(call(&nodes, 1, "POST", "/v1/nodes/1/drain", &Value::Null).code(), "cluster-change-refused");
     nodes.start(2).unwrap();
     nodes.logs(2, "run `tidegate cluster upgrade finalize` first").unwrap();
-    assert!(command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 6; there is nothing to finalize"));
+    assert!(
+        command(&nodes, 1, "cluster upgrade finalize").1.starts_with("cluster version 6; there is nothing to finalize")
+    );
     nodes.healthy().unwrap();
-    must(&nodes, 2, "POST", "/v1/reassignments", &json!({"partitions": [{"topic": "prices", "partition": 0, "replicas": [2]}]}));
+    must(
+        &nodes,
+        2,
+        "POST",
+        "/v1/reassignments",
+        &json!({"partitions": [{"topic": "prices", "partition": 0, "replicas": [2]}]}),
+    );
     nodes.shows(2, "/v1/topics/prices", |topic| topic["partitions"][0]["leader"] == 2).unwrap();
     assert_eq!(values(&nodes, 2, "prices"), [3, 4]);
 }
 
-/// The directories of three nodes of cluster version 2 are opened. They were made at other addresses, so the nodes find each other by
-/// `peer.routes`, and then store their new addresses.
+/// The directories of three nodes of cluster version 2 are opened. They were made at other addresses, so the nodes find
+/// each other by `peer.routes`, and then store their new addresses.
 #[test]
 fn directories_of_cluster_version_2_are_opened() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -51,7 +59,8 @@ fn directories_of_cluster_version_2_are_opened() {
     nodes.same_metadata().unwrap();
 }
 
-/// The directories of three nodes of cluster version 5 are opened. Node 3 was killed before the last record, and is not elected.
+/// The directories of three nodes of cluster version 5 are opened. Node 3 was killed before the last record, and is not
+/// elected.
 #[test]
 fn directories_of_cluster_version_5_are_opened() {
     let mut nodes = Nodes::new(3).unwrap();
@@ -64,7 +73,8 @@ fn directories_of_cluster_version_5_are_opened() {
     nodes.same_metadata().unwrap();
 }
 
-/// The journal is first used when the upgrade is finalized. Until then the directory keeps the format of the previous program.
+/// The journal is first used when the upgrade is finalized. Until then the directory keeps the format of the previous
+/// program.
 #[test]
 fn the_journal_waits_for_the_finalized_upgrade() {
     let mut nodes = Nodes::new(1).unwrap();
@@ -93,12 +103,22 @@ fn a_directory_with_a_journal_is_opened() {
 fn a_directory_with_accounts_is_opened() {
     let data = tempfile::tempdir().unwrap();
     copy_directory(&fixture("data-directory-accounts"), data.path());
-    let node = Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
+    let node =
+        Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
     let admin = Caller::admin(node.address(), data.path()).unwrap();
-    assert_eq!(admin.must("GET", "/v1/security/quotas", &Value::Null).unwrap()["items"][0]["rate"], json!({"in_flight": 5}));
+    assert_eq!(
+        admin.must("GET", "/v1/security/quotas", &Value::Null).unwrap()["items"][0]["rate"],
+        json!({"in_flight": 5})
+    );
     assert_eq!(admin.must("GET", "/v1/security/tokens", &Value::Null).unwrap()["items"].as_array().unwrap().len(), 2);
     // The user and password are `alice:a password`.
-    let status = |topic| Request::get(topic).header("authorization", "Basic YWxpY2U6YSBwYXNzd29yZA==").send(node.address()).unwrap().status;
+    let status = |topic| {
+        Request::get(topic)
+            .header("authorization", "Basic YWxpY2U6YSBwYXNzd29yZA==")
+            .send(node.address())
+            .unwrap()
+            .status
+    };
     assert_eq!(["/v1/topics/orders", "/v1/topics/other"].map(status), [200, 403]);
 }
 
@@ -107,7 +127,8 @@ fn a_directory_with_accounts_is_opened() {
 fn a_directory_of_cluster_version_6_is_opened() {
     let data = tempfile::tempdir().unwrap();
     copy_directory(&fixture("data-directory-6"), data.path());
-    let node = Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
+    let node =
+        Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
     let admin = Caller::admin(node.address(), data.path()).unwrap();
 
     assert_eq!(admin.stream("cursor=AgEAAQD17fp2").unwrap().events, ["b"]);
@@ -115,7 +136,8 @@ fn a_directory_of_cluster_version_6_is_opened() {
     assert!(admin.must("GET", "/v1/security/producers", &Value::Null).unwrap().to_string().contains("meter"));
 }
 
-/// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way. Then it is upgraded for good.
+/// A cluster of the program in `PREVIOUS` is upgraded node by node under load, and goes back the same way. Then it is
+/// upgraded for good.
 #[test]
 #[ignore = "needs the previous build: make test-outside"]
 fn the_previous_program_works_beside_this_one() {
@@ -124,8 +146,8 @@ fn the_previous_program_works_beside_this_one() {
     let current = std::mem::replace(&mut nodes.program, previous.clone());
     nodes.start_all().unwrap();
     let (_, plan) = command(&nodes, 1, "cluster upgrade plan");
-    let is_recent =
-        (Versions::SUPPORTED.max - 1..=Versions::SUPPORTED.max).any(|version| plan.starts_with(&format!("cluster version {version};")));
+    let is_recent = (Versions::SUPPORTED.max - 1..=Versions::SUPPORTED.max)
+        .any(|version| plan.starts_with(&format!("cluster version {version};")));
     assert!(is_recent, "the previous build is too old: {plan}");
 
     let load = Load::start(&nodes, &[1, 2, 3]).unwrap();

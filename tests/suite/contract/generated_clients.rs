@@ -1,5 +1,5 @@
-//! Clients that common generators create from the OpenAPI document. They compile, and a program with them works against this node and
-//! against a later release (see [`tidegate_tests::later`]).
+//! Clients that common generators create from the OpenAPI document. They compile, and a program with them works against
+//! this node and against a later release (see [`tidegate_tests::later`]).
 
 use std::path::Path;
 use std::process::Command;
@@ -17,7 +17,8 @@ fn account(later: &str) -> String {
     )
 }
 
-/// Creates the client of a language and runs its program against a node, and against a later release in front of the node.
+/// Creates the client of a language and runs its program against a node, and against a later release in front of the
+/// node.
 fn try_client(language: &str) {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
@@ -68,7 +69,13 @@ fn accept_is_ignored() {
     assert_eq!(send(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#)).status, 201);
     assert_eq!(send(Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#)).status, 200);
     for path in ["records?offset=0", "records/0", "batches?offset=0"] {
-        for accept in ["application/problem+json", "application/octet-stream", "application/json", "text/plain;q=0.1", "application/xml"] {
+        for accept in [
+            "application/problem+json",
+            "application/octet-stream",
+            "application/json",
+            "text/plain;q=0.1",
+            "application/xml",
+        ] {
             let answer = send(Request::get(&format!("/v1/topics/t/partitions/0/{path}")).header("accept", accept));
             assert_eq!(answer.status, 200, "{path} as {accept}: {}", answer.text());
         }

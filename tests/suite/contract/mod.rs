@@ -1,5 +1,5 @@
-//! The OpenAPI document for other tools: a linter finds no problem, its copy in OpenAPI 3.0.3 is current and valid, and it breaks no client
-//! of the last release. (The crate `api` tests that the document matches the handlers.)
+//! The OpenAPI document for other tools: a linter finds no problem, its copy in OpenAPI 3.0.3 is current and valid, and
+//! it breaks no client of the last release. (The crate `api` tests that the document matches the handlers.)
 
 mod bad_requests;
 mod generated_clients;
@@ -12,7 +12,8 @@ use std::process::{Command, Output};
 
 use tidegate_tests::oracle::{node_folder, program, root};
 
-const COMMON_FIELDS: [&str; 9] = ["type", "title", "status", "detail", "instance", "code", "request_id", "retryable", "side_effects"];
+const COMMON_FIELDS: [&str; 9] =
+    ["type", "title", "status", "detail", "instance", "code", "request_id", "retryable", "side_effects"];
 
 fn python(arguments: &[&str]) -> Output {
     let mut command = Command::new(program("python").unwrap());
@@ -36,7 +37,8 @@ fn lint(node: &Path, document: &Path) -> (u64, String) {
         .unwrap();
     // Errors in redocly's own configuration go to standard error.
     assert!(!String::from_utf8_lossy(&output.stderr).contains("Your config has"), "{}", said(&output));
-    let report: serde_json::Value = serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", said(&output)));
+    let report: serde_json::Value =
+        serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{}", said(&output)));
     let count = |kind: &str| report["totals"][kind].as_u64().unwrap();
     (count("errors") + count("warnings") + count("ignored"), said(&output))
 }
@@ -48,7 +50,9 @@ fn a_linter_finds_nothing() {
     let contract = root().join("openapi/openapi.json");
     let scratch = tempfile::tempdir().unwrap();
     let broken = scratch.path().join("openapi.json");
-    let text = std::fs::read_to_string(&contract).unwrap().replace(r#""operationId": "getMetrics""#, r#""operationId": "getLiveness""#);
+    let text = std::fs::read_to_string(&contract)
+        .unwrap()
+        .replace(r#""operationId": "getMetrics""#, r#""operationId": "getLiveness""#);
     std::fs::write(&broken, text).unwrap();
     assert_eq!(lint(&node, &broken).0, 1, "it can find something");
     let (found, report) = lint(&node, &contract);
@@ -73,7 +77,8 @@ fn breaking_changes_are_listed() {
     assert!(compared.status.success(), "{}", said(&compared));
 }
 
-/// The comparison finds breaking changes and accepts others, and the conversion to 3.0.3 loses nothing without an error.
+/// The comparison finds breaking changes and accepts others, and the conversion to 3.0.3 loses nothing without an
+/// error.
 #[test]
 fn the_tools_can_fail() {
     let tested = python(&["-m", "unittest", "-q", "test_tools"]);
@@ -82,7 +87,8 @@ fn the_tools_can_fail() {
     assert!(report.contains("OK") && !report.contains("Ran 0 tests"), "{report}");
 }
 
-/// The fields that the crate `api` adds to problems, found in its source: `.with("topic", …)`, `.with_some("index", …)`.
+/// The fields that the crate `api` adds to problems, found in its source: `.with("topic", …)`,
+/// `.with_some("index", …)`.
 fn written_fields(folder: &Path, fields: &mut BTreeSet<String>) {
     for entry in std::fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
@@ -108,6 +114,7 @@ fn the_problem_schema_is_complete() {
     assert!(fields.contains("earliest_offset") && fields.contains("did_you_mean"), "{fields:?}");
     let unnamed: Vec<_> = fields.iter().filter(|field| !named.contains_key(*field)).collect();
     assert!(unnamed.is_empty(), "api/src/schemas/problem.rs does not name {unnamed:?}");
-    let unwritten: Vec<_> = named.keys().filter(|field| !fields.contains(*field) && !COMMON_FIELDS.contains(&field.as_str())).collect();
+    let unwritten: Vec<_> =
+        named.keys().filter(|field| !fields.contains(*field) && !COMMON_FIELDS.contains(&field.as_str())).collect();
     assert!(unwritten.is_empty(), "no problem has {unwritten:?}");
 }

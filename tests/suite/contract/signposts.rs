@@ -22,11 +22,20 @@ fn problems_name_the_right_request() {
         (records(r#"[{"value":1}]"#), r#"; wrap it: {"records":[…]}"#),
         (records("{\"value\":1}\n{\"value\":2}\n"), "one record a line to POST /v1/topics/t/records/stream"),
         (records("{records:[{value:1}]}"), "put single quotes around the body"),
-        (records(r#"{"temperature":21}"#), r#"wrap it: {"records":[{"value":…}]}; or send it as it is to POST /v1/topics/t/values"#),
+        (
+            records(r#"{"temperature":21}"#),
+            r#"wrap it: {"records":[{"value":…}]}; or send it as it is to POST /v1/topics/t/values"#,
+        ),
         (records("hello"), "POST /v1/topics/t/raw"),
         (records(""), r#"the body is empty, and should be {"records":[…]}"#),
-        (Request::new("POST", "/v1/topics/t/records").header("content-type", "text/plain").body("x"), "POST /v1/topics/t/raw"),
-        (Request::json("/v1/topics/nowhere/records", r#"{"records":[{"value":1}]}"#), "; PUT /v1/topics/nowhere creates it"),
+        (
+            Request::new("POST", "/v1/topics/t/records").header("content-type", "text/plain").body("x"),
+            "POST /v1/topics/t/raw",
+        ),
+        (
+            Request::json("/v1/topics/nowhere/records", r#"{"records":[{"value":1}]}"#),
+            "; PUT /v1/topics/nowhere creates it",
+        ),
         (
             Request::get("/v1/topics/t/records"),
             "the path takes POST; records are read by partition: GET /v1/topics/t/partitions/0/records?offset=0",
@@ -42,7 +51,10 @@ fn problems_name_the_right_request() {
         (lines(r#"{"records":[{"value":1}]}"#), "line 1, column 12: there is no such field; each line is one record"),
         (lines("{\"value\":1}{\"value\":2}"), "with --data-binary"),
         (lines("{\"value\":1}\n\n  {\"value\":}\n"), "line 3, column 12: "),
-        (lines("{\"value\":1}\n21 degrees\n"), "line 2, column 1: an object is expected here; lines of text are sent with"),
+        (
+            lines("{\"value\":1}\n21 degrees\n"),
+            "line 2, column 1: an object is expected here; lines of text are sent with",
+        ),
         (lines("{\"value\":1}\n{\"valeu\":2}\n"), "line 2, column 10: there is no such field"),
         (lines("{\"value\":1}\n{\"value\":2,\"text\":\"\"}\n"), "line 2: a record has exactly one of"),
     ];

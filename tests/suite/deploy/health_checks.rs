@@ -20,7 +20,11 @@ const fn check(sender: &'static str, healthy: std::ops::RangeInclusive<u16>, hea
 const CHECKS: [Check; 13] = [
     check("HAProxy: option httpchk", 200..=399, &["OPTIONS / HTTP/1.0"]),
     check("HAProxy: option httpchk /readyz", 200..=399, &["OPTIONS /readyz HTTP/1.0"]),
-    check("HAProxy: http-check send meth GET uri /readyz ver HTTP/1.1", 200..=399, &["GET /readyz HTTP/1.1", "connection: close"]),
+    check(
+        "HAProxy: http-check send meth GET uri /readyz ver HTTP/1.1",
+        200..=399,
+        &["GET /readyz HTTP/1.1", "connection: close"],
+    ),
     check(
         "AWS: Application Load Balancer",
         200..=200,
@@ -32,15 +36,47 @@ const CHECKS: [Check; 13] = [
             "Accept-Encoding: gzip, compressed",
         ],
     ),
-    check("Google Cloud", 200..=200, &["GET / HTTP/1.1", "Host: 10.128.0.2", "User-Agent: GoogleHC/1.0", "Connection: Keep-alive"]),
-    check("Kubernetes: httpGet", 200..=399, &["GET /readyz HTTP/1.1", "Host: 10.1.0.9:8080", "User-Agent: kube-probe/1.34", "Accept: */*"]),
-    check("Envoy: the name of the cluster", 200..=200, &["GET /readyz HTTP/1.1", "host: log_cluster", "user-agent: Envoy/HC"]),
-    check("Istio", 200..=200, &["GET /readyz HTTP/1.1", "host: outbound|8080||log.example.com", "user-agent: Envoy/HC"]),
-    check("Traefik", 200..=399, &["GET /readyz HTTP/1.1", "Host: node1.example.com:8080", "User-Agent: Go-http-client/1.1"]),
-    check("NGINX Plus: the name of the upstream", 200..=399, &["GET / HTTP/1.0", "Host: log_backend", "Connection: close"]),
+    check(
+        "Google Cloud",
+        200..=200,
+        &["GET / HTTP/1.1", "Host: 10.128.0.2", "User-Agent: GoogleHC/1.0", "Connection: Keep-alive"],
+    ),
+    check(
+        "Kubernetes: httpGet",
+        200..=399,
+        &["GET /readyz HTTP/1.1", "Host: 10.1.0.9:8080", "User-Agent: kube-probe/1.34", "Accept: */*"],
+    ),
+    check(
+        "Envoy: the name of the cluster",
+        200..=200,
+        &["GET /readyz HTTP/1.1", "host: log_cluster", "user-agent: Envoy/HC"],
+    ),
+    check(
+        "Istio",
+        200..=200,
+        &["GET /readyz HTTP/1.1", "host: outbound|8080||log.example.com", "user-agent: Envoy/HC"],
+    ),
+    check(
+        "Traefik",
+        200..=399,
+        &["GET /readyz HTTP/1.1", "Host: node1.example.com:8080", "User-Agent: Go-http-client/1.1"],
+    ),
+    check(
+        "NGINX Plus: the name of the upstream",
+        200..=399,
+        &["GET / HTTP/1.0", "Host: log_backend", "Connection: close"],
+    ),
     check("Apache httpd: hcmethod=OPTIONS", 200..=399, &["OPTIONS * HTTP/1.0", "Host: node1.example.com:8080"]),
-    check("Consul", 200..=299, &["GET /readyz HTTP/1.1", "Host: node1.example.com:8080", "User-Agent: Consul Health Check"]),
-    check("wget --spider", 200..=200, &["HEAD /readyz HTTP/1.1", "Host: localhost:8080", "User-Agent: Wget/1.21.3", "Accept: */*"]),
+    check(
+        "Consul",
+        200..=299,
+        &["GET /readyz HTTP/1.1", "Host: node1.example.com:8080", "User-Agent: Consul Health Check"],
+    ),
+    check(
+        "wget --spider",
+        200..=200,
+        &["HEAD /readyz HTTP/1.1", "Host: localhost:8080", "User-Agent: Wget/1.21.3", "Accept: */*"],
+    ),
 ];
 
 /// The checks pass if the node is ready, and fail while it starts. Over HTTP/2 the status is the same.

@@ -1,5 +1,5 @@
-//! The files in `deploy/`: image, Compose, systemd unit, dashboard and alerts. These tests need none of those programs: they compare each
-//! file with the flags, keys and metrics of the binary. [`proxies`] does run the proxies.
+//! The files in `deploy/`: image, Compose, systemd unit, dashboard and alerts. These tests need none of those programs:
+//! they compare each file with the flags, keys and metrics of the binary. [`proxies`] does run the proxies.
 
 mod health_checks;
 mod pages;
@@ -33,8 +33,11 @@ const SCRAPED: [&str; 2] = ["instance", "job"];
 fn labels_of(selector: &Selector) -> Result<BTreeSet<&'static str>, String> {
     let Selector { metric: name, matchers } = selector;
     let parts = ["_bucket", "_sum", "_count"];
-    let of_histogram =
-        || parts.iter().find_map(|part| metric::definition(name.strip_suffix(part)?).filter(|found| found.kind == MetricKind::Histogram));
+    let of_histogram = || {
+        parts.iter().find_map(|part| {
+            metric::definition(name.strip_suffix(part)?).filter(|found| found.kind == MetricKind::Histogram)
+        })
+    };
     let metric = metric::definition(name).filter(|metric| metric.kind != MetricKind::Histogram).or_else(of_histogram);
     let own = match metric {
         Some(metric) => metric.labels,
@@ -64,7 +67,8 @@ fn complaint(expression: &str) -> Option<String> {
         if query.selectors.is_empty() {
             return Err("it names no metric".to_owned());
         }
-        let labels: BTreeSet<&str> = query.selectors.iter().map(labels_of).collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
+        let labels: BTreeSet<&str> =
+            query.selectors.iter().map(labels_of).collect::<Result<Vec<_>, _>>()?.into_iter().flatten().collect();
         match query.groups_by.iter().find(|label| !labels.contains(label.as_str())) {
             Some(label) => Err(format!("nothing in it has the label {label}")),
             None => Ok(()),
@@ -111,7 +115,8 @@ fn dashboard_and_alerts_use_existing_metrics() {
     let dashboard: Value = serde_json::from_str(&read("deploy/grafana/tidegate.json")).unwrap();
     expressions(&dashboard, &mut found);
     let alerts = yaml("deploy/prometheus/alerts.yml");
-    let rules: Vec<&Value> = alerts["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap()).collect();
+    let rules: Vec<&Value> =
+        alerts["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap()).collect();
     found.extend(rules.iter().map(|rule| rule["expr"].as_str().unwrap().to_owned()));
     assert!(found.len() > 40, "{} expressions", found.len());
     let wrong: Vec<String> = found.iter().filter_map(|expression| complaint(expression)).collect();
@@ -122,7 +127,8 @@ fn dashboard_and_alerts_use_existing_metrics() {
 #[test]
 fn alerts_link_to_the_guide() {
     let alerts = yaml("deploy/prometheus/alerts.yml");
-    let rules: Vec<&Value> = alerts["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap()).collect();
+    let rules: Vec<&Value> =
+        alerts["groups"].as_array().unwrap().iter().flat_map(|group| group["rules"].as_array().unwrap()).collect();
     let mut names = BTreeSet::new();
     for rule in rules {
         let name = rule["alert"].as_str().unwrap();
@@ -135,7 +141,8 @@ fn alerts_link_to_the_guide() {
         assert_eq!(annotations["runbook"], format!("docs/guide/alerts.md#{}", name.to_lowercase()));
     }
     let guide = read("docs/guide/alerts.md");
-    let described: BTreeSet<String> = guide.lines().filter_map(|line| line.strip_prefix("## ")).map(str::to_owned).collect();
+    let described: BTreeSet<String> =
+        guide.lines().filter_map(|line| line.strip_prefix("## ")).map(str::to_owned).collect();
     assert_eq!(described, names);
 }
 
@@ -160,12 +167,20 @@ fn the_image_starts_a_node() {
     let data_dir = value_of(&words, "--data-dir");
     let listen = value_of(&words, "--listen");
     assert!(dockerfile.contains(&format!("\nVOLUME {data_dir}\n")) && dockerfile.contains("\nUSER tidegate\n"));
-    assert_eq!(listen, format!("0.0.0.0:{}", dockerfile.lines().find_map(|line| line.strip_prefix("EXPOSE ")).unwrap()));
-    let others: Vec<&str> =
-        words.iter().map(String::as_str).filter(|word| !["serve", "--data-dir", data_dir, "--listen", listen].contains(word)).collect();
+    assert_eq!(
+        listen,
+        format!("0.0.0.0:{}", dockerfile.lines().find_map(|line| line.strip_prefix("EXPOSE ")).unwrap())
+    );
+    let others: Vec<&str> = words
+        .iter()
+        .map(String::as_str)
+        .filter(|word| !["serve", "--data-dir", data_dir, "--listen", listen].contains(word))
+        .collect();
 
     let check = instruction(&dockerfile, "HEALTHCHECK");
-    let healthy = |url: &str| Command::new(binary().unwrap()).args(&check[1..]).env("TIDEGATE_SERVER", url).output().unwrap().status.code();
+    let healthy = |url: &str| {
+        Command::new(binary().unwrap()).args(&check[1..]).env("TIDEGATE_SERVER", url).output().unwrap().status.code()
+    };
     let data = tempfile::tempdir().unwrap();
     let node = Process::start_with(data.path(), &others).unwrap();
     let url = node.url();
@@ -186,7 +201,9 @@ fn the_image_starts_a_node() {
 fn compose_fits_the_image() {
     let compose = yaml("docker-compose.yml");
     let words = instruction(&read("Dockerfile"), "CMD");
-    let strings = |value: &Value| value.as_array().unwrap().iter().map(|text| text.as_str().unwrap().to_owned()).collect::<Vec<_>>();
+    let strings = |value: &Value| {
+        value.as_array().unwrap().iter().map(|text| text.as_str().unwrap().to_owned()).collect::<Vec<_>>()
+    };
     let services = compose["services"].as_object().unwrap();
     for (name, service) in services {
         for port in strings(&service["ports"]) {
@@ -194,7 +211,11 @@ fn compose_fits_the_image() {
         }
         for volume in strings(&service["volumes"]) {
             let source = volume.split(':').next().unwrap();
-            let is_there = if source.starts_with('.') { root().join(source).exists() } else { compose["volumes"].get(source).is_some() };
+            let is_there = if source.starts_with('.') {
+                root().join(source).exists()
+            } else {
+                compose["volumes"].get(source).is_some()
+            };
             assert!(is_there, "{name}: {source}");
         }
     }
@@ -203,7 +224,8 @@ fn compose_fits_the_image() {
     let port = value_of(&words, "--listen").rsplit_once(':').unwrap().1;
     assert_eq!(strings(&node["ports"]), [format!("127.0.0.1:{port}:{port}")]);
     assert_eq!(strings(&node["volumes"]), [format!("tidegate-data:{}", value_of(&words, "--data-dir"))]);
-    let variables = node["environment"].as_object().unwrap().iter().map(|(name, value)| (name, value.as_str().unwrap()));
+    let variables =
+        node["environment"].as_object().unwrap().iter().map(|(name, value)| (name, value.as_str().unwrap()));
     let checked = Command::new(binary().unwrap()).args(["config", "check"]).envs(variables).output().unwrap();
     assert!(checked.status.success(), "{}", String::from_utf8_lossy(&checked.stderr));
 
@@ -234,7 +256,8 @@ fn systemd_is_notified() {
         let length = socket.recv(&mut state).unwrap();
         String::from_utf8_lossy(&state[..length]).into_owned()
     };
-    let node = Process::start_in(&folder.path().join("data"), &[], &[("NOTIFY_SOCKET", path.to_str().unwrap())]).unwrap();
+    let node =
+        Process::start_in(&folder.path().join("data"), &[], &[("NOTIFY_SOCKET", path.to_str().unwrap())]).unwrap();
     assert_eq!(next_notification(), "READY=1");
     assert_eq!(http::get(node.address(), "/readyz").unwrap().status, 200);
     node.terminate().unwrap();

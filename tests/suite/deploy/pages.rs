@@ -32,12 +32,24 @@ impl Drop for Page {
 impl Page {
     fn open(program: &Path, folder: &Path, urls: &Value, token: &Value) -> Self {
         let file = folder.join("page.html");
-        fs::write(&file, format!("<script>{}\nmain({urls}, {token});</script>", super::read("tests/suite/deploy/page.js"))).unwrap();
+        fs::write(
+            &file,
+            format!("<script>{}\nmain({urls}, {token});</script>", super::read("tests/suite/deploy/page.js")),
+        )
+        .unwrap();
 
         let log = folder.join("page.log");
         let mut command = Command::new(program);
-        command.args(["--no-sandbox", "--disable-gpu", "--no-proxy-server", "--ignore-certificate-errors", "--enable-logging=stderr"]);
-        command.arg(format!("--host-resolver-rules=MAP {NAME} 127.0.0.1")).arg(format!("--user-data-dir={}", folder.display()));
+        command.args([
+            "--no-sandbox",
+            "--disable-gpu",
+            "--no-proxy-server",
+            "--ignore-certificate-errors",
+            "--enable-logging=stderr",
+        ]);
+        command
+            .arg(format!("--host-resolver-rules=MAP {NAME} 127.0.0.1"))
+            .arg(format!("--user-data-dir={}", folder.display()));
         command.arg(format!("file://{}", file.display())).env("TMPDIR", folder).process_group(0);
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(fs::File::create(&log).unwrap());
         Self { browser: command.spawn().unwrap(), log }
@@ -47,7 +59,9 @@ impl Page {
     fn lines(&self, reader: &str, what: &str) -> Vec<String> {
         let log = fs::read_to_string(&self.log).unwrap();
         let start = format!("PAGE {reader} ");
-        let lines = Vec::from_iter(log.split(&start).skip(1).filter_map(|rest| rest.split_once(';')).map(|(line, _)| line.to_owned()));
+        let lines = Vec::from_iter(
+            log.split(&start).skip(1).filter_map(|rest| rest.split_once(';')).map(|(line, _)| line.to_owned()),
+        );
         assert!(!lines.iter().any(|line| line == "closed"), "{reader} has closed for good: {lines:?}");
         lines.into_iter().filter(|line| line.starts_with(what)).collect()
     }
@@ -59,10 +73,13 @@ impl Page {
         }
     }
 
-    /// Waits until each `EventSource` has failed twice more. So one whole attempt has met the present state of the node.
+    /// Waits until each `EventSource` has failed twice more. So one whole attempt has met the present state of the
+    /// node.
     fn retries(&self, nodes: &Nodes) {
         for (reader, before) in EVENT_SOURCES.map(|reader| (reader, self.lines(reader, "retry").len())) {
-            nodes.until(&format!("{reader} retries"), || self.lines(reader, "retry").into_iter().nth(before + 1)).unwrap();
+            nodes
+                .until(&format!("{reader} retries"), || self.lines(reader, "retry").into_iter().nth(before + 1))
+                .unwrap();
         }
     }
 }
@@ -70,11 +87,14 @@ impl Page {
 fn write(nodes: &Nodes, value: &str) {
     let request = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string());
     let request = nodes.at.signed(request.header("idempotency-key", value));
-    nodes.until("the record is written", || request.send(nodes.at.client(2)).ok().filter(|answer| answer.status == 200)).unwrap();
+    nodes
+        .until("the record is written", || request.send(nodes.at.client(2)).ok().filter(|answer| answer.status == 200))
+        .unwrap();
 }
 
 fn follow_over_restarts(has_accounts: bool) {
-    let [Some(chromium), Some(nginx_program), Some(haproxy_program)] = ["chromium-headless-shell", "nginx", "haproxy"].map(installed)
+    let [Some(chromium), Some(nginx_program), Some(haproxy_program)] =
+        ["chromium-headless-shell", "nginx", "haproxy"].map(installed)
     else {
         return;
     };
@@ -95,7 +115,8 @@ fn follow_over_restarts(has_accounts: bool) {
     let nginx = nginx(&nginx_program, node, folders[0].path());
     let haproxy = haproxy(&haproxy_program, node, folders[1].path());
     let behind = |port: u16| format!("https://{NAME}:{port}");
-    let urls = json!({"direct": format!("http://{node}"), "nginx": behind(nginx.port), "haproxy": behind(haproxy.port)});
+    let urls =
+        json!({"direct": format!("http://{node}"), "nginx": behind(nginx.port), "haproxy": behind(haproxy.port)});
     let page = Page::open(&chromium, folders[2].path(), &urls, &token);
     page.says(&nodes, "ready");
 

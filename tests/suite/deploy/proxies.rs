@@ -1,4 +1,5 @@
-//! The proxies in the guide. Their configurations run as they are on the page, with other ports, files and the address of a node.
+//! The proxies in the guide. Their configurations run as they are on the page, with other ports, files and the address
+//! of a node.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
@@ -41,7 +42,8 @@ fn certificate(folder: &Path) -> PathBuf {
         .output()
         .unwrap();
     assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
-    std::fs::write(&both, std::fs::read_to_string(&certificate).unwrap() + &std::fs::read_to_string(&key).unwrap()).unwrap();
+    std::fs::write(&both, std::fs::read_to_string(&certificate).unwrap() + &std::fs::read_to_string(&key).unwrap())
+        .unwrap();
     both
 }
 
@@ -75,9 +77,22 @@ impl Proxy {
     fn curl(&self, path: &str, arguments: &[&str]) -> Command {
         let port = self.port;
         let mut command = Command::new("curl");
-        command.args(["-sS", "--fail-with-body", "--max-time", "60", "--noproxy", "*", "-H", &format!("origin: https://{NAME}")]);
+        command.args([
+            "-sS",
+            "--fail-with-body",
+            "--max-time",
+            "60",
+            "--noproxy",
+            "*",
+            "-H",
+            &format!("origin: https://{NAME}"),
+        ]);
         command.args(["--resolve", &format!("{NAME}:{port}:127.0.0.1"), "--cacert"]).arg(&self.certificate);
-        command.arg(format!("https://{NAME}:{port}{path}")).args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
+        command
+            .arg(format!("https://{NAME}:{port}{path}"))
+            .args(arguments)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped());
         command
     }
 
@@ -89,7 +104,12 @@ impl Proxy {
 /// The response of a request that has succeeded.
 fn done(request: Child) -> Vec<u8> {
     let output = request.wait_with_output().unwrap();
-    assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stderr), String::from_utf8_lossy(&output.stdout));
+    assert!(
+        output.status.success(),
+        "{}\n{}",
+        String::from_utf8_lossy(&output.stderr),
+        String::from_utf8_lossy(&output.stdout)
+    );
     output.stdout
 }
 
@@ -109,11 +129,15 @@ fn use_through(proxy: &Proxy, node: SocketAddr, folder: &Path) {
     let after = |offset: usize| format!("/v1/topics/t/partitions/0/records?offset={offset}&max_wait_ms=55000");
     let poll = proxy.curl(&after(LINES), &[]).spawn().unwrap();
     http::await_metric(node, "tidegate_waiting_requests{api=\"fetch\"}", 1).unwrap();
-    proxy.call("/v1/topics/t/records", &["-H", "content-type: application/json", "-d", r#"{"records":[{"value":"awaited"}]}"#]);
+    proxy.call(
+        "/v1/topics/t/records",
+        &["-H", "content-type: application/json", "-d", r#"{"records":[{"value":"awaited"}]}"#],
+    );
     assert!(String::from_utf8(done(poll)).unwrap().contains("awaited"));
 
     // The first line is written before the second is sent.
-    let mut stream = proxy.curl("/v1/topics/t/records/stream", &[&text[..], &["-"]].concat()).stdin(Stdio::piped()).spawn().unwrap();
+    let mut stream =
+        proxy.curl("/v1/topics/t/records/stream", &[&text[..], &["-"]].concat()).stdin(Stdio::piped()).spawn().unwrap();
     let mut body = stream.stdin.take().unwrap();
     body.write_all(b"first\n").unwrap();
     assert!(http::get(node, &after(LINES + 1)).unwrap().text().contains("first"));
@@ -138,8 +162,10 @@ pub(super) fn nginx(program: &Path, node: SocketAddr, folder: &Path) -> Proxy {
             ("127.0.0.1:8080", &node.to_string()),
         ],
     );
-    let temporary: String =
-        ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].iter().map(|name| format!("{name}_temp_path {name};\n")).collect();
+    let temporary: String = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]
+        .iter()
+        .map(|name| format!("{name}_temp_path {name};\n"))
+        .collect();
     let text = format!(
         "daemon off;\nmaster_process off;\npid nginx.pid;\nerror_log stderr;\nevents {{}}\nhttp {{\naccess_log off;\n{temporary}{server}}}\n"
     );
@@ -184,7 +210,8 @@ fn nginx_as_in_the_guide() {
     use_through(&nginx(&program, node.address(), folder.path()), node.address(), folder.path());
 }
 
-/// The status of the last health check of HAProxy's only server, such as `L7OK`, as soon as there is one that differs from `before`.
+/// The status of the last health check of HAProxy's only server, such as `L7OK`, as soon as there is one that differs
+/// from `before`.
 fn checked(stats: &Path, before: &str) -> String {
     let begun = Instant::now();
     loop {
@@ -225,13 +252,15 @@ fn haproxy_as_in_the_guide() {
     assert_eq!(checked(&stats, "L7OK"), "L4CON");
 }
 
-/// Both proxies name their client, whatever that claims. While the node is down, only an `EventSource` gets a 200 from them.
+/// Both proxies name their client, whatever that claims. While the node is down, only an `EventSource` gets a 200 from
+/// them.
 #[test]
 fn proxies_name_their_client_and_hide_no_failure() {
     for (name, start) in [("nginx", nginx as fn(&Path, SocketAddr, &Path) -> Proxy), ("haproxy", haproxy)] {
         let Some(program) = installed(name) else { return };
         let folder = tempfile::tempdir().unwrap();
-        let node = Guarded::start(&["--set", &format!("allowed.hosts={NAME}"), "--set", "trusted.proxies=127.0.0.1"]).unwrap();
+        let node =
+            Guarded::start(&["--set", &format!("allowed.hosts={NAME}"), "--set", "trusted.proxies=127.0.0.1"]).unwrap();
         let proxy = start(&program, node.admin.address, folder.path());
 
         let key = node.admin.user("alice", &[]).unwrap().token;
@@ -239,7 +268,10 @@ fn proxies_name_their_client_and_hide_no_failure() {
         from_office["host"] = "127.0.0.7".into();
         node.admin.must("PATCH", "/v1/security/acls", &serde_json::json!({"add": [from_office]})).unwrap();
         let status = |path: &str, arguments: &[&str]| -> u16 {
-            let output = proxy.curl(path, arguments).args(["--oauth2-bearer", &key, "-o", "/dev/null", "-w", "%{http_code}"]).output();
+            let output = proxy
+                .curl(path, arguments)
+                .args(["--oauth2-bearer", &key, "-o", "/dev/null", "-w", "%{http_code}"])
+                .output();
             String::from_utf8(output.unwrap().stdout).unwrap().parse().unwrap()
         };
         let from = |address| status("/v1/cluster", &["--interface", address, "-H", "x-forwarded-for: 127.0.0.7"]);

@@ -1,5 +1,5 @@
-//! The names in a PromQL expression: metrics with their label matchers, and labels of `by (…)`. This is no complete parser: it skips
-//! functions and operators.
+//! The names in a PromQL expression: metrics with their label matchers, and labels of `by (…)`. This is no complete
+//! parser: it skips functions and operators.
 
 /// A metric with its label matchers.
 #[derive(Debug, PartialEq, Eq)]
@@ -54,7 +54,9 @@ impl Query {
                 _ if length == 0 => &rest[rest.chars().next().map_or(1, char::len_utf8)..],
                 _ if GROUPING.contains(&word) => {
                     let (labels, after) = until(after.strip_prefix('(').unwrap_or(after), ')')?;
-                    query.groups_by.extend(labels.split(',').map(|label| label.trim().to_owned()).filter(|label| !label.is_empty()));
+                    query.groups_by.extend(
+                        labels.split(',').map(|label| label.trim().to_owned()).filter(|label| !label.is_empty()),
+                    );
                     after
                 }
                 _ if after.starts_with('(') || is_grouped(after) || OPERATORS.contains(&word) => after,
@@ -63,8 +65,11 @@ impl Query {
                         Some(inner) => until(inner, '}')?,
                         None => ("", after),
                     };
-                    let matchers =
-                        matchers.split(',').filter(|matcher| !matcher.trim().is_empty()).map(read_matcher).collect::<Result<_, _>>()?;
+                    let matchers = matchers
+                        .split(',')
+                        .filter(|matcher| !matcher.trim().is_empty())
+                        .map(read_matcher)
+                        .collect::<Result<_, _>>()?;
                     query.selectors.push(Selector { metric: word.to_owned(), matchers });
                     after
                 }

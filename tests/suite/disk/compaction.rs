@@ -1,5 +1,5 @@
-//! Compaction over HTTP: the latest value of each key stays readable while compaction runs and after a kill in the middle, and the files
-//! stay valid.
+//! Compaction over HTTP: the latest value of each key stays readable while compaction runs and after a kill in the
+//! middle, and the files stay valid.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -38,7 +38,11 @@ fn record(n: u64) -> NewRecord {
 async fn produce(client: &Client, range: std::ops::Range<u64>) -> u64 {
     for first in range.clone().step_by(10) {
         let records: Vec<_> = (first..range.end.min(first + 10)).map(record).collect();
-        if client.produce_to("t", 0, &records, &ProduceOptions { timeout: None, ..ProduceOptions::default() }).await.is_err() {
+        if client
+            .produce_to("t", 0, &records, &ProduceOptions { timeout: None, ..ProduceOptions::default() })
+            .await
+            .is_err()
+        {
             return first;
         }
     }
@@ -106,8 +110,9 @@ fn verify(data: &Path) -> serde_json::Value {
     serde_json::from_slice::<serde_json::Value>(&report.stdout).unwrap()[0].clone()
 }
 
-/// A compacted log becomes smaller while records are written and read. Readers from the start see rising offsets, no error, and the latest
-/// value of each key. A removed record is reported as missing. After a kill, the node has the same records.
+/// A compacted log becomes smaller while records are written and read. Readers from the start see rising offsets, no
+/// error, and the latest value of each key. A removed record is reported as missing. After a kill, the node has the
+/// same records.
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_keeps_latest_values() {
     const RECORDS: u64 = 2_000;

@@ -19,7 +19,8 @@ use tokio::task::JoinSet;
 
 const PARTITIONS: u32 = 4;
 const KILLS: usize = 10;
-/// Writers for each partition. Several ones, so that batches contain records of several requests. Each tail number belongs to one writer.
+/// Writers for each partition. Several ones, so that batches contain records of several requests. Each tail number
+/// belongs to one writer.
 const WRITERS: u32 = 4;
 
 /// A flight that was sent, with its index in the file.
@@ -79,13 +80,15 @@ struct Life {
     doom: Notify,
 }
 
-/// Sends requests one after the other until there are none or the node is killed. A request without a response is not repeated.
+/// Sends requests one after the other until there are none or the node is killed. A request without a response is not
+/// repeated.
 async fn write(life: Arc<Life>, mut writer: Writer) -> Writer {
     for request in writer.requests.by_ref() {
         let records: Vec<_> = request.iter().map(record).collect();
         match life.client.produce_to("flights", writer.partition, &records, &ProduceOptions::default()).await {
             Ok(produced) => {
-                let places = request.iter().zip(&produced.results).map(|(sent, at)| (sent.number, (at.partition, at.offset)));
+                let places =
+                    request.iter().zip(&produced.results).map(|(sent, at)| (sent.number, (at.partition, at.offset)));
                 assert_eq!(produced.results.len(), request.len());
                 life.acknowledged.lock().extend(places);
             }
@@ -103,10 +106,19 @@ async fn write(life: Arc<Life>, mut writer: Writer) -> Writer {
 async fn live(data: &Path, writers: Vec<Writer>, fatal: usize) -> (Vec<Writer>, Acknowledged) {
     let node = Process::start(data).unwrap();
     let client = Client::new(&node.url()).unwrap();
-    let topic =
-        NewTopic { partitions: Some(PARTITIONS), config: [("retention.ms".to_owned(), "-1".to_owned())].into(), ..NewTopic::default() };
+    let topic = NewTopic {
+        partitions: Some(PARTITIONS),
+        config: [("retention.ms".to_owned(), "-1".to_owned())].into(),
+        ..NewTopic::default()
+    };
     client.ensure_topic("flights", &topic).await.unwrap();
-    let life = Arc::new(Life { client, acknowledged: Mutex::default(), answers: AtomicUsize::new(0), fatal, doom: Notify::new() });
+    let life = Arc::new(Life {
+        client,
+        acknowledged: Mutex::default(),
+        answers: AtomicUsize::new(0),
+        fatal,
+        doom: Notify::new(),
+    });
     let mut tasks: JoinSet<Writer> = writers.into_iter().map(|writer| write(Arc::clone(&life), writer)).collect();
     let mut done = Vec::new();
     let _refusing = node.port();
@@ -138,7 +150,8 @@ async fn read_back(data: &Path) -> BTreeMap<(u32, u64), (usize, String)> {
             for record in fetched.records {
                 assert_eq!(record.offset, next, "offsets have no gap");
                 next += 1;
-                let number = String::from_utf8(record.headers[0].value.clone().unwrap().into()).unwrap().parse().unwrap();
+                let number =
+                    String::from_utf8(record.headers[0].value.clone().unwrap().into()).unwrap().parse().unwrap();
                 let text = String::from_utf8(record.value.as_bytes().unwrap().to_vec()).unwrap();
                 found.insert((partition, record.offset), (number, text));
             }
@@ -184,8 +197,8 @@ fn check(flights: &[Flight], acknowledged: &Acknowledged, found: &BTreeMap<(u32,
     println!("{} sent, {} acknowledged, {} in the log", flights.len(), acknowledged.len(), found.len());
 }
 
-/// After ten kills, every acknowledged flight exists once at its offset, each other request is written completely or not at all, and the
-/// order is kept.
+/// After ten kills, every acknowledged flight exists once at its offset, each other request is written completely or
+/// not at all, and the order is kept.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn acknowledged_flights_survive_ten_kills() {
     let flights = match std::env::var_os("FLIGHTS") {

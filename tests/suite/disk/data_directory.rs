@@ -1,4 +1,5 @@
-//! The data directory as a whole: one of an older version, one with foreign files, one without metadata, and the modes of its files.
+//! The data directory as a whole: one of an older version, one with foreign files, one without metadata, and the modes
+//! of its files.
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -22,7 +23,13 @@ fn records(node: &Process, topic: &str) -> Vec<Vec<(Value, Value)>> {
         loop {
             let path = format!("/v1/topics/{topic}/partitions/{}/records?offset={next}", partition["partition"]);
             let page = http::get(node.address(), &path).unwrap().json();
-            all.extend(page["records"].as_array().unwrap().iter().map(|record| (record["key"].clone(), record["value"].clone())));
+            all.extend(
+                page["records"]
+                    .as_array()
+                    .unwrap()
+                    .iter()
+                    .map(|record| (record["key"].clone(), record["value"].clone())),
+            );
             if page["caught_up"] == true {
                 return all;
             }
@@ -58,8 +65,8 @@ fn fixture() -> tempfile::TempDir {
     data
 }
 
-/// A data directory of format 1, whose `segment-checkpoint` has no arrival times, opens with all its records. The records have timestamps
-/// of 2013 and are kept as long as others. A repeated request is recognized.
+/// A data directory of format 1, whose `segment-checkpoint` has no arrival times, opens with all its records. The
+/// records have timestamps of 2013 and are kept as long as others. A repeated request is recognized.
 #[test]
 fn a_directory_of_format_1_is_opened() {
     let data = fixture();
@@ -82,8 +89,8 @@ fn a_directory_of_format_1_is_opened() {
     assert_eq!(records(&node, "flights")[1..], flights[1..]);
 }
 
-/// A node refuses a directory with files of other programs, names them, and writes nothing there. A volume's `lost+found` does not count.
-/// Files that are added to a node's directory later are ignored.
+/// A node refuses a directory with files of other programs, names them, and writes nothing there. A volume's
+/// `lost+found` does not count. Files that are added to a node's directory later are ignored.
 #[test]
 fn directories_with_other_files_are_refused() {
     let home = tempfile::tempdir().unwrap();
@@ -99,9 +106,9 @@ fn directories_with_other_files_are_refused() {
     Process::start(home.path()).unwrap();
 }
 
-/// If `metadata/` is missing, a node does not create an empty cluster beside existing partitions. `log repair --metadata` lists the topics
-/// that it finds. With `--yes` it restores them in the same cluster, with their ids, records and offsets, and without a config that would
-/// delete records.
+/// If `metadata/` is missing, a node does not create an empty cluster beside existing partitions.
+/// `log repair --metadata` lists the topics that it finds. With `--yes` it restores them in the same cluster, with
+/// their ids, records and offsets, and without a config that would delete records.
 #[test]
 fn lost_metadata_is_restored() {
     let data = fixture();
@@ -113,13 +120,17 @@ fn lost_metadata_is_restored() {
     let before = seen(&node);
     let cluster_id = cluster(&node);
     assert_eq!(
-        Request::json("/v1/topics", json!({"name": "ledger", "partitions": 2}).to_string()).send(node.address()).unwrap().status,
+        Request::json("/v1/topics", json!({"name": "ledger", "partitions": 2}).to_string())
+            .send(node.address())
+            .unwrap()
+            .status,
         201
     );
     let written = json!({"records": [{"partition": 0, "value": 1}]}).to_string();
     assert_eq!(Request::json("/v1/topics/ledger/records", written.clone()).send(node.address()).unwrap().status, 200);
     stop(node);
-    let repair = |arguments: &[&str]| process::run(&[&["log", "repair", "--metadata", root], arguments].concat()).unwrap();
+    let repair =
+        |arguments: &[&str]| process::run(&[&["log", "repair", "--metadata", root], arguments].concat()).unwrap();
     let (code, _, err) = repair(&["--yes"]);
     assert!(code == Some(1) && err.contains("its metadata/ is there"), "{err}");
     std::fs::remove_dir_all(data.path().join("metadata")).unwrap();
@@ -132,20 +143,33 @@ fn lost_metadata_is_restored() {
     std::fs::remove_file(data.path().join("flights-1/partition.metadata")).unwrap();
 
     let refused = Process::start(data.path()).unwrap_err().to_string();
-    assert!(refused.contains("its metadata/ is lost") && refused.contains(&format!("tidegate log repair --metadata {root}")), "{refused}");
+    assert!(
+        refused.contains("its metadata/ is lost")
+            && refused.contains(&format!("tidegate log repair --metadata {root}")),
+        "{refused}"
+    );
     let (code, out, err) = repair(&[]);
     assert!(code != Some(0) && err.contains("--yes") && !data.path().join("metadata").exists(), "{err}");
     assert!(out.contains("flights") && out.contains("retention.ms=-1"), "{out}");
     let (code, out, err) = repair(&["--yes", "-o", "json"]);
     assert_eq!(code, Some(0), "{err}");
     let made: Value = serde_json::from_str(&out).unwrap();
-    assert_eq!((&made[0]["name"], &made[0]["partitions"], &made[0]["applied"]), (&json!("flights"), &json!(3), &json!(true)));
+    assert_eq!(
+        (&made[0]["name"], &made[0]["partitions"], &made[0]["applied"]),
+        (&json!("flights"), &json!(3), &json!(true))
+    );
     assert_eq!((&made[1]["name"], &made[1]["missing_partitions"]), (&json!("ledger"), &json!([0])));
 
     // The cluster's configs are set from the node's configuration again and must not delete records either.
-    let node = Process::start_with(data.path(), &["--set", "log.cleanup.policy=compact", "--set", "log.retention.bytes=1"]).unwrap();
+    let node =
+        Process::start_with(data.path(), &["--set", "log.cleanup.policy=compact", "--set", "log.retention.bytes=1"])
+            .unwrap();
     let again = Request::json("/v1/topics/ledger/records", written).send(node.address()).unwrap();
-    assert_eq!((again.status, &again.json()["results"][0]["offset"]), (200, &json!(0)), "a partition without a directory is empty");
+    assert_eq!(
+        (again.status, &again.json()["results"][0]["offset"]),
+        (200, &json!(0)),
+        "a partition without a directory is empty"
+    );
     assert_eq!((seen(&node), cluster(&node)), (before, cluster_id));
     for topic in topics {
         let config = describe(&node, topic)["config"].clone();
@@ -154,17 +178,26 @@ fn lost_metadata_is_restored() {
         }
     }
     let written = json!({"records": [{"partition": 1, "key": "N7", "value": 7}]}).to_string();
-    assert_eq!(Request::json("/v1/topics/flights/records", written).send(node.address()).unwrap().json()["results"][0]["offset"], 2);
+    assert_eq!(
+        Request::json("/v1/topics/flights/records", written).send(node.address()).unwrap().json()["results"][0]["offset"],
+        2
+    );
 }
 
-/// Only the node's own user can read the files that the node creates, including RocksDB's. An existing directory keeps its mode, and the
-/// node warns if other users can read it.
+/// Only the node's own user can read the files that the node creates, including RocksDB's. An existing directory keeps
+/// its mode, and the node warns if other users can read it.
 #[test]
 fn other_users_cannot_read_the_data() {
     let parent = tempfile::tempdir().unwrap();
     let data = parent.path().join("data");
     let node = Process::start(&data).unwrap();
-    assert_eq!(Request::json("/v1/topics", json!({"name": "t", "partitions": 2}).to_string()).send(node.address()).unwrap().status, 201);
+    assert_eq!(
+        Request::json("/v1/topics", json!({"name": "t", "partitions": 2}).to_string())
+            .send(node.address())
+            .unwrap()
+            .status,
+        201
+    );
     let body = json!({"records": [{"key": "k", "value": 1}]}).to_string();
     assert_eq!(Request::json("/v1/topics/t/records", body).send(node.address()).unwrap().status, 200);
     assert!(!node.output().contains("other users"), "{}", node.output());

@@ -1,5 +1,5 @@
-//! A full disk: a file system of 48 MiB in memory, mounted only for the test. No acknowledged record is lost, reads continue, and all ways
-//! to free space work on the full disk.
+//! A full disk: a file system of 48 MiB in memory, mounted only for the test. No acknowledged record is lost, reads
+//! continue, and all ways to free space work on the full disk.
 
 use std::fs;
 use std::io::{BufRead, BufReader, Write};
@@ -55,7 +55,10 @@ fn create(node: &Process, topic: &str) {
 /// Produces a record of 50 KB with the number `n`. Returns its offset, or status and code of the problem.
 fn produce(node: &Process, topic: &str, n: u64) -> Result<u64, (u16, String)> {
     let value = format!("{}{n}", "x".repeat(50_000));
-    let request = Request::json(&format!("/v1/topics/{topic}/partitions/0/records"), json!({"records": [{"text": value}]}).to_string());
+    let request = Request::json(
+        &format!("/v1/topics/{topic}/partitions/0/records"),
+        json!({"records": [{"text": value}]}).to_string(),
+    );
     let answer = request.send(node.address()).unwrap();
     match answer.status {
         200 => Ok(answer.json()["results"][0]["offset"].as_u64().unwrap()),
@@ -109,8 +112,9 @@ fn await_space(node: &Process, topic: &str, n: u64) {
     }
 }
 
-/// A node on a full disk refuses records with 503, loses no acknowledged one, and continues to answer reads, also after `kill -9`. It
-/// accepts records again as soon as a trim, retention, the deletion of a topic, or another program has freed space.
+/// A node on a full disk refuses records with 503, loses no acknowledged one, and continues to answer reads, also after
+/// `kill -9`. It accepts records again as soon as a trim, retention, the deletion of a topic, or another program has
+/// freed space.
 #[test]
 fn a_full_disk_loses_nothing_and_can_be_freed() {
     let scratch = tempfile::tempdir().unwrap();
@@ -155,8 +159,11 @@ fn a_full_disk_loses_nothing_and_can_be_freed() {
     fs::remove_file(disk.path.join("foreign")).unwrap();
 
     let body = json!({"config": {"retention.bytes": "2000000"}}).to_string();
-    let changed =
-        Request::new("PATCH", "/v1/topics/kept").header("content-type", "application/json").body(body).send(node.address()).unwrap();
+    let changed = Request::new("PATCH", "/v1/topics/kept")
+        .header("content-type", "application/json")
+        .body(body)
+        .send(node.address())
+        .unwrap();
     assert_eq!(changed.status, 200, "{}", changed.text());
     await_space(&node, "kept", end);
     let stopped = node.terminate().and_then(|()| node.wait()).unwrap();

@@ -1,4 +1,5 @@
-//! Compatibility with Kafka's format: two other decoders read the node's files, and the node accepts batches of another encoder.
+//! Compatibility with Kafka's format: two other decoders read the node's files, and the node accepts batches of another
+//! encoder.
 
 use std::collections::BTreeMap;
 
@@ -11,8 +12,12 @@ use tidegate_types::Codec;
 async fn topic_packed_with(client: &Client, codec: Codec) -> String {
     let name = format!("by-{}", codec.name());
     // The smallest segment size gives several segments.
-    let config = [("compression.type", codec.name()), ("segment.bytes", "1048576")].map(|(key, value)| (key.to_owned(), value.to_owned()));
-    client.create_topic(&name, &NewTopic { partitions: Some(1), config: config.into(), ..NewTopic::default() }).await.unwrap();
+    let config = [("compression.type", codec.name()), ("segment.bytes", "1048576")]
+        .map(|(key, value)| (key.to_owned(), value.to_owned()));
+    client
+        .create_topic(&name, &NewTopic { partitions: Some(1), config: config.into(), ..NewTopic::default() })
+        .await
+        .unwrap();
     name
 }
 
@@ -26,7 +31,8 @@ fn records() -> Vec<NewRecord> {
         NewRecord::text("订单").header("again", "1").header("again", "2").header("", "").timestamp(1_600_000_000_000),
     ];
     records[4].headers.push(Header { name: "null".to_owned(), value: None });
-    records.extend((0..300).map(|n| NewRecord::text(format!("{n} ").repeat(1 + n % 500)).key(format!("key {}", n % 7))));
+    records
+        .extend((0..300).map(|n| NewRecord::text(format!("{n} ").repeat(1 + n % 500)).key(format!("key {}", n % 7))));
     records
 }
 
@@ -42,7 +48,8 @@ fn as_oracle(codec: &str, offset: u64, timestamp: i64, record: &NewRecord) -> Or
     }
 }
 
-/// The crate keeps headers in a map. If a name is repeated, only its last value remains, at the position of the first one.
+/// The crate keeps headers in a map. If a name is repeated, only its last value remains, at the position of the first
+/// one.
 fn without_repeated_headers(mut record: OracleRecord) -> OracleRecord {
     let mut kept: Vec<(String, Option<Vec<u8>>)> = Vec::new();
     for (name, value) in record.headers {
@@ -66,7 +73,8 @@ fn by_partition(files: BTreeMap<String, Vec<OracleRecord>>) -> BTreeMap<String, 
     partitions
 }
 
-/// kafka-python and kafka-protocol read all files that a node writes, with all five codecs, and find the records that were sent.
+/// kafka-python and kafka-protocol read all files that a node writes, with all five codecs, and find the records that
+/// were sent.
 #[tokio::test]
 async fn other_decoders_read_our_files() {
     let data = tempfile::tempdir().unwrap();
@@ -79,7 +87,11 @@ async fn other_decoders_read_our_files() {
         for _ in 0..12 {
             let records = records();
             let produced = client.produce(&topic, &records, &ProduceOptions::default()).await.unwrap();
-            let sent = produced.results.iter().zip(&records).map(|(at, record)| as_oracle(oracle_name, at.offset, at.timestamp, record));
+            let sent = produced
+                .results
+                .iter()
+                .zip(&records)
+                .map(|(at, record)| as_oracle(oracle_name, at.offset, at.timestamp, record));
             partition.extend(sent);
         }
         // Batches that the client has compressed are stored unchanged.
@@ -87,7 +99,8 @@ async fn other_decoders_read_our_files() {
         let packed = batch::encode(&records, codec).unwrap();
         client.ensure_topic("as-sent", &NewTopic { partitions: Some(1), ..NewTopic::default() }).await.unwrap();
         let at = client.produce_batches("as-sent", 0, packed, &ProduceOptions::default()).await.unwrap();
-        let sent = (at.base_offset.unwrap()..).zip(&records).map(|(offset, record)| as_oracle(oracle_name, offset, 7, record));
+        let sent =
+            (at.base_offset.unwrap()..).zip(&records).map(|(offset, record)| as_oracle(oracle_name, offset, 7, record));
         wanted.entry("as-sent-0".to_owned()).or_default().extend(sent);
     }
     node.kill().unwrap();
@@ -127,8 +140,12 @@ async fn batches_of_other_encoders_are_accepted() {
         assert_eq!(fetched.records.len(), made.records.len(), "{}", made.codec);
         for (offset, (record, wanted)) in fetched.records.iter().zip(&made.records).enumerate() {
             assert_eq!((record.offset, record.timestamp), (offset as u64, wanted.timestamp));
-            assert_eq!((record.key.as_deref(), record.value.as_bytes()), (wanted.key.as_deref(), wanted.value.as_deref()));
-            let headers: Vec<_> = record.headers.iter().map(|h| (h.name.clone(), h.value.as_ref().map(|v| v.to_vec()))).collect();
+            assert_eq!(
+                (record.key.as_deref(), record.value.as_bytes()),
+                (wanted.key.as_deref(), wanted.value.as_deref())
+            );
+            let headers: Vec<_> =
+                record.headers.iter().map(|h| (h.name.clone(), h.value.as_ref().map(|v| v.to_vec()))).collect();
             assert_eq!(headers, wanted.headers);
         }
         // The node changes only fields outside the CRC. All other bytes stay.
@@ -138,5 +155,8 @@ async fn batches_of_other_encoders_are_accepted() {
     }
     node.kill().unwrap();
     let read_back = by_partition(oracle::decode_with_python(data.path()).unwrap());
-    assert_eq!(read_back.values().map(Vec::len).sum::<usize>(), made.iter().map(|made| made.records.len()).sum::<usize>());
+    assert_eq!(
+        read_back.values().map(Vec::len).sum::<usize>(),
+        made.iter().map(|made| made.records.len()).sum::<usize>()
+    );
 }

@@ -1,5 +1,5 @@
-//! Damaged files: the node reports the partition that it cannot open, `log verify` finds the position, `log repair` sets damaged batches
-//! aside, and the node serves the rest.
+//! Damaged files: the node reports the partition that it cannot open, `log verify` finds the position, `log repair`
+//! sets damaged batches aside, and the node serves the rest.
 
 use std::path::{Path, PathBuf};
 
@@ -15,17 +15,27 @@ async fn fill(node: &Process, topic: &str) {
     let client = Client::new(&node.url()).unwrap();
     client.create_topic(topic, &NewTopic { partitions: Some(1), ..NewTopic::default() }).await.unwrap();
     for n in 0..RECORDS {
-        client.produce_to(topic, 0, &[NewRecord::text(format!("record {n:04}"))], &ProduceOptions::default()).await.unwrap();
+        client
+            .produce_to(topic, 0, &[NewRecord::text(format!("record {n:04}"))], &ProduceOptions::default())
+            .await
+            .unwrap();
     }
 }
 
 /// The values of a topic, or the code of the problem.
 fn read(node: &Process, topic: &str) -> Result<Vec<String>, String> {
-    let answer = http::get(node.address(), &format!("/v1/topics/{topic}/partitions/0/records?at=earliest&max_records=1000")).unwrap();
+    let answer =
+        http::get(node.address(), &format!("/v1/topics/{topic}/partitions/0/records?at=earliest&max_records=1000"))
+            .unwrap();
     if answer.status != 200 {
         return Err(answer.code());
     }
-    Ok(answer.json()["records"].as_array().unwrap().iter().map(|record| record["text"].as_str().unwrap().to_owned()).collect())
+    Ok(answer.json()["records"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|record| record["text"].as_str().unwrap().to_owned())
+        .collect())
 }
 
 fn values(range: std::ops::Range<u64>) -> Vec<String> {
@@ -41,9 +51,9 @@ fn log(arguments: &[&str]) -> (Option<i32>, String, String) {
     process::run(&[&["log"], arguments].concat()).unwrap()
 }
 
-/// After a kill, damage in a file is reported by the node, found by `log verify` at its exact position, and repaired by `log repair --yes`:
-/// valid records stay, damaged ones are set aside, and the node accepts new ones. Without `--yes`, and while a node runs, nothing is
-/// changed.
+/// After a kill, damage in a file is reported by the node, found by `log verify` at its exact position, and repaired by
+/// `log repair --yes`: valid records stay, damaged ones are set aside, and the node accepts new ones. Without `--yes`,
+/// and while a node runs, nothing is changed.
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_files_are_repaired() {
     let folder = tempfile::tempdir().unwrap();
@@ -75,7 +85,8 @@ async fn damaged_files_are_repaired() {
     let (code, out, err) = log(&["verify", root, "-o", "json"]);
     assert_eq!(code, Some(1), "{err}");
     let report: Value = serde_json::from_str(&out).unwrap();
-    let damaged: Vec<&Value> = report.as_array().unwrap().iter().flat_map(|p| p["findings"].as_array().unwrap()).collect();
+    let damaged: Vec<&Value> =
+        report.as_array().unwrap().iter().flat_map(|p| p["findings"].as_array().unwrap()).collect();
     assert_eq!(damaged.len(), 1, "{out}");
     let position = damaged[0]["position"].as_u64().unwrap();
     assert_eq!((&damaged[0]["severity"], &damaged[0]["file"]), (&"damage".into(), &path.to_str().unwrap().into()));
@@ -90,7 +101,8 @@ async fn damaged_files_are_repaired() {
     let (code, out, err) = log(&["repair", root]);
     assert_eq!((code, err.trim()), (Some(1), "nothing was changed; confirm with --yes"));
     assert!(
-        out.contains(&format!("would cut {} at byte {position}", path.display())) && out.contains("offsets from 25 to 39 would be lost"),
+        out.contains(&format!("would cut {} at byte {position}", path.display()))
+            && out.contains("offsets from 25 to 39 would be lost"),
         "{out}"
     );
 

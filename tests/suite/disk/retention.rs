@@ -1,4 +1,5 @@
-//! Retention over HTTP, checked every 50 ms: old segments are deleted by age and by size, with their files, and readers get an error.
+//! Retention over HTTP, checked every 50 ms: old segments are deleted by age and by size, with their files, and readers
+//! get an error.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -18,11 +19,13 @@ fn start(data: &Path) -> Process {
 }
 
 fn create(node: &Process, config: &Value) {
-    let config =
-        [("segment.bytes", "1048576"), ("file.delete.delay.ms", "0")].into_iter().fold(config.clone(), |mut config, (key, value)| {
+    let config = [("segment.bytes", "1048576"), ("file.delete.delay.ms", "0")].into_iter().fold(
+        config.clone(),
+        |mut config, (key, value)| {
             config.as_object_mut().unwrap().entry(key).or_insert_with(|| json!(value));
             config
-        });
+        },
+    );
     let body = json!({"name": "t", "partitions": 1, "config": config}).to_string();
     let created = Request::json("/v1/topics", body).send(node.address()).unwrap();
     assert_eq!(created.status, 201, "{}", created.text());
@@ -75,12 +78,20 @@ fn until(node: &Process, what: &str, is_so: impl Fn() -> bool) {
 
 /// Checks that no reader gets records below `start`.
 fn assert_gone(node: &Process, start: u64) {
-    for gone in [format!("records?offset={}", start - 1), format!("batches?offset={}", start - 1), format!("records/{}", start - 1)] {
+    for gone in [
+        format!("records?offset={}", start - 1),
+        format!("batches?offset={}", start - 1),
+        format!("records/{}", start - 1),
+    ] {
         let answer = get(node, &gone);
         let problem = answer.json();
         assert_eq!((answer.status, answer.code().as_str()), (416, "offset-out-of-range"), "{gone}: {}", answer.text());
         // Retention may delete more meanwhile.
-        assert_eq!((&problem["reason"], problem["earliest_offset"].as_u64() >= Some(start)), (&"trimmed".into(), true), "{problem}");
+        assert_eq!(
+            (&problem["reason"], problem["earliest_offset"].as_u64() >= Some(start)),
+            (&"trimmed".into(), true),
+            "{problem}"
+        );
     }
 }
 
@@ -90,13 +101,16 @@ fn await_retention_check(node: &Process) {
         let body = json!({"records": [{"text": "short-lived"}]}).to_string();
         let written = Request::json("/v1/topics/gone/partitions/0/records", body).send(node.address()).unwrap().json();
         let last = written["results"][0]["offset"].as_u64().unwrap();
-        let earliest = || http::get(node.address(), "/v1/topics/gone/partitions/0/offsets").unwrap().json()["earliest_offset"].as_u64();
+        let earliest = || {
+            http::get(node.address(), "/v1/topics/gone/partitions/0/offsets").unwrap().json()["earliest_offset"]
+                .as_u64()
+        };
         until(node, "the other topic is emptied", || earliest() == Some(last + 1));
     }
 }
 
-/// Records are kept for `retention.ms` after they were written to this node, whatever their timestamps. This holds while the node runs,
-/// after a kill, without `segment-checkpoint`, and in a copy of the directory.
+/// Records are kept for `retention.ms` after they were written to this node, whatever their timestamps. This holds
+/// while the node runs, after a kill, without `segment-checkpoint`, and in a copy of the directory.
 #[test]
 fn records_with_old_timestamps_stay() {
     let data = tempfile::tempdir().unwrap();
@@ -125,8 +139,8 @@ fn records_with_old_timestamps_stay() {
     }
 }
 
-/// Segments are deleted when all their records are too old: for readers at once, on the disk soon after. The log and the metrics report it,
-/// and after a kill the partition begins at the same offset.
+/// Segments are deleted when all their records are too old: for readers at once, on the disk soon after. The log and
+/// the metrics report it, and after a kill the partition begins at the same offset.
 #[test]
 fn old_segments_are_deleted() {
     let data = tempfile::tempdir().unwrap();
@@ -144,7 +158,9 @@ fn old_segments_are_deleted() {
     first.set_modified(std::time::SystemTime::now() - Duration::from_secs(2 * 86_400)).unwrap();
     let node = start(data.path());
     let change = Request::new("PATCH", "/v1/topics/t").header("content-type", "application/json");
-    let change = |value: &str| change.clone().body(json!({"config": {"retention.ms": value}}).to_string()).send(node.address()).unwrap();
+    let change = |value: &str| {
+        change.clone().body(json!({"config": {"retention.ms": value}}).to_string()).send(node.address()).unwrap()
+    };
     let answer = change("86400000");
     assert_eq!(answer.status, 200, "{}", answer.text());
     until(&node, "the first segment goes", || earliest(node.address()) == 9 && files(data.path()).0 == [9, 18, 27]);
@@ -170,16 +186,18 @@ fn old_segments_are_deleted() {
     assert_eq!(get(&node, "records/32").status, 200);
 }
 
-/// Reads from the earliest offset until `is_last` is set and the end is reached. If its offset was deleted, it starts again at the earliest
-/// one. Each page must begin where the previous one ended, and each value must match its offset. A reader that `lags` waits after its first
-/// page until its offset is deleted. Returns the number of records, and how often its offset was deleted.
+/// Reads from the earliest offset until `is_last` is set and the end is reached. If its offset was deleted, it starts
+/// again at the earliest one. Each page must begin where the previous one ended, and each value must match its offset.
+/// A reader that `lags` waits after its first page until its offset is deleted. Returns the number of records, and how
+/// often its offset was deleted.
 fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) {
     let mut read = 0;
     let mut resets = 0;
     let mut next = 0;
     loop {
         let last = is_last.load(Ordering::Acquire);
-        let answer = http::get(address, &format!("/v1/topics/t/partitions/0/records?offset={next}&max_bytes=1000000")).unwrap();
+        let answer =
+            http::get(address, &format!("/v1/topics/t/partitions/0/records?offset={next}&max_bytes=1000000")).unwrap();
         if answer.status == 416 {
             let problem = answer.json();
             assert_eq!((answer.code().as_str(), &problem["reason"]), ("offset-out-of-range", &json!("trimmed")));
@@ -206,8 +224,8 @@ fn consume(address: SocketAddr, lags: bool, is_last: &AtomicBool) -> (u64, u64) 
     }
 }
 
-/// Under load, a partition stays close to `retention.bytes`, on the disk as well. A reader from the start gets every record in order, or an
-/// error with the offset at which to continue. No acknowledged record within the limit is lost.
+/// Under load, a partition stays close to `retention.bytes`, on the disk as well. A reader from the start gets every
+/// record in order, or an error with the offset at which to continue. No acknowledged record within the limit is lost.
 #[test]
 fn readers_get_all_records_or_an_error() {
     const RECORDS: u64 = 300;

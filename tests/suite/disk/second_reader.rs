@@ -1,5 +1,5 @@
-//! A second reader of Kafka's partition files (`tests/oracle`), written only from their description, reads a node's files and finds no
-//! error: logs, indexes, producers, leader epochs, checkpoints.
+//! A second reader of Kafka's partition files (`tests/oracle`), written only from their description, reads a node's
+//! files and finds no error: logs, indexes, producers, leader epochs, checkpoints.
 
 use std::net::SocketAddr;
 use std::path::Path;
@@ -23,7 +23,10 @@ fn produce(address: SocketAddr, from: u64) {
         let plain = Request::json("/v1/topics/t/partitions/0/records", json!({"records": records}).to_string());
         let request = match request % 3 {
             0 => plain.header("idempotency-key", format!("request-{request}")),
-            1 => plain.header("producer-id", "w").header("producer-epoch", "0").header("producer-seq", (request / 3 * 10).to_string()),
+            1 => plain
+                .header("producer-id", "w")
+                .header("producer-epoch", "0")
+                .header("producer-seq", (request / 3 * 10).to_string()),
             _ => plain,
         };
         let answer = request.send(address).unwrap();
@@ -35,8 +38,8 @@ fn verify(data: &Path, options: &[&str]) -> Value {
     oracle::verify(data, options).unwrap()
 }
 
-/// The data directory of a node after rolled segments, a kill, a recovery, a trim and a clean stop. The second reader has accepted the
-/// files after the kill.
+/// The data directory of a node after rolled segments, a kill, a recovery, a trim and a clean stop. The second reader
+/// has accepted the files after the kill.
 fn directory_with_a_history() -> TempDir {
     let data = tempfile::tempdir().unwrap();
     let mut node = Process::start(data.path()).unwrap();
@@ -48,7 +51,8 @@ fn directory_with_a_history() -> TempDir {
     assert_eq!(problems(&killed), [] as [&Value; 0], "after a kill");
     node = Process::start(data.path()).unwrap();
     produce(node.address(), 40);
-    let trim = Request::json("/v1/topics/t/partitions/0/trim", r#"{"before_offset":250}"#).send(node.address()).unwrap();
+    let trim =
+        Request::json("/v1/topics/t/partitions/0/trim", r#"{"before_offset":250}"#).send(node.address()).unwrap();
     assert_eq!(trim.status, 200, "{}", trim.text());
     produce(node.address(), 80);
     node.terminate().unwrap();
@@ -64,7 +68,8 @@ fn the_second_reader_accepts_all_files() {
     assert_eq!(problems(&stopped), [] as [&Value; 0], "after a stop");
     assert!(stopped["ok"] == true && stopped["counts"].to_string().len() > 20, "{stopped}");
     let log = data.path().join("t-0");
-    let names: Vec<String> = std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
+    let names: Vec<String> =
+        std::fs::read_dir(&log).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     for suffix in [".timeindex", ".index", ".log", ".snapshot"] {
         let mut files: Vec<_> = names.iter().filter(|name| name.ends_with(suffix)).collect();
         assert!(files.len() >= 3, "{names:?}");
@@ -92,11 +97,17 @@ const SUFFIXES: [&str; 4] = ["log", "index", "timeindex", "snapshot"];
 /// Runs the `DumpLogSegments` of Kafka 4 on a partition.
 pub(crate) fn check_with_kafkas_tool(log: &Path) {
     let entries = std::fs::read_dir(log).unwrap().map(|entry| entry.unwrap().path());
-    let is_known = |path: &Path| path.extension().and_then(|suffix| suffix.to_str()).is_some_and(|suffix| SUFFIXES.contains(&suffix));
+    let is_known = |path: &Path| {
+        path.extension().and_then(|suffix| suffix.to_str()).is_some_and(|suffix| SUFFIXES.contains(&suffix))
+    };
 
     let mut files: Vec<_> = entries.filter(|path| is_known(path)).map(|path| path.display().to_string()).collect();
     files.sort();
-    let said = oracle::kafka_tool("org.apache.kafka.tools.DumpLogSegments", &["--deep-iteration", "--files", &files.join(",")]).unwrap();
+    let said = oracle::kafka_tool(
+        "org.apache.kafka.tools.DumpLogSegments",
+        &["--deep-iteration", "--files", &files.join(",")],
+    )
+    .unwrap();
     let batches = said.lines().filter(|line| line.starts_with("baseOffset: ")).count();
     let complaints: Vec<_> = ["Found ", "ismatch", "isvalid: false", "non-consecutive", "Exception"]
         .into_iter()

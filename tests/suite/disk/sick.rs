@@ -1,4 +1,5 @@
-//! A disk whose syncs fail: a tracer makes every sync call of a real node return an I/O error, until the tracer is stopped.
+//! A disk whose syncs fail: a tracer makes every sync call of a real node return an I/O error, until the tracer is
+//! stopped.
 
 use std::time::{Duration, Instant};
 
@@ -11,7 +12,9 @@ use tidegate_tests::process::{self, Process};
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn produce(node: &Process, value: &str) -> (u16, Value) {
-    let answer = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string()).send(node.address()).unwrap();
+    let answer = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string())
+        .send(node.address())
+        .unwrap();
     (answer.status, answer.json())
 }
 
@@ -19,13 +22,19 @@ fn get(node: &Process, path: &str) -> Value {
     http::get(node.address(), path).unwrap().json()
 }
 
-/// After a failed sync, every report of the node's health names the partition and the file. When the disk works again, the partition
-/// accepts records without a restart, and all acknowledged records exist, also after `kill -9`.
+/// After a failed sync, every report of the node's health names the partition and the file. When the disk works again,
+/// the partition accepts records without a restart, and all acknowledged records exist, also after `kill -9`.
 #[test]
 fn failed_syncs_are_reported_and_repaired() {
     let scratch = tempfile::tempdir().unwrap();
     let node = Process::start(scratch.path()).unwrap();
-    assert_eq!(Request::json("/v1/topics", json!({"name": "t", "partitions": 1}).to_string()).send(node.address()).unwrap().status, 201);
+    assert_eq!(
+        Request::json("/v1/topics", json!({"name": "t", "partitions": 1}).to_string())
+            .send(node.address())
+            .unwrap()
+            .status,
+        201
+    );
     assert_eq!(produce(&node, "kept").0, 200);
     let Some(sickness) = ChangedSyncs::of(node.id(), "fdatasync", "error=EIO") else { return };
     assert_eq!(produce(&node, "in doubt").0, 504);
@@ -47,7 +56,10 @@ fn failed_syncs_are_reported_and_repaired() {
     let url = node.url();
     for verb in [&["cluster", "health"][..], &["topic", "health"], &["doctor"]] {
         let (code, said, _) = process::run(&[verb, &["--server", &url]].concat()).unwrap();
-        assert!(code == Some(6) && said.contains("partition-read-only") && said.contains("000.log"), "{verb:?}: {code:?} {said}");
+        assert!(
+            code == Some(6) && said.contains("partition-read-only") && said.contains("000.log"),
+            "{verb:?}: {code:?} {said}"
+        );
     }
     let begun = Instant::now();
     let metrics = || http::get(node.address(), "/metrics").unwrap().text();
@@ -64,6 +76,7 @@ fn failed_syncs_are_reported_and_repaired() {
     node.kill().unwrap();
     let node = Process::start(scratch.path()).unwrap();
     let page = get(&node, "/v1/topics/t/partitions/0/records?offset=0");
-    let read: Vec<_> = page["records"].as_array().unwrap().iter().map(|record| record["value"].as_str().unwrap()).collect();
+    let read: Vec<_> =
+        page["records"].as_array().unwrap().iter().map(|record| record["value"].as_str().unwrap()).collect();
     assert!(read == ["kept", "next"] || read == ["kept", "in doubt", "next"], "{read:?}");
 }

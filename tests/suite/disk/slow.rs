@@ -1,5 +1,5 @@
-//! A disk that is much slower than the incoming requests: memory is limited, excess requests are refused at once, and no acknowledged
-//! record is lost.
+//! A disk that is much slower than the incoming requests: memory is limited, excess requests are refused at once, and
+//! no acknowledged record is lost.
 
 use std::collections::HashSet;
 use std::io::{BufRead, BufReader, Write};
@@ -82,8 +82,8 @@ async fn send(client: Client, partition: u32, packed: Bytes) -> (Outcome, Instan
     (outcome, Instant::now())
 }
 
-/// If the disk hangs while a thousand clients write, memory stays within its limit, excess requests get 503 before the disk continues, no
-/// acknowledged record is lost, and the node works normally as soon as the disk does.
+/// If the disk hangs while a thousand clients write, memory stays within its limit, excess requests get 503 before the
+/// disk continues, no acknowledged record is lost, and the node works normally as soon as the disk does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_hanging_disk_does_not_fill_memory() {
     let bound = Limits::default().in_flight_bytes;
@@ -95,15 +95,19 @@ async fn a_hanging_disk_does_not_fill_memory() {
 
     let before = node.memory("VmRSS");
     node.order(&format!("stall {STALL_MS}"));
-    let mut outcomes: JoinSet<_> =
-        (0..PARTITIONS).cycle().take(CLIENTS).map(|partition| send(client.clone(), partition, packed.clone())).collect();
+    let mut outcomes: JoinSet<_> = (0..PARTITIONS)
+        .cycle()
+        .take(CLIENTS)
+        .map(|partition| send(client.clone(), partition, packed.clone()))
+        .collect();
     let mut acknowledged = Vec::new();
     let mut refusals = Vec::new();
     let mut grown = 0;
     while let Some(outcome) = outcomes.join_next().await {
         match outcome.unwrap() {
             (Outcome::Refused, at) => {
-                // Before the first acknowledgement, almost nothing is written. After it, the disk, which is in memory, grows as well.
+                // Before the first acknowledgement, almost nothing is written. After it, the disk, which is in memory,
+                // grows as well.
                 if acknowledged.is_empty() {
                     grown = node.memory("VmHWM") - before;
                 }

@@ -16,7 +16,8 @@ async fn fill(client: &Client) {
     let config = [("segment.bytes".to_owned(), "1048576".to_owned())].into();
     client.create_topic("t", &NewTopic { partitions: Some(1), config, ..NewTopic::default() }).await.unwrap();
     for first in (0..RECORDS).step_by(3) {
-        let record = |n| NewRecord::text(format!("{}{n}", "0".repeat(100_000))).timestamp(1_000 + i64::try_from(n).unwrap());
+        let record =
+            |n| NewRecord::text(format!("{}{n}", "0".repeat(100_000))).timestamp(1_000 + i64::try_from(n).unwrap());
         let records: Vec<_> = (first..first + 3).map(record).collect();
         client.produce_to("t", 0, &records, &ProduceOptions::default()).await.unwrap();
     }
@@ -52,7 +53,8 @@ fn readable(node: &Process) -> Vec<u64> {
 }
 
 fn log_files(data: &Path) -> Vec<String> {
-    let names = std::fs::read_dir(data.join("t-0")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    let names =
+        std::fs::read_dir(data.join("t-0")).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     let mut logs: Vec<_> = names.filter(|name| name.ends_with(".log")).collect();
     logs.sort();
     logs
@@ -67,7 +69,11 @@ fn assert_begins_at(node: &Process, start: u64) {
     assert_eq!(described["earliest_offset"], start);
     assert_eq!(get(node, "offsets?timestamp=0").json()["offset"], start);
     assert_eq!(get(node, "records?tail=1000&max_records=1").json()["records"][0]["offset"], start);
-    for gone in [format!("records?offset={}", start - 1), format!("batches?offset={}", start - 1), format!("records/{}", start - 1)] {
+    for gone in [
+        format!("records?offset={}", start - 1),
+        format!("batches?offset={}", start - 1),
+        format!("records/{}", start - 1),
+    ] {
         let answer = get(node, &gone);
         let problem = answer.json();
         assert_eq!((answer.status, answer.code().as_str()), (416, "offset-out-of-range"), "{gone}: {}", answer.text());
@@ -80,8 +86,8 @@ fn assert_begins_at(node: &Process, start: u64) {
     assert_eq!(get(node, &format!("records/{start}")).status, 200);
 }
 
-/// Trimmed records are gone for every reader, also within a batch, and their disk space is freed soon after. After a kill, the partition
-/// begins at the same offset.
+/// Trimmed records are gone for every reader, also within a batch, and their disk space is freed soon after. After a
+/// kill, the partition begins at the same offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn trims_are_permanent() {
     let data = tempfile::tempdir().unwrap();
@@ -94,7 +100,12 @@ async fn trims_are_permanent() {
 
     // Each batch has three records: 31 is the second one of its batch.
     let trimmed = trim(&node, 31);
-    assert_eq!((trimmed.status, trimmed.json()), (200, serde_json::json!({"earliest_offset": 31})), "{}", trimmed.text());
+    assert_eq!(
+        (trimmed.status, trimmed.json()),
+        (200, serde_json::json!({"earliest_offset": 31})),
+        "{}",
+        trimmed.text()
+    );
     assert_begins_at(&node, 31);
     let stored = get(&node, "batches?offset=31&max_bytes=1");
     assert_eq!(stored.status, 200);

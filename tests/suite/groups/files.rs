@@ -13,7 +13,9 @@ use crate::groups::Member;
 /// The log with the groups' records.
 fn groups_log(data: &Path) -> PathBuf {
     let mut logs = oracle::log_files(data).unwrap();
-    logs.retain(|log| log.to_string_lossy().contains("__consumer_offsets-") && std::fs::metadata(log).unwrap().len() > 0);
+    logs.retain(|log| {
+        log.to_string_lossy().contains("__consumer_offsets-") && std::fs::metadata(log).unwrap().len() > 0
+    });
     assert_eq!(logs.len(), 1, "all records of a group are in one partition: {logs:?}");
     logs.remove(0)
 }
@@ -56,8 +58,11 @@ fn the_second_reader_accepts_our_groups() {
 fn kafkas_tool_reads_our_groups() {
     let data = directory_with_a_group();
     let log = groups_log(data.path());
-    let said =
-        oracle::kafka_tool("org.apache.kafka.tools.DumpLogSegments", &["--offsets-decoder", "--files", log.to_str().unwrap()]).unwrap();
+    let said = oracle::kafka_tool(
+        "org.apache.kafka.tools.DumpLogSegments",
+        &["--offsets-decoder", "--files", log.to_str().unwrap()],
+    )
+    .unwrap();
     assert!(!said.contains("Exception") && !said.contains("rror"), "{said}");
 
     let topic = said.split_once(r#""topicId":""#).and_then(|(_, rest)| rest.split_once('"')).unwrap().0;

@@ -9,7 +9,8 @@ use crate::groups::Member;
 
 const BATCHES: &str = "application/vnd.tidegate.batches";
 
-/// No way to write records, and no change of topics, works for an internal topic. Lists, backups and health treat it as part of the node.
+/// No way to write records, and no change of topics, works for an internal topic. Lists, backups and health treat it as
+/// part of the node.
 #[test]
 fn clients_cannot_change_internal_topics() {
     let data = tempfile::tempdir().unwrap();
@@ -27,8 +28,9 @@ fn clients_cannot_change_internal_topics() {
         Request::new("POST", target).header("content-type", content_type).header("record-key", "k").body(body)
     };
     let records = r#"{"records":[{"key":"k","value":1}]}"#;
-    let change =
-        |method: &str, target: &str, body: &str| Request::new(method, target).header("content-type", "application/json").body(body);
+    let change = |method: &str, target: &str, body: &str| {
+        Request::new(method, target).header("content-type", "application/json").body(body)
+    };
     let requests = [
         Request::json(&format!("{topic}/records"), records),
         Request::json(&format!("{partition}/records"), records),
@@ -62,5 +64,11 @@ fn clients_cannot_change_internal_topics() {
     assert_eq!(run(&["cluster", "health"]), "healthy");
     let backup = data.path().join("backup");
     run(&["backup", "create", backup.to_str().unwrap()]);
-    assert!(!std::fs::read_dir(&backup).unwrap().any(|entry| entry.unwrap().file_name().to_string_lossy().contains("__consumer")));
+    assert!(
+        !std::fs::read_dir(&backup).unwrap().any(|entry| entry
+            .unwrap()
+            .file_name()
+            .to_string_lossy()
+            .contains("__consumer"))
+    );
 }

@@ -25,7 +25,8 @@ pub(crate) struct Member<'n> {
 impl<'n> Member<'n> {
     pub(crate) fn join(node: &'n Process, group: &str, name: &str, subscription: &Value) -> Self {
         let path = format!("/v1/groups/{group}/members/{name}");
-        let answer = Request::new("PUT", &path).header("content-type", "application/json").body(subscription.to_string());
+        let answer =
+            Request::new("PUT", &path).header("content-type", "application/json").body(subscription.to_string());
         let answer = answer.send(node.address()).unwrap();
         assert_eq!(answer.status, 200, "{}", answer.text());
         Self { node, path, cursor: answer.json()["cursor"].as_str().unwrap().to_owned() }
@@ -46,7 +47,8 @@ impl<'n> Member<'n> {
     }
 
     pub(crate) fn leave(&self) {
-        let answer = Request::new("DELETE", &format!("{}?cursor={}", self.path, self.cursor)).send(self.node.address()).unwrap();
+        let answer =
+            Request::new("DELETE", &format!("{}?cursor={}", self.path, self.cursor)).send(self.node.address()).unwrap();
         assert_eq!(answer.status, 204, "{}", answer.text());
     }
 }
@@ -66,8 +68,8 @@ async fn produce(client: &Client, from: u32, to: u32) {
     }
 }
 
-/// Two members share four partitions. When one leaves, the other takes over where it was. After a kill of the node, the group goes on with
-/// the same cursors. No record is missed, and a repeated poll returns the same records.
+/// Two members share four partitions. When one leaves, the other takes over where it was. After a kill of the node, the
+/// group goes on with the same cursors. No record is missed, and a repeated poll returns the same records.
 #[tokio::test(flavor = "multi_thread")]
 async fn members_share_a_topic() {
     let data = tempfile::tempdir().unwrap();
@@ -81,7 +83,11 @@ async fn members_share_a_topic() {
     let mut first = Member::join(&node, "billing", "a", &subscription);
     let lost = first.lost_poll(0).json();
     let answer = first.poll(0);
-    assert_eq!((texts(&lost), lost["cursor"].clone()), (texts(&answer), answer["cursor"].clone()), "a repeated poll has the same answer");
+    assert_eq!(
+        (texts(&lost), lost["cursor"].clone()),
+        (texts(&answer), answer["cursor"].clone()),
+        "a repeated poll has the same answer"
+    );
     assert_eq!(partitions(&answer), BTreeSet::from([0, 1, 2, 3]));
     seen.extend(texts(&answer));
 

@@ -23,8 +23,11 @@ fn node(records: std::ops::Range<u32>) -> (tempfile::TempDir, Process) {
 }
 
 fn produce(node: &Process, records: std::ops::Range<u32>) {
-    let records: Vec<Value> = records.map(|number| json!({"partition": number % 2, "text": number.to_string()})).collect();
-    let answer = Request::json(&format!("{TOPIC}/records"), json!({"records": records}).to_string()).send(node.address()).unwrap();
+    let records: Vec<Value> =
+        records.map(|number| json!({"partition": number % 2, "text": number.to_string()})).collect();
+    let answer = Request::json(&format!("{TOPIC}/records"), json!({"records": records}).to_string())
+        .send(node.address())
+        .unwrap();
     assert_eq!(answer.status, 200, "{}", answer.text());
 }
 
@@ -42,8 +45,8 @@ fn twice(send: impl Fn() -> Answer) -> Value {
     answer.json()
 }
 
-/// An answer can be lost at each step of a membership. The repeated request returns the same partitions and records, and a partition is
-/// passed on only when its member has seen that it lost it.
+/// An answer can be lost at each step of a membership. The repeated request returns the same partitions and records,
+/// and a partition is passed on only when its member has seen that it lost it.
 #[test]
 fn requests_can_be_repeated() {
     let (_data, node) = node(0..6);
@@ -66,7 +69,11 @@ fn requests_can_be_repeated() {
     // Another member is to get a partition.
     let mut second = Member::join(&node, "g", "b", &subscription);
     let fewer = twice(|| send(&first, "poll", &json!({"cursor": first.cursor, "max_wait_ms": 0})));
-    assert_eq!((partitions(&fewer).len(), partitions(&second.poll(0)).len()), (1, 0), "the first member may not know it yet");
+    assert_eq!(
+        (partitions(&fewer).len(), partitions(&second.poll(0)).len()),
+        (1, 0),
+        "the first member may not know it yet"
+    );
     first.cursor = fewer["cursor"].as_str().unwrap().to_owned();
     let rest = twice(|| send(&first, "poll", &json!({"cursor": first.cursor, "max_wait_ms": 0})));
     first.cursor = rest["cursor"].as_str().unwrap().to_owned();
@@ -76,13 +83,15 @@ fn requests_can_be_repeated() {
     assert_eq!(seen.len(), 6, "each record");
 
     for member in [&first, &second] {
-        twice(|| Request::new("DELETE", &format!("{}?cursor={}", member.path, member.cursor)).send(node.address()).unwrap());
+        twice(|| {
+            Request::new("DELETE", &format!("{}?cursor={}", member.path, member.cursor)).send(node.address()).unwrap()
+        });
     }
     assert_eq!(committed(&node, "g"), [json!(3), json!(3)]);
 }
 
-/// If two clients have the same name, the one that joined last is the member. The other one gets no record any more, even if it waits
-/// for one.
+/// If two clients have the same name, the one that joined last is the member. The other one gets no record any more,
+/// even if it waits for one.
 #[test]
 fn the_last_client_has_the_name() {
     let (_data, node) = node(0..0);
@@ -94,7 +103,12 @@ fn the_last_client_has_the_name() {
         let second = Member::join(&node, "g", "same", &subscription);
         let ended = waiting.join().unwrap();
         // Its positions were committed when the wait began, so this is no error.
-        assert_eq!((ended.status, ended.json()["assignment"].clone(), texts(&ended.json()).len()), (200, json!([]), 0), "{}", ended.text());
+        assert_eq!(
+            (ended.status, ended.json()["assignment"].clone(), texts(&ended.json()).len()),
+            (200, json!([]), 0),
+            "{}",
+            ended.text()
+        );
         let refused = first.lost_poll(0);
         assert_eq!((refused.status, refused.code().as_str()), (409, "fenced-member-epoch"), "{}", refused.text());
         second
@@ -103,8 +117,8 @@ fn the_last_client_has_the_name() {
     assert_eq!(texts(&second.poll(20_000)).len(), 4);
 }
 
-/// A member that processes records for too long loses its partitions, and cannot commit any more. Others get its records again. It joins
-/// again and goes on where the group is.
+/// A member that processes records for too long loses its partitions, and cannot commit any more. Others get its
+/// records again. It joins again and goes on where the group is.
 #[test]
 fn late_members_join_again() {
     let (_data, node) = node(0..6);
@@ -150,14 +164,17 @@ fn nobody_waits_for_a_silent_member() {
     }
 }
 
-/// A client can send heartbeats while a poll waits. Others join meanwhile, and the cursor of the poll is valid nevertheless.
+/// A client can send heartbeats while a poll waits. Others join meanwhile, and the cursor of the poll is valid
+/// nevertheless.
 #[test]
 fn heartbeats_leave_the_cursor_of_a_waiting_poll_valid() {
     let (_data, node) = node(0..4);
     let subscription = json!({"topics": ["orders"], "offset_reset": "earliest"});
     let mut member = Member::join(&node, "g", "a", &subscription);
     let heartbeat = |cursor: &str| {
-        let answer = Request::json("/v1/groups/g/members/a/heartbeat", json!({"cursor": cursor}).to_string()).send(node.address()).unwrap();
+        let answer = Request::json("/v1/groups/g/members/a/heartbeat", json!({"cursor": cursor}).to_string())
+            .send(node.address())
+            .unwrap();
         assert_eq!(answer.status, 200, "{}", answer.text());
         answer.json()["cursor"].as_str().unwrap().to_owned()
     };
@@ -177,18 +194,24 @@ fn held_members_can_leave() {
     let member = Member::join(&node, "g", "a", &json!({"topics": ["orders"]}));
     let hold = format!("/v1/groups/g/members/a?hold=true&cursor={}", member.cursor);
     assert_eq!(Request::new("DELETE", &hold).send(node.address()).unwrap().status, 204);
-    let members = || Request::new("GET", "/v1/groups/g").send(node.address()).unwrap().json()["members"].as_array().unwrap().len();
+    let members = || {
+        Request::new("GET", "/v1/groups/g").send(node.address()).unwrap().json()["members"].as_array().unwrap().len()
+    };
     assert_eq!(members(), 1);
     member.leave();
     assert_eq!(members(), 0);
 }
 
-/// A join with a `join_id` and a commit can be repeated. A late copy of the join does not replace the member, also after a restart.
+/// A join with a `join_id` and a commit can be repeated. A late copy of the join does not replace the member, also
+/// after a restart.
 #[test]
 fn joins_and_commits_can_be_repeated() {
     let (data, node) = node(0..4);
     let put = |node: &Process, path: &str, body: &Value| {
-        Request::new("PUT", &format!("/v1/groups/g/members/a{path}")).body(body.to_string()).send(node.address()).unwrap()
+        Request::new("PUT", &format!("/v1/groups/g/members/a{path}"))
+            .body(body.to_string())
+            .send(node.address())
+            .unwrap()
     };
     let join = json!({"topics": ["orders"], "offset_reset": "earliest", "join_id": "first"});
     let joined = twice(|| put(&node, "", &join));
@@ -202,8 +225,8 @@ fn joins_and_commits_can_be_repeated() {
     assert_eq!(put(&node, "/offsets", &commit).code(), "fenced-member-epoch");
 }
 
-/// All names of the sticky assignor fit into one group. A seek in the partition of another member is reported. A poll that gets a
-/// partition without records does not wait.
+/// All names of the sticky assignor fit into one group. A seek in the partition of another member is reported. A poll
+/// that gets a partition without records does not wait.
 #[test]
 fn members_learn_what_they_have() {
     let (_data, node) = node(0..0);
@@ -213,7 +236,10 @@ fn members_learn_what_they_have() {
     let answer = Request::json(&format!("{}/poll", second.path), seek.to_string()).send(node.address()).unwrap();
     assert_eq!(answer.json()["rejected"], json!([{"topic": "orders", "partition": 1}]));
     first.leave();
-    let poll = Request::json(&format!("{}/poll", second.path), json!({"cursor": second.cursor, "max_wait_ms": 55_000}).to_string());
+    let poll = Request::json(
+        &format!("{}/poll", second.path),
+        json!({"cursor": second.cursor, "max_wait_ms": 55_000}).to_string(),
+    );
     let mut connection = http::connect(node.address()).unwrap();
     connection.set_read_timeout(Some(std::time::Duration::from_secs(40))).unwrap();
     std::io::Write::write_all(&mut connection, &poll.bytes(node.address())).unwrap();

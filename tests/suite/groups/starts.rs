@@ -1,4 +1,5 @@
-//! A group skips no record silently: where it begins in a topic, and where it continues after records or topics were deleted.
+//! A group skips no record silently: where it begins in a topic, and where it continues after records or topics were
+//! deleted.
 
 use std::sync::Arc;
 
@@ -36,13 +37,14 @@ fn produce(node: &Process, topic: &str, partition: u32, count: usize) {
 
 /// The records of an answer: `TOPIC-PARTITION@OFFSET`.
 fn places(answer: &Value) -> Vec<String> {
-    let place = |record: &Value| format!("{}-{}@{}", record["topic"].as_str().unwrap(), record["partition"], record["offset"]);
+    let place =
+        |record: &Value| format!("{}-{}@{}", record["topic"].as_str().unwrap(), record["partition"], record["offset"]);
     answer["records"].as_array().unwrap().iter().map(place).collect()
 }
 
-/// A waiting poll returns the records of new partitions and new topics, from the first one on. If the client ends without acknowledging
-/// them, the next one gets them, although it begins at the end. (Kafka's consumer with `latest` skips what was written before it found the
-/// partition, and finds new topics after about 10 seconds.)
+/// A waiting poll returns the records of new partitions and new topics, from the first one on. If the client ends
+/// without acknowledging them, the next one gets them, although it begins at the end. (Kafka's consumer with `latest`
+/// skips what was written before it found the partition, and finds new topics after about 10 seconds.)
 #[test]
 fn new_partitions_are_read_from_their_start() {
     let data = tempfile::tempdir().unwrap();
@@ -84,20 +86,24 @@ fn new_partitions_are_read_from_their_start() {
     assert!(places(&later.poll(25_000)).contains(&"orders-2@0".to_owned()));
 }
 
-/// If records were deleted before the group has read them, the group continues with the earliest record that is left, and the answer names
-/// the gap. (Kafka's consumer with `latest` also skips the records that were written since, without a word.)
+/// If records were deleted before the group has read them, the group continues with the earliest record that is left,
+/// and the answer names the gap. (Kafka's consumer with `latest` also skips the records that were written since,
+/// without a word.)
 #[test]
 fn deleted_records_are_reported() {
     let data = tempfile::tempdir().unwrap();
     let node = start(&data);
-    let trim = |before: u64| send(&node, "POST", "/v1/topics/orders/partitions/0/trim", &json!({"before_offset": before}));
+    let trim =
+        |before: u64| send(&node, "POST", "/v1/topics/orders/partitions/0/trim", &json!({"before_offset": before}));
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["orders"]}));
     produce(&node, "orders", 0, 10);
     trim(8);
-    let gap =
-        |from: u64, to: u64| json!([{"topic": "orders", "partition": 0, "from_offset": from, "to_offset": to, "reason": "retention"}]);
+    let gap = |from: u64, to: u64| json!([{"topic": "orders", "partition": 0, "from_offset": from, "to_offset": to, "reason": "retention"}]);
     let answer = member.poll(25_000);
-    assert_eq!((places(&answer), &answer["skipped"]), (vec!["orders-0@8".to_owned(), "orders-0@9".to_owned()], &gap(0, 8)));
+    assert_eq!(
+        (places(&answer), &answer["skipped"]),
+        (vec!["orders-0@8".to_owned(), "orders-0@9".to_owned()], &gap(0, 8))
+    );
     // All records are deleted, and the client is another one.
     member.poll(0);
     member.leave();
@@ -111,8 +117,8 @@ fn deleted_records_are_reported() {
     assert_eq!((places(&answer), &answer["skipped"]), (Vec::new(), &json!([])), "a gap is reported once");
 }
 
-/// A topic that is deleted and created again is another topic: members read it from its start. (In Kafka too, if the consumer begins at
-/// `earliest`. With `latest` it skips what was written before it found the topic.)
+/// A topic that is deleted and created again is another topic: members read it from its start. (In Kafka too, if the
+/// consumer begins at `earliest`. With `latest` it skips what was written before it found the topic.)
 #[test]
 fn a_topic_that_was_created_again_is_read_from_its_start() {
     let data = tempfile::tempdir().unwrap();
@@ -131,8 +137,8 @@ fn a_topic_that_was_created_again_is_read_from_its_start() {
     assert_eq!(seen, ["orders-0@0", "orders-0@1"]);
 }
 
-/// A topic that is created while the group has no members is read from its start by the next one, even if that begins at the end: a topic
-/// that was created again, and one that matches the expression.
+/// A topic that is created while the group has no members is read from its start by the next one, even if that begins
+/// at the end: a topic that was created again, and one that matches the expression.
 #[test]
 fn topics_are_not_missed_while_a_group_has_no_members() {
     let data = tempfile::tempdir().unwrap();
@@ -187,7 +193,12 @@ fn offsets_can_be_set_for_some_partitions() {
     send(&node, "PATCH", "/v1/topics/orders", &json!({"partitions": 2}));
     produce(&node, "orders", 0, 3);
     produce(&node, "orders", 1, 3);
-    send(&node, "PUT", "/v1/groups/g/offsets", &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1}]}));
+    send(
+        &node,
+        "PUT",
+        "/v1/groups/g/offsets",
+        &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 1}]}),
+    );
     assert_eq!(get(&node, "/v1/groups/g/lag").json()["records"], 5);
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["orders"], "offset_reset": "latest"}));
     let mut seen = places(&member.poll(25_000));
@@ -195,14 +206,20 @@ fn offsets_can_be_set_for_some_partitions() {
     assert_eq!(seen, ["orders-0@1", "orders-0@2", "orders-1@0", "orders-1@1", "orders-1@2"]);
 }
 
-/// A group without members has an added partition in its lag, its metrics, its export and its resets, and then reads it.
+/// A group without members has an added partition in its lag, its metrics, its export and its resets, and then reads
+/// it.
 #[test]
 fn groups_without_members_know_added_partitions() {
     let data = tempfile::tempdir().unwrap();
     let node = start(&data);
     let subscription = json!({"topics": ["orders"]});
     Member::join(&node, "left", "m", &subscription).leave();
-    send(&node, "POST", "/v1/groups/reset/offsets/reset", &json!({"topics": ["orders"], "at": "latest", "dry_run": false}));
+    send(
+        &node,
+        "POST",
+        "/v1/groups/reset/offsets/reset",
+        &json!({"topics": ["orders"], "at": "latest", "dry_run": false}),
+    );
     send(&node, "PATCH", "/v1/topics/orders", &json!({"partitions": 2}));
     produce(&node, "orders", 1, 2);
 
@@ -211,12 +228,17 @@ fn groups_without_members_know_added_partitions() {
         let series = format!(r#"tidegate_group_lag_records{{group="{group}",topic="orders"}}"#);
         http::await_metric(node.address(), &series, 2).unwrap();
 
-        let (_, exported, _) = tidegate_tests::process::run(&["group", "export", group, "--server", &node.url()]).unwrap();
+        let (_, exported, _) =
+            tidegate_tests::process::run(&["group", "export", group, "--server", &node.url()]).unwrap();
         assert_eq!(exported, "orders,0,0\norders,1,0", "{group}");
         let plan = send(&node, "POST", &format!("/v1/groups/{group}/offsets/reset"), &json!({"at": "latest"}));
         assert_eq!(plan["offsets"][1]["expected_next_offset"], 0, "{group}");
 
-        assert_eq!(places(&Member::join(&node, group, "m", &subscription).poll(0)), ["orders-1@0", "orders-1@1"], "{group}");
+        assert_eq!(
+            places(&Member::join(&node, group, "m", &subscription).poll(0)),
+            ["orders-1@0", "orders-1@1"],
+            "{group}"
+        );
     }
 }
 
@@ -225,7 +247,12 @@ fn groups_without_members_know_added_partitions() {
 fn topics_are_not_missed_after_a_reset() {
     let data = tempfile::tempdir().unwrap();
     let node = start(&data);
-    send(&node, "POST", "/v1/groups/g/offsets/reset", &json!({"topics": ["orders"], "at": "earliest", "dry_run": false}));
+    send(
+        &node,
+        "POST",
+        "/v1/groups/g/offsets/reset",
+        &json!({"topics": ["orders"], "at": "earliest", "dry_run": false}),
+    );
     send(&node, "DELETE", "/v1/topics/orders", &json!({}));
     send(&node, "PUT", "/v1/topics/orders", &json!({"partitions": 1}));
     produce(&node, "orders", 0, 1);
@@ -269,7 +296,8 @@ pub(crate) fn empty_journal(data: &std::path::Path) {
     Store::open(Arc::new(RealIo), data, NodeId::new(1), uuid::Uuid::nil()).unwrap();
 }
 
-/// Flips a bit in the first segment of a partition, within `text`. The journal is emptied first, because a start would mend the segment.
+/// Flips a bit in the first segment of a partition, within `text`. The journal is emptied first, because a start would
+/// mend the segment.
 pub(crate) fn damage(data: &std::path::Path, partition: &str, text: &str) {
     empty_journal(data);
     let path = data.join(partition).join("00000000000000000000.log");
@@ -279,8 +307,8 @@ pub(crate) fn damage(data: &std::path::Path, partition: &str, text: &str) {
     std::fs::write(&path, bytes).unwrap();
 }
 
-/// A closed partition has an unknown lag. After a repair has cut its log, new records take offsets that groups have committed. The groups
-/// read them: from a cursor, from a commit by hand, and from their start at the end.
+/// A closed partition has an unknown lag. After a repair has cut its log, new records take offsets that groups have
+/// committed. The groups read them: from a cursor, from a commit by hand, and from their start at the end.
 #[test]
 fn records_that_replace_lost_ones_are_read() {
     let data = tempfile::tempdir().unwrap();
@@ -292,16 +320,26 @@ fn records_that_replace_lost_ones_are_read() {
     member.poll(0);
     let cursor = member.poll(0)["cursor"].clone();
     Member::join(&node, "latest", "m", &json!({"topics": ["orders"]})).leave();
-    send(&node, "PUT", "/v1/groups/by-hand/offsets", &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 6}]}));
+    send(
+        &node,
+        "PUT",
+        "/v1/groups/by-hand/offsets",
+        &json!({"offsets": [{"topic": "orders", "partition": 0, "next_offset": 6}]}),
+    );
     node.kill().unwrap();
     damage(data.path(), "orders-0", "record 3");
 
-    let lag = |node: &Process, group: &str| Request::get(&format!("/v1/groups/{group}/lag")).send(node.address()).unwrap().json();
+    let lag = |node: &Process, group: &str| {
+        Request::get(&format!("/v1/groups/{group}/lag")).send(node.address()).unwrap().json()
+    };
     let node = Process::start(data.path()).unwrap();
     let unknown = json!({"records": 0, "unavailable_partitions": 1, "partitions": [{"topic": "orders", "partition": 0, "next_offset": 6}]});
     assert_eq!(lag(&node, "by-hand"), unknown);
     node.kill().unwrap();
-    assert_eq!(tidegate_tests::process::run(&["log", "repair", data.path().to_str().unwrap(), "--yes"]).unwrap().0, Some(0));
+    assert_eq!(
+        tidegate_tests::process::run(&["log", "repair", data.path().to_str().unwrap(), "--yes"]).unwrap().0,
+        Some(0)
+    );
     let node = Process::start(data.path()).unwrap();
     produce(&node, "orders", 0, 2);
     node.kill().unwrap();
@@ -313,7 +351,11 @@ fn records_that_replace_lost_ones_are_read() {
     produce(&node, "orders", 0, 2);
     for (group, unread) in [("cursor", 2), ("latest", 4), ("by-hand", 4)] {
         assert_eq!(lag(&node, group)["records"], unread, "{group}");
-        assert_eq!(places(&Member::join(&node, group, "m", &json!({"topics": ["orders"]})).poll(0)).len(), unread, "{group}");
+        assert_eq!(
+            places(&Member::join(&node, group, "m", &json!({"topics": ["orders"]})).poll(0)).len(),
+            unread,
+            "{group}"
+        );
     }
 }
 
@@ -357,5 +399,8 @@ fn resets_are_planned() {
     for _ in 0..2 {
         send(&node, "PUT", "/v1/groups/g/offsets", &plan);
     }
-    assert_eq!(Request::get("/v1/groups/g/offsets").send(node.address()).unwrap().json()["offsets"][0]["next_offset"], 4);
+    assert_eq!(
+        Request::get("/v1/groups/g/offsets").send(node.address()).unwrap().json()["offsets"][0]["next_offset"],
+        4
+    );
 }

@@ -62,13 +62,17 @@ impl Document {
             if let Some(comment) = line.strip_prefix("<!-- ").and_then(|rest| rest.strip_suffix(" -->")) {
                 match comment.strip_prefix("not run: ") {
                     Some(why) => reason = Some(why.to_owned()),
-                    None => steps.extend(mark(comment).map_err(|wrong| format!("line {place}: {wrong}"))?.map(Step::Mark)),
+                    None => {
+                        steps.extend(mark(comment).map_err(|wrong| format!("line {place}: {wrong}"))?.map(Step::Mark))
+                    }
                 }
                 continue;
             }
             let Some(kind) = line.strip_prefix("```") else {
                 if line.trim_start().starts_with("```") || line.contains("<!--") {
-                    return Err(format!("line {place}: blocks and comments begin at the left edge and comments end in their line"));
+                    return Err(format!(
+                        "line {place}: blocks and comments begin at the left edge and comments end in their line"
+                    ));
                 }
                 continue;
             };
@@ -77,7 +81,9 @@ impl Document {
                 ("console", None) => steps.push(Step::Run(commands(&block)?)),
                 ("console", Some(reason)) => steps.push(Step::NotRun { reason, commands: commands(&block)? }),
                 (other, None) if OTHER_BLOCKS.contains(&other) => no_commands(place, &block)?,
-                (other, _) => return Err(format!("line {place}: a block of '{other}': commands stand in 'console' blocks")),
+                (other, _) => {
+                    return Err(format!("line {place}: a block of '{other}': commands stand in 'console' blocks"));
+                }
             }
         }
         match reason {
@@ -88,7 +94,8 @@ impl Document {
 
     /// The steps without line numbers, for comparisons.
     pub(super) fn steps_without_lines(&self) -> Vec<Step> {
-        let placeless = |commands: &[Command]| commands.iter().map(|command| Command { line: 0, ..command.clone() }).collect();
+        let placeless =
+            |commands: &[Command]| commands.iter().map(|command| Command { line: 0, ..command.clone() }).collect();
         let step = |step: &Step| match step {
             Step::Run(commands) => Step::Run(placeless(commands)),
             Step::NotRun { reason, commands } => Step::NotRun { reason: reason.clone(), commands: placeless(commands) },
@@ -110,7 +117,8 @@ fn mark(comment: &str) -> Result<Option<Mark>, String> {
 }
 
 fn no_commands(place: usize, block: &[(usize, &str)]) -> Result<(), String> {
-    let is_command = |line: &str| ["$ ", "curl ", "tidegate ", "make "].iter().any(|start| line.trim_start().starts_with(start));
+    let is_command =
+        |line: &str| ["$ ", "curl ", "tidegate ", "make "].iter().any(|start| line.trim_start().starts_with(start));
     if block.iter().any(|(_, line)| is_command(line)) {
         return Err(format!("line {place}: a command stands in a block that is not run"));
     }
@@ -128,7 +136,8 @@ fn commands(block: &[(usize, &str)]) -> Result<Vec<Command>, String> {
         };
         let mut text = first.to_owned();
         while text.ends_with('\\') {
-            let (_, more) = lines.next().ok_or_else(|| format!("line {}: the command goes on and the block ends", at + 1))?;
+            let (_, more) =
+                lines.next().ok_or_else(|| format!("line {}: the command goes on and the block ends", at + 1))?;
             text = format!("{text}\n{more}");
         }
         if let Some(end) = first.split_once("<<'").and_then(|(_, rest)| rest.split_once('\'')).map(|(end, _)| end) {

@@ -1,6 +1,8 @@
-//! Compares the output of a command with the page: `…` stands for any text within a line, a line `...` for any number of lines.
+//! Compares the output of a command with the page: `…` stands for any text within a line, a line `...` for any number
+//! of lines.
 
-/// Describes the first difference; `None` if there is none. Empty lines at the end and the width of gaps between columns are ignored.
+/// Describes the first difference; `None` if there is none. Empty lines at the end and the width of gaps between
+/// columns are ignored.
 pub(super) fn complaint(expected: &[String], printed: &str) -> Option<String> {
     let trimmed = |lines: Vec<&str>| {
         let mut lines: Vec<String> = lines.into_iter().map(narrow).collect();
@@ -25,8 +27,12 @@ fn narrow(line: &str) -> String {
 fn lines_match(expected: &[String], actual: &[String]) -> bool {
     match expected.split_first() {
         None => actual.is_empty(),
-        Some((first, rest)) if first == "..." => (0..=actual.len()).any(|skipped| lines_match(rest, &actual[skipped..])),
-        Some((first, rest)) => actual.split_first().is_some_and(|(line, others)| line_matches(first, line) && lines_match(rest, others)),
+        Some((first, rest)) if first == "..." => {
+            (0..=actual.len()).any(|skipped| lines_match(rest, &actual[skipped..]))
+        }
+        Some((first, rest)) => {
+            actual.split_first().is_some_and(|(line, others)| line_matches(first, line) && lines_match(rest, others))
+        }
     }
 }
 
@@ -48,7 +54,10 @@ fn masks_match_only_their_text() {
     assert!(ok(&[], "") && ok(&[], "\n") && ok(&["a"], "a  \n\n") && ok(&["a…c", "…"], "abc\nx"));
     assert!(ok(&["{…,\"b\":…}"], "{\"a\":1,\"b\":2}"));
     assert!(
-        ok(&["a", "...", "d"], "a\nb\nc\nd") && ok(&["a", "...", "d"], "a\nd") && ok(&["..."], "") && ok(&["...", "b", "..."], "a\nb\nc")
+        ok(&["a", "...", "d"], "a\nb\nc\nd")
+            && ok(&["a", "...", "d"], "a\nd")
+            && ok(&["..."], "")
+            && ok(&["...", "b", "..."], "a\nb\nc")
     );
     for (expected, printed) in [
         (&["a"][..], "b"),

@@ -1,8 +1,8 @@
-//! The guide and the README: every command works and has the output on the page, tables match the code, and the Chinese pages have the same
-//! commands as the English ones.
+//! The guide and the README: every command works and has the output on the page, tables match the code, and the Chinese
+//! pages have the same commands as the English ones.
 //!
-//! The `console` blocks of a page are run one after the other, in one shell, in an empty folder, with a node of their own. [`document`]
-//! describes their format.
+//! The `console` blocks of a page are run one after the other, in one shell, in an empty folder, with a node of their
+//! own. [`document`] describes their format.
 
 mod document;
 mod expect;
@@ -96,11 +96,15 @@ impl<'f> Stage<'f> {
     /// Runs one command with the node's real address. Returns how the output differs from the page.
     fn run(&mut self, command: &document::Command, may_fail: bool) -> anyhow::Result<Option<String>> {
         let address = self.node.as_ref().map(|node| node.address().to_string());
-        let real = |text: &str| address.as_ref().map_or_else(|| text.to_owned(), |address| text.replace(ADDRESS, address));
+        let real =
+            |text: &str| address.as_ref().map_or_else(|| text.to_owned(), |address| text.replace(ADDRESS, address));
         let outcome = self.shell.run(&real(&command.text))?;
-        let printed = address.as_ref().map_or_else(|| outcome.printed.clone(), |address| outcome.printed.replace(address, ADDRESS));
+        let printed = address
+            .as_ref()
+            .map_or_else(|| outcome.printed.clone(), |address| outcome.printed.replace(address, ADDRESS));
         let complaint = expect::complaint(&command.expected, &printed);
-        let failed = (outcome.status != 0 && !may_fail).then(|| format!("it ended with {} and no `echo $?` follows", outcome.status));
+        let failed = (outcome.status != 0 && !may_fail)
+            .then(|| format!("it ended with {} and no `echo $?` follows", outcome.status));
         let complaint = complaint.or_else(|| failed.map(|failed| format!("{failed}; it printed\n{printed}")));
         Ok(complaint.map(|complaint| format!("line {}: $ {}\n{complaint}", command.line, command.text)))
     }
@@ -133,7 +137,14 @@ fn wrong_pages_are_found() {
     let page = |block: &str| Document::read(&format!("```console\n{block}\n```\n")).unwrap();
     let right = "$ x=1; cd / && printf 'a\\nb\\n'\na\n…\n$ echo $x; pwd; false\n1\n/\n$ echo $?\n1\n$ curl http://127.0.0.1:8080/livez\n{\"status\":\"…\"}";
     assert_eq!(complaints(&page(right)).unwrap(), Vec::<String>::new());
-    for wrong in ["$ echo a\nb", "$ echo a", "$ true\na", "$ false", "$ curl http://127.0.0.1:8080/livez\n{}", "$ no-such-command\n..."] {
+    for wrong in [
+        "$ echo a\nb",
+        "$ echo a",
+        "$ true\na",
+        "$ false",
+        "$ curl http://127.0.0.1:8080/livez\n{}",
+        "$ no-such-command\n...",
+    ] {
         assert_eq!(complaints(&page(wrong)).unwrap().len(), 1, "{wrong}");
     }
 }
@@ -141,11 +152,13 @@ fn wrong_pages_are_found() {
 /// Every command in the guide and in the README works and prints what the page shows.
 #[test]
 fn every_command_works() {
-    let english: Vec<String> = pages().into_iter().filter(|page| TRANSLATED.iter().all(|(_, other)| other != page)).collect();
+    let english: Vec<String> =
+        pages().into_iter().filter(|page| TRANSLATED.iter().all(|(_, other)| other != page)).collect();
     let mut wrong = Vec::new();
     for page in &english {
         let document = read(page);
-        let found = complaints(&document).unwrap_or_else(|error| vec![format!("it could not be run to its end: {error:#}")]);
+        let found =
+            complaints(&document).unwrap_or_else(|error| vec![format!("it could not be run to its end: {error:#}")]);
         wrong.extend(found.into_iter().map(|complaint| format!("{page} {complaint}")));
     }
     assert!(wrong.is_empty(), "\n{}", wrong.join("\n\n"));
@@ -189,7 +202,8 @@ fn translations_have_the_same_commands() {
 fn the_readme_begins_with_the_banner() {
     let shown = tidegate_server::banner::curl_lines("http://127.0.0.1:8080");
     let document = read("README.md");
-    let first = document.steps.iter().find_map(|step| if let Step::Run(commands) = step { Some(commands) } else { None });
+    let first =
+        document.steps.iter().find_map(|step| if let Step::Run(commands) = step { Some(commands) } else { None });
     let commands: Vec<&str> = first.unwrap().iter().map(|command| command.text.as_str()).collect();
     assert_eq!(commands, shown, "the banner and the README say the same");
 }
@@ -203,14 +217,19 @@ fn only_the_node_is_killed() {
     let server = node.url();
     let run = |arguments: &[&str]| {
         let mut command = std::process::Command::new(&binary);
-        command.args(arguments).args(["--server", &server]).stdin(std::process::Stdio::null()).stdout(std::process::Stdio::piped());
+        command
+            .args(arguments)
+            .args(["--server", &server])
+            .stdin(std::process::Stdio::null())
+            .stdout(std::process::Stdio::piped());
         command.spawn().unwrap()
     };
     assert!(run(&["topic", "create", "orders"]).wait().unwrap().success());
     let mut tail = run(&["tail", "orders", "--follow"]);
     let own = std::process::id().to_string();
     let mut found = 0;
-    for page in ["README.md", "README.zh-CN.md", "docs/guide/getting-started.md", "docs/guide/getting-started.zh-CN.md"] {
+    for page in ["README.md", "README.zh-CN.md", "docs/guide/getting-started.md", "docs/guide/getting-started.zh-CN.md"]
+    {
         let text = std::fs::read_to_string(root().join(page)).unwrap();
         for line in text.lines().filter(|line| line.contains("kill -9")) {
             let (_, rest) = line.split_once("$(pgrep -nf '").unwrap_or_else(|| panic!("{page}: {line}"));

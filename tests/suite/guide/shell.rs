@@ -50,7 +50,14 @@ impl Shell {
             .env_clear()
             .env("PATH", std::env::join_paths(paths)?)
             .env("HOME", &home)
-            .envs([("LC_ALL", "C.UTF-8"), ("TZ", "UTC"), ("NO_COLOR", "1"), ("NO_PROXY", "*"), ("TERM", "dumb"), ("COLUMNS", "140")])
+            .envs([
+                ("LC_ALL", "C.UTF-8"),
+                ("TZ", "UTC"),
+                ("NO_COLOR", "1"),
+                ("NO_PROXY", "*"),
+                ("TERM", "dumb"),
+                ("COLUMNS", "140"),
+            ])
             .current_dir(folder)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
@@ -76,7 +83,9 @@ impl Shell {
     /// The shell has ended, or the command does not end.
     pub(super) fn run(&mut self, command: &str) -> anyhow::Result<Outcome> {
         // Braces run the command in this shell, but with another input. The subshell keeps `$?` for the next command.
-        let lines = format!("{{ {command}\n}} 2>&1 </dev/null; (status=$?; printf '\\n{END}%d{END}\\n' \"$status\"; exit \"$status\")\n");
+        let lines = format!(
+            "{{ {command}\n}} 2>&1 </dev/null; (status=$?; printf '\\n{END}%d{END}\\n' \"$status\"; exit \"$status\")\n"
+        );
         self.commands.write_all(lines.as_bytes()).context("the shell has ended")?;
         let mut printed: Vec<String> = Vec::new();
         loop {

@@ -1,5 +1,5 @@
-//! The tables of the guide, generated from the code: error codes, node keys, configs, metrics, and what becomes of unusual input.
-//! `make docs` writes them.
+//! The tables of the guide, generated from the code: error codes, node keys, configs, metrics, and what becomes of
+//! unusual input. `make docs` writes them.
 
 use super::unusual_input;
 use tidegate_server::config;
@@ -25,7 +25,9 @@ const PAGES: &[Page] = &[
 
 /// A table in Markdown.
 pub(crate) fn table(head: &[&str], rows: impl IntoIterator<Item = Vec<String>>) -> String {
-    let line = |cells: &[String]| format!("| {} |\n", cells.iter().map(|cell| cell.replace('|', "\\|")).collect::<Vec<_>>().join(" | "));
+    let line = |cells: &[String]| {
+        format!("| {} |\n", cells.iter().map(|cell| cell.replace('|', "\\|")).collect::<Vec<_>>().join(" | "))
+    };
     let head: Vec<String> = head.iter().map(|&cell| cell.to_owned()).collect();
     let rule = format!("|{}\n", "---|".repeat(head.len()));
     rows.into_iter().fold(line(&head) + &rule, |text, row| text + &line(&row))
@@ -51,9 +53,13 @@ fn error_codes() -> String {
 }
 
 fn node_keys() -> String {
-    let row =
-        |d: &config::Definition| vec![format!("`{}`", d.name), default_of(d.name, d.default), d.kind.to_string(), d.description.to_owned()];
-    table(&["key", "default", "takes", "meaning"], config::DEFINITIONS.iter().chain(config::ISSUER_DEFINITIONS).map(row))
+    let row = |d: &config::Definition| {
+        vec![format!("`{}`", d.name), default_of(d.name, d.default), d.kind.to_string(), d.description.to_owned()]
+    };
+    table(
+        &["key", "default", "takes", "meaning"],
+        config::DEFINITIONS.iter().chain(config::ISSUER_DEFINITIONS).map(row),
+    )
 }
 
 fn cluster_configs() -> String {
@@ -66,14 +72,21 @@ fn cluster_configs() -> String {
 
 fn topic_configs() -> String {
     let row = |d: &topic_config::ConfigDefinition| {
-        vec![format!("`{}`", d.name), default_of(d.name, d.default), d.kind.to_string(), d.description.to_owned(), d.effect.to_string()]
+        vec![
+            format!("`{}`", d.name),
+            default_of(d.name, d.default),
+            d.kind.to_string(),
+            d.description.to_owned(),
+            d.effect.to_string(),
+        ]
     };
     table(&["config", "default", "takes", "meaning", "acts"], topic_config::DEFINITIONS.iter().map(row))
 }
 
 fn metrics() -> String {
-    let row =
-        |metric: &metric::MetricDefinition| vec![format!("`{}`", metric.signature()), metric.kind.to_string(), metric.help.to_owned()];
+    let row = |metric: &metric::MetricDefinition| {
+        vec![format!("`{}`", metric.signature()), metric.kind.to_string(), metric.help.to_owned()]
+    };
     table(&["metric", "kind", "meaning"], metric::DEFINITIONS.iter().map(row))
 }
 
@@ -105,7 +118,8 @@ fn tables_are_current() {
     for (path, parts) in PAGES {
         let path = root().join(path);
         let page = std::fs::read_to_string(&path).unwrap();
-        let current = parts().into_iter().try_fold(page.clone(), |page, (name, part)| replaced(&page, name, &part)).unwrap();
+        let current =
+            parts().into_iter().try_fold(page.clone(), |page, (name, part)| replaced(&page, name, &part)).unwrap();
         if std::env::var_os("UPDATE").is_some() {
             std::fs::write(&path, current).unwrap();
             continue;

@@ -1,4 +1,5 @@
-//! What each way into the node makes of input that is not quite as it should be. The table of the guide is the result of trying it.
+//! What each way into the node makes of input that is not quite as it should be. The table of the guide is the result
+//! of trying it.
 
 use std::io::Write;
 use std::process::{Command, Stdio};
@@ -60,14 +61,36 @@ fn replaced(way: &Way, from: &str, to: &str) -> Option<(String, Vec<u8>)> {
 }
 
 fn ways(batches: Vec<u8>) -> Vec<Way> {
-    let path =
-        |name, path, content_type, input: &str, comma| Way { name, target: Target::Path(path), content_type, input: input.into(), comma };
-    let command =
-        |name, format, input: &str, comma| Way { name, target: Target::Input(format), content_type: "", input: input.into(), comma };
+    let path = |name, path, content_type, input: &str, comma| Way {
+        name,
+        target: Target::Path(path),
+        content_type,
+        input: input.into(),
+        comma,
+    };
+    let command = |name, format, input: &str, comma| Way {
+        name,
+        target: Target::Input(format),
+        content_type: "",
+        input: input.into(),
+        comma,
+    };
     let records = "{\"value\":1}\n{\"value\":2}\n";
     vec![
-        path("`/records`", "records", "application/json", "{\"records\":[\n{\"value\":1}]}\n", "{\"records\":[{\"value\":1},]}"),
-        path("`/records/stream`", "records/stream", "application/x-ndjson", records, "{\"value\":1},\n{\"value\":2},\n"),
+        path(
+            "`/records`",
+            "records",
+            "application/json",
+            "{\"records\":[\n{\"value\":1}]}\n",
+            "{\"records\":[{\"value\":1},]}",
+        ),
+        path(
+            "`/records/stream`",
+            "records/stream",
+            "application/x-ndjson",
+            records,
+            "{\"value\":1},\n{\"value\":2},\n",
+        ),
         path("`/values`, JSON", "values", "application/json", "[{\"a\":1},\n{\"a\":2}]\n", "[{\"a\":1},{\"a\":2},]"),
         path("`/values`, text", "values", "text/plain", "a 1\nb 2\n", ""),
         path("`/raw`, JSON", "raw", "application/json", "{\"a\":\n1}\n", "{\"a\":1,}"),
@@ -109,7 +132,8 @@ fn send(node: &Process, way: &Way, content_type: &str, input: &[u8]) -> Result<V
             }
         }
     }
-    let value = |offset| http::get(node.address(), &format!("/v1/topics/t/partitions/0/records/{offset}")).unwrap().body;
+    let value =
+        |offset| http::get(node.address(), &format!("/v1/topics/t/partitions/0/records/{offset}")).unwrap().body;
     Ok((begin..log_end(node)).map(value).collect())
 }
 

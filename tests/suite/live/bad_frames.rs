@@ -37,7 +37,12 @@ fn violations() -> Vec<(&'static str, Vec<u8>, u16, &'static str)> {
         ("invalid UTF-8", raw(TEXT, b"\xff"), 1007, "malformed-body"),
         ("no mask", vec![TEXT, 0], 1002, "invalid-frame"),
         ("an oversized frame", raw(TEXT, &vec![b' '; (4 << 20) + 1]), 1009, "body-too-large"),
-        ("fragments without an end", [raw(1, b" "), raw(0, &vec![b' '; 1 << 20]).repeat(5)].concat(), 1009, "body-too-large"),
+        (
+            "fragments without an end",
+            [raw(1, b" "), raw(0, &vec![b' '; 1 << 20]).repeat(5)].concat(),
+            1009,
+            "body-too-large",
+        ),
         ("a fragment, then only a ping", [raw(1, b" "), raw(0x89, b"")].concat(), 4408, "request-timeout"),
     ]
 }
@@ -64,11 +69,16 @@ fn violations_close_the_socket() {
         assert_eq!(offsets(&expect(&mut bystander, "records")), [offset]);
     }
     assert_closes(open(false), ("a frame before hello", raw(TEXT, br#"{"op":"ping"}"#), 4400, "invalid-frame"));
-    assert_closes(open(false), ("tiny messages", raw(TEXT, br#"{"op":"hello","max_message_bytes":1}"#), 4400, "validation-failed"));
+    assert_closes(
+        open(false),
+        ("tiny messages", raw(TEXT, br#"{"op":"hello","max_message_bytes":1}"#), 4400, "validation-failed"),
+    );
     assert_closes(open(true), ("text on the binary protocol", raw(TEXT, br#"{"op":"hello"}"#), 4400, "invalid-frame"));
     assert_closes(open(true), ("a wrong length", raw(BINARY, b"\xff\xff\xff\xff{}"), 4400, "invalid-frame"));
     assert_closes(silent, ("no hello", Vec::new(), 4408, "request-timeout"));
-    for (series, value) in [("tidegate_live_subscriptions", 1), ("tidegate_connections", 2), ("tidegate_in_flight_bytes", 0)] {
+    for (series, value) in
+        [("tidegate_live_subscriptions", 1), ("tidegate_connections", 2), ("tidegate_in_flight_bytes", 0)]
+    {
         http::await_metric(site.node.address(), series, value).unwrap();
     }
 }
@@ -100,7 +110,10 @@ fn failures_leave_the_socket_open() {
         (json!({"op": "pause", "sub": 2}), "validation-failed"),
     ] {
         let error = ask(&mut socket, &merged(frame, &json!({"id": 7})), "error");
-        assert!(error["id"] == 7 && error["problem"]["code"] == code && error["sub"] != 1 && socket.largest <= 32_768, "{code}: {error}");
+        assert!(
+            error["id"] == 7 && error["problem"]["code"] == code && error["sub"] != 1 && socket.largest <= 32_768,
+            "{code}: {error}"
+        );
     }
     site.fill(0, 1);
     assert_eq!(offsets(&expect(&mut socket, "records")), [0]);
@@ -110,8 +123,10 @@ fn failures_leave_the_socket_open() {
 #[test]
 fn handshakes_are_checked() {
     let site = Site::new(1);
-    let upgrade =
-        Request::get("/v1/ws").header("connection", "upgrade").header("upgrade", "websocket").header("sec-websocket-version", "13");
+    let upgrade = Request::get("/v1/ws")
+        .header("connection", "upgrade")
+        .header("upgrade", "websocket")
+        .header("sec-websocket-version", "13");
     let whole = upgrade.clone().header("sec-websocket-key", "AAAAAAAAAAAAAAAAAAAAAA==");
     for (request, code) in [
         (whole.clone().header("origin", "https://elsewhere.example"), "origin-not-allowed"),

@@ -23,7 +23,9 @@ pub(crate) fn table() -> Site {
 /// Writes the key `other` until compaction has removed the record at `offset`.
 pub(crate) fn until_removed(caller: &Caller, offset: &Value) {
     let begun = Instant::now();
-    while caller.call("GET", &format!("/v1/topics/t/partitions/0/records/{offset}"), &Value::Null).unwrap().status != 404 {
+    while caller.call("GET", &format!("/v1/topics/t/partitions/0/records/{offset}"), &Value::Null).unwrap().status
+        != 404
+    {
         assert!(begun.elapsed() < Duration::from_secs(90), "offset {offset} is still there");
         caller.write(0, "other").unwrap();
     }
@@ -31,7 +33,8 @@ pub(crate) fn until_removed(caller: &Caller, offset: &Value) {
 
 /// Deletes the key `gone`, and waits until its tombstone is removed.
 pub(crate) fn remove_a_tombstone(caller: &Caller) {
-    let written = caller.must("POST", "/v1/topics/t/records", &json!({"records": [{"key": "gone", "tombstone": true}]})).unwrap();
+    let written =
+        caller.must("POST", "/v1/topics/t/records", &json!({"records": [{"key": "gone", "tombstone": true}]})).unwrap();
     until_removed(caller, &written["results"][0]["offset"]);
 }
 
@@ -54,7 +57,8 @@ fn gap_of_socket_member(site: &Site, group: &str) -> Vec<String> {
     events(&expect(&mut socket, "gap"))
 }
 
-/// A tombstone is written and removed while its readers are away, or have no credit. Each gets one gap, also after a restart.
+/// A tombstone is written and removed while its readers are away, or have no credit. Each gets one gap, also after a
+/// restart.
 #[test]
 fn a_removed_tombstone_is_a_gap() {
     const GAP: [&str; 1] = ["compaction 0: 2 to 2"];
@@ -147,11 +151,15 @@ fn lost_records_are_a_gap() {
         "polls": site.caller().consume("polls").unwrap(),
     });
     let polls = [GAP, "x", "y", "z"];
-    assert_eq!(seen, json!({"caches": [200, 200], "fetch": [416, "truncated", 1], "offsets": 1, "export": "t,0,1", "polls": polls}));
+    assert_eq!(
+        seen,
+        json!({"caches": [200, 200], "fetch": [416, "truncated", 1], "offsets": 1, "export": "t,0,1", "polls": polls})
+    );
     assert_eq!(gap_of_socket_member(&site, "socket"), [GAP]);
 }
 
-/// A sole node goes back to a copy of its directory. Its start must not use the epoch that the original has used after the copy.
+/// A sole node goes back to a copy of its directory. Its start must not use the epoch that the original has used after
+/// the copy.
 #[test]
 fn an_older_copy_of_a_sole_node_is_a_gap() {
     let mut site = Site::new(1);

@@ -4,7 +4,8 @@ use super::*;
 use crate::groups::{Member, partitions};
 
 fn join(site: &Site, fields: &Value) -> (Socket, Value) {
-    let frame = json!({"op": "join", "sub": 1, "group": "g", "member_id": "a", "topics": ["t"], "offset_reset": "earliest"});
+    let frame =
+        json!({"op": "join", "sub": 1, "group": "g", "member_id": "a", "topics": ["t"], "offset_reset": "earliest"});
     let mut socket = site.socket();
     ask(&mut socket, &merged(frame, fields), "ok");
     let assign = expect(&mut socket, "assign");
@@ -15,7 +16,8 @@ fn ack(socket: &mut Socket, frame: &Value) {
     ask(socket, &json!({"op": "ack", "id": 1, "sub": 1, "cursor": frame["cursor"]}), "acked");
 }
 
-/// Another member gets a partition only after the `ack` of its revocation, and continues behind the records of the socket.
+/// Another member gets a partition only after the `ack` of its revocation, and continues behind the records of the
+/// socket.
 #[test]
 fn partitions_are_passed_on_after_the_ack() {
     let site = Site::new(2);
@@ -44,7 +46,8 @@ fn partitions_are_passed_on_after_the_ack() {
     assert_eq!((&group["state"], &group["lag_records"]), (&json!("empty"), &json!(0)));
 }
 
-/// A member continues with its cursor after a kill, and on the other transport. A client without the cursor replaces it.
+/// A member continues with its cursor after a kill, and on the other transport. A client without the cursor replaces
+/// it.
 #[test]
 fn members_continue_with_their_cursor() {
     let mut site = Site::new(1);
@@ -53,11 +56,18 @@ fn members_continue_with_their_cursor() {
     let first = expect(&mut socket, "records");
     site.node.kill().unwrap();
     site.node = Process::start(site.data.path()).unwrap();
-    let polled = site.call("POST", "/v1/groups/g/members/a/poll", &json!({"cursor": first["cursor"], "max_records": 1}));
+    let polled =
+        site.call("POST", "/v1/groups/g/members/a/poll", &json!({"cursor": first["cursor"], "max_records": 1}));
     let (mut socket, after) = join(&site, &json!({"cursor": polled["cursor"]}));
-    assert_eq!((offsets(&polled), offsets(&expect(&mut socket, "records")), &after["epoch"]), (vec![2], vec![3, 4], &before["epoch"]));
+    assert_eq!(
+        (offsets(&polled), offsets(&expect(&mut socket, "records")), &after["epoch"]),
+        (vec![2], vec![3, 4], &before["epoch"])
+    );
     assert_eq!(offsets(&expect(&mut join(&site, &json!({})).0, "records")), [3, 4], "they were not acknowledged");
-    assert_eq!(std::iter::repeat_with(|| next(|| socket.frame())).find(|frame| frame["op"] == "close").unwrap()["code"], 4409);
+    assert_eq!(
+        std::iter::repeat_with(|| next(|| socket.frame())).find(|frame| frame["op"] == "close").unwrap()["code"],
+        4409
+    );
 }
 
 /// The node does not keep a member alive whose client is silent, or acknowledges nothing.

@@ -88,7 +88,9 @@ fn next(mut frame: impl FnMut() -> anyhow::Result<Value>) -> Value {
 /// The next frame, which has this `op`. `caught_up` is passed over.
 #[track_caller]
 fn expect(socket: &mut Socket, op: &str) -> Value {
-    let frame = std::iter::repeat_with(|| next(|| socket.frame())).find(|frame| frame["op"] == op || frame["op"] != "caught_up").unwrap();
+    let frame = std::iter::repeat_with(|| next(|| socket.frame()))
+        .find(|frame| frame["op"] == op || frame["op"] != "caught_up")
+        .unwrap();
     assert_eq!(frame["op"], op, "{frame}");
     frame
 }
@@ -119,7 +121,8 @@ fn offsets(frame: &Value) -> Vec<u64> {
     records(frame).iter().map(|record| record["offset"].as_u64().unwrap()).collect()
 }
 
-/// No message and no event exceeds its default size. A record that does not fit is named, unless the client asks for more.
+/// No message and no event exceeds its default size. A record that does not fit is named, unless the client asks for
+/// more.
 #[test]
 fn frames_keep_their_size() {
     let site = Site::new(1);
@@ -132,7 +135,8 @@ fn frames_keep_their_size() {
             assert!(*size > fitting && http::get(site.node.address(), href).unwrap().body.len() == *size, "{record}");
         }
     };
-    let mut socket = site.subscribe(&json!({"from": {"at": "earliest"}, "credit": {"records": 9_000, "bytes": 9_000_000}}));
+    let mut socket =
+        site.subscribe(&json!({"from": {"at": "earliest"}, "credit": {"records": 9_000, "bytes": 9_000_000}}));
     let mut events = site.stream("at=earliest");
     let mut large = site.stream("at=earliest&max_event_bytes=70000");
     check(until_caught_up(|| socket.frame()), 31_500);
@@ -141,7 +145,8 @@ fn frames_keep_their_size() {
     assert!(socket.largest <= 32_768 && events.largest <= 60_000 && large.largest <= 70_000);
 }
 
-/// A quiet stream has heartbeats. Line breaks in a value do not break its frame. Added partitions are read from their start.
+/// A quiet stream has heartbeats. Line breaks in a value do not break its frame. Added partitions are read from their
+/// start.
 #[test]
 fn streams_follow_their_topic() {
     let site = Site::new(1);
@@ -151,13 +156,21 @@ fn streams_follow_their_topic() {
     assert_eq!((streams[0].line().unwrap().as_str(), &streams[1].frame().unwrap()["op"]), (":", &json!("ping")));
     let before = streams[0].id.clone();
     site.call("PATCH", "/v1/topics/t", &json!({"partitions": 2}));
-    Request::json("/v1/topics/t/partitions/1/records", "{\"records\":[{\"value\":[1,\r\n\n2]}]}").send(site.node.address()).unwrap();
+    Request::json("/v1/topics/t/partitions/1/records", "{\"records\":[{\"value\":[1,\r\n\n2]}]}")
+        .send(site.node.address())
+        .unwrap();
     for stream in &mut streams {
         assert_eq!(next(|| stream.frame())["records"][0]["value"], json!([1, 2]));
     }
     assert_eq!(expect(&mut site.subscribe(&json!({"from": {"cursor": before}})), "records")["partition"], 1);
     for (cursor, expected) in [(&before, 1), (&streams[0].id, 0)] {
-        assert_eq!(site.get(&format!("/v1/topics/t/partitions/1/records?cursor={cursor}"))["records"].as_array().unwrap().len(), expected);
+        assert_eq!(
+            site.get(&format!("/v1/topics/t/partitions/1/records?cursor={cursor}"))["records"]
+                .as_array()
+                .unwrap()
+                .len(),
+            expected
+        );
     }
     site.call("DELETE", "/v1/topics/t", &json!({}));
     assert_eq!(next(|| streams[0].frame())["problem"]["code"], "topic-not-found");
@@ -165,10 +178,13 @@ fn streams_follow_their_topic() {
     assert_eq!(site.get(&format!("/v1/topics/t/stream?cursor={before}"))["code"], "invalid-cursor");
 }
 
-/// A stopping node ends streams cleanly and closes sockets with 1012. It answers a new request for events with 200, not 503.
+/// A stopping node ends streams cleanly and closes sockets with 1012. It answers a new request for events with 200,
+/// not 503.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stopping_node_sends_its_clients_away() {
-    let node = tidegate_tests::cluster::TestNode::start(tidegate_storage::io::Faulty::new(), Default::default()).await.unwrap();
+    let node = tidegate_tests::cluster::TestNode::start(tidegate_storage::io::Faulty::new(), Default::default())
+        .await
+        .unwrap();
     Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap();
     let mut events = Stream::open(node.address(), "/v1/topics/t/stream", "").unwrap();
     let mut socket = Socket::open(node.address(), false).unwrap();

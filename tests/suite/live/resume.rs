@@ -41,7 +41,9 @@ impl Reader {
             loop {
                 let frame = socket.frame()?;
                 self.take(&frame);
-                socket.send(&json!({"op": "credit", "sub": 1, "records": records(&frame).len(), "bytes": frame["bytes"]}))?;
+                socket.send(
+                    &json!({"op": "credit", "sub": 1, "records": records(&frame).len(), "bytes": frame["bytes"]}),
+                )?;
             }
         }
         let target = "/v1/topics/t/stream?max_event_bytes=32768";
@@ -55,7 +57,8 @@ impl Reader {
         }
     }
 
-    /// Follows until [`CUTS`] connections have delivered records and were cut. With transport 3, each connection has a random one.
+    /// Follows until [`CUTS`] connections have delivered records and were cut. With transport 3, each connection has a
+    /// random one.
     fn suffer(mut self, node: &RwLock<SocketAddr>, transport: u64) -> Self {
         let mut random = Random::new(transport);
         let mut cuts = 0;
@@ -65,14 +68,15 @@ impl Reader {
             let before = self.values.each_ref().map(Vec::len);
             self.follow(proxy, if transport == 3 { random.below(3) } else { transport }).unwrap_err();
             // A reader that is behind gets large frames.
-            (cuts, bytes) = if before == self.values.each_ref().map(Vec::len) { (cuts, 80_000) } else { (cuts + 1, 4_000) };
+            (cuts, bytes) =
+                if before == self.values.each_ref().map(Vec::len) { (cuts, 80_000) } else { (cuts + 1, 4_000) };
         }
         self
     }
 }
 
-/// Readers on each transport, and one that changes it, are cut at random bytes while records flow and the node is killed. Each gets what
-/// a fetch finds in the log at the end.
+/// Readers on each transport, and one that changes it, are cut at random bytes while records flow and the node is
+/// killed. Each gets what a fetch finds in the log at the end.
 #[test]
 fn readers_are_cut_a_thousand_times() {
     let mut site = Site::new(3);
@@ -83,7 +87,8 @@ fn readers_are_cut_a_thousand_times() {
     let readers = std::thread::scope(|scope| {
         scope.spawn(|| {
             for round in (0_usize..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
-                let records: Vec<_> = (round * 30..).take(30).map(|n| json!({"partition": n % PARTITIONS, "value": n})).collect();
+                let records: Vec<_> =
+                    (round * 30..).take(30).map(|n| json!({"partition": n % PARTITIONS, "value": n})).collect();
                 let request = Request::json("/v1/topics/t/records", json!({"records": records}).to_string());
                 let address = *node.read();
                 // A kill can come at any point of a write.
@@ -105,16 +110,23 @@ fn readers_are_cut_a_thousand_times() {
         readers.map(|reader| reader.join().unwrap())
     });
     let mut log = Reader::default();
-    for (reader, partition) in readers.iter().flat_map(|reader| (0..PARTITIONS).map(move |partition| (reader, partition))) {
+    for (reader, partition) in
+        readers.iter().flat_map(|reader| (0..PARTITIONS).map(move |partition| (reader, partition)))
+    {
         while log.values[partition].len() < reader.values[partition].len() {
-            let page =
-                site.get(&format!("/v1/topics/t/partitions/{partition}/records?max_records=10000&offset={}", log.values[partition].len()));
+            let page = site.get(&format!(
+                "/v1/topics/t/partitions/{partition}/records?max_records=10000&offset={}",
+                log.values[partition].len()
+            ));
             assert!(!records(&page).is_empty(), "a reader has got records that the log lacks");
             log.take(&page);
         }
         assert!(log.values[partition].starts_with(&reader.values[partition]));
     }
-    println!("{CUTS} cuts for each of 4 readers, {kills} kills; records: {:?}", readers.map(|reader| reader.values.map(|it| it.len())));
+    println!(
+        "{CUTS} cuts for each of 4 readers, {kills} kills; records: {:?}",
+        readers.map(|reader| reader.values.map(|it| it.len()))
+    );
 }
 
 /// If retention overtakes a reader, it gets one gap with the range: while it is connected, and when it comes back.
@@ -131,7 +143,8 @@ fn retention_gives_one_gap() {
         assert_quiet(&mut socket);
     }
     let mut stream = site.stream(&format!("cursor={}", cursor.as_str().unwrap()));
-    let connected = vec![ask(&mut socket, &json!({"op": "credit", "sub": 1, "records": 9}), "gap"), expect(&mut socket, "records")];
+    let connected =
+        vec![ask(&mut socket, &json!({"op": "credit", "sub": 1, "records": 9}), "gap"), expect(&mut socket, "records")];
     for frames in [connected, until_caught_up(|| stream.frame()).split_off(1)] {
         assert_eq!(
             json!([frames[0]["from"], frames[0]["to"], frames[0]["reason"], offsets(&frames[1])]),

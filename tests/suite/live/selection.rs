@@ -28,8 +28,8 @@ fn change(site: &Site, random: &mut Random, state: &mut BTreeMap<String, Value>,
     site.produce(records);
 }
 
-/// A new reader gets each live key once, `caught_up`, and then every change. One that is cut off repeatedly while keys change, are
-/// deleted and are compacted ends with the same state.
+/// A new reader gets each live key once, `caught_up`, and then every change. One that is cut off repeatedly while keys
+/// change, are deleted and are compacted ends with the same state.
 #[test]
 fn state_is_followed_by_its_changes() {
     for policy in ["delete", "compact"] {
@@ -78,13 +78,17 @@ fn filters_report_their_progress() {
     let fields = json!({"key_prefix": "k", "header": ["a:0", "b:x"], "filter": "value.n in [0,1,4,6,5000]"});
     let query = "header=a:0&key_prefix=k&header=b:x&filter=value.n+in+%5B0,1,4,6,5000%5D";
     let pages = |fetch: &dyn Fn(u64) -> Value| {
-        let after = |page: &Value| page["next_offset"].as_u64().or(page["partitions"][0]["next_offset"].as_u64()).unwrap();
+        let after =
+            |page: &Value| page["next_offset"].as_u64().or(page["partitions"][0]["next_offset"].as_u64()).unwrap();
         let pages: Vec<_> =
-            std::iter::successors(Some(fetch(0)), |page| (page["stopped_by"] != "end").then(|| fetch(after(page)))).collect();
+            std::iter::successors(Some(fetch(0)), |page| (page["stopped_by"] != "end").then(|| fetch(after(page))))
+                .collect();
         assert!(["limit", "budget"].iter().all(|stop| pages.iter().any(|page| page["stopped_by"] == *stop)));
         pages
     };
-    let many = |next| merged(json!({"max_records": 2, "partitions": [{"topic": "t", "partition": 0, "next_offset": next}]}), &fields);
+    let many = |next| {
+        merged(json!({"max_records": 2, "partitions": [{"topic": "t", "partition": 0, "next_offset": next}]}), &fields)
+    };
     let mut socket = site.subscribe(&merged(json!({"from": {"offset": 0}, "max_records": 1}), &fields));
     let mut events = site.stream(&format!("offset=0&{query}"));
     let mut lines = site.stream(&format!("format=ndjson&offset=0&{query}"));
@@ -109,7 +113,12 @@ fn expensive_records_are_named() {
     let filter = "value.all(a,value.all(b,a==b))";
     let fetch = |offset: u64| site.get(&format!("/v1/topics/t/partitions/0/records?offset={offset}&filter={filter}"));
     let mut socket = site.subscribe(&json!({"from": {"offset": 0}, "filter": filter}));
-    for (page, problem) in [(fetch(0), fetch(1)), (expect(&mut socket, "records"), expect(&mut socket, "error")["problem"].clone())] {
-        assert_eq!((offsets(&page), &problem["code"], &problem["offset"]), (vec![0], &json!("filter-too-expensive"), &json!(1)));
+    for (page, problem) in
+        [(fetch(0), fetch(1)), (expect(&mut socket, "records"), expect(&mut socket, "error")["problem"].clone())]
+    {
+        assert_eq!(
+            (offsets(&page), &problem["code"], &problem["offset"]),
+            (vec![0], &json!("filter-too-expensive"), &json!(1))
+        );
     }
 }

@@ -28,7 +28,8 @@ fn credit_holds_on_the_wire() {
         socket.send(&json!({"op": "ping"})).unwrap();
         while socket.frame().unwrap()["op"] != "pong" {
             for record in serde_json::from_slice(&socket.payload).map_or(Vec::new(), |frame: Frame| frame.records) {
-                left = left.0.checked_sub(1).zip(left.1.checked_sub(record.get().len() + 1)).expect("within the credit");
+                left =
+                    left.0.checked_sub(1).zip(left.1.checked_sub(record.get().len() + 1)).expect("within the credit");
                 received += 1;
             }
         }
@@ -57,7 +58,10 @@ fn subscriptions_are_controlled() {
     assert_eq!(expect(&mut socket, "records")["sub"], 1);
     assert_quiet(&mut socket);
     site.call("DELETE", "/v1/topics/t", &json!({}));
-    assert_eq!((expect(&mut socket, "error")["sub"].as_u64(), expect(&mut socket, "close")["code"].as_u64()), (Some(1), Some(4410)));
+    assert_eq!(
+        (expect(&mut socket, "error")["sub"].as_u64(), expect(&mut socket, "close")["code"].as_u64()),
+        (Some(1), Some(4410))
+    );
 }
 
 /// Readers at the end share the encoding of a record. Their sockets count as connections.
@@ -67,7 +71,9 @@ fn records_are_encoded_once() {
     let mut sockets: Vec<_> = (0..20).map(|_| site.subscribe(&json!({}))).collect();
     for round in 0..5 {
         site.fill(0, 2);
-        sockets.iter_mut().for_each(|socket| assert_eq!(offsets(&expect(socket, "records")), [2 * round, 2 * round + 1]));
+        sockets
+            .iter_mut()
+            .for_each(|socket| assert_eq!(offsets(&expect(socket, "records")), [2 * round, 2 * round + 1]));
     }
     assert_eq!(http::metric(site.node.address(), "tidegate_live_encoded_records_total").unwrap(), 10.0);
     http::await_metric(site.node.address(), "tidegate_connections", 21).unwrap();
@@ -75,7 +81,8 @@ fn records_are_encoded_once() {
     http::await_metric(site.node.address(), "tidegate_live_subscriptions", 0).unwrap();
 }
 
-/// A client that takes no bytes loses its subscription, while another one reads on. Later it finds whole frames, then 4408.
+/// A client that takes no bytes loses its subscription, while another one reads on. Later it finds whole frames,
+/// then 4408.
 #[test]
 fn stalled_sockets_are_closed() {
     let site = Site::new(1);
@@ -117,48 +124,64 @@ fn produces_can_be_repeated() {
         let producer = json!({"id": "p", "epoch": 0, "seq": id});
         json!({"op": "produce", "id": id, "topic": "t", "partition": 0, "producer": producer, "records": [{"value": id}]})
     };
-    let keyed =
-        |id: u64| json!({"op": "produce", "id": id, "topic": "t", "idempotency_key": "k", "records": vec![json!({"value": 0}); 700]});
+    let keyed = |id: u64| json!({"op": "produce", "id": id, "topic": "t", "idempotency_key": "k", "records": vec![json!({"value": 0}); 700]});
     let mut site = Site::new(1);
     for (ids, is_duplicate) in [(0..50, false), (47..50, true)] {
         let mut socket = site.socket();
         ids.clone().for_each(|id| socket.send(&numbered(id)).unwrap());
         for _ in ids.clone() {
             let answer = expect(&mut socket, "produced");
-            assert_eq!((&answer["results"][0]["offset"], answer["duplicate"].as_bool()), (&answer["id"], Some(is_duplicate)));
+            assert_eq!(
+                (&answer["results"][0]["offset"], answer["duplicate"].as_bool()),
+                (&answer["id"], Some(is_duplicate))
+            );
         }
         let first = ask(&mut socket, &keyed(ids.start), "produced");
         let second = expect(&mut socket, "produced");
-        assert_eq!((&first["more"], &second["more"], &first["results"][0]["offset"]), (&json!(true), &Value::Null, &json!(50)));
+        assert_eq!(
+            (&first["more"], &second["more"], &first["results"][0]["offset"]),
+            (&json!(true), &Value::Null, &json!(50))
+        );
         assert!(second["results"].as_array().unwrap().last().unwrap()["offset"] == 749 && socket.largest <= 32_768);
         site.node.kill().unwrap();
         site.node = Process::start(site.data.path()).unwrap();
     }
 }
 
-/// The crate kafka-protocol reads binary messages. A stored batch stays compressed only if it is accepted and fits the credit.
+/// The crate kafka-protocol reads binary messages. A stored batch stays compressed only if it is accepted and fits the
+/// credit.
 #[test]
 fn binary_messages_have_batches() {
     let site = Site::new(1);
     site.call("PATCH", "/v1/topics/t", &json!({"config": {"compression.type": "gzip"}}));
-    site.produce((0..5).map(|n| json!({"key": format!("k{n}"), "text": "x".repeat(99), "timestamp": 9 - n, "headers": [{"name": "h"}]})));
+    site.produce((0..5).map(
+        |n| json!({"key": format!("k{n}"), "text": "x".repeat(99), "timestamp": 9 - n, "headers": [{"name": "h"}]}),
+    ));
     let stored = http::get(site.node.address(), "/v1/topics/t/partitions/0/batches").unwrap().body;
     let decode = |mut bytes: bytes::Bytes| {
         let records = kafka_protocol::records::RecordBatchDecoder::decode(&mut bytes).unwrap().records;
         records.into_iter().map(|it| (it.offset, it.timestamp, it.key, it.value, it.headers)).collect::<Vec<_>>()
     };
     let mut last = None;
-    for (accept, range, is_as_stored) in [("zstd", 0..5, false), ("gzip", 0..4, false), ("gzip", 2..5, false), ("gzip", 0..5, true)] {
+    for (accept, range, is_as_stored) in
+        [("zstd", 0..5, false), ("gzip", 0..4, false), ("gzip", 2..5, false), ("gzip", 0..5, true)]
+    {
         let socket = last.insert(Socket::open(site.node.address(), true).unwrap());
         let sub = json!({"sub": 1, "topic": "t", "from": {"offset": range.start}, "credit": {"records": range.len()}});
         ask(socket, &json!({"op": "hello", "accept": [accept], "subs": [sub]}), "ready");
         expect(socket, "ok");
         assert_eq!(expect(socket, "records")["bytes"], socket.payload.len());
-        assert_eq!((&*decode(socket.payload.clone()), socket.payload == stored), (&decode(stored.clone().into())[range], is_as_stored));
+        assert_eq!(
+            (&*decode(socket.payload.clone()), socket.payload == stored),
+            (&decode(stored.clone().into())[range], is_as_stored)
+        );
     }
     let socket = last.as_mut().unwrap();
     socket.send_with(&json!({"op": "produce", "id": 1, "topic": "t", "partition": 0}), &stored).unwrap();
-    assert_eq!(expect(socket, "produced")["results"], json!([{"partition": 0, "offset": 5}, {"partition": 0, "offset": 9}]));
+    assert_eq!(
+        expect(socket, "produced")["results"],
+        json!([{"partition": 0, "offset": 5}, {"partition": 0, "offset": 9}])
+    );
 }
 
 /// The Rust client fetches a record that fits into no message.

@@ -1,5 +1,5 @@
-//! Cluster configs: set from the node's configuration at the first start, changed by requests, and used by all topics without their own
-//! value.
+//! Cluster configs: set from the node's configuration at the first start, changed by requests, and used by all topics
+//! without their own value.
 
 use std::net::SocketAddr;
 
@@ -21,15 +21,18 @@ fn pair(value: &str, source: &str) -> (String, String) {
     (value.to_owned(), source.to_owned())
 }
 
-/// The configs of a node are stored at the first start of a cluster and never later. A change applies at once to existing topics (size
-/// limit and retention), but not to topics with their own value. A restart keeps the change and warns about values of the node that differ.
+/// The configs of a node are stored at the first start of a cluster and never later. A change applies at once to
+/// existing topics (size limit and retention), but not to topics with their own value. A restart keeps the change and
+/// warns about values of the node that differ.
 #[test]
 fn topics_use_cluster_configs() {
     let data = tempfile::tempdir().unwrap();
-    let arguments = ["--set", "log.retention.hours=24", "--set", "num.partitions=3", "--set", "log.retention.check.interval.ms=20"];
+    let arguments =
+        ["--set", "log.retention.hours=24", "--set", "num.partitions=3", "--set", "log.retention.check.interval.ms=20"];
     let node = Process::start_with(data.path(), &arguments).unwrap();
     let address = node.address();
-    let create = |body: Value| assert_eq!(Request::json("/v1/topics", body.to_string()).send(address).unwrap().status, 201);
+    let create =
+        |body: Value| assert_eq!(Request::json("/v1/topics", body.to_string()).send(address).unwrap().status, 201);
     create(json!({"name": "t"}));
     create(json!({"name": "own", "partitions": 1, "config": {"max.message.bytes": "1048588", "retention.ms": "-1"}}));
     assert_eq!(http::get(address, "/v1/topics/t").unwrap().json()["partitions"].as_array().map(Vec::len), Some(3));
@@ -43,18 +46,26 @@ fn topics_use_cluster_configs() {
     };
     assert_eq!((produce("t"), produce("own")), (200, 200));
     let answer = change(address, &json!({"config": {"message.max.bytes": "2048", "log.retention.ms": "1"}}));
-    assert_eq!((answer.status, &answer.json()["config"]["message.max.bytes"]), (200, &json!({"value": "2048", "source": "cluster"})));
+    assert_eq!(
+        (answer.status, &answer.json()["config"]["message.max.bytes"]),
+        (200, &json!({"value": "2048", "source": "cluster"}))
+    );
     assert_eq!((produce("t"), produce("own")), (413, 200));
     assert_eq!(config_of(address, "/v1/topics/own", "max.message.bytes"), pair("1048588", "topic"));
-    let earliest =
-        |topic: &str| http::get(address, &format!("/v1/topics/{topic}/partitions/0/offsets")).unwrap().json()["earliest_offset"].clone();
+    let earliest = |topic: &str| {
+        http::get(address, &format!("/v1/topics/{topic}/partitions/0/offsets")).unwrap().json()["earliest_offset"]
+            .clone()
+    };
     let started = std::time::Instant::now();
     while earliest("t") != 1 {
         assert!(started.elapsed().as_secs() < 60, "retention goes by the topic's own default");
     }
     assert_eq!(earliest("own"), 0);
 
-    assert_eq!(change(address, &json!({"config": {"message.max.bytes": null}, "reset": ["log.retention.hours"]})).status, 200);
+    assert_eq!(
+        change(address, &json!({"config": {"message.max.bytes": null}, "reset": ["log.retention.hours"]})).status,
+        200
+    );
     assert_eq!(produce("t"), 200);
     assert_eq!(config_of(address, "/v1/topics/t", "retention.ms"), pair("604800000", "default"));
     assert_eq!(change(address, &json!({"config": {"log.roll.hours": "1"}})).status, 200);
@@ -63,18 +74,27 @@ fn topics_use_cluster_configs() {
     let node = Process::start_with(data.path(), &arguments).unwrap();
     assert_eq!(config_of(node.address(), "/v1/topics/t", "retention.ms"), pair("604800000", "default"));
     assert_eq!(config_of(node.address(), "/v1/topics/t", "segment.ms"), pair("3600000", "cluster"));
-    assert!(node.prints("flag --set says log.retention.ms=86400000, but the cluster uses 604800000"), "{}", node.output());
+    assert!(
+        node.prints("flag --set says log.retention.ms=86400000, but the cluster uses 604800000"),
+        "{}",
+        node.output()
+    );
     assert!(!node.output().contains("num.partitions"), "that is the same: {}", node.output());
 }
 
-/// An unknown name, an invalid value, and a config that is both set and reset are refused with its name, and nothing of the request is
-/// applied.
+/// An unknown name, an invalid value, and a config that is both set and reset are refused with its name, and nothing of
+/// the request is applied.
 #[test]
 fn invalid_configs_are_refused() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     for (body, code, field, names) in [
-        (json!({"config": {"log.roll.hours": "1", "log.retention.hour": "1"}}), "unknown-config", "did_you_mean", "log.retention.ms"),
+        (
+            json!({"config": {"log.roll.hours": "1", "log.retention.hour": "1"}}),
+            "unknown-config",
+            "did_you_mean",
+            "log.retention.ms",
+        ),
         (json!({"reset": ["retention.ms"]}), "unknown-config", "config", "retention.ms"),
         (
             json!({"config": {"log.roll.hours": "1", "log.retention.hours": "0"}}),
@@ -82,7 +102,12 @@ fn invalid_configs_are_refused() {
             "errors",
             "/config/log.retention.hours",
         ),
-        (json!({"config": {"log.roll.hours": "1"}, "reset": ["log.roll.hours"]}), "validation-failed", "errors", "/reset/0"),
+        (
+            json!({"config": {"log.roll.hours": "1"}, "reset": ["log.roll.hours"]}),
+            "validation-failed",
+            "errors",
+            "/reset/0",
+        ),
         (json!({"config": {"log.roll.ms": 1}}), "malformed-body", "detail", "string"),
     ] {
         let answer = change(node.address(), &body);

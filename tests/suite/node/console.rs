@@ -9,14 +9,17 @@ use tidegate_tests::skip::script_output;
 
 use crate::live::Site;
 
-/// Each view gets the page, with a base that leads back to the console. Files are compressed, cached for good, and small.
+/// Each view gets the page, with a base that leads back to the console. Files are compressed, cached for good, and
+/// small.
 #[test]
 fn files_are_served() {
     let Some(_) = node_folder().unwrap() else { return };
     let site = Site::new(1);
     let get = |target: &str| http::get(site.node.address(), target).unwrap();
     assert_eq!(get("/console").header("location"), Some("console/"));
-    for (view, base) in [("", "./"), ("topics", "./"), ("topics/a.js/configs?q=/", "./../../"), ("groups/a%2Fb", "./../")] {
+    for (view, base) in
+        [("", "./"), ("topics", "./"), ("topics/a.js/configs?q=/", "./../../"), ("groups/a%2Fb", "./../")]
+    {
         let page = get(&format!("/console/{view}"));
         assert!(page.text().contains(&format!(r#"<base href="{base}""#)), "{view}: {}", page.text());
         assert!(page.header("content-security-policy").unwrap().starts_with("default-src 'none'"));
@@ -26,7 +29,10 @@ fn files_are_served() {
     for file in page.split('"').filter_map(|part| part.strip_prefix("./assets/")) {
         let target = format!("/console/assets/{file}");
         let packed = Request::get(&target).header("accept-encoding", "zstd, gzip").send(site.node.address()).unwrap();
-        assert!(packed.header("content-encoding") == Some("gzip") && packed.header("cache-control").unwrap().contains("immutable"));
+        assert!(
+            packed.header("content-encoding") == Some("gzip")
+                && packed.header("cache-control").unwrap().contains("immutable")
+        );
         assert!(get(&target).body.len() > packed.body.len(), "{file}");
         bytes += packed.body.len();
     }
@@ -42,5 +48,10 @@ fn pages_work_in_a_browser() {
     let mut script = Command::new(root().join("web-console/test.sh"));
     script.env("PATH", path).env("TIDEGATE", binary().unwrap());
     let Some(output) = script_output(&mut script).unwrap() else { return };
-    assert!(output.status.success(), "{}\n{}", String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    assert!(
+        output.status.success(),
+        "{}\n{}",
+        String::from_utf8_lossy(&output.stdout),
+        String::from_utf8_lossy(&output.stderr)
+    );
 }

@@ -65,7 +65,8 @@ fn wait_for_nothing(address: SocketAddr, started: &Barrier) -> Answer {
 /// Sends half a body before the shutdown and the rest after it.
 fn upload(address: SocketAddr, text: &str, started: &Barrier, stopping: &Barrier) -> Answer {
     let mut stream = connect(address).unwrap();
-    let request = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{{"text":"{text}"}}]}}"#)).bytes(address);
+    let request =
+        Request::json("/v1/topics/t/records", format!(r#"{{"records":[{{"text":"{text}"}}]}}"#)).bytes(address);
     let (first, rest) = request.split_at(request.len() - 10);
     stream.write_all(first).unwrap();
     started.wait();
@@ -91,7 +92,8 @@ fn read_back(address: SocketAddr) -> std::collections::HashMap<String, u64> {
     let mut found = std::collections::HashMap::new();
     let mut next = 0;
     loop {
-        let answer = http::get(address, &format!("/v1/topics/t/partitions/0/records?offset={next}&max_records=10000")).unwrap();
+        let answer =
+            http::get(address, &format!("/v1/topics/t/partitions/0/records?offset={next}&max_records=10000")).unwrap();
         let body = answer.json();
         let records = body["records"].as_array().unwrap();
         if records.is_empty() {
@@ -106,8 +108,8 @@ fn read_back(address: SocketAddr) -> std::collections::HashMap<String, u64> {
     }
 }
 
-/// If a node is stopped under load, it answers every request that it has begun to read, ends waiting fetches at once, and exits with 0.
-/// After the next start, all acknowledged records exist, and refused ones do not.
+/// If a node is stopped under load, it answers every request that it has begun to read, ends waiting fetches at once,
+/// and exits with 0. After the next start, all acknowledged records exist, and refused ones do not.
 #[test]
 fn every_request_gets_an_answer() {
     let data = tempfile::tempdir().unwrap();
@@ -130,7 +132,8 @@ fn every_request_gets_an_answer() {
     });
     started.wait();
     http::await_metric(address, WAITING, u32::try_from(WAITERS).unwrap()).unwrap();
-    // The order in which the node reads connections is unknown. One more completed request shows that it has read these as well.
+    // The order in which the node reads connections is unknown. One more completed request shows that it has read these
+    // as well.
     let loaders = many(LOADERS, {
         let sent = Arc::clone(&sent);
         move |n| load(address, n, &sent)
@@ -228,14 +231,18 @@ fn ids_survive_restarts() {
     assert_eq!(who(&Process::start(data.path()).unwrap()), before, "after a kill");
 }
 
-/// Closing the terminal shuts the node down cleanly, however often SIGHUP is sent, and the marker of a clean shutdown is written.
+/// Closing the terminal shuts the node down cleanly, however often SIGHUP is sent, and the marker of a clean shutdown
+/// is written.
 #[test]
 fn closing_the_terminal_stops_the_node_cleanly() {
     let data = tempfile::tempdir().unwrap();
     let binary = process::binary().unwrap();
     // The parent of the tests may ignore SIGHUP.
-    let serve =
-        format!("exec env --default-signal=HUP {} serve --data-dir {} --listen 127.0.0.1:0", binary.display(), data.path().display());
+    let serve = format!(
+        "exec env --default-signal=HUP {} serve --data-dir {} --listen 127.0.0.1:0",
+        binary.display(),
+        data.path().display()
+    );
     let mut terminal = std::process::Command::new("script");
     terminal.args(["-qec", &serve, "/dev/null"]).env_remove("TIDEGATE_SERVER");
     let mut terminal = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
@@ -257,7 +264,8 @@ fn closing_the_terminal_stops_the_node_cleanly() {
     panic!("it did not stop, or not politely; it said: {said}");
 }
 
-/// SIGHUP shuts the node down cleanly, and a second SIGHUP does not interrupt that. A node that cannot write its log continues.
+/// SIGHUP shuts the node down cleanly, and a second SIGHUP does not interrupt that. A node that cannot write its log
+/// continues.
 #[test]
 fn a_node_without_a_log_stops_cleanly() {
     let data = tempfile::tempdir().unwrap();

@@ -44,7 +44,8 @@ fn serve_with(command: &mut Command) -> Node {
     let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
     let address = lines.by_ref().find(|line| line.contains("address")).expect("the banner names the address");
     let url = address.split_whitespace().last().unwrap().to_owned();
-    let curl_lines = lines.map(|line| line.trim().to_owned()).skip_while(|line| !line.starts_with("curl")).take(3).collect();
+    let curl_lines =
+        lines.map(|line| line.trim().to_owned()).skip_while(|line| !line.starts_with("curl")).take(3).collect();
     Node { child, url, curl_lines }
 }
 
@@ -74,7 +75,11 @@ fn banner() {
     for round in 0..2 {
         let [topic, produced, fetched] = [0, 1, 2].map(|n| shell(&node.curl_lines[n]));
         assert_eq!(topic["name"], "hello", "{topic}");
-        assert_eq!((&produced["results"][0]["offset"], &produced["durability"]), (&round.into(), &"fsync".into()), "{produced}");
+        assert_eq!(
+            (&produced["results"][0]["offset"], &produced["durability"]),
+            (&round.into(), &"fsync".into()),
+            "{produced}"
+        );
         assert_eq!(
             fetched["records"][round],
             serde_json::json!({"partition": 0, "offset": round, "timestamp": fetched["records"][round]["timestamp"],
@@ -95,8 +100,12 @@ fn topics_by_command_line() {
     assert_eq!(code(&["topic", "describe", "nothing"]), 3);
     assert_eq!(code(&["topic", "create", "bad/name"]), 2);
 
-    let described: Value = serde_json::from_slice(&tidegate(&node, &["topic", "describe", "flights", "-o", "json"]).stdout).unwrap();
-    assert_eq!((described["partitions"].as_array().unwrap().len(), &described["config"]["retention.ms"]["source"]), (3, &"topic".into()));
+    let described: Value =
+        serde_json::from_slice(&tidegate(&node, &["topic", "describe", "flights", "-o", "json"]).stdout).unwrap();
+    assert_eq!(
+        (described["partitions"].as_array().unwrap().len(), &described["config"]["retention.ms"]["source"]),
+        (3, &"topic".into())
+    );
     let table = text(&tidegate(&node, &["topic", "describe", "flights"]).stdout);
     assert!(table.contains("retention.ms") && !table.contains("segment.bytes"), "{table}");
     let listed = text(&tidegate(&node, &["topic", "list", "fl*"]).stdout);
@@ -116,13 +125,23 @@ fn topics_by_command_line() {
 fn one_node_per_directory() {
     let dir = tempfile::tempdir().unwrap();
     let node = serve(dir.path());
-    let second = command(&["serve", "--listen", "127.0.0.1:0", "--log-level", "error", "--data-dir", dir.path().to_str().unwrap()])
-        .output()
-        .unwrap();
+    let second = command(&[
+        "serve",
+        "--listen",
+        "127.0.0.1:0",
+        "--log-level",
+        "error",
+        "--data-dir",
+        dir.path().to_str().unwrap(),
+    ])
+    .output()
+    .unwrap();
     assert_eq!(second.status.code(), Some(1));
     let said = text(&second.stderr);
     assert!(
-        said.lines().count() == 1 && said.contains("another process has it open") && said.contains(dir.path().to_str().unwrap()),
+        said.lines().count() == 1
+            && said.contains("another process has it open")
+            && said.contains(dir.path().to_str().unwrap()),
         "{said}"
     );
     assert_eq!(tidegate(&node, &["topic", "list"]).status.code(), Some(0));
@@ -158,7 +177,9 @@ fn sigterm() {
     }
     let authority = node.url.strip_prefix("http://").unwrap();
     let mut waiting = TcpStream::connect(authority).unwrap();
-    let request = format!("GET /v1/topics/hello/partitions/0/records?offset=1&max_wait_ms=50000 HTTP/1.1\r\nHost: {authority}\r\n\r\n");
+    let request = format!(
+        "GET /v1/topics/hello/partitions/0/records?offset=1&max_wait_ms=50000 HTTP/1.1\r\nHost: {authority}\r\n\r\n"
+    );
     waiting.write_all(request.as_bytes()).unwrap();
     // The node may receive the request before or during the shutdown. It must answer it.
     signal(&node, "-TERM");

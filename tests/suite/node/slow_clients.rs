@@ -15,7 +15,8 @@ const PATIENCE: Duration = Duration::from_secs(8);
 
 fn impatient_node(data: &std::path::Path) -> Process {
     let config = data.join("node.toml");
-    std::fs::write(&config, format!("limit.head.timeout.ms = {HEAD_MS}\nlimit.body.idle.timeout.ms = {BODY_MS}\n")).unwrap();
+    std::fs::write(&config, format!("limit.head.timeout.ms = {HEAD_MS}\nlimit.body.idle.timeout.ms = {BODY_MS}\n"))
+        .unwrap();
     Process::start_with(&data.join("data"), &["--config", config.to_str().unwrap()]).unwrap()
 }
 
@@ -49,7 +50,8 @@ fn trickles_until_closed(address: SocketAddr, first: &[u8], drop: &[u8], pause: 
     false
 }
 
-/// A connection whose head does not arrive, or arrives too slowly, is closed. A thousand such connections do not block others.
+/// A connection whose head does not arrive, or arrives too slowly, is closed. A thousand such connections do not block
+/// others.
 #[test]
 fn connections_with_slow_heads_are_closed() {
     let data = tempfile::tempdir().unwrap();
@@ -60,7 +62,12 @@ fn connections_with_slow_heads_are_closed() {
         idler.write_all(b"GET /v1/topics HTTP/1.1\r\nhost: x\r\n").unwrap();
     }
     assert_eq!(http::get(address, "/v1/topics").unwrap().status, 200, "others are served meanwhile");
-    assert!(trickles_until_closed(address, b"GET /v1/topics HTTP/1.1\r\n", b"x-drip: 1\r\n", Duration::from_millis(HEAD_MS / 4)));
+    assert!(trickles_until_closed(
+        address,
+        b"GET /v1/topics HTTP/1.1\r\n",
+        b"x-drip: 1\r\n",
+        Duration::from_millis(HEAD_MS / 4)
+    ));
     for mut idler in idlers {
         assert!(is_closed(&mut idler), "half a head was kept waiting");
     }
@@ -119,7 +126,10 @@ fn clients_that_do_not_read_block_no_others() {
     let text = "v".repeat(500_000);
     for _ in 0..20 {
         assert_eq!(
-            Request::json("/v1/topics/t/records", format!(r#"{{"records":[{{"text":"{text}"}}]}}"#)).send(address).unwrap().status,
+            Request::json("/v1/topics/t/records", format!(r#"{{"records":[{{"text":"{text}"}}]}}"#))
+                .send(address)
+                .unwrap()
+                .status,
             200
         );
     }
@@ -130,7 +140,10 @@ fn clients_that_do_not_read_block_no_others() {
         stream.write_all(&fetch.bytes(address)).unwrap();
     }
     assert_eq!(fetch.send(address).unwrap().json()["records"].as_array().map(Vec::len), Some(20));
-    assert_eq!(Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#).send(address).unwrap().status, 200);
+    assert_eq!(
+        Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#).send(address).unwrap().status,
+        200
+    );
     // A client that reads late still gets the complete response.
     let late = read_answer(&mut silent[0], false).unwrap();
     assert_eq!(late.json()["records"].as_array().map(Vec::len), Some(20));

@@ -33,8 +33,9 @@ fn numbers_follow_the_traffic() {
     commit("slow", 0);
     wait_for("/v1/stats/topics?sort=lag&limit=1", &|page| page["items"][0]["group_count"] == 2);
     commit("fast", 70);
-    let total =
-        |history: &Value, rate: &str| history["samples"].as_array().unwrap().iter().map(|it| it[rate].as_f64().unwrap() * 5.0).sum::<f64>();
+    let total = |history: &Value, rate: &str| {
+        history["samples"].as_array().unwrap().iter().map(|it| it[rate].as_f64().unwrap() * 5.0).sum::<f64>()
+    };
     wait_for("/v1/stats/groups/fast", &|history| total(history, "read") > 0.0);
     assert!((30.0..90.0).contains(&total(&site.get("/v1/stats/groups/fast"), "read")));
     assert!((50.0..150.0).contains(&total(&site.get("/v1/stats/topics/t"), "records_in")));
@@ -47,14 +48,24 @@ fn numbers_follow_the_traffic() {
     assert_eq!(topics("internal=true&sort=partitions&limit=2"), json!(["__consumer_offsets", "t"]));
     for sort in ["records", "size", "rate", "lag"] {
         let page = site.get(&format!("/v1/stats/topics?sort={sort}&limit=1"));
-        assert_eq!(json!([page["total"], column(&page, "records"), column(&page, "lag_records")]), json!([4, [100], [100]]), "{sort}");
+        assert_eq!(
+            json!([page["total"], column(&page, "records"), column(&page, "lag_records")]),
+            json!([4, [100], [100]]),
+            "{sort}"
+        );
     }
     let groups = site.get("/v1/stats/groups?sort=lag&topic=t");
-    assert_eq!(json!([column(&groups, "group_id"), column(&groups, "lag_records")]), json!([["slow", "fast"], [100, 30]]));
+    assert_eq!(
+        json!([column(&groups, "group_id"), column(&groups, "lag_records")]),
+        json!([["slow", "fast"], [100, 30]])
+    );
     assert!(groups["items"][0]["lag_seconds"].as_f64().unwrap() > 4.0);
     assert_eq!(site.get("/v1/stats/groups?topic=c")["total"], 0);
     let node = site.get("/v1/stats/cluster")["nodes"][0].clone();
-    assert!(node["leader_count"] == 55 && node["disk_free_bytes"].as_u64() < node["disk_total_bytes"].as_u64(), "{node}");
+    assert!(
+        node["leader_count"] == 55 && node["disk_free_bytes"].as_u64() < node["disk_total_bytes"].as_u64(),
+        "{node}"
+    );
 }
 
 /// A dry run returns the configs as they would be, and changes nothing.

@@ -25,8 +25,8 @@ async fn batch_sizes(client: &Client, topic: &str) -> Vec<usize> {
     }
 }
 
-/// 64 clients that each send one record at a time share batches and syncs. The median record is in a batch of at least 8 records, and there
-/// are at most a quarter as many syncs as requests.
+/// 64 clients that each send one record at a time share batches and syncs. The median record is in a batch of at least
+/// 8 records, and there are at most a quarter as many syncs as requests.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn small_requests_share_batches_and_syncs() {
     let disk = Faulty::new();
@@ -41,7 +41,10 @@ async fn small_requests_share_batches_and_syncs() {
         let client = client.clone();
         tasks.spawn(async move {
             for _ in 0..REQUESTS {
-                client.produce("t", &[NewRecord::text("one record").key(n.to_string())], &ProduceOptions::default()).await.unwrap();
+                client
+                    .produce("t", &[NewRecord::text("one record").key(n.to_string())], &ProduceOptions::default())
+                    .await
+                    .unwrap();
             }
         });
     }
@@ -50,17 +53,23 @@ async fn small_requests_share_batches_and_syncs() {
     let mut sizes = batch_sizes(&client, "t").await;
     assert_eq!(sizes.iter().sum::<usize>(), CLIENTS * REQUESTS);
     sizes.sort_unstable();
-    // This is the median of records, not of batches: while 60 clients wait for one sync, one or two early ones may have a small batch.
+    // This is the median of records, not of batches: while 60 clients wait for one sync, one or two early ones may have
+    // a small batch.
     let of_records: Vec<usize> = sizes.iter().flat_map(|size| std::iter::repeat_n(*size, *size)).collect();
     let median = of_records[of_records.len() / 2];
-    println!("{} requests, {} batches, the median record in one of {median}, {syncs} syncs", CLIENTS * REQUESTS, sizes.len());
+    println!(
+        "{} requests, {} batches, the median record in one of {median}, {syncs} syncs",
+        CLIENTS * REQUESTS,
+        sizes.len()
+    );
     println!("batches by size: {sizes:?}");
     assert!(median >= 8, "the median record lies in a batch of {median}");
     assert!(syncs <= (CLIENTS * REQUESTS / 4) as u64, "{syncs} syncs");
     node.stop().await.unwrap();
 }
 
-/// One append ends all fetches that wait for it, and each gets the record. A fetch whose time is over returns no records.
+/// One append ends all fetches that wait for it, and each gets the record. A fetch whose time is over returns no
+/// records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_append_wakes_all_waiting_fetches() {
     let node = TestNode::start(Faulty::new(), Limits::default()).await.unwrap();

@@ -1,4 +1,5 @@
-//! CloudEvents and webhooks: events of the official SDKs come back as they were, and batches are written completely or not at all.
+//! CloudEvents and webhooks: events of the official SDKs come back as they were, and batches are written completely or
+//! not at all.
 
 use std::process::Command;
 
@@ -35,9 +36,11 @@ fn batches_are_written_whole() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap();
-    let event = |id: &str| format!(r#"{{"specversion":"1.0", "id":"{id}","source":"/s","type":"t","partitionkey":"k{id}"}}"#);
+    let event =
+        |id: &str| format!(r#"{{"specversion":"1.0", "id":"{id}","source":"/s","type":"t","partitionkey":"k{id}"}}"#);
     let send = |events: &[String], key: &str| {
-        let request = Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/cloudevents-batch+json; charset=UTF-8");
+        let request = Request::new("POST", "/v1/topics/t/raw")
+            .header("content-type", "application/cloudevents-batch+json; charset=UTF-8");
         request.header("idempotency-key", key).body(format!("[{}]", events.join(","))).send(node.address()).unwrap()
     };
     let refused = send(&[event("1"), event("")], "a");
@@ -51,13 +54,15 @@ fn batches_are_written_whole() {
     }
     assert_eq!(send(&[event("1"), event("3")], "c").code(), "idempotency-key-reused");
     let page = http::get(node.address(), "/v1/topics/t/partitions/0/records?offset=0").unwrap().json();
-    let found: Vec<_> = page["records"].as_array().unwrap().iter().map(|record| (&record["key"], &record["value"]["id"])).collect();
+    let found: Vec<_> =
+        page["records"].as_array().unwrap().iter().map(|record| (&record["key"], &record["value"]["id"])).collect();
     assert_eq!(found, [(&json!("k1"), &json!("1")), (&json!("k2"), &json!("2"))]);
     let one = http::get(node.address(), "/v1/topics/t/partitions/0/records/1").unwrap();
     assert_eq!((one.text(), one.header("content-type")), (event("2"), Some("application/cloudevents+json")));
 }
 
-/// A batch can be larger than a record batch and have any number of events. It is checked completely before an event is written.
+/// A batch can be larger than a record batch and have any number of events. It is checked completely before an event is
+/// written.
 #[test]
 fn large_batches_are_written_whole() {
     const COUNT: usize = 25_000;
@@ -65,17 +70,24 @@ fn large_batches_are_written_whole() {
     let node = Process::start(data.path()).unwrap();
     Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap();
     let events = |last: &str| {
-        let event = |id: &str| format!(r#"{{"specversion":"1.0","id":"{id}","source":"/sensors/7","type":"org.example.measured"}}"#);
+        let event = |id: &str| {
+            format!(r#"{{"specversion":"1.0","id":"{id}","source":"/sensors/7","type":"org.example.measured"}}"#)
+        };
         let all: Vec<String> = (1..COUNT).map(|n| event(&n.to_string())).chain([event(last)]).collect();
-        let request = Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/cloudevents-batch+json");
+        let request =
+            Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/cloudevents-batch+json");
         request.header("idempotency-key", "k").body(format!("[{}]", all.join(",")))
     };
     let refused = events("").send(node.address()).unwrap();
     assert_eq!((refused.status, &refused.json()["side_effects"]), (422, &json!("none")), "{}", refused.text());
     for is_repeated in [false, true] {
         let answer = events("last").send(node.address()).unwrap();
-        let offsets =
-            answer.json()["results"].as_array().unwrap().iter().map(|result| result["offset"].as_u64().unwrap()).collect::<Vec<_>>();
+        let offsets = answer.json()["results"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|result| result["offset"].as_u64().unwrap())
+            .collect::<Vec<_>>();
         assert!(offsets.into_iter().eq(0..COUNT as u64));
         assert_eq!(answer.header("idempotency-replayed").is_some(), is_repeated);
     }
@@ -83,7 +95,8 @@ fn large_batches_are_written_whole() {
     assert_eq!(end["latest_offset"], COUNT);
 }
 
-/// A sender that reads each response as an event, as Knative does, gets none: it would take other content for a failure.
+/// A sender that reads each response as an event, as Knative does, gets none: it would take other content for a
+/// failure.
 #[test]
 fn responses_can_be_empty() {
     let data = tempfile::tempdir().unwrap();

@@ -1,5 +1,6 @@
-//! Exactly once: clients repeat each request until they get a response, over a network that loses, repeats, delays and reorders requests,
-//! while the node is killed repeatedly. Each record exists once, at the offset of its response. `make chaos` runs the same for longer.
+//! Exactly once: clients repeat each request until they get a response, over a network that loses, repeats, delays and
+//! reorders requests, while the node is killed repeatedly. Each record exists once, at the offset of its response.
+//! `make chaos` runs the same for longer.
 
 use std::time::Duration;
 
@@ -27,14 +28,31 @@ async fn run(work: Work, answers_a_life: u64) -> Account {
 
 /// All records were acknowledged and exist once.
 fn assert_once(account: &Account) {
-    assert!(account.verdict.as_ref().is_ok_and(|summary| summary.found > 0 && summary.found == summary.acknowledged), "{account}");
+    assert!(
+        account.verdict.as_ref().is_ok_and(|summary| summary.found > 0 && summary.found == summary.acknowledged),
+        "{account}"
+    );
 }
 
 /// The run had all kinds of faults and kills. With a few hundred requests, some rare faults may be missing.
 fn assert_faults(account: &Account) {
     let network = account.network;
-    let fates = [network.dropped, network.cut_requests, network.lost_answers, network.cut_answers, network.duplicated, network.strays];
-    let more = [network.late_copies, network.late_requests, network.late_answers, network.held_back, network.overtaken, network.delayed];
+    let fates = [
+        network.dropped,
+        network.cut_requests,
+        network.lost_answers,
+        network.cut_answers,
+        network.duplicated,
+        network.strays,
+    ];
+    let more = [
+        network.late_copies,
+        network.late_requests,
+        network.late_answers,
+        network.held_back,
+        network.overtaken,
+        network.delayed,
+    ];
     assert!(fates.iter().chain(&more).all(|count| *count > 0), "{network}");
     assert!(account.deaths.kills + account.deaths.stops >= 2, "{:?}", account.deaths);
 }
@@ -78,7 +96,8 @@ async fn the_producer_writes_once() {
 /// Without a key or sequence, the same network causes duplicates or a wrong order, and the checker finds them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn without_protection_records_are_duplicated() {
-    let requests = [Mode::Key(Form::Json), Mode::Sequence].map(|mode| Work::Requests { mode, count: 800, is_protected: false });
+    let requests =
+        [Mode::Key(Form::Json), Mode::Sequence].map(|mode| Work::Requests { mode, count: 800, is_protected: false });
     for work in requests.into_iter().chain([Work::Records { count: 30_000, is_protected: false }]) {
         let account = run(work, 10_000).await;
         let contradiction = account.verdict.expect_err("records are there twice").to_string();

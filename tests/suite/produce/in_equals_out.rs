@@ -1,5 +1,5 @@
-//! Records are read exactly as they were written: key, headers, timestamp, the bytes and encoding of the value. This also holds after a
-//! restart and after a copy.
+//! Records are read exactly as they were written: key, headers, timestamp, the bytes and encoding of the value. This
+//! also holds after a restart and after a copy.
 
 use std::collections::BTreeMap;
 
@@ -54,7 +54,10 @@ fn json_text() -> impl Strategy<Value = String> {
         let list = prop::collection::vec(inner.clone(), 0..4).prop_map(|items| format!("[{}]", items.join(", ")));
         let fields = prop::collection::vec((any::<String>(), inner), 0..4);
         let object = fields.prop_map(|fields| {
-            let fields: Vec<_> = fields.iter().map(|(name, value)| format!("{}:{value}", serde_json::to_string(name).unwrap())).collect();
+            let fields: Vec<_> = fields
+                .iter()
+                .map(|(name, value)| format!("{}:{value}", serde_json::to_string(name).unwrap()))
+                .collect();
             format!("{{{}}}", fields.join(","))
         });
         prop_oneof![list, object]
@@ -132,7 +135,10 @@ async fn everything(client: &Client, topic: &str) -> Model {
     for partition in 0..PARTITIONS {
         let mut next = 0;
         loop {
-            let fetched = client.fetch(topic, partition, &Fetch { max_records: Some(97), ..Fetch::from_offset(next) }).await.unwrap();
+            let fetched = client
+                .fetch(topic, partition, &Fetch { max_records: Some(97), ..Fetch::from_offset(next) })
+                .await
+                .unwrap();
             if fetched.records.is_empty() {
                 assert!(fetched.caught_up && fetched.high_watermark == next);
                 break;
@@ -157,8 +163,10 @@ async fn copy(client: &Client, from: &str, to: &str) {
     for partition in 0..PARTITIONS {
         let mut next = 0;
         loop {
-            let fetched =
-                client.fetch_batches(from, partition, &Fetch { max_bytes: Some(4096), ..Fetch::from_offset(next) }).await.unwrap();
+            let fetched = client
+                .fetch_batches(from, partition, &Fetch { max_bytes: Some(4096), ..Fetch::from_offset(next) })
+                .await
+                .unwrap();
             if fetched.bytes.is_empty() {
                 break;
             }
@@ -168,14 +176,18 @@ async fn copy(client: &Client, from: &str, to: &str) {
     }
 }
 
-/// Any record is read as it was written, in every format, after a restart, and after its batches were copied to another topic.
+/// Any record is read as it was written, in every format, after a restart, and after its batches were copied to another
+/// topic.
 #[tokio::test]
 async fn records_are_read_as_they_were_written() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let client = Client::new(&node.url()).unwrap();
-    let topic =
-        NewTopic { partitions: Some(PARTITIONS), config: [("retention.ms".to_owned(), "-1".to_owned())].into(), ..NewTopic::default() };
+    let topic = NewTopic {
+        partitions: Some(PARTITIONS),
+        config: [("retention.ms".to_owned(), "-1".to_owned())].into(),
+        ..NewTopic::default()
+    };
     client.create_topic("in", &topic).await.unwrap();
 
     let mut runner = TestRunner::default();
@@ -197,7 +209,8 @@ async fn records_are_read_as_they_were_written() {
     assert_same(&model, &everything(&client, "copy").await, "in the copy");
 }
 
-/// A raw value is read with the same bytes, key, headers and content type, alone and in a JSON page. Each kind of value keeps its kind.
+/// A raw value is read with the same bytes, key, headers and content type, alone and in a JSON page. Each kind of value
+/// keeps its kind.
 #[test]
 fn raw_values_are_read_as_they_were_written() {
     let data = tempfile::tempdir().unwrap();
@@ -207,7 +220,12 @@ fn raw_values_are_read_as_they_were_written() {
     let form = "application/x-www-form-urlencoded";
     let cases: [(Request, &[u8], &str, &str); 7] = [
         (post().header("content-type", "application/json"), b"{ \"t\" : 1.10 }", "value", "application/json"),
-        (post().header("content-type", "text/plain; charset=utf-8"), "gr\u{fc}n".as_bytes(), "text", "text/plain; charset=utf-8"),
+        (
+            post().header("content-type", "text/plain; charset=utf-8"),
+            "gr\u{fc}n".as_bytes(),
+            "text",
+            "text/plain; charset=utf-8",
+        ),
         (post().header("content-type", "image/png"), b"\x89PNG\r\n\x1a\n\0", "base64", "image/png"),
         (post().header("content-type", "text/plain"), b"\xff\xfe", "base64", "text/plain"),
         (post().header("content-type", form), b"a=b", "base64", "application/octet-stream"),
@@ -215,21 +233,38 @@ fn raw_values_are_read_as_they_were_written() {
         (post().header("content-type", "application/geo+json"), b"null", "value", "application/geo+json"),
     ];
     for (offset, (request, body, kind, media_type)) in cases.into_iter().enumerate() {
-        let request =
-            request.header("record-key", "a key").header("record-timestamp", "1600000000000").header("record-header-Unit", "C").body(body);
+        let request = request
+            .header("record-key", "a key")
+            .header("record-timestamp", "1600000000000")
+            .header("record-header-Unit", "C")
+            .body(body);
         let produced = request.send(node.address()).unwrap();
-        assert_eq!((produced.status, &produced.json()["results"][0]["offset"]), (200, &offset.into()), "{}", produced.text());
+        assert_eq!(
+            (produced.status, &produced.json()["results"][0]["offset"]),
+            (200, &offset.into()),
+            "{}",
+            produced.text()
+        );
 
-        let alone = tidegate_tests::http::get(node.address(), &format!("/v1/topics/raw/partitions/0/records/{offset}")).unwrap();
+        let alone = tidegate_tests::http::get(node.address(), &format!("/v1/topics/raw/partitions/0/records/{offset}"))
+            .unwrap();
         assert_eq!((alone.status, alone.body.as_slice()), (200, body));
         assert_eq!(alone.header("content-type"), Some(media_type));
-        assert_eq!((alone.header("record-key"), alone.header("record-timestamp")), (Some("a key"), Some("1600000000000")));
+        assert_eq!(
+            (alone.header("record-key"), alone.header("record-timestamp")),
+            (Some("a key"), Some("1600000000000"))
+        );
         assert_eq!(alone.header("x-content-type-options"), Some("nosniff"));
 
-        let listed = tidegate_tests::http::get(node.address(), &format!("/v1/topics/raw/partitions/0/records?offset={offset}")).unwrap();
+        let listed =
+            tidegate_tests::http::get(node.address(), &format!("/v1/topics/raw/partitions/0/records?offset={offset}"))
+                .unwrap();
         let record = &listed.json()["records"][0];
         assert!(record.get(kind).is_some(), "{kind}: {record}");
-        assert!(record["headers"].as_array().unwrap().contains(&serde_json::json!({"name": "unit", "value": "C"})), "{record}");
+        assert!(
+            record["headers"].as_array().unwrap().contains(&serde_json::json!({"name": "unit", "value": "C"})),
+            "{record}"
+        );
     }
 }
 
@@ -252,10 +287,17 @@ async fn every_way_in_gives_the_same_record() {
     ] {
         site.topic(topic, 1).await;
         let record = record.key("a key").header("unit", "C").timestamp(TIME);
-        let value = if field == "value" { body.to_owned() } else { format!("\"{}\"", if field == "text" { body } else { "eA==" }) };
-        let json = format!(r#"{{"key":"a key","{field}":{value},"headers":[{{"name":"unit","value":"C"}}],"timestamp":{TIME}}}"#);
-        let to =
-            |path: &str, media_type: &str| Request::new("POST", &format!("/v1/topics/{topic}/{path}")).header("content-type", media_type);
+        let value = if field == "value" {
+            body.to_owned()
+        } else {
+            format!("\"{}\"", if field == "text" { body } else { "eA==" })
+        };
+        let json = format!(
+            r#"{{"key":"a key","{field}":{value},"headers":[{{"name":"unit","value":"C"}}],"timestamp":{TIME}}}"#
+        );
+        let to = |path: &str, media_type: &str| {
+            Request::new("POST", &format!("/v1/topics/{topic}/{path}")).header("content-type", media_type)
+        };
         let raw = to("raw", content_type).header("record-key", "a key").header("record-header-unit", "C");
         let mut requests = vec![
             to("records", "application/json").body(format!(r#"{{"records":[{json}]}}"#)),
@@ -263,8 +305,11 @@ async fn every_way_in_gives_the_same_record() {
             raw.header("record-timestamp", TIME.to_string()).body(body),
         ];
         if field == "value" {
-            let json = format!(r#"{{"key":"a key","value":{body},"headers":[{{"key":"unit","value":"Qw=="}}],"timestamp":{TIME}}}"#);
-            let kafka_rest = Request::new("POST", &format!("/topics/{topic}")).header("content-type", "application/vnd.kafka.json.v2+json");
+            let json = format!(
+                r#"{{"key":"a key","value":{body},"headers":[{{"key":"unit","value":"Qw=="}}],"timestamp":{TIME}}}"#
+            );
+            let kafka_rest = Request::new("POST", &format!("/topics/{topic}"))
+                .header("content-type", "application/vnd.kafka.json.v2+json");
             requests.push(kafka_rest.body(format!(r#"{{"records":[{json}]}}"#)));
         }
         for request in &requests {
@@ -285,8 +330,8 @@ async fn every_way_in_gives_the_same_record() {
 
         // These have neither headers nor a timestamp.
         let proxy = if topic == "json" { "json" } else { "binary" };
-        let proxy =
-            Request::new("POST", &format!("/topics/{topic}")).header("content-type", format!("application/vnd.kafka.{proxy}.v2+json"));
+        let proxy = Request::new("POST", &format!("/topics/{topic}"))
+            .header("content-type", format!("application/vnd.kafka.{proxy}.v2+json"));
         let plain = [
             (topic != "bytes").then(|| to("values", content_type).body(body)),
             (topic != "text").then(|| proxy.body(format!(r#"{{"records":[{{"value":{value}}}]}}"#))),
@@ -297,7 +342,11 @@ async fn every_way_in_gives_the_same_record() {
             assert_eq!(answer.status, 200, "{}", answer.text());
         }
         for found in site.records(topic, 0).await.split_off(requests.len() + 3) {
-            assert_eq!((found.key, found.value.as_bytes(), found.headers), (None, record.value.as_bytes(), Vec::new()), "{topic}");
+            assert_eq!(
+                (found.key, found.value.as_bytes(), found.headers),
+                (None, record.value.as_bytes(), Vec::new()),
+                "{topic}"
+            );
         }
     }
 }

@@ -1,5 +1,5 @@
-//! Batches as Kafka's clients write them: the node accepts them, and every reader finds the records that were sent. The batches are in
-//! `tests/fixtures/produce-frames`. `tests/clients/kafka-producers` creates them.
+//! Batches as Kafka's clients write them: the node accepts them, and every reader finds the records that were sent. The
+//! batches are in `tests/fixtures/produce-frames`. `tests/clients/kafka-producers` creates them.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -107,7 +107,17 @@ pub(crate) fn header_table() -> String {
             None => rows.push(row),
         }
     }
-    let head = ["client", "settings", "leader epoch", "base timestamp", "max timestamp", "producer id", "epoch", "sequence", "accepted"];
+    let head = [
+        "client",
+        "settings",
+        "leader epoch",
+        "base timestamp",
+        "max timestamp",
+        "producer id",
+        "epoch",
+        "sequence",
+        "accepted",
+    ];
     table(&head, rows)
 }
 
@@ -141,7 +151,8 @@ fn framing(codec: Codec, data: &[u8]) -> String {
         Codec::Lz4 => {
             let block = ["64 KiB", "256 KiB", "1 MiB", "4 MiB"][usize::from(data[5] >> 4 & 3)];
             let is_set = |bit: u8| data[4] & 1 << bit != 0;
-            let checksums = [(is_set(4), "block checksums"), (is_set(3), "content size"), (is_set(2), "content checksum")];
+            let checksums =
+                [(is_set(4), "block checksums"), (is_set(3), "content size"), (is_set(2), "content checksum")];
             format!("blocks of {block}: {}", flags(&checksums))
         }
         _ => flags(&[(data[4] >> 5 != 0, "content size"), (data[4] & 4 != 0, "checksum")]),
@@ -149,7 +160,8 @@ fn framing(codec: Codec, data: &[u8]) -> String {
 }
 
 fn produce(address: SocketAddr, batch: &[u8]) -> Answer {
-    let request = Request::new("POST", "/v1/topics/t/partitions/0/batches").header("content-type", "application/vnd.tidegate.batches");
+    let request = Request::new("POST", "/v1/topics/t/partitions/0/batches")
+        .header("content-type", "application/vnd.tidegate.batches");
     request.body(batch).send(address).unwrap()
 }
 
@@ -174,14 +186,15 @@ fn as_json(record: &OracleRecord) -> Value {
         None => json["tombstone"] = true.into(),
     }
     if !record.headers.is_empty() {
-        let headers = record.headers.iter().map(|(name, value)| json!({"name": name, "value": value.as_ref().map(text)}));
+        let headers =
+            record.headers.iter().map(|(name, value)| json!({"name": name, "value": value.as_ref().map(text)}));
         json["headers"] = headers.collect();
     }
     json
 }
 
-/// Every batch of a Kafka client is accepted, except transactions and old formats. A numbered batch that is sent twice is written once. The
-/// records are the same as JSON, as stored batches, and for other readers of the files.
+/// Every batch of a Kafka client is accepted, except transactions and old formats. A numbered batch that is sent twice
+/// is written once. The records are the same as JSON, as stored batches, and for other readers of the files.
 #[test]
 fn every_reader_finds_the_records_of_kafkas_clients() {
     write_and_read_all_frames();
@@ -206,7 +219,11 @@ fn write_and_read_all_frames() -> TempDir {
         let name = format!("{} {}", frame.client, frame.settings);
         if let Some((code, detail)) = frame.refusal() {
             let answer = produce(address, &frame.batch);
-            assert!((answer.status, answer.code().as_str()) == (422, code) && answer.text().contains(detail), "{name}: {}", answer.text());
+            assert!(
+                (answer.status, answer.code().as_str()) == (422, code) && answer.text().contains(detail),
+                "{name}: {}",
+                answer.text()
+            );
             continue;
         }
         let header = frame.header().unwrap();
@@ -214,7 +231,12 @@ fn write_and_read_all_frames() -> TempDir {
         let batch = if is_numbered { with_own_producer(address, frame.batch.clone()) } else { frame.batch.clone() };
         for is_repeated in [false, true].into_iter().take(1 + usize::from(is_numbered)) {
             let answer = produce(address, &batch);
-            assert_eq!((answer.status, &answer.json()["base_offset"]), (200, &json!(records.len())), "{name}: {}", answer.text());
+            assert_eq!(
+                (answer.status, &answer.json()["base_offset"]),
+                (200, &json!(records.len())),
+                "{name}: {}",
+                answer.text()
+            );
             assert_eq!(answer.header("producer-duplicate").is_some(), is_repeated, "{name}");
         }
         let first = records.len() as u64;
@@ -231,7 +253,8 @@ fn write_and_read_all_frames() -> TempDir {
     for ((name, sent), stored) in batches.iter().zip(&stored) {
         stored.verify().unwrap();
         let BatchHeader { base_offset, leader_epoch, crc, max_timestamp, .. } = stored.header;
-        let expected = BatchHeader { base_offset, leader_epoch, crc, max_timestamp, ..BatchHeader::parse(sent).unwrap() };
+        let expected =
+            BatchHeader { base_offset, leader_epoch, crc, max_timestamp, ..BatchHeader::parse(sent).unwrap() };
         assert_eq!(stored.header, expected, "{name}");
         assert_eq!(stored.bytes()[61..], sent[61..], "{name}");
         let timestamps = stored.records().unwrap().iter().map(|record| record.unwrap().timestamp.millis()).max();

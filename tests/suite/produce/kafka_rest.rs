@@ -24,13 +24,15 @@ fn records(node: &Process) -> Vec<Value> {
     let mut records = answer.json()["records"].as_array().unwrap().clone();
     for record in &mut records {
         let fields = record.as_object_mut().unwrap();
-        fields.retain(|name, value| !matches!(name.as_str(), "partition" | "offset") && (name != "timestamp" || *value == 77));
+        fields.retain(|name, value| {
+            !matches!(name.as_str(), "partition" | "offset") && (name != "timestamp" || *value == 77)
+        });
     }
     records
 }
 
-/// The requests of real senders, as their sources build them, and the records that they become. Fluent Bit sends a request again unless it
-/// gets status 200 and a body.
+/// The requests of real senders, as their sources build them, and the records that they become. Fluent Bit sends a
+/// request again unless it gets status 200 and a body.
 #[test]
 fn senders_get_in_unchanged() {
     let (_data, node) = start();
@@ -68,12 +70,20 @@ fn senders_get_in_unchanged() {
         ),
         (
             // rsyslog's omhttp with batch.format="kafkarest": a type that does not say whether values are JSON.
-            post("/topics/t", "application/vnd.kafka.v1+json", r#"{"records":[{"value":{"message":"a"}},{"value":{"message":"b"}}]}"#),
+            post(
+                "/topics/t",
+                "application/vnd.kafka.v1+json",
+                r#"{"records":[{"value":{"message":"a"}},{"value":{"message":"b"}}]}"#,
+            ),
             vec![json!({"value": {"message": "a"}}), json!({"value": {"message": "b"}})],
         ),
         (
             // The fields of Strimzi's bridge.
-            post("/topics/t", JSON, r#"{"records":[{"key":7,"value":null,"timestamp":77,"headers":[{"key":"a","value":"Yg=="}]}]}"#),
+            post(
+                "/topics/t",
+                JSON,
+                r#"{"records":[{"key":7,"value":null,"timestamp":77,"headers":[{"key":"a","value":"Yg=="}]}]}"#,
+            ),
             vec![json!({"key": "7", "tombstone": true, "timestamp": 77, "headers": [{"name": "a", "value": "b"}]})],
         ),
         (
@@ -86,7 +96,12 @@ fn senders_get_in_unchanged() {
         let answer = request.send(node.address()).unwrap();
         let offset = |offset| json!({"partition": 0, "offset": offset, "error_code": null, "error": null});
         let offsets: Vec<_> = (expected.len()..expected.len() + written.len()).map(offset).collect();
-        assert_eq!(answer.json(), json!({"offsets": offsets, "key_schema_id": null, "value_schema_id": null}), "{}", answer.text());
+        assert_eq!(
+            answer.json(),
+            json!({"offsets": offsets, "key_schema_id": null, "value_schema_id": null}),
+            "{}",
+            answer.text()
+        );
         assert_eq!((answer.status, answer.header("content-type")), (200, Some("application/vnd.kafka.v2+json")));
         expected.extend(written);
     }
@@ -97,16 +112,19 @@ fn senders_get_in_unchanged() {
 #[test]
 fn topics_can_be_asked_for() {
     let (_data, node) = start();
-    for (path, status, body) in
-        [("/topics/?topic=t", 200, json!(["t"])), ("/topics", 200, json!(["t"])), ("/topics/?topic=u", 404, json!(40401))]
-    {
+    for (path, status, body) in [
+        ("/topics/?topic=t", 200, json!(["t"])),
+        ("/topics", 200, json!(["t"])),
+        ("/topics/?topic=u", 404, json!(40401)),
+    ] {
         let answer = Request::get(path).send(node.address()).unwrap();
         let found = if status == 200 { answer.json() } else { answer.json()["error_code"].clone() };
         assert_eq!((answer.status, found), (status, body), "{path}");
     }
 }
 
-/// An error has its status, the code of the proxy and a message. Nothing is written, not even the valid records of the request.
+/// An error has its status, the code of the proxy and a message. Nothing is written, not even the valid records of the
+/// request.
 #[test]
 fn errors_are_those_of_the_proxy() {
     let (_data, node) = start();
@@ -139,7 +157,9 @@ fn errors_are_those_of_the_proxy() {
 #[test]
 fn retries_are_written_once() {
     let (_data, node) = start();
-    let send = |content_type, body| post("/topics/t", content_type, body).header("Idempotency-Key", "k1").send(node.address()).unwrap();
+    let send = |content_type, body| {
+        post("/topics/t", content_type, body).header("Idempotency-Key", "k1").send(node.address()).unwrap()
+    };
     let body = r#"{"records":[{"value":"AAE="}]}"#;
     let first = send(JSON, body);
     let again = send(JSON, body);
@@ -148,21 +168,23 @@ fn retries_are_written_once() {
     assert_eq!(records(&node), [json!({"value": "AAE="})]);
 }
 
-/// A request with more records than a batch can hold is written completely and in order, or not at all. Fluent Bit sends two megabytes at
-/// a time, and drops them after an error.
+/// A request with more records than a batch can hold is written completely and in order, or not at all. Fluent Bit
+/// sends two megabytes at a time, and drops them after an error.
 #[test]
 fn large_requests_are_written_in_order() {
     const COUNT: usize = 25_000;
     let (_data, node) = start();
     let body = |last: &str| {
-        let values: String = (0..COUNT).map(|n| format!(r#"{{"value":{{"n":{n},"log":"{}"}}}},"#, "x".repeat(60))).collect();
+        let values: String =
+            (0..COUNT).map(|n| format!(r#"{{"value":{{"n":{n},"log":"{}"}}}},"#, "x".repeat(60))).collect();
         format!(r#"{{"records":[{values}{last}]}}"#)
     };
     let refused = post("/topics/t", JSON, &body(r#"{"value":1,"partition":5}"#)).send(node.address()).unwrap();
     assert_eq!((refused.status, &refused.json()["index"]), (404, &json!(COUNT)), "{}", refused.text());
     let written = post("/topics/t", JSON, &body(r#"{"value":"last"}"#)).header("Idempotency-Key", "k");
     let answer = written.send(node.address()).unwrap();
-    let offsets: Vec<_> = answer.json()["offsets"].as_array().unwrap().iter().map(|entry| entry["offset"].as_u64().unwrap()).collect();
+    let offsets: Vec<_> =
+        answer.json()["offsets"].as_array().unwrap().iter().map(|entry| entry["offset"].as_u64().unwrap()).collect();
     assert_eq!((answer.status, offsets), (200, (0..=COUNT as u64).collect()));
     assert_eq!(written.send(node.address()).unwrap().json(), answer.json());
     for (offset, value) in [(0, r#""n":0,"#), (17_000, r#""n":17000,"#), (COUNT, r#""last""#)] {

@@ -10,7 +10,8 @@ struct Sending(TcpStream);
 
 impl Sending {
     fn begin(address: SocketAddr, headers: &[(&str, &str)]) -> Self {
-        let request = Request::new("POST", "/v1/topics/t/records/stream").length("").header("transfer-encoding", "chunked");
+        let request =
+            Request::new("POST", "/v1/topics/t/records/stream").length("").header("transfer-encoding", "chunked");
         let request = headers.iter().fold(request, |request, (name, value)| request.header(name, value));
         let mut stream = connect(address).unwrap();
         stream.write_all(&request.bytes(address)).unwrap();
@@ -50,7 +51,9 @@ fn start(partitions: u32, arguments: &[&str]) -> (tempfile::TempDir, Process) {
 fn values(node: &Process, offset: u64) -> Vec<serde_json::Value> {
     let target = format!("/v1/topics/t/partitions/0/records?offset={offset}&max_wait_ms=30000&max_records=10000");
     let records = http::get(node.address(), &target).unwrap().json()["records"].clone();
-    let value = |record: &serde_json::Value| record.get("value").or(record.get("text")).or(record.get("base64")).cloned().unwrap();
+    let value = |record: &serde_json::Value| {
+        record.get("value").or(record.get("text")).or(record.get("base64")).cloned().unwrap()
+    };
     records.as_array().unwrap().iter().map(value).collect()
 }
 
@@ -58,7 +61,8 @@ fn log_end(node: &Process) -> u64 {
     http::get(node.address(), "/v1/topics/t/partitions/0/offsets").unwrap().json()["latest_offset"].as_u64().unwrap()
 }
 
-/// The fields of the problem that describe the stream: status, code, number of written records, and the line to continue at.
+/// The fields of the problem that describe the stream: status, code, number of written records, and the line to
+/// continue at.
 fn account(answer: &Answer) -> (u16, String, Option<u64>, Option<u64>) {
     let problem = answer.json();
     assert_eq!(problem["in_doubt"], false, "{}", answer.text());
@@ -72,14 +76,16 @@ fn is_kept_alive(stream: &TcpStream) -> bool {
     let table = std::fs::read_to_string("/proc/net/tcp").unwrap();
     let of_node = |line: &&str| {
         let mut addresses = line.split_whitespace().skip(1);
-        let mut is_port = |port: u16| addresses.next().is_some_and(|address| address.ends_with(&format!(":{port:04X}")));
+        let mut is_port =
+            |port: u16| addresses.next().is_some_and(|address| address.ends_with(&format!(":{port:04X}")));
         is_port(node) && is_port(client)
     };
     let timer = table.lines().find(of_node).and_then(|line| line.split_whitespace().nth(5)).unwrap().to_owned();
     timer.starts_with("02:")
 }
 
-/// A line can be read while its stream is still open. A stream may be idle for longer than other bodies, and a line may arrive in parts.
+/// A line can be read while its stream is still open. A stream may be idle for longer than other bodies, and a line may
+/// arrive in parts.
 #[test]
 fn lines_are_written_as_they_arrive() {
     let (_data, node) = start(1, &["--set", "limit.body.idle.timeout.ms=300"]);
@@ -127,8 +133,8 @@ fn a_broken_stream_keeps_whole_lines() {
     assert_eq!(values(&node, 0), [1, 2]);
 }
 
-/// With an `Idempotency-Key`, lines are written in pieces: when a piece is full, or at the proper end of the body. So an interrupted stream
-/// can be sent again, and each line is written once.
+/// With an `Idempotency-Key`, lines are written in pieces: when a piece is full, or at the proper end of the body. So
+/// an interrupted stream can be sent again, and each line is written once.
 #[test]
 fn broken_streams_with_a_key_can_be_repeated() {
     let (_data, node) = start(1, &[]);
@@ -166,7 +172,9 @@ fn lines_of_text_are_records() {
     let (_data, node) = start(1, &[]);
     let mut stream = connect(node.address()).unwrap();
     let body = b"started {\"a\":\r\n\n\xff\n  tail";
-    let request = Request::new("POST", "/v1/topics/t/records/stream").header("content-type", "text/plain; charset=utf-8").body(body);
+    let request = Request::new("POST", "/v1/topics/t/records/stream")
+        .header("content-type", "text/plain; charset=utf-8")
+        .body(body);
     stream.write_all(&request.bytes(node.address())).unwrap();
     let mut answer = String::new();
     stream.read_to_string(&mut answer).unwrap();

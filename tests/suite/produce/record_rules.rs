@@ -46,12 +46,18 @@ fn every_bad_record_is_listed() {
         (with(json!({"text": "a"})), Some(("", "exactly-one-of"))),
         (with(json!({"tombstone": true})), Some(("", "exactly-one-of"))),
         (with(json!({"key_base64": "AA=="})), Some(("/key", "at-most-one-of"))),
-        (with(json!({"headers": [{"name": "a"}, {"name": "a", "value": "b", "base64": ""}]})), Some(("/headers/1", "at-most-one-of"))),
+        (
+            with(json!({"headers": [{"name": "a"}, {"name": "a", "value": "b", "base64": ""}]})),
+            Some(("/headers/1", "at-most-one-of")),
+        ),
         (with(json!({"timestamp": -1})), Some(("/timestamp", "timestamp-out-of-range"))),
         (with(json!({"timestamp": 1_i64 << 52})), Some(("/timestamp", "timestamp-out-of-range"))),
         (with(json!({"key": "k".repeat(70_000)})), Some(("/key", "key-too-long"))),
         (with(json!({"headers": vec![json!({"name": "a"}); 129]})), Some(("/headers", "too-many-headers"))),
-        (with(json!({"headers": [{"name": "a", "value": "v".repeat(70_000)}]})), Some(("/headers", "headers-too-long"))),
+        (
+            with(json!({"headers": [{"name": "a", "value": "v".repeat(70_000)}]})),
+            Some(("/headers", "headers-too-long")),
+        ),
         (good, None),
     ];
     let body = json!({"records": records.iter().map(|(record, _)| record).collect::<Vec<_>>()}).to_string();
@@ -75,7 +81,8 @@ fn stored_batches_name_their_rules() {
     }
     let mut builder = BatchBuilder::with_capacity(64);
     builder.push(&set.finish());
-    let request = Request::new("POST", "/v1/topics/t/partitions/0/batches").header("content-type", "application/vnd.tidegate.batches");
+    let request = Request::new("POST", "/v1/topics/t/partitions/0/batches")
+        .header("content-type", "application/vnd.tidegate.batches");
     let answer = request.body(builder.finish().into_bytes().to_vec()).send(node.address()).unwrap();
     let expected = [(1, "key-required"), (2, "not-json")].map(|(index, code)| (index, String::new(), code.to_owned()));
     assert_eq!(errors(&answer), expected);

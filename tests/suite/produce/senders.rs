@@ -1,4 +1,5 @@
-//! Requests of programs that people send records with, byte for byte: each is accepted and becomes the records in `records.txt`.
+//! Requests of programs that people send records with, byte for byte: each is accepted and becomes the records in
+//! `records.txt`.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -27,7 +28,9 @@ fn folder() -> PathBuf {
 fn requests() -> BTreeMap<String, Vec<u8>> {
     let files = std::fs::read_dir(folder()).unwrap().map(|entry| entry.unwrap().path());
     let requests = files.filter(|path| path.extension().is_some_and(|extension| extension == "http"));
-    requests.map(|path| (path.file_stem().unwrap().to_str().unwrap().to_owned(), std::fs::read(path).unwrap())).collect()
+    requests
+        .map(|path| (path.file_stem().unwrap().to_str().unwrap().to_owned(), std::fs::read(path).unwrap()))
+        .collect()
 }
 
 /// The path and the query of a request.
@@ -68,7 +71,8 @@ fn real_senders_get_in() {
         let fetched = http::get(address, &format!("/v1/topics/logs/partitions/0/records?offset={next}")).unwrap();
         let page: Page = serde_json::from_slice(&fetched.body).unwrap();
         next = page.next_offset;
-        let problem = if answer.status == 200 { String::new() } else { format!("{} {}\n", answer.status, answer.text()) };
+        let problem =
+            if answer.status == 200 { String::new() } else { format!("{} {}\n", answer.status, answer.text()) };
         arrived.insert(name, problem + &lines(page.records, target(&request).contains("timestamp=")));
     }
     if std::env::var_os("UPDATE").is_some() {
@@ -79,8 +83,9 @@ fn real_senders_get_in() {
     let expected = expected();
     let names: std::collections::BTreeSet<_> = arrived.keys().chain(expected.keys()).collect();
     let differs = names.into_iter().filter(|name| arrived.get(*name) != expected.get(*name));
-    let complaints: Vec<String> =
-        differs.map(|name| format!("{name}: arrived\n{:#?}\nexpected\n{:#?}", arrived.get(name), expected.get(name))).collect();
+    let complaints: Vec<String> = differs
+        .map(|name| format!("{name}: arrived\n{:#?}\nexpected\n{:#?}", arrived.get(name), expected.get(name)))
+        .collect();
     assert!(complaints.is_empty(), "{}", complaints.join("\n\n"));
 }
 

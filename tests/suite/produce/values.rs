@@ -40,7 +40,8 @@ fn committed(answer: &Answer) -> u64 {
     answer.json()["committed_records"].as_u64().unwrap()
 }
 
-/// The bodies that log shippers send by default become one record for each event. Where the time is named, each record has its own.
+/// The bodies that log shippers send by default become one record for each event. Where the time is named, each record
+/// has its own.
 #[test]
 fn default_requests_of_senders() {
     const FORM: &str = "application/x-www-form-urlencoded";
@@ -55,7 +56,12 @@ fn default_requests_of_senders() {
         // Fluent Bit: formats json, json_stream and json_lines.
         ("?timestamp=/date", "application/json", format!("[{fluent_bit},{fluent_bit}]"), vec![event(fluent_bit); 2]),
         ("?timestamp=/date", "application/json", format!("{fluent_bit}{fluent_bit}"), vec![event(fluent_bit); 2]),
-        ("?timestamp=/date", "application/x-ndjson", format!("{fluent_bit}\n{fluent_bit}\n"), vec![event(fluent_bit); 2]),
+        (
+            "?timestamp=/date",
+            "application/x-ndjson",
+            format!("{fluent_bit}\n{fluent_bit}\n"),
+            vec![event(fluent_bit); 2],
+        ),
         // Vector: newline_delimited and the default framing of JSON.
         ("?timestamp=/timestamp", "application/x-ndjson", format!("{vector}\n{vector}"), vec![event(vector); 2]),
         ("?timestamp=/timestamp", "application/json", format!("[{vector},{vector}]"), vec![event(vector); 2]),
@@ -78,8 +84,18 @@ fn default_requests_of_senders() {
                 json!({"key": "anna", "value": {"user": {"id": "anna"}}}),
             ],
         ),
-        ("?key=/id", "text/plain;charset=UTF-8", r#"{"id":"k"}"#.to_owned(), vec![json!({"key": "k", "value": {"id": "k"}})]),
-        ("", "application/x-ndjson", "[1,2]\n\n[3]\n".to_owned(), vec![json!({"value": [1, 2]}), json!({"value": [3]})]),
+        (
+            "?key=/id",
+            "text/plain;charset=UTF-8",
+            r#"{"id":"k"}"#.to_owned(),
+            vec![json!({"key": "k", "value": {"id": "k"}})],
+        ),
+        (
+            "",
+            "application/x-ndjson",
+            "[1,2]\n\n[3]\n".to_owned(),
+            vec![json!({"value": [1, 2]}), json!({"value": [3]})],
+        ),
     ] {
         let end = log_end(&node);
         let answer = values(query, content_type, body.clone()).send(node.address()).unwrap();
@@ -113,11 +129,15 @@ fn bodies_are_written_completely_or_not_at_all() {
     }
     let whole = format!("[{}]", all.join(","));
     // A retry under the same key finds every piece, and another body is refused.
-    let keyed =
-        |body: String| values("?timestamp=/t", "application/json", body).header("idempotency-key", "k").send(node.address()).unwrap();
+    let keyed = |body: String| {
+        values("?timestamp=/t", "application/json", body).header("idempotency-key", "k").send(node.address()).unwrap()
+    };
     assert_eq!((committed(&keyed(whole.clone())), log_end(&node)), (15_000, 15_000));
     let again = keyed(whole);
-    assert_eq!((committed(&again), again.header("idempotency-replayed"), log_end(&node)), (15_000, Some("true"), 15_000));
+    assert_eq!(
+        (committed(&again), again.header("idempotency-replayed"), log_end(&node)),
+        (15_000, Some("true"), 15_000)
+    );
     assert_eq!(keyed("[1]".to_owned()).code(), "idempotency-key-reused");
     for (n, record) in records(&node, 14_000).iter().take(100).enumerate() {
         assert_eq!((&record["value"]["n"], &record["timestamp"]), (&json!(14_000 + n), &json!((14_000 + n) * 1_000)));
@@ -130,7 +150,11 @@ fn retries_may_have_another_framing() {
     let (_data, node) = start();
     let keyed = |body: &str| values("", "text/plain", body.to_owned()).header("idempotency-key", "k");
     assert_eq!(committed(&keyed("one\ntwo\n").send(node.address()).unwrap()), 2);
-    let chunked = keyed("8\r\none\ntwo\n\r\n0\r\n\r\n").length("").header("transfer-encoding", "chunked").send(node.address()).unwrap();
+    let chunked = keyed("8\r\none\ntwo\n\r\n0\r\n\r\n")
+        .length("")
+        .header("transfer-encoding", "chunked")
+        .send(node.address())
+        .unwrap();
     assert_eq!((committed(&chunked), chunked.header("idempotency-replayed"), log_end(&node)), (2, Some("true"), 2));
 }
 
@@ -139,11 +163,17 @@ fn retries_may_have_another_framing() {
 fn headers_are_kept() {
     let (_data, node) = start();
     let lines = |host: &str| values("?keep_headers=X-Host,X-None", "", "{\"n\":1}\n{\"n\":2}\n").header("x-host", host);
-    let chunked = values("?keep_headers=x-host", "text/plain", "4\r\none\n\r\n0\r\n\r\n").header("x-host", "web-1").length("");
-    for (request, count) in [(lines("web-1").header("idempotency-key", "k"), 2), (chunked.header("transfer-encoding", "chunked"), 1)] {
+    let chunked =
+        values("?keep_headers=x-host", "text/plain", "4\r\none\n\r\n0\r\n\r\n").header("x-host", "web-1").length("");
+    for (request, count) in
+        [(lines("web-1").header("idempotency-key", "k"), 2), (chunked.header("transfer-encoding", "chunked"), 1)]
+    {
         assert_eq!(committed(&request.send(node.address()).unwrap()), count);
     }
-    assert_eq!(lines("web-2").header("idempotency-key", "k").send(node.address()).unwrap().header("idempotency-replayed"), Some("true"));
+    assert_eq!(
+        lines("web-2").header("idempotency-key", "k").send(node.address()).unwrap().header("idempotency-replayed"),
+        Some("true")
+    );
     let found: Vec<_> = records(&node, 0).iter().map(|record| record["headers"].clone()).collect();
     assert_eq!(found, vec![json!([{"name": "x-host", "value": "web-1"}]); 3]);
 }
@@ -153,9 +183,13 @@ fn headers_are_kept() {
 fn cloud_events_keep_their_attributes() {
     let (_data, node) = start();
     for path in ["values", "raw"] {
-        let request = Request::json(&format!("/v1/topics/t/{path}?keep_headers=x-host"), r#"{"n":1}"#).header("x-host", "web-1");
+        let request =
+            Request::json(&format!("/v1/topics/t/{path}?keep_headers=x-host"), r#"{"n":1}"#).header("x-host", "web-1");
         let attributes = [("ce-specversion", "1.0"), ("ce-id", "1"), ("ce-source", "/s"), ("ce-type", "t")];
-        let answer = attributes.into_iter().fold(request, |request, (name, value)| request.header(name, value)).send(node.address());
+        let answer = attributes
+            .into_iter()
+            .fold(request, |request, (name, value)| request.header(name, value))
+            .send(node.address());
         assert_eq!(answer.unwrap().status, 200);
     }
     let headers: Vec<_> = records(&node, 0).iter().map(|record| record["headers"].clone()).collect();

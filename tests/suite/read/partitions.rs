@@ -38,13 +38,17 @@ fn produce(node: &Process, topic: &str, partition: usize, count: usize) {
 /// The topic, partition and offset of each record.
 fn places(answer: &Value) -> Vec<(String, u64, u64)> {
     let place = |record: &Value| {
-        (record["topic"].as_str().unwrap().to_owned(), record["partition"].as_u64().unwrap(), record["offset"].as_u64().unwrap())
+        (
+            record["topic"].as_str().unwrap().to_owned(),
+            record["partition"].as_u64().unwrap(),
+            record["offset"].as_u64().unwrap(),
+        )
     };
     answer["records"].as_array().unwrap().iter().map(place).collect()
 }
 
-/// A reader that sends the `partitions` of each answer again gets each record once and in order. A partition with many records does not
-/// keep the others waiting.
+/// A reader that sends the `partitions` of each answer again gets each record once and in order. A partition with many
+/// records does not keep the others waiting.
 #[test]
 fn all_partitions_are_read_in_turn() {
     let data = tempfile::tempdir().unwrap();
@@ -74,10 +78,14 @@ fn all_partitions_are_read_in_turn() {
     }
     assert_eq!(next.into_values().collect::<Vec<_>>(), [3_000, 5, 2]);
     assert!(first_small.is_some_and(|page| page < 20), "{first_small:?} of {pages}");
-    let topics: Vec<_> = partitions.as_array().unwrap().iter().map(|at| (&at["topic"], &at["partition"], &at["next_offset"])).collect();
+    let topics: Vec<_> =
+        partitions.as_array().unwrap().iter().map(|at| (&at["topic"], &at["partition"], &at["next_offset"])).collect();
     let at = |topic, partition, offset| (json!(topic), json!(partition), json!(offset));
     let expected = [at("big", 0, 3_000), at("big", 1, 0), at("big", 2, 5), at("small", 0, 2)];
-    assert_eq!(topics, expected.iter().map(|(topic, partition, offset)| (topic, partition, offset)).collect::<Vec<_>>());
+    assert_eq!(
+        topics,
+        expected.iter().map(|(topic, partition, offset)| (topic, partition, offset)).collect::<Vec<_>>()
+    );
 }
 
 /// A member of a group reads all its partitions in turn, too.
@@ -123,7 +131,12 @@ fn errors_name_the_partition() {
         (with(json!({"topic": "t", "partition": 2})), 404, "partition-not-found", json!(2)),
         (with(json!({"topic": "u", "partition": 0})), 404, "topic-not-found", json!(0)),
         (with(ok.clone()), 422, "validation-failed", json!("/partitions/1")),
-        (with(json!({"topic": "t", "partition": 1, "next_offset": 0, "at": "latest"})), 422, "validation-failed", json!("/partitions/1")),
+        (
+            with(json!({"topic": "t", "partition": 1, "next_offset": 0, "at": "latest"})),
+            422,
+            "validation-failed",
+            json!("/partitions/1"),
+        ),
         (with(json!({"topic": "?", "partition": 1})), 422, "validation-failed", json!("/partitions/1/topic")),
         (json!({"partitions": []}), 422, "validation-failed", json!("/partitions")),
         (json!({"partitions": [ok], "offset_reset": "none"}), 422, "validation-failed", json!("/offset_reset")),

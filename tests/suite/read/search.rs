@@ -28,11 +28,14 @@ fn numbers(records: &[Value]) -> Vec<u64> {
 
 fn export(site: &Site, target: &str) -> String {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let request = async { http::library().build()?.get(format!("{}/v1/topics/t/{target}", site.node.url())).send().await?.text().await };
+    let request = async {
+        http::library().build()?.get(format!("{}/v1/topics/t/{target}", site.node.url())).send().await?.text().await
+    };
     runtime.block_on(request).unwrap()
 }
 
-/// In both directions, over batches of any size and over segments, pages and exports have exactly the matching records, by timestamp.
+/// In both directions, over batches of any size and over segments, pages and exports have exactly the matching records,
+/// by timestamp.
 #[test]
 fn searches_find_what_was_written() {
     let site = Site::new(3);
@@ -40,7 +43,11 @@ fn searches_find_what_was_written() {
     let mut total = 0;
     for round in 0..60 {
         let compression = ["producer", "zstd", "lz4"][round % 3];
-        site.call("PATCH", "/v1/topics/t", &json!({"config": {"segment.bytes": "1048576", "compression.type": compression}}));
+        site.call(
+            "PATCH",
+            "/v1/topics/t",
+            &json!({"config": {"segment.bytes": "1048576", "compression.type": compression}}),
+        );
         let count = 1 + random.below([3, 400][round % 2]);
         let record = |n: u64| {
             let value = json!({"n": n, "pad": "x".repeat(usize::try_from(random.below(2_000)).unwrap()), "city": n.is_multiple_of(7).then_some("ZÜRICH")});
@@ -53,9 +60,13 @@ fn searches_find_what_was_written() {
     let conditions: [Condition; 5] = [
         (json!({}), "", |_| true),
         (json!({"contains": "zürich"}), "contains=z%C3%BCrich", |n| n % 7 == 0),
-        (json!({"header": ["h:1"], "filter": "value.n % 100 == 1"}), "header=h:1&filter=value.n%25100==1", |n| n % 300 == 1),
+        (json!({"header": ["h:1"], "filter": "value.n % 100 == 1"}), "header=h:1&filter=value.n%25100==1", |n| {
+            n % 300 == 1
+        }),
         (json!({"key": "k7", "key_partition_only": true}), "key=k7&key_partition_only=true", |n| n % 50 == 7),
-        (json!({"from_timestamp": 1_500, "to_timestamp": 2_000}), "from_timestamp=1500&to_timestamp=2000", |n| (500..1_000).contains(&n)),
+        (json!({"from_timestamp": 1_500, "to_timestamp": 2_000}), "from_timestamp=1500&to_timestamp=2000", |n| {
+            (500..1_000).contains(&n)
+        }),
     ];
     for (index, (fields, query, matches)) in conditions.iter().enumerate() {
         let mut expected: Vec<_> = (0..total).filter(|n| matches(*n)).collect();
@@ -64,13 +75,17 @@ fn searches_find_what_was_written() {
             assert_eq!(numbers(&found), expected, "{fields} {order}");
             assert_eq!(scanned == total, index < 3, "{fields} {order}: {scanned} of {total}");
             let lines = export(&site, &format!("export.ndjson?order={order}&{query}"));
-            assert!(lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).eq(found), "{fields} {order}");
+            assert!(
+                lines.lines().map(|line| serde_json::from_str::<Value>(line).unwrap()).eq(found),
+                "{fields} {order}"
+            );
             expected.reverse();
         }
     }
 }
 
-/// A record with an early timestamp is found after later ones. A search that is continued after a trim goes on with what is left.
+/// A record with an early timestamp is found after later ones. A search that is continued after a trim goes on with
+/// what is left.
 #[test]
 fn searches_miss_nothing() {
     let site = Site::new(1);
@@ -118,7 +133,10 @@ fn records_keep_their_shape() {
     let expected = json!({"partition": 0, "offset": 1, "timestamp": 2, "key": "=k", "omitted": omitted});
     assert_eq!(search(&site, json!({"max_record_bytes": 100})).0[1], expected);
     let lines = export(&site, "export.ndjson");
-    assert!(lines.lines().count() == 3 && lines.contains("[12345678901234567890,         1.0]") && lines.contains(&large), "{lines}");
+    assert!(
+        lines.lines().count() == 3 && lines.contains("[12345678901234567890,         1.0]") && lines.contains(&large),
+        "{lines}"
+    );
     let rows = [
         "partition,offset,timestamp,key,value,headers",
         "0,0,1,,\"[12345678901234567890,\n        1.0]\",\"[{\"\"name\"\":\"\"h\"\"}]\"",
@@ -133,7 +151,13 @@ fn records_keep_their_shape() {
 async fn a_failed_export_is_an_error() {
     let site = Site::new(1);
     (0..60).for_each(|_| site.produce([json!({"text": "x".repeat(900_000)})]));
-    let response = http::library().build().unwrap().get(format!("{}/v1/topics/t/export.ndjson", site.node.url())).send().await.unwrap();
+    let response = http::library()
+        .build()
+        .unwrap()
+        .get(format!("{}/v1/topics/t/export.ndjson", site.node.url()))
+        .send()
+        .await
+        .unwrap();
     site.call("DELETE", "/v1/topics/t", &json!({}));
     assert!(response.bytes().await.is_err());
 }

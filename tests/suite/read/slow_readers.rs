@@ -1,4 +1,5 @@
-//! Clients that request much more than they read: the node's memory for them is limited, and other clients are not blocked for long.
+//! Clients that request much more than they read: the node's memory for them is limited, and other clients are not
+//! blocked for long.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -47,8 +48,8 @@ fn await_memory(address: SocketAddr, target: &str) {
     panic!("{target} stays refused");
 }
 
-/// Forty clients request values that are small on disk and huge when decompressed, in every format, and do not read them. The node stays
-/// within its memory limit, refuses what exceeds it, and works normally when the clients are gone.
+/// Forty clients request values that are small on disk and huge when decompressed, in every format, and do not read
+/// them. The node stays within its memory limit, refuses what exceeds it, and works normally when the clients are gone.
 #[test]
 fn clients_that_do_not_read_cannot_fill_memory() {
     let data = tempfile::tempdir().unwrap();
@@ -58,7 +59,8 @@ fn clients_that_do_not_read_cannot_fill_memory() {
     let topic = r#"{"name":"t","partitions":1,"config":{"max.message.bytes":"33554432","compression.type":"gzip"}}"#;
     assert_eq!(Request::json("/v1/topics", topic).send(address).unwrap().status, 201);
     for _ in 0..3 {
-        let value = Request::new("POST", "/v1/topics/t/raw").header("content-type", "text/plain").body(vec![b'v'; VALUE_BYTES]);
+        let value =
+            Request::new("POST", "/v1/topics/t/raw").header("content-type", "text/plain").body(vec![b'v'; VALUE_BYTES]);
         assert_eq!(value.send(address).unwrap().status, 200);
     }
     let before = peak_bytes(&node);
@@ -76,7 +78,11 @@ fn clients_that_do_not_read_cannot_fill_memory() {
         println!("{form:?}: {served} of {READERS} served, {} MiB more at the peak", (peak_bytes(&node) - before) >> 20);
         assert!(statuses.iter().all(|status| matches!(status, 200 | 503)), "{form:?}: {statuses:?}");
         assert!(served > 0, "{form:?}: nobody was served");
-        assert!(peak_bytes(&node) < before + bound, "{form:?}: {} MiB more than before", (peak_bytes(&node) - before) >> 20);
+        assert!(
+            peak_bytes(&node) < before + bound,
+            "{form:?}: {} MiB more than before",
+            (peak_bytes(&node) - before) >> 20
+        );
         drop(readers);
         await_memory(address, "/v1/topics/t/partitions/0/records/1");
     }

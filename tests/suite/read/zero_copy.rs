@@ -1,4 +1,5 @@
-//! Stored batches over HTTP: sent by `sendfile` where possible, copied otherwise, and always the exact bytes of the files.
+//! Stored batches over HTTP: sent by `sendfile` where possible, copied otherwise, and always the exact bytes of the
+//! files.
 
 use std::fs::{self, File};
 use std::io::{Read, Write};
@@ -11,8 +12,8 @@ use tidegate_tests::http::{self, Answer, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
 const BATCHES: &str = "/v1/topics/t/partitions/0/batches";
-/// Most records have 900 KB, together more than the sockets can hold. The last ones are small, and the file behind them is preallocated
-/// with zeros.
+/// Most records have 900 KB, together more than the sockets can hold. The last ones are small, and the file behind them
+/// is preallocated with zeros.
 const RECORDS: usize = 40;
 const LARGE_RECORDS: usize = 36;
 const VALUE_BYTES: usize = 900_000;
@@ -44,7 +45,8 @@ impl Node {
         let topic = format!(r#"{{"name":"t","partitions":1,"config":{{"segment.bytes":"{bytes}"}}}}"#);
         assert_eq!(Request::json("/v1/topics", topic).send(process.address()).unwrap().status, 201);
         for value in VALUES.iter().cloned() {
-            let request = Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/octet-stream").body(value);
+            let request =
+                Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/octet-stream").body(value);
             assert_eq!(request.send(process.address()).unwrap().status, 200);
         }
         Self { data, process }
@@ -104,7 +106,8 @@ impl Node {
 
 fn logs(directory: &Path) -> Vec<PathBuf> {
     let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
-    let mut logs: Vec<_> = entries.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect();
+    let mut logs: Vec<_> =
+        entries.filter(|path| path.extension().is_some_and(|extension| extension == "log")).collect();
     logs.sort();
     logs
 }
@@ -113,7 +116,8 @@ fn logs(directory: &Path) -> Vec<PathBuf> {
 fn batches_of(path: &Path) -> Vec<u8> {
     let mut bytes = fs::read(path).unwrap();
     let mut end = 0;
-    while let Some(length) = bytes.get(end + 8..end + 12).map(|length| u32::from_be_bytes(length.try_into().unwrap())).filter(|it| *it > 0)
+    while let Some(length) =
+        bytes.get(end + 8..end + 12).map(|length| u32::from_be_bytes(length.try_into().unwrap())).filter(|it| *it > 0)
     {
         end += 12 + length as usize;
     }
@@ -131,8 +135,8 @@ fn assert_same(got: &[u8], expected: &[u8], what: &str) {
     );
 }
 
-/// Over HTTP/1.1, `sendfile` sends stored batches of all segments in one response, also from a cold disk. A reader that continues at
-/// `Next-Offset` gets each batch once.
+/// Over HTTP/1.1, `sendfile` sends stored batches of all segments in one response, also from a cold disk. A reader that
+/// continues at `Next-Offset` gets each batch once.
 #[test]
 fn batches_are_sent_by_sendfile() {
     let node = Node::filled();
@@ -141,7 +145,10 @@ fn batches_are_sent_by_sendfile() {
     let in_files: u64 = node.logs().iter().map(|path| fs::metadata(path).unwrap().len()).sum();
     assert!(in_files > stored.len() as u64, "the last file is prepared");
     let answer = node.get("offset=0&max_bytes=67108864");
-    assert_eq!((answer.status, answer.header("next-offset"), answer.header("caught-up")), (200, Some("40"), Some("true")));
+    assert_eq!(
+        (answer.status, answer.header("next-offset"), answer.header("caught-up")),
+        (200, Some("40"), Some("true"))
+    );
     assert_same(&answer.body, &stored, "all at once");
     assert_eq!((node.bytes_by("sendfile"), node.bytes_by("copy")), (stored.len() as u64, 0));
 
@@ -149,7 +156,10 @@ fn batches_are_sent_by_sendfile() {
     let cold_before = node.metric("tidegate_cold_reads_total ");
     assert_same(&node.get("offset=0&max_bytes=67108864").body, &stored, "all at once, from the disk");
     let cold_reads = node.metric("tidegate_cold_reads_total ") - cold_before;
-    assert!(cold_reads > 2, "one to find the batches, the others for what is sent: each is read on another thread first");
+    assert!(
+        cold_reads > 2,
+        "one to find the batches, the others for what is sent: each is read on another thread first"
+    );
     Node::evict(&node.logs());
     let mut next = "0".to_owned();
     let mut all = Vec::new();
@@ -163,7 +173,8 @@ fn batches_are_sent_by_sendfile() {
     assert_eq!(node.bytes_by("copy"), 0);
 }
 
-/// All kinds of requests get the bytes of the files or none, and never the placeholders that stand for them inside the node.
+/// All kinds of requests get the bytes of the files or none, and never the placeholders that stand for them inside the
+/// node.
 #[tokio::test]
 async fn placeholders_are_never_sent() {
     let node = Node::filled();
@@ -172,7 +183,10 @@ async fn placeholders_are_never_sent() {
     let all = format!("{BATCHES}?offset=0&max_bytes=67108864");
 
     let head = Request::new("HEAD", &all).send(address).unwrap();
-    assert_eq!((head.status, head.body.len(), head.header("content-length")), (200, 0, Some(stored.len().to_string().as_str())));
+    assert_eq!(
+        (head.status, head.body.len(), head.header("content-length")),
+        (200, 0, Some(stored.len().to_string().as_str()))
+    );
     let coded = Request::get(&all).header("accept-encoding", "gzip, zstd, br").send(address).unwrap();
     assert_eq!((coded.status, coded.header("content-encoding")), (200, None));
     assert_same(&coded.body, &stored, "a client that takes codings");
@@ -186,8 +200,11 @@ async fn placeholders_are_never_sent() {
     // On one connection with pipelined requests, all kinds of responses arrive in order.
     let mut requests = Vec::<u8>::new();
     let part = format!("{BATCHES}?offset=3&max_bytes=2000000");
-    let kinds = [("GET", &part), ("HEAD", &part), ("GET", &all), ("GET", &"/livez".to_owned()), ("GET", &part), ("GET", &part)];
-    kinds.iter().for_each(|(method, target)| write!(requests, "{method} {target} HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap());
+    let kinds =
+        [("GET", &part), ("HEAD", &part), ("GET", &all), ("GET", &"/livez".to_owned()), ("GET", &part), ("GET", &part)];
+    kinds.iter().for_each(|(method, target)| {
+        write!(requests, "{method} {target} HTTP/1.1\r\nhost: {address}\r\n\r\n").unwrap()
+    });
     let mut stream = connect(address).unwrap();
     stream.write_all(&requests).unwrap();
     let expected_part = http::get(address, &part).unwrap().body;
@@ -231,8 +248,8 @@ fn responses_survive_a_trim() {
     assert_same(&got, &stored, "after the trim");
 }
 
-/// A reader gets the exact bytes of many small segments, half of them not in the page cache, beside a client that hardly reads, and while
-/// all records are deleted. The slow client gets them as well.
+/// A reader gets the exact bytes of many small segments, half of them not in the page cache, beside a client that
+/// hardly reads, and while all records are deleted. The slow client gets them as well.
 #[test]
 fn cold_segments_are_read_during_a_trim() {
     let node = Node::with_segments(1 << 20);

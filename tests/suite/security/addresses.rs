@@ -19,7 +19,8 @@ const TRUSTING: [&str; 2] = ["--set", "trusted.proxies=127.0.0.1,10.0.0.0/8"];
 const OFFICE: &str = "192.0.2.1";
 const ALICE: &str = "alice:correct horse";
 
-/// A node on which `alice` has a password, and may use the topic `t` only from the office. Returns the caller with her key.
+/// A node on which `alice` has a password, and may use the topic `t` only from the office. Returns the caller with her
+/// key.
 fn site(arguments: &[&str]) -> (Guarded, Caller) {
     let node = node_with(&["t"], arguments);
     let alice = node.admin.user("alice", &[]).unwrap();
@@ -35,15 +36,21 @@ fn login(credentials: &str) -> Request {
     Request::get("/v1/security/whoami").header("authorization", format!("Basic {}", STANDARD.encode(credentials)))
 }
 
-/// ACLs and audit events have the address that the proxy names, although its clients share a connection and a credential.
+/// ACLs and audit events have the address that the proxy names, although its clients share a connection and a
+/// credential.
 #[test]
 fn the_address_behind_a_trusted_proxy_counts() {
     let (node, alice) = site(&TRUSTING);
     let mut connection = http::connect(alice.address).unwrap();
     for line in ["POST /v1/topics/t/raw", "GET /v1/topics/t"] {
-        for (chain, expected) in [(OFFICE, 200), ("192.0.2.1, 2001:db8::7", 403), ("x, 192.0.2.1, 10.1.1.1", 200), ("unknown", 400)] {
-            let headers = format!("authorization: Bearer {}\r\n{FORWARDED_FOR}: {chain}\r\ncontent-length: 0", alice.token);
-            connection.write_all(format!("{line} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n").as_bytes()).unwrap();
+        for (chain, expected) in
+            [(OFFICE, 200), ("192.0.2.1, 2001:db8::7", 403), ("x, 192.0.2.1, 10.1.1.1", 200), ("unknown", 400)]
+        {
+            let headers =
+                format!("authorization: Bearer {}\r\n{FORWARDED_FOR}: {chain}\r\ncontent-length: 0", alice.token);
+            connection
+                .write_all(format!("{line} HTTP/1.1\r\nhost: localhost\r\n{headers}\r\n\r\n").as_bytes())
+                .unwrap();
             assert_eq!(http::read_answer(&mut connection, false).unwrap().status, expected, "{line} from {chain}");
         }
     }
@@ -79,7 +86,9 @@ fn other_clients_are_not_believed() {
 #[test]
 fn a_guesser_behind_the_proxy_blocks_only_itself() {
     let (node, _) = site(&TRUSTING);
-    let from = |chain: &str, credentials: &str| login(credentials).header(FORWARDED_FOR, chain).send(node.admin.address).unwrap().status;
+    let from = |chain: &str, credentials: &str| {
+        login(credentials).header(FORWARDED_FOR, chain).send(node.admin.address).unwrap().status
+    };
     assert!((0..200).any(|n| from(&format!("192.0.2.{n}, 2001:db8::{n}"), &format!("alice:wrong {n}")) == 429));
     assert_eq!(from(OFFICE, ALICE), 200);
 
@@ -88,7 +97,8 @@ fn a_guesser_behind_the_proxy_blocks_only_itself() {
     let throttled = (0..20).find_map(|n| {
         from("2001:db8::1", &format!("alice:again {n}"));
         from("2001:db8::1", "a-password-as-name:x");
-        let output = Command::new(binary().unwrap()).args(list).env("TIDEGATE_TOKEN", &node.admin.token).output().unwrap();
+        let output =
+            Command::new(binary().unwrap()).args(list).env("TIDEGATE_TOKEN", &node.admin.token).output().unwrap();
         String::from_utf8(output.stdout).ok().filter(|table| table.contains("yes"))
     });
     let table = throttled.unwrap();

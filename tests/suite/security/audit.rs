@@ -11,7 +11,8 @@ fn put_user(admin: &Caller, name: &str) -> Value {
     json!({"path": path})
 }
 
-/// Each change has exactly one event, although the node is killed right after the response. A recovered key has one too.
+/// Each change has exactly one event, although the node is killed right after the response. A recovered key has one
+/// too.
 #[test]
 fn a_kill_loses_no_event_and_repeats_none() {
     let mut node = node_with(&[], &[]);
@@ -26,18 +27,21 @@ fn a_kill_loses_no_event_and_repeats_none() {
     let node = node.restart(&["--set", "auth.admin.recover=true"]).unwrap();
 
     let events = audited(&node.admin, 0, &put_user(&node.admin, "last"));
-    let names = events.iter().filter_map(|event| event.get("path").unwrap_or(&event["operation"]).as_str()?.rsplit('/').next());
+    let names =
+        events.iter().filter_map(|event| event.get("path").unwrap_or(&event["operation"]).as_str()?.rsplit('/').next());
     assert_eq!(Vec::from_iter(names), ["u0", "u1", "u2", "u3", "createAdmin", "last"]);
 }
 
 /// The events that [`without_audit_topic`] causes.
 const EARLIER_EVENTS: usize = 4;
 
-/// Three nodes. The audit topic has its only replicas on node 3, which is down. Returns the administrator on nodes 1 and 2.
+/// Three nodes. The audit topic has its only replicas on node 3, which is down. Returns the administrator on nodes 1
+/// and 2.
 fn without_audit_topic() -> (Nodes, [Caller; 2]) {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.start_with_accounts().unwrap();
-    let admins = [1, 2].map(|node| (1..=3).find_map(|keeper| Caller::admin(nodes.at.client(node), &nodes.data(keeper)).ok()).unwrap());
+    let admins = [1, 2]
+        .map(|node| (1..=3).find_map(|keeper| Caller::admin(nodes.at.client(node), &nodes.data(keeper)).ok()).unwrap());
     let admin = &admins[0];
     audited(admin, 0, &put_user(admin, "first"));
 
@@ -47,7 +51,11 @@ fn without_audit_topic() -> (Nodes, [Caller; 2]) {
     }
     let moves = [0, 1, 2].map(|partition| json!({"topic": "__audit", "partition": partition, "replicas": [3]}));
     admin.must("POST", "/v1/reassignments", &json!({"partitions": moves})).unwrap();
-    nodes.shows(1, "/v1/topics/__audit", |topic| (0..3).all(|index| topic["partitions"][index]["replicas"] == json!([3]))).unwrap();
+    nodes
+        .shows(1, "/v1/topics/__audit", |topic| {
+            (0..3).all(|index| topic["partitions"][index]["replicas"] == json!([3]))
+        })
+        .unwrap();
     audited(admin, 0, &json!({"operation": "createReassignment"}));
 
     nodes.kill(3).unwrap();
@@ -55,7 +63,8 @@ fn without_audit_topic() -> (Nodes, [Caller; 2]) {
     (nodes, admins)
 }
 
-/// Accounts can be changed while the audit topic is offline. The events arrive later, although their node never comes back.
+/// Accounts can be changed while the audit topic is offline. The events arrive later, although their node never comes
+/// back.
 #[test]
 fn events_outlive_their_node() {
     let (mut nodes, [doomed, admin]) = without_audit_topic();
@@ -81,7 +90,10 @@ fn events_outlive_their_node() {
 fn a_full_outbox_blocks_no_change() {
     const CHANGES: usize = 17;
     let (mut nodes, [admin, _]) = without_audit_topic();
-    let acl = tidegate_tests::guarded::acl(&format!("User:{}", "u".repeat(200)), &format!("allow read topic {}", "t".repeat(240)));
+    let acl = tidegate_tests::guarded::acl(
+        &format!("User:{}", "u".repeat(200)),
+        &format!("allow read topic {}", "t".repeat(240)),
+    );
     let large = json!({"add": vec![acl; 1_000]});
     for _ in 0..CHANGES {
         admin.must("PATCH", "/v1/security/acls", &large).unwrap();
@@ -89,7 +101,9 @@ fn a_full_outbox_blocks_no_change() {
     assert!((1..CHANGES).contains(&outbox_events(&admin)));
 
     nodes.start(3).unwrap();
-    nodes.shows(1, "/v1/topics/__audit", |topic| topic["partitions"][0]["latest_offset"] == EARLIER_EVENTS + CHANGES).unwrap();
+    nodes
+        .shows(1, "/v1/topics/__audit", |topic| topic["partitions"][0]["latest_offset"] == EARLIER_EVENTS + CHANGES)
+        .unwrap();
 }
 
 /// A key is given in the place of its id, and of its file.

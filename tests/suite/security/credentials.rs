@@ -21,13 +21,14 @@ fn has_text(folder: &std::path::Path, text: &str) -> bool {
     std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).any(|path| match path.is_dir() {
         true => has_text(&path, text),
         false => {
-            !path.ends_with("admin.token") && memchr::memmem::find(&std::fs::read(&path).unwrap_or_default(), text.as_bytes()).is_some()
+            !path.ends_with("admin.token")
+                && memchr::memmem::find(&std::fs::read(&path).unwrap_or_default(), text.as_bytes()).is_some()
         }
     })
 }
 
-/// The first key is in a private file and in no log. Accounts survive a kill, no other file has a secret, and a lost key can be
-/// replaced.
+/// The first key is in a private file and in no log. Accounts survive a kill, no other file has a secret, and a lost
+/// key can be replaced.
 #[test]
 fn the_first_start_makes_one_key() {
     let node = node_with(&["t"], &[]);
@@ -58,8 +59,10 @@ fn the_first_start_makes_one_key() {
 #[test]
 fn a_terminal_shows_the_first_key() {
     let data = tempfile::tempdir().unwrap();
-    let serve = format!("exec {} serve --listen 127.0.0.1:0 --set auth.required=true", process::binary().unwrap().display());
-    let (mut terminal, _done) = crate::cli::terminal::on_terminal(&format!("{serve} --data-dir {}", data.path().display()));
+    let serve =
+        format!("exec {} serve --listen 127.0.0.1:0 --set auth.required=true", process::binary().unwrap().display());
+    let (mut terminal, _done) =
+        crate::cli::terminal::on_terminal(&format!("{serve} --data-dir {}", data.path().display()));
     let lines = BufReader::new(terminal.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
     let shown: String = lines.take_while(|line| !line.contains("Ctrl-C")).collect();
     terminal.stdin.as_mut().unwrap().write_all(b"\x03").unwrap();
@@ -69,7 +72,8 @@ fn a_terminal_shows_the_first_key() {
     assert!(shown.contains(&format!("export TIDEGATE_TOKEN={}", key.trim())), "{shown}");
 }
 
-/// A supplied key is in no log and no file of the node. After it is revoked, only a recovery takes the file's key again.
+/// A supplied key is in no log and no file of the node. After it is revoked, only a recovery takes the file's key
+/// again.
 #[test]
 fn the_first_key_can_be_supplied() {
     let data = tempfile::tempdir().unwrap();
@@ -114,13 +118,28 @@ fn loopback_stays_open() {
 #[test]
 fn accounts_need_their_cluster_version() {
     let data = tempfile::tempdir().unwrap();
-    process::copy_directory(&std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data-directory-2"), data.path());
-    let arguments = ["serve", "--data-dir", data.path().to_str().unwrap(), "--listen", "127.0.0.1:0", "--set", "auth.required=true"];
+    process::copy_directory(
+        &std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/data-directory-2"),
+        data.path(),
+    );
+    let arguments = [
+        "serve",
+        "--data-dir",
+        data.path().to_str().unwrap(),
+        "--listen",
+        "127.0.0.1:0",
+        "--set",
+        "auth.required=true",
+    ];
     let (code, _, errors) = process::run(&arguments).unwrap();
-    assert!(code == Some(1) && errors.contains("cluster upgrade finalize") && !data.path().join("admin.token").exists(), "{errors}");
+    assert!(
+        code == Some(1) && errors.contains("cluster upgrade finalize") && !data.path().join("admin.token").exists(),
+        "{errors}"
+    );
 }
 
-/// `Basic` takes a password or a key. A wrong password and an unknown user look the same, and guessing is slowed down for both.
+/// `Basic` takes a password or a key. A wrong password and an unknown user look the same, and guessing is slowed down
+/// for both.
 #[test]
 fn passwords_are_checked_and_guesses_are_limited() {
     let Guarded { admin, process: _process, .. } = &node_with(&[], &[]);
@@ -142,7 +161,8 @@ fn passwords_are_checked_and_guesses_are_limited() {
 
     assert_eq!(whoami("alice:pass:word 1").json()["detail"], whoami("nobody:x").json()["detail"]);
     for user in ["alice", "nobody"] {
-        let refusal = (0..1_000).map(|n| whoami(&format!("{user}:wrong {n}"))).find(|answer| answer.status != 401).unwrap();
+        let refusal =
+            (0..1_000).map(|n| whoami(&format!("{user}:wrong {n}"))).find(|answer| answer.status != 401).unwrap();
         assert_eq!((refusal.status, &refusal.json()["quota"]), (429, &json!("failed_logins")));
     }
     assert_eq!(status(&key, WHOAMI), 200, "keys are not affected");
@@ -168,19 +188,29 @@ fn ambient_credentials_need_a_known_origin() {
         ("sec-fetch-site", "cross-site", 403),
     ] {
         for (header, credential) in [("cookie", cookie), ("authorization", &key)] {
-            let answer = Request::get("/v1/topics/t").header(header, credential).header(name, value).send(node.admin.address).unwrap();
+            let answer = Request::get("/v1/topics/t")
+                .header(header, credential)
+                .header(name, value)
+                .send(node.admin.address)
+                .unwrap();
             assert_eq!(answer.status, expected, "{header} {name}: {value}");
             assert_eq!(answer.header("access-control-allow-credentials").is_some(), value == "https://app.example");
             assert!(expected != 200 || answer.header("cache-control") == Some("private, no-cache"));
         }
-        assert_eq!(node.admin.send(Request::get("/v1/topics/t").header(name, value)).unwrap().status, 200, "a bearer token");
+        assert_eq!(
+            node.admin.send(Request::get("/v1/topics/t").header(name, value)).unwrap().status,
+            200,
+            "a bearer token"
+        );
     }
-    let with_cookie = |method, target| Request::new(method, target).header("cookie", cookie).send(node.admin.address).unwrap();
+    let with_cookie =
+        |method, target| Request::new(method, target).header("cookie", cookie).send(node.admin.address).unwrap();
     assert!(with_cookie("DELETE", "/v1/security/session").header("set-cookie").unwrap().contains("Max-Age=0"));
     assert_eq!((with_cookie("GET", WHOAMI).status, status(&node.admin, WHOAMI)), (401, 200));
 }
 
-/// A connection that has presented a valid credential gets nothing for another one, or for the same one after its revocation.
+/// A connection that has presented a valid credential gets nothing for another one, or for the same one after its
+/// revocation.
 #[test]
 fn a_connection_is_no_credential() {
     let node = node_with(&["t"], &[]);
@@ -192,27 +222,45 @@ fn a_connection_is_no_credential() {
         tidegate_tests::http::read_answer(&mut connection, false).unwrap().status
     };
     let valid = format!("authorization: Bearer {}\r\n", token.token);
-    let altered = format!("authorization: Bearer {}{}\r\n", &token.token[..58], if token.token.ends_with('0') { '1' } else { '0' });
+    let altered = format!(
+        "authorization: Bearer {}{}\r\n",
+        &token.token[..58],
+        if token.token.ends_with('0') { '1' } else { '0' }
+    );
     assert_eq!([&valid, "", &altered, &valid].map(&mut produce), [200, 401, 401, 200]);
     node.admin.must("DELETE", &token.token_path().unwrap(), &NULL).unwrap();
     assert_eq!(produce(&valid), 401);
 }
 
-/// Changes, refusals and tokens have their events. Nobody writes to the topic, and reading it needs a right on the cluster.
+/// Changes, refusals and tokens have their events. Nobody writes to the topic, and reading it needs a right on the
+/// cluster.
 #[test]
 fn changes_and_refusals_are_audited() {
     let node = node_with(&["t"], &[]);
     let alice = node.admin.user("alice", &["allow all topic *"]).unwrap();
     alice.must("PUT", "/v1/topics/t", &json!({})).unwrap();
-    let lenient = |body: String| alice.send(Request::json("/v1/topics", body).header("prefer", "handling=lenient")).unwrap().status;
+    let lenient = |body: String| {
+        alice.send(Request::json("/v1/topics", body).header("prefer", "handling=lenient")).unwrap().status
+    };
     assert_eq!(lenient(r#"{"name":"unrecorded","x":1e999}"#.to_owned()), 400);
-    assert_eq!([70_000, 10].map(|bytes| lenient(json!({"name": "new", "a/b": "x".repeat(bytes)}).to_string())), [413, 201]);
-    assert_eq!((status(&alice, "/v1/cluster"), status(&alice.with(""), "/v1/topics/t?access_token=in-the-url")), (403, 401));
+    assert_eq!(
+        [70_000, 10].map(|bytes| lenient(json!({"name": "new", "a/b": "x".repeat(bytes)}).to_string())),
+        [413, 201]
+    );
+    assert_eq!(
+        (status(&alice, "/v1/cluster"), status(&alice.with(""), "/v1/topics/t?access_token=in-the-url")),
+        (403, 401)
+    );
     let minted = alice.must("POST", "/v1/security/tokens", &json!({})).unwrap();
-    let change =
-        json!({"event": "change", "operation": "createTopic", "principal": "User:alice", "host": "127.0.0.1", "body": {"name": "new"}});
+    let change = json!({"event": "change", "operation": "createTopic", "principal": "User:alice", "host": "127.0.0.1", "body": {"name": "new"}});
     let changes = audited(&node.admin, 0, &change);
-    assert_eq!(changes.iter().filter(|event| event["principal"] == "User:alice" || event["operation"] == "produceRecords").count(), 1);
+    assert_eq!(
+        changes
+            .iter()
+            .filter(|event| event["principal"] == "User:alice" || event["operation"] == "produceRecords")
+            .count(),
+        1
+    );
     audited(&node.admin, 1, &json!({"operation": "getCluster", "principal": "User:alice", "outcome": "forbidden"}));
     audited(&node.admin, 1, &json!({"path": "/v1/topics/t", "outcome": "unauthenticated"}));
     let tokens = audited(&node.admin, 2, &json!({"operation": "createToken", "created_token_id": minted["id"]}));

@@ -1,5 +1,5 @@
-//! Every operation and every frame with every kind of credential. The operations and frames come from the node's own documents, so a new
-//! one is tested without a change here, or fails for want of a valid request.
+//! Every operation and every frame with every kind of credential. The operations and frames come from the node's own
+//! documents, so a new one is tested without a change here, or fails for want of a valid request.
 //!
 //! `TABLE=1` prints the statuses.
 
@@ -35,7 +35,8 @@ impl Table {
     fn new() -> Self {
         let issuer = Issuer::start().unwrap();
         let arguments = issuer.arguments();
-        let node = node_with(&[TOPIC], &[&arguments[0], &arguments[1], "--set", "super.users=User:admin;User:test/root"]);
+        let node =
+            node_with(&[TOPIC], &[&arguments[0], &arguments[1], "--set", "super.users=User:admin;User:test/root"]);
         let jwt = |field: &str, value: Value, algorithm| {
             let mut claims = issuer.claims("root");
             claims[field] = value;
@@ -101,14 +102,35 @@ impl Table {
     }
 
     /// A valid request for an operation, on a topic and a group with these names.
-    fn request(&self, (method, template, operation): (&str, &str, &Value), (topic, group): (&str, &str), cursor: &Value) -> Request {
+    fn request(
+        &self,
+        (method, template, operation): (&str, &str, &Value),
+        (topic, group): (&str, &str),
+        cursor: &Value,
+    ) -> Request {
         let id = operation["operationId"].as_str().unwrap();
         let moves = json!({"partitions": [{"topic": TOPIC, "partition": 0, "replicas": [1]}]});
-        let begun = template.contains("{reassignment_id}").then(|| self.node.admin.must("POST", "/v1/reassignments", &moves).unwrap());
+        let begun = template
+            .contains("{reassignment_id}")
+            .then(|| self.node.admin.must("POST", "/v1/reassignments", &moves).unwrap());
         let number = begun.map(|begun| begun["reassignment_id"].to_string()).unwrap_or_default();
         let values = [topic, group, "m", "0", "0", "1", "p", "alice", "0000000000000000", &number];
-        let names = ["topic", "group", "member", "partition", "offset", "node_id", "name", "user", "token_id", "reassignment_id"];
-        let path = names.iter().zip(values).fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
+        let names = [
+            "topic",
+            "group",
+            "member",
+            "partition",
+            "offset",
+            "node_id",
+            "name",
+            "user",
+            "token_id",
+            "reassignment_id",
+        ];
+        let path = names
+            .iter()
+            .zip(values)
+            .fold(template.to_owned(), |path, (name, value)| path.replace(&format!("{{{name}}}"), value));
         let query = match id {
             "followTopic" => "?follow=false&at=earliest",
             "unbindProducerNames" => "?principal=User:alice",
@@ -117,7 +139,9 @@ impl Table {
             _ => "",
         };
         let request = Request::new(&method.to_uppercase(), &format!("{path}{query}"));
-        let Some((content_type, _)) = operation["requestBody"]["content"].as_object().and_then(|content| content.iter().next()) else {
+        let Some((content_type, _)) =
+            operation["requestBody"]["content"].as_object().and_then(|content| content.iter().next())
+        else {
             return request;
         };
         let offsets = json!([{"topic": topic, "partition": 0, "next_offset": 0}]);
@@ -154,7 +178,8 @@ impl Table {
         let access = description.rsplit_once("Access: ").unwrap().1.trim_matches('`');
         let (without, with) = self.users(id, access);
         let cursor = self.prepare(id, route.1);
-        let [existing, missing] = [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
+        let [existing, missing] =
+            [(TOPIC, GROUP), ("flights-none", "billing-none")].map(|names| self.request(route, names, &cursor));
         super::until_audit_is_written(&self.node.admin);
         let version = || self.node.admin.must("GET", "/v1/cluster", &NULL).unwrap()["metadata_version"].clone();
         let before = version();
@@ -162,18 +187,24 @@ impl Table {
         let has_right = access.contains(' ') || access == "administrator";
         assert_eq!(has_right, !is_public && !FOR_EVERY_USER.split(' ').any(|known| known == id), "{id}: {access}");
         let mut statuses = Vec::new();
-        for (caller, expected) in self.strangers.iter().map(|it| (it, 401)).chain(has_right.then_some((&without, 403))) {
+        for (caller, expected) in self.strangers.iter().map(|it| (it, 401)).chain(has_right.then_some((&without, 403)))
+        {
             let answer = caller.send(existing.clone()).unwrap();
             statuses.push(answer.status);
             assert_eq!(answer.status, if is_public { 200 } else { expected }, "{id}: {}", answer.text());
             if !is_public {
-                assert!(answer.header("content-type") == Some("application/problem+json") && !answer.text().contains("secret of"), "{id}");
+                assert!(
+                    answer.header("content-type") == Some("application/problem+json")
+                        && !answer.text().contains("secret of"),
+                    "{id}"
+                );
             }
         }
         if has_right {
             assert_eq!(version(), before, "{id} has changed the metadata");
             let nobody = self.node.admin.user("nobody", &[]).unwrap();
-            let [existing, missing] = [&existing, &missing].map(|request| comparable(&nobody.send(request.clone()).unwrap()));
+            let [existing, missing] =
+                [&existing, &missing].map(|request| comparable(&nobody.send(request.clone()).unwrap()));
             assert!(existing == missing && existing.starts_with("403"), "{id}: {existing} {missing}");
         }
         let answer = with.send(existing).unwrap();
@@ -199,8 +230,8 @@ fn print(name: &str, statuses: &[u16]) {
     }
 }
 
-/// Each operation answers 401 without a valid credential and 403 without its right, the same for names that exist and that do not. It
-/// succeeds with the right that its documentation names.
+/// Each operation answers 401 without a valid credential and 403 without its right, the same for names that exist and
+/// that do not. It succeeds with the right that its documentation names.
 #[test]
 fn every_operation_needs_its_right() {
     let table = Table::new();
@@ -219,9 +250,14 @@ fn every_operation_needs_its_right() {
         }
     }
     assert!(count >= 85, "{count}");
-    for (target, expected) in
-        [("/", 200), ("/docs/", 200), ("/asyncapi.json", 200), ("/v1/none", 401), ("/v1/topics/flights/raw", 401), ("/v1/ws", 401)]
-    {
+    for (target, expected) in [
+        ("/", 200),
+        ("/docs/", 200),
+        ("/asyncapi.json", 200),
+        ("/v1/none", 401),
+        ("/v1/topics/flights/raw", 401),
+        ("/v1/ws", 401),
+    ] {
         assert_eq!(super::status(&table.strangers[0], target), expected, "{target}");
     }
 }
@@ -250,10 +286,15 @@ fn every_frame_needs_its_right() {
     let document = table.strangers[0].must("GET", "/openapi.json", &NULL).unwrap();
     let frames = document["paths"]["/v1/ws"]["get"]["x-tidegate-stream"]["requestBody"].as_array().unwrap().iter();
     let schemas = frames.map(|frame| document.pointer(&frame["$ref"].as_str().unwrap()[1..]).unwrap());
-    for op in schemas.flat_map(|schema| schema["properties"]["op"]["enum"].as_array().unwrap()).map(|op| op.as_str().unwrap()) {
+    for op in
+        schemas.flat_map(|schema| schema["properties"]["op"]["enum"].as_array().unwrap()).map(|op| op.as_str().unwrap())
+    {
         let (frame, access) = frame(op, &table.node.admin.token);
         let mut outcomes = Vec::new();
-        let hellos = table.strangers.iter().map(|it| Some(json!({"op": "hello", "token": Some(&it.token).filter(|it| !it.is_empty())})));
+        let hellos = table
+            .strangers
+            .iter()
+            .map(|it| Some(json!({"op": "hello", "token": Some(&it.token).filter(|it| !it.is_empty())})));
         for hello in hellos.chain([None]) {
             let mut socket = Socket::open(table.node.admin.address, false).unwrap();
             hello.iter().chain([&frame]).for_each(|frame| socket.send(frame).unwrap());
@@ -268,7 +309,11 @@ fn every_frame_needs_its_right() {
             for (caller, answers) in [(without, &["error"][..]), (with, &["ok", "produced"])] {
                 let mut socket = caller.socket().unwrap();
                 socket.send(&frame).unwrap();
-                outcomes.push(until(&mut socket, answers)["problem"]["status"].as_u64().map_or(200, |status| status.try_into().unwrap()));
+                outcomes.push(
+                    until(&mut socket, answers)["problem"]["status"]
+                        .as_u64()
+                        .map_or(200, |status| status.try_into().unwrap()),
+                );
             }
             assert_eq!(outcomes[7..], [403, 200], "{op}");
         }

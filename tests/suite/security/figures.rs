@@ -8,11 +8,14 @@ use super::{Caller, NULL, node_with, shown};
 #[test]
 fn figures_count_only_what_the_caller_may_describe() {
     let node = node_with(&["own", "hidden"], &[]);
-    let alice = node.admin.user("alice", &["allow all topic own", "allow all group shared", "allow all group behind"]).unwrap();
+    let alice =
+        node.admin.user("alice", &["allow all topic own", "allow all group shared", "allow all group behind"]).unwrap();
     let at = |topic: &str, offset: u32| json!({"topic": topic, "partition": 0, "next_offset": offset});
     super::create(&node.admin, "own");
     for (group, own) in [("other", 0), ("behind", 1), ("shared", 2)] {
-        node.admin.must("PUT", &format!("/v1/groups/{group}/offsets"), &json!({"offsets": [at("own", own), at("hidden", 0)]})).unwrap();
+        node.admin
+            .must("PUT", &format!("/v1/groups/{group}/offsets"), &json!({"offsets": [at("own", own), at("hidden", 0)]}))
+            .unwrap();
     }
     shown(&node.admin, "/v1/stats/groups/shared", |group| group["stalled_seconds"].as_f64() > Some(0.0));
 

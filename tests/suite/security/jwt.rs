@@ -21,8 +21,10 @@ impl Node {
     fn start(issuer: &Issuer, settings: &[&str]) -> Self {
         let data = tempfile::tempdir().unwrap();
         let more = settings.iter().map(|setting| format!("--set=auth.jwt.test.{setting}"));
-        let arguments: Vec<String> = issuer.arguments().into_iter().chain(more).chain(["--set=auth.required=true".to_owned()]).collect();
-        let process = Process::start_with(data.path(), &arguments.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
+        let arguments: Vec<String> =
+            issuer.arguments().into_iter().chain(more).chain(["--set=auth.required=true".to_owned()]).collect();
+        let process =
+            Process::start_with(data.path(), &arguments.iter().map(String::as_str).collect::<Vec<_>>()).unwrap();
         let admin = std::fs::read_to_string(data.path().join("admin.token")).unwrap().trim().to_owned();
         Self { process, admin, _data: data }
     }
@@ -32,7 +34,10 @@ impl Node {
     }
 
     fn administer(&self, method: &str, target: &str, body: &Value) {
-        let answer = self.send(&self.admin, Request::new(method, target).header("content-type", "application/json").body(body.to_string()));
+        let answer = self.send(
+            &self.admin,
+            Request::new(method, target).header("content-type", "application/json").body(body.to_string()),
+        );
         assert!(answer.status < 300, "{}", answer.text());
     }
 
@@ -40,7 +45,11 @@ impl Node {
     fn who(&self, token: &str) -> String {
         let answer = self.send(token, Request::get("/v1/security/whoami"));
         let body = answer.json();
-        format!("{} {}", answer.status, ["principal", "reason", "code"].iter().find_map(|field| body[field].as_str()).unwrap())
+        format!(
+            "{} {}",
+            answer.status,
+            ["principal", "reason", "code"].iter().find_map(|field| body[field].as_str()).unwrap()
+        )
     }
 
     /// Asks until the answer is `expected`. Nothing else reports a fetch in the background.
@@ -153,7 +162,9 @@ fn the_provider_has_tls() {
     let (issuer, own) = Issuer::start_with_tls().unwrap();
     let (_, other) = Issuer::start_with_tls().unwrap();
     let file = tempfile::NamedTempFile::new().unwrap();
-    for (certificate, expected, logged) in [(own, ALICE, "fetched the issuer's keys"), (other, "503 issuer-unavailable", "certificate")] {
+    for (certificate, expected, logged) in
+        [(own, ALICE, "fetched the issuer's keys"), (other, "503 issuer-unavailable", "certificate")]
+    {
         std::fs::write(&file, certificate).unwrap();
         let node = Node::start(&issuer, &[&format!("ca.file={}", file.path().display())]);
         assert_eq!(node.who(&issuer.token("alice")), expected);
@@ -169,7 +180,11 @@ fn groups_have_acls() {
     node.administer("PUT", "/v1/topics/t", &json!({"partitions": 1}));
     let grant = |principal| json!({"template": "producer", "principal": principal, "topic": {"name": "t"}});
     let deny = json!({"principal": "Group:test/banned", "permission": "deny", "operation": "all", "resource_type": "topic", "name": "t"});
-    node.administer("PATCH", "/v1/security/acls", &json!({"grant": [grant("Group:test/writers"), grant("Group:local")], "add": [deny]}));
+    node.administer(
+        "PATCH",
+        "/v1/security/acls",
+        &json!({"grant": [grant("Group:test/writers"), grant("Group:local")], "add": [deny]}),
+    );
     for (roles, status) in [(&["writers"][..], 200), (&[], 403), (&["local"], 403), (&["writers", "banned"], 403)] {
         let token = token_with(&issuer, "realm_access", json!({"roles": roles}));
         let answer = node.send(&token, Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#));
@@ -199,7 +214,8 @@ fn a_socket_ends_with_its_token() {
 #[test]
 fn the_configuration_is_shown() {
     let (code, out, _) =
-        process::run(&["config", "show", "--set=auth.jwt.a.issuer=https://example.org", "--set=auth.jwt.a.audience=b"]).unwrap();
+        process::run(&["config", "show", "--set=auth.jwt.a.issuer=https://example.org", "--set=auth.jwt.a.audience=b"])
+            .unwrap();
     assert_eq!((code, out.lines().filter(|line| line.starts_with("auth.jwt.a.")).count()), (Some(0), 13), "{out}");
 }
 
@@ -243,7 +259,8 @@ fn the_audience_in_another_claim() {
     }
 }
 
-/// The keys are fetched with the token that a file has now. Neither the log nor a server that discovery names gets the token.
+/// The keys are fetched with the token that a file has now. Neither the log nor a server that discovery names gets the
+/// token.
 #[test]
 fn keys_for_callers_with_a_token() {
     let issuer = Issuer::start().unwrap();
@@ -281,7 +298,8 @@ fn keys_in_a_file() {
     assert!(node.process.prints("the file is not JSON"));
     assert_eq!(node.who(&old), ALICE);
     let [name, audience] = issuer.arguments();
-    let (code, _, errors) = process::run(&["config", "check", &name, &audience, &format!("--set=auth.jwt.test.{setting}")]).unwrap();
+    let (code, _, errors) =
+        process::run(&["config", "check", &name, &audience, &format!("--set=auth.jwt.test.{setting}")]).unwrap();
     assert!(code == Some(1) && errors.contains("auth.jwt.test.jwks.file: "), "{errors}");
 
     issuer.rotate().unwrap();

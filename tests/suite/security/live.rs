@@ -16,9 +16,12 @@ fn closes(socket: &mut Socket, code: &str) -> u64 {
 }
 
 fn stream(caller: &Caller, topic: &str) -> Stream {
-    let mut stream =
-        Stream::open(caller.address, &format!("/v1/topics/{topic}/stream"), &format!("authorization: Bearer {}\r\n", caller.token))
-            .unwrap();
+    let mut stream = Stream::open(
+        caller.address,
+        &format!("/v1/topics/{topic}/stream"),
+        &format!("authorization: Bearer {}\r\n", caller.token),
+    )
+    .unwrap();
     while stream.frame().unwrap()["op"] != "caught_up" {}
     stream
 }
@@ -28,10 +31,16 @@ fn stream(caller: &Caller, topic: &str) -> Stream {
 fn revocation_closes_only_the_sockets_of_its_token() {
     // The test and the node each hold a file for each socket.
     let files = rustix::process::getrlimit(rustix::process::Resource::Nofile);
-    rustix::process::setrlimit(rustix::process::Resource::Nofile, rustix::process::Rlimit { current: files.maximum, ..files }).unwrap();
+    rustix::process::setrlimit(
+        rustix::process::Resource::Nofile,
+        rustix::process::Rlimit { current: files.maximum, ..files },
+    )
+    .unwrap();
     let node = node_with(&["t"], &[]);
-    let tokens = [0, 1].map(|_| node.admin.mint(&json!({"scope": {"actions": ["read"], "topics": [{"name": "t"}]}})).unwrap());
-    let [mut revoked, mut kept] = tokens.each_ref().map(|token| Vec::from_iter((0..500).map(|_| token.socket().unwrap())));
+    let tokens =
+        [0, 1].map(|_| node.admin.mint(&json!({"scope": {"actions": ["read"], "topics": [{"name": "t"}]}})).unwrap());
+    let [mut revoked, mut kept] =
+        tokens.each_ref().map(|token| Vec::from_iter((0..500).map(|_| token.socket().unwrap())));
     revoked.iter_mut().chain(&mut kept).for_each(|socket| follow(socket, 0, "t"));
     write(&node.admin, "t", "before");
     revoked.iter_mut().chain(&mut kept).for_each(|socket| _ = until(socket, &["records"]));
@@ -57,8 +66,9 @@ fn readers_end_with_their_right() {
     member.send(&json!({"op": "join", "sub": 0, "group": "g", "member_id": "m", "topics": ["a"]})).unwrap();
     until(&mut member, &["assign"]);
     let poller = alice.clone();
-    let poll =
-        std::thread::spawn(move || poller.call("GET", "/v1/topics/a/partitions/0/records?offset=1&max_wait_ms=50000", &NULL).unwrap());
+    let poll = std::thread::spawn(move || {
+        poller.call("GET", "/v1/topics/a/partitions/0/records?offset=1&max_wait_ms=50000", &NULL).unwrap()
+    });
     let waits = "tidegate_waiting_requests{api=\"fetch\"} ";
     let is_waiting = |page: String| page.lines().any(|line| line.strip_prefix(waits).is_some_and(|count| count != "0"));
     assert!((0..10_000).any(|_| is_waiting(node.admin.call("GET", "/metrics", &NULL).unwrap().text())));
@@ -76,7 +86,8 @@ fn readers_end_with_their_right() {
     audited(&node.admin, 1, &json!({"operation": "openSocket", "principal": "User:alice", "outcome": "forbidden"}));
 }
 
-/// A socket is told before its token ends. With a new token it goes on, with the rights of that one; without one it is closed.
+/// A socket is told before its token ends. With a new token it goes on, with the rights of that one; without one it is
+/// closed.
 #[test]
 fn sockets_renew_their_tokens() {
     let node = node_with(&["a", "b"], &[]);
@@ -87,7 +98,9 @@ fn sockets_renew_their_tokens() {
     let mut renewed = short.socket().unwrap();
     let mut left = short.socket().unwrap();
     let mut events = stream(&short, "a");
-    for (id, (token, answer)) in [("wrong", "error"), (&other.token, "error"), (&wide.token, "ok")].into_iter().enumerate() {
+    for (id, (token, answer)) in
+        [("wrong", "error"), (&other.token, "error"), (&wide.token, "ok")].into_iter().enumerate()
+    {
         renewed.send(&json!({"op": "auth", "id": id, "token": token})).unwrap();
         assert_eq!(until(&mut renewed, &[answer])["id"], id);
     }
@@ -102,7 +115,8 @@ fn sockets_renew_their_tokens() {
     assert_eq!(until(&mut renewed, &["records"])["topic"], "a");
 }
 
-/// The handshake takes a token as a subprotocol, which is not repeated, or a ticket. A client without one may send only a small `hello`.
+/// The handshake takes a token as a subprotocol, which is not repeated, or a ticket. A client without one may send only
+/// a small `hello`.
 #[test]
 fn handshakes_take_subprotocols_and_tickets() {
     let node = node_with(&["t"], &[]);
@@ -111,7 +125,8 @@ fn handshakes_take_subprotocols_and_tickets() {
     let open = |query: &str, token: Option<&str>| {
         let request = ClientRequestBuilder::new(format!("ws://{address}/v1/ws{query}").parse().unwrap());
         let request = token.into_iter().fold(request, |it, token| it.with_sub_protocol(format!("bearer.{token}")));
-        let (inner, response) = client(request.with_sub_protocol("tidegate.v1.json"), http::connect(address).unwrap()).ok()?;
+        let (inner, response) =
+            client(request.with_sub_protocol("tidegate.v1.json"), http::connect(address).unwrap()).ok()?;
         assert_eq!(response.headers()["sec-websocket-protocol"], "tidegate.v1.json");
         let mut socket = Socket::of(inner, false);
         socket.send(&json!({"op": "hello"})).unwrap();
@@ -119,7 +134,8 @@ fn handshakes_take_subprotocols_and_tickets() {
     };
     let ticket = admin.must("POST", "/v1/security/tickets", &json!({"path": "/v1/ws"})).unwrap();
     let query = format!("?ticket={}", ticket["ticket"].as_str().unwrap());
-    let opened = [open("", Some(&admin.token)), open(&query, None), open(&query, None), open("", Some("wrong")), open("", None)];
+    let opened =
+        [open("", Some(&admin.token)), open(&query, None), open(&query, None), open("", Some("wrong")), open("", None)];
     assert_eq!(opened, [Some(json!("ready")), Some(json!("ready")), None, None, Some(json!("error"))]);
     let mut large = Socket::open(address, false).unwrap();
     large.send(&json!({"op": "hello", "token": admin.token, "client": "x".repeat(70_000)})).unwrap();

@@ -59,7 +59,8 @@ fn shown(caller: &Caller, target: &str, is_there: impl Fn(&Value) -> bool) -> Va
     }
 }
 
-/// Reads frames up to the first with one of these kinds. Records must not come before it unless `records` is among them.
+/// Reads frames up to the first with one of these kinds. Records must not come before it unless `records` is among
+/// them.
 fn until(socket: &mut Socket, ops: &[&str]) -> Value {
     loop {
         let frame = socket.frame().unwrap();
@@ -82,7 +83,8 @@ fn audited(admin: &Caller, partition: u32, fields: &Value) -> Vec<Value> {
     let mut events = Vec::<Value>::new();
     while !events.iter().any(|event| fields.as_object().unwrap().iter().all(|(name, value)| event[name] == *value)) {
         assert!(begun.elapsed() < Duration::from_secs(60), "no event {fields} in {events:?}");
-        let target = format!("/v1/topics/__audit/partitions/{partition}/records?offset={}&max_wait_ms=1000", events.len());
+        let target =
+            format!("/v1/topics/__audit/partitions/{partition}/records?offset={}&max_wait_ms=1000", events.len());
         let page = admin.call("GET", &target, &NULL).unwrap().json();
         events.extend(page["records"].as_array().into_iter().flatten().map(|record| record["value"].clone()));
     }

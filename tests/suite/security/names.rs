@@ -14,13 +14,13 @@ fn acls_decide_and_explain() {
     let admin = &node.admin;
     let alice = node.admin.user("alice", &[]).unwrap();
     let check = |operation: &str, name: &str| {
-        let question =
-            json!({"principal": "User:alice", "host": "127.0.0.1", "operation": operation, "resource_type": "topic", "name": name});
+        let question = json!({"principal": "User:alice", "host": "127.0.0.1", "operation": operation, "resource_type": "topic", "name": name});
         admin.must("POST", "/v1/security/acls/check", &question).unwrap()
     };
     assert_eq!((read(&alice, "pay.in"), &check("read", "pay.in")["reason"]), (403, &json!("no_acl")));
     let grant = json!([{"template": "browser_tail", "principal": "Group:ops", "topic": {"prefix": "pay."}}]);
-    let added = [0, 1].map(|_| admin.must("PATCH", ACLS, &json!({"grant": grant})).unwrap()["added"].as_array().unwrap().len());
+    let added =
+        [0, 1].map(|_| admin.must("PATCH", ACLS, &json!({"grant": grant})).unwrap()["added"].as_array().unwrap().len());
     assert_eq!((added, read(&alice, "pay.in")), ([1, 0], 403));
     admin.must("PUT", "/v1/security/users/alice", &json!({"groups": ["ops"]})).unwrap();
     assert_eq!((read(&alice, "pay.in"), read(&alice, "pay.none"), write(&alice, "pay.in", "x")), (200, 404, 403));
@@ -45,15 +45,22 @@ fn acls_decide_and_explain() {
         token = page["next_page_token"].as_str().map(|token| format!("&page_token={token}")).unwrap_or_default();
     }
     assert_eq!(listed, ["*", "127.0.0.1", "192.0.2.1"]);
-    for wrong in [acl("alice", "allow read topic t"), acl("User:a", "allow write group g"), acl("User:a", "deny read topic a/b")] {
-        assert_eq!(admin.call("PATCH", ACLS, &json!({"add": [wrong], "revoke": grant})).unwrap().status, 422, "{wrong}");
+    for wrong in
+        [acl("alice", "allow read topic t"), acl("User:a", "allow write group g"), acl("User:a", "deny read topic a/b")]
+    {
+        assert_eq!(
+            admin.call("PATCH", ACLS, &json!({"add": [wrong], "revoke": grant})).unwrap().status,
+            422,
+            "{wrong}"
+        );
     }
     assert_eq!(read(&alice, "pay.in"), 200, "a refused request changes nothing");
     admin.must("PATCH", ACLS, &json!({"revoke": grant})).unwrap();
     assert_eq!(read(&alice, "pay.in"), 403);
 }
 
-/// A caller with rights on one topic and one group finds no other name in any list, although its group reads another topic too.
+/// A caller with rights on one topic and one group finds no other name in any list, although its group reads another
+/// topic too.
 #[test]
 fn other_names_appear_nowhere() {
     let node = node_with(&["own", "hidden"], &[]);
@@ -72,12 +79,17 @@ fn other_names_appear_nowhere() {
     }
     assert_eq!(alice.must("GET", "/v1/stats/groups?topic=hidden", &NULL).unwrap()["total"], 0);
     assert_eq!(
-        (status(&alice, "/topics?topic=hidden"), status(&alice, "/readyz?verbose"), status(&alice.with(""), "/readyz?verbose")),
+        (
+            status(&alice, "/topics?topic=hidden"),
+            status(&alice, "/readyz?verbose"),
+            status(&alice.with(""), "/readyz?verbose")
+        ),
         (403, 403, 401)
     );
     // Even with the cursor of another member, it neither reads nor commits that member's topics.
     for verb in ["poll", "heartbeat", "leave"] {
-        let answer = alice.call("POST", &format!("/v1/groups/shared/members/m/{verb}"), &json!({"cursor": cursor})).unwrap();
+        let answer =
+            alice.call("POST", &format!("/v1/groups/shared/members/m/{verb}"), &json!({"cursor": cursor})).unwrap();
         assert!(answer.status == 403 && !answer.text().contains("hidden"), "{verb}: {}", answer.text());
     }
     let offsets = json!([{"topic": "hidden", "partition": 0, "next_offset": 0}]);
@@ -96,7 +108,8 @@ fn other_names_appear_nowhere() {
 #[test]
 fn patterns_need_the_right_on_all_their_matches() {
     let node = node_with(&["pay.in"], &[]);
-    let acls = ["allow read group *", "allow read topic pay.*", "deny read topic pay.hr.salary", "allow read topic one"];
+    let acls =
+        ["allow read group *", "allow read topic pay.*", "deny read topic pay.hr.salary", "allow read topic one"];
     let alice = node.admin.user("alice", &acls).unwrap();
     let cases = [
         (r"pay\.i.*", 200),

@@ -7,24 +7,34 @@ use tidegate_tests::nodes::Nodes;
 
 use super::{Caller, NULL, audited, create, follow, read, status, until, write};
 
-/// One node makes the first key. Tokens, tickets, ACLs and revocations count on all nodes, also after the controller is killed.
+/// One node makes the first key. Tokens, tickets, ACLs and revocations count on all nodes, also after the controller is
+/// killed.
 #[test]
 fn accounts_belong_to_the_cluster() {
     let mut nodes = Nodes::new(3).unwrap();
     nodes.set_all("auth.required", "true");
     (1..=3).for_each(|node| nodes.start(node).unwrap());
-    nodes.until("all nodes are ready", || (1..=3).try_for_each(|node| nodes.at.look(node, "/readyz").map(drop))).unwrap();
-    let keys: Vec<_> = (1..=3).filter_map(|node| Caller::admin(nodes.at.client(node), &nodes.data(node)).ok()).collect();
+    nodes
+        .until("all nodes are ready", || (1..=3).try_for_each(|node| nodes.at.look(node, "/readyz").map(drop)))
+        .unwrap();
+    let keys: Vec<_> =
+        (1..=3).filter_map(|node| Caller::admin(nodes.at.client(node), &nodes.data(node)).ok()).collect();
     let [admin] = keys.as_slice() else { panic!("{} nodes have a key", keys.len()) };
     let at = nodes.at;
     let on = |caller: &Caller, node: u8| Caller { address: at.client(node), token: caller.token.clone() };
-    let cluster = || admin.must("GET", "/v1/cluster", &NULL).ok().filter(|it| it["voters"].as_array().unwrap().len() == 3);
-    let controller = u8::try_from(nodes.until("three nodes vote", || cluster()?["controller"].as_u64()).unwrap()).unwrap();
+    let cluster =
+        || admin.must("GET", "/v1/cluster", &NULL).ok().filter(|it| it["voters"].as_array().unwrap().len() == 3);
+    let controller =
+        u8::try_from(nodes.until("three nodes vote", || cluster()?["controller"].as_u64()).unwrap()).unwrap();
     create(admin, "t");
     let alice = on(admin, controller).user("alice", &["allow all topic t"]).unwrap();
     let follower = controller % 3 + 1;
     for _ in 0..20 {
-        assert_eq!(status(&on(&alice.mint(&json!({})).unwrap(), follower), "/v1/security/whoami"), 200, "a new token counts at once");
+        assert_eq!(
+            status(&on(&alice.mint(&json!({})).unwrap(), follower), "/v1/security/whoami"),
+            200,
+            "a new token counts at once"
+        );
     }
     let ticket = alice.must("POST", "/v1/security/tickets", &json!({"path": "/v1/topics/t"})).unwrap();
     let target = format!("/v1/topics/t?ticket={}", ticket["ticket"].as_str().unwrap());
@@ -46,7 +56,10 @@ fn accounts_belong_to_the_cluster() {
     admin.alter("add", "alice", &["deny read topic t"]).unwrap();
     sockets.iter_mut().for_each(|socket| assert_eq!(until(socket, &["error"])["problem"]["code"], "forbidden"));
     eprintln!("the ACL had ended subscriptions on three nodes {:?} after it was sent", begun.elapsed());
-    assert_eq!([1, 2, 3].map(|node| (read(&on(&alice, node), "t"), write(&on(&alice, node), "t", "x"))), [(403, 200); 3]);
+    assert_eq!(
+        [1, 2, 3].map(|node| (read(&on(&alice, node), "t"), write(&on(&alice, node), "t", "x"))),
+        [(403, 200); 3]
+    );
     for node in 1..=3 {
         audited(admin, 1, &json!({"operation": "fetchRecords", "node_id": node}));
     }
@@ -55,7 +68,9 @@ fn accounts_belong_to_the_cluster() {
     let mut socket = on(&alice, follower % 3 + 1).socket().unwrap();
     nodes.kill(controller).unwrap();
     nodes
-        .until("the key is revoked", || on(admin, follower).call("DELETE", &path, &NULL).ok().filter(|it| matches!(it.status, 204 | 404)))
+        .until("the key is revoked", || {
+            on(admin, follower).call("DELETE", &path, &NULL).ok().filter(|it| matches!(it.status, 204 | 404))
+        })
         .unwrap();
     assert_eq!(until(&mut socket, &["error"])["problem"]["reason"], "revoked");
     nodes.start(controller).unwrap();

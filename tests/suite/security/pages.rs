@@ -31,13 +31,17 @@ fn last_frame(stream: &mut Stream) -> Value {
     std::iter::from_fn(|| stream.frame().ok()).last().unwrap()
 }
 
-/// A reusable ticket opens its path again and again, also after a restart. It opens nothing else, and ends with its token.
+/// A reusable ticket opens its path again and again, also after a restart. It opens nothing else, and ends with its
+/// token.
 #[test]
 fn a_reusable_ticket_lasts_as_long_as_its_token() {
     let node = node_with(&["t", "u"], &[]);
     let page = page_token(&node.admin);
     let own = ticket(&page, PATH);
-    assert_eq!(ask(&page, PATH).json()["expires_at"], page.must("GET", "/v1/security/whoami", &NULL).unwrap()["expires_at"]);
+    assert_eq!(
+        ask(&page, PATH).json()["expires_at"],
+        page.must("GET", "/v1/security/whoami", &NULL).unwrap()["expires_at"]
+    );
     assert_eq!([ask(&node.admin, PATH).status, ask(&page, "/v1/ws").status], [422, 422]);
 
     let node = node.restart(&[]).unwrap();
@@ -86,7 +90,8 @@ async fn a_leaked_ticket_can_be_revoked() {
 fn is_put_off(caller: &Caller, target: &str, code: &str) {
     let answer = caller.send(events(target).header("origin", "https://app.example")).unwrap();
     let text = answer.text();
-    let wait_ms = text.strip_prefix("retry: ").and_then(|rest| rest.strip_suffix(&format!("\n: {code}\n\n"))?.parse().ok());
+    let wait_ms =
+        text.strip_prefix("retry: ").and_then(|rest| rest.strip_suffix(&format!("\n: {code}\n\n"))?.parse().ok());
     assert!(matches!(wait_ms, Some(1_000..2_000_u32)), "{text}");
     assert_eq!((answer.status, answer.header("content-type")), (200, Some("text/event-stream")));
     assert_eq!(answer.header("access-control-allow-origin"), Some("https://app.example"));
@@ -98,7 +103,8 @@ fn is_put_off(caller: &Caller, target: &str, code: &str) {
 fn a_quota_closes_no_event_source() {
     let node = node_with(&["t"], &["--set", "cors.origins=*"]);
     let limited = || node.admin.mint(&json!({"rate": {"in_flight": 1}})).unwrap();
-    let hold = |page: &Caller| Stream::open(page.address, PATH, &format!("authorization: Bearer {}\r\n", page.token)).unwrap();
+    let hold =
+        |page: &Caller| Stream::open(page.address, PATH, &format!("authorization: Bearer {}\r\n", page.token)).unwrap();
 
     let page = limited();
     let _open = hold(&page);
@@ -140,7 +146,8 @@ fn a_full_node_closes_no_event_source() {
 fn reusable_tickets_need_their_cluster_version() {
     let data = tempfile::tempdir().unwrap();
     copy_directory(&root().join("tests/fixtures/data-directory-accounts"), data.path());
-    let node = Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
+    let node =
+        Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "auth.admin.recover=true"]).unwrap();
     let admin = Caller::admin(node.address(), data.path()).unwrap();
 
     let minted = admin.must("POST", "/v1/security/tokens", &json!({})).unwrap();

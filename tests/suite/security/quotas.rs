@@ -14,7 +14,8 @@ fn set(admin: &Caller, principal: &str, rate: &Value) {
 
 /// The quota that refuses a caller within 100 requests, and its `Retry-After`.
 fn refusal(caller: &Caller) -> Option<(String, u64)> {
-    let answer = (0..100).map(|_| caller.call("GET", "/v1/limits", &NULL).unwrap()).find(|answer| answer.status == 429)?;
+    let answer =
+        (0..100).map(|_| caller.call("GET", "/v1/limits", &NULL).unwrap()).find(|answer| answer.status == 429)?;
     Some((answer.json()["quota"].as_str()?.to_owned(), answer.header("retry-after")?.parse().ok()?))
 }
 
@@ -51,7 +52,9 @@ fn sockets_count_in_the_rates_of_tokens() {
     let parent = node.admin.mint(&json!({"rate": {"in_flight": 2}})).unwrap();
     let child = parent.mint(&json!({"rate": {"in_flight": 100}})).unwrap();
     let mut socket = child.socket().unwrap();
-    let _stream = Stream::open(child.address, "/v1/topics/t/stream", &format!("authorization: Bearer {}\r\n", child.token)).unwrap();
+    let _stream =
+        Stream::open(child.address, "/v1/topics/t/stream", &format!("authorization: Bearer {}\r\n", child.token))
+            .unwrap();
     for (token, answer) in [(child.token.as_str(), "ok"), ("wrong", "error")] {
         socket.send(&json!({"op": "auth", "token": token})).unwrap();
         until(&mut socket, &[answer]);
@@ -59,18 +62,24 @@ fn sockets_count_in_the_rates_of_tokens() {
     }
     let mut third = Socket::open(child.address, false).unwrap();
     third.send(&json!({"op": "hello", "token": child.token})).unwrap();
-    assert_eq!((&third.frame().unwrap()["problem"]["quota"], &third.frame().unwrap()["code"]), (&json!("in_flight"), &json!(1013)));
+    assert_eq!(
+        (&third.frame().unwrap()["problem"]["quota"], &third.frame().unwrap()["code"]),
+        (&json!("in_flight"), &json!(1013))
+    );
     drop(socket);
     assert!((0..10_000).any(|_| read(&child, "t") == 200));
 
     let mut socket = node.admin.mint(&json!({"rate": {"bytes_in_per_second": 10}})).unwrap().socket().unwrap();
     for (id, answer) in ["produced", "error"].into_iter().enumerate() {
-        socket.send(&json!({"op": "produce", "id": id, "topic": "t", "records": [{"value": "x".repeat(10_000)}]})).unwrap();
+        socket
+            .send(&json!({"op": "produce", "id": id, "topic": "t", "records": [{"value": "x".repeat(10_000)}]}))
+            .unwrap();
         assert_eq!(until(&mut socket, &[answer])["id"], id);
     }
 }
 
-/// A subscription beyond its rate gets no records for a while, and its socket still answers and still ends with its token.
+/// A subscription beyond its rate gets no records for a while, and its socket still answers and still ends with its
+/// token.
 #[test]
 fn subscriptions_are_slowed_down() {
     let node = node_with(&["t"], &[]);
@@ -91,16 +100,17 @@ fn subscriptions_are_slowed_down() {
     assert_eq!(until(&mut slow, &["error"])["problem"]["reason"], "revoked");
 }
 
-/// A stream that waits for its rate, and an upload that waits for its client, end with their token. Only bytes that arrive are counted.
+/// A stream that waits for its rate, and an upload that waits for its client, end with their token. Only bytes that
+/// arrive are counted.
 #[test]
 fn waiting_streams_end_with_their_token() {
     let node = node_with(&["t"], &[]);
-    let slow = node.admin.mint(&json!({"rate": {"bytes_out_per_second": 1_000, "bytes_in_per_second": 1_000}})).unwrap();
+    let slow =
+        node.admin.mint(&json!({"rate": {"bytes_out_per_second": 1_000, "bytes_in_per_second": 1_000}})).unwrap();
     let path = slow.token_path().unwrap();
     let header = format!("authorization: Bearer {}\r\n", slow.token);
     let mut upload = http::connect(slow.address).unwrap();
-    let head =
-        "POST /v1/topics/t/records/stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\ncontent-length: 9000000";
+    let head = "POST /v1/topics/t/records/stream HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/x-ndjson\r\ncontent-length: 9000000";
     write!(upload, "{head}\r\n{header}\r\n{{\"value\":1}}\n").unwrap();
     node.admin.must("GET", "/v1/topics/t/partitions/0/records?offset=1&max_wait_ms=50000", &NULL).unwrap();
     let mut stream = Stream::open(slow.address, "/v1/topics/t/stream?format=ndjson", &header).unwrap();

@@ -14,7 +14,8 @@ const NAMES: &str = "/v1/security/producers";
 /// A node with the topic `t`, and the users `greedy` and `modest`.
 fn two_users(arguments: &[&str]) -> (Guarded, [Caller; 2]) {
     let node = node_with(&["t"], arguments);
-    let users = ["greedy", "modest"].map(|name| node.admin.user(name, &["allow all topic *", "allow all group *"]).unwrap());
+    let users =
+        ["greedy", "modest"].map(|name| node.admin.user(name, &["allow all topic *", "allow all group *"]).unwrap());
     (node, users)
 }
 
@@ -43,7 +44,10 @@ fn topics_count_for_their_owner() {
     assert_eq!(node.admin.must("GET", "/v1/topics/a", &NULL).unwrap()["owner"], "User:greedy");
     assert_eq!(modest.must("GET", "/v1/topics/a", &NULL).unwrap()["owner"], NULL);
 
-    assert_eq!([send(&greedy, "PUT", "b", 20), send(&greedy, "PATCH", "a", 80), send(&greedy, "PATCH", "t", 35)], [422; 3]);
+    assert_eq!(
+        [send(&greedy, "PUT", "b", 20), send(&greedy, "PATCH", "a", 80), send(&greedy, "PATCH", "t", 35)],
+        [422; 3]
+    );
     assert_eq!([send(&modest, "PUT", "b", 20), send(&node.admin, "PATCH", "a", 75)], [201, 200]);
 }
 
@@ -54,7 +58,10 @@ fn a_scoped_token_changes_no_producer_name() {
     backend.must("PUT", "/v1/producers/billing", &NULL).unwrap();
     let page = backend.mint(&json!({"scope": {"actions": ["write"], "topics": [{"name": "chat"}]}})).unwrap();
 
-    assert_eq!(["PUT", "DELETE"].map(|method| page.call(method, "/v1/producers/billing", &NULL).unwrap().status), [403; 2]);
+    assert_eq!(
+        ["PUT", "DELETE"].map(|method| page.call(method, "/v1/producers/billing", &NULL).unwrap().status),
+        [403; 2]
+    );
     page.must("POST", "/v1/producers", &NULL).unwrap();
 }
 
@@ -62,20 +69,27 @@ fn a_scoped_token_changes_no_producer_name() {
 #[test]
 fn a_restore_is_finished_by_its_user() {
     let node = node_with(&[], &[]);
-    let [owner, other] = ["a", "b"].map(|name| node.admin.user(name, &["allow create topic *", "allow describe topic *"]).unwrap());
+    let [owner, other] =
+        ["a", "b"].map(|name| node.admin.user(name, &["allow create topic *", "allow describe topic *"]).unwrap());
     owner.must("PUT", "/v1/topics/t/restore", &json!({"topic_id": uuid::Uuid::new_v4(), "partitions": 1})).unwrap();
 
     let body = json!({"history": r#"{"logs":[],"removed":[]}"#});
-    assert_eq!([other, owner].map(|caller| caller.call("POST", "/v1/topics/t/restore/finish", &body).unwrap().status), [403, 204]);
+    assert_eq!(
+        [other, owner].map(|caller| caller.call("POST", "/v1/topics/t/restore/finish", &body).unwrap().status),
+        [403, 204]
+    );
 }
 
-/// Producer names end with their user or when an administrator unbinds them, also after a crash. The names of others go on fencing.
+/// Producer names end with their user or when an administrator unbinds them, also after a crash. The names of others go
+/// on fencing.
 #[test]
 fn producer_names_have_an_end() {
     let (node, [greedy, modest]) = two_users(&[]);
     let produce = |caller: &Caller| {
         let request = Request::json("/v1/topics/t/partitions/0/records", r#"{"records":[{"value":1}]}"#);
-        caller.send(request.header("producer-id", "a").header("producer-epoch", "0").header("producer-seq", "0")).unwrap()
+        caller
+            .send(request.header("producer-id", "a").header("producer-epoch", "0").header("producer-seq", "0"))
+            .unwrap()
     };
     for (caller, name) in [(&greedy, "a"), (&modest, "a"), (&modest, "b"), (&modest, "c"), (&node.admin, "a")] {
         caller.must("PUT", &format!("/v1/producers/{name}"), &NULL).unwrap();
@@ -125,9 +139,11 @@ fn filters_leave_room_for_others() {
 /// Bodies that do not end take only their user's part of the memory for requests.
 #[test]
 fn unfinished_bodies_leave_room_for_others() {
-    let (node, [greedy, modest]) = two_users(&["--set", "limit.in.flight.bytes=1048576", "--set", "limit.body.bytes=1000000"]);
+    let (node, [greedy, modest]) =
+        two_users(&["--set", "limit.in.flight.bytes=1048576", "--set", "limit.body.bytes=1000000"]);
     let begin = |bytes: usize| {
-        let request = Request::new("POST", "/v1/topics/t/raw").header("authorization", format!("Bearer {}", greedy.token));
+        let request =
+            Request::new("POST", "/v1/topics/t/raw").header("authorization", format!("Bearer {}", greedy.token));
         let mut connection = connect(greedy.address).unwrap();
         connection.write_all(&request.body(vec![b'x'; bytes]).length("1000000").bytes(greedy.address)).unwrap();
         connection
@@ -144,7 +160,9 @@ fn unfinished_bodies_leave_room_for_others() {
 fn key_indexes_have_an_owner() {
     let (node, [greedy, _]) = two_users(&[]);
     greedy.must("PUT", "/v1/topics/state", &json!({"partitions": 1, "config": {"cleanup.policy": "compact"}})).unwrap();
-    greedy.must("POST", "/v1/topics/state/records", &json!({"records": [{"key": "k".repeat(5_000), "value": 1}]})).unwrap();
+    greedy
+        .must("POST", "/v1/topics/state/records", &json!({"records": [{"key": "k".repeat(5_000), "value": 1}]}))
+        .unwrap();
     greedy.must("GET", "/v1/topics/state/stream?at=state&follow=false", &NULL).unwrap();
     holds(&node, "key_index_bytes", 5_000..6_000);
 }
@@ -153,10 +171,13 @@ fn key_indexes_have_an_owner() {
 #[test]
 fn groups_leave_room_for_others() {
     let (node, [greedy, modest]) = two_users(&[]);
-    let mut groups = (0..).map(|number| format!("g{number}")).filter(|name| GroupId::new(name).unwrap().partition(50) == 0);
+    let mut groups =
+        (0..).map(|number| format!("g{number}")).filter(|name| GroupId::new(name).unwrap().partition(50) == 0);
     let topics: Vec<_> = (0..1_000).map(|number| format!("{number:0249}")).collect();
     let body = json!({"topics": topics, "session_timeout_ms": 600_000, "max_poll_interval_ms": 600_000});
-    let mut join = |caller: &Caller| caller.call("PUT", &format!("/v1/groups/{}/members/m", groups.next().unwrap()), &body).unwrap();
+    let mut join = |caller: &Caller| {
+        caller.call("PUT", &format!("/v1/groups/{}/members/m", groups.next().unwrap()), &body).unwrap()
+    };
     assert_eq!((0..120).take_while(|_| join(&greedy).status < 300).count(), 111);
 
     let node = node.restart(&[]).unwrap();
@@ -166,5 +187,8 @@ fn groups_leave_room_for_others() {
     holds(&node, "group_bytes", 31 << 20..=32 << 20);
 
     let names_owner = |list: Value| list.to_string().contains("User:greedy");
-    assert_eq!([&node.admin, &modest].map(|caller| names_owner(caller.must("GET", "/v1/groups", &NULL).unwrap())), [true, false]);
+    assert_eq!(
+        [&node.admin, &modest].map(|caller| names_owner(caller.must("GET", "/v1/groups", &NULL).unwrap())),
+        [true, false]
+    );
 }

@@ -29,7 +29,10 @@ fn tokens_only_lose_rights() {
         assert_eq!(backend.call("POST", TOKENS, &json!({"scope": wider})).unwrap().code(), "forbidden", "{wider}");
     }
     let heir = backend.must("POST", TOKENS, &json!({"expires_in_ms": 86_400_000})).unwrap();
-    assert_eq!((&heir["scope"], &heir["expires_at"], &heir["can_mint"]), (&scope, &minted["expires_at"], &json!(false)));
+    assert_eq!(
+        (&heir["scope"], &heir["expires_at"], &heir["can_mint"]),
+        (&scope, &minted["expires_at"], &json!(false))
+    );
 
     let browser = backend.mint(&json!({"scope": {"actions": ["read"], "topics": [{"name": "chat.a"}]}})).unwrap();
     assert_eq!((read(&browser, "chat.a"), write(&browser, "chat.a", "x")), (200, 403));
@@ -40,7 +43,10 @@ fn tokens_only_lose_rights() {
     }
     let operator = key.mint(&json!({"scope": {"actions": ["all"], "cluster": true}})).unwrap();
     assert_eq!(
-        (status(&operator, "/v1/cluster"), operator.call("POST", "/v1/security/users/app/keys", &json!({})).unwrap().status),
+        (
+            status(&operator, "/v1/cluster"),
+            operator.call("POST", "/v1/security/users/app/keys", &json!({})).unwrap().status
+        ),
         (200, 403)
     );
 
@@ -83,14 +89,17 @@ fn tickets_are_the_only_credential_in_a_url() {
     assert_eq!(status(&nobody, &format!("{path}?ticket={unused}")), 401);
 }
 
-/// Each principal has its own idempotency keys and producer names, so none can suppress or fence the records of another.
+/// Each principal has its own idempotency keys and producer names, so none can suppress or fence the records of
+/// another.
 #[test]
 fn principals_do_not_share_producers() {
     let node = node_with(&["t"], &[]);
     let [alice, bob] = ["alice", "bob"].map(|name| node.admin.user(name, &["allow write topic t"]).unwrap());
     let offset = |caller: &Caller, headers: &[(&str, &str)]| -> Value {
         let request = Request::json("/v1/topics/t/partitions/0/records", r#"{"records":[{"value":1}]}"#);
-        caller.send(headers.iter().fold(request, |request, (name, value)| request.header(name, value))).unwrap().json()["results"][0]["offset"].clone()
+        caller.send(headers.iter().fold(request, |request, (name, value)| request.header(name, value))).unwrap().json()
+            ["results"][0]["offset"]
+            .clone()
     };
     let heir = alice.mint(&json!({})).unwrap();
     assert_eq!([&alice, &bob, &heir].map(|caller| offset(caller, &[("idempotency-key", "k")])), [1, 2, 1]);
@@ -110,6 +119,7 @@ fn a_ticket_of_a_jwt_lasts_30_days_at_most() {
     claims["exp"] = json!(seconds_from_now(3_650 * 86_400));
 
     let caller = node.admin.with(&issuer.sign(&claims, ALLOWED));
-    let ticket = caller.must("POST", "/v1/security/tickets", &json!({"path": "/v1/topics/t/stream", "reusable": true})).unwrap();
+    let ticket =
+        caller.must("POST", "/v1/security/tickets", &json!({"path": "/v1/topics/t/stream", "reusable": true})).unwrap();
     assert!(ticket["expires_at"].as_i64().unwrap() / 1_000 <= seconds_from_now(30 * 86_400), "{ticket}");
 }

@@ -49,5 +49,9 @@ pub(super) fn reached(sources: &BTreeMap<String, String>, with_tests: bool) -> B
 
 pub(super) fn unreachable_complaints(sources: &BTreeMap<String, String>) -> Vec<String> {
     let reached = reached(sources, true);
-    sources.keys().filter(|path| !reached.contains(path.as_str())).map(|path| format!("{path} belongs to no crate")).collect()
+    sources
+        .keys()
+        .filter(|path| !reached.contains(path.as_str()))
+        .map(|path| format!("{path} belongs to no crate"))
+        .collect()
 }

@@ -1,6 +1,7 @@
 //! Finds import circles: files of one crate that use each other, directly or through others.
 //!
-//! A name counts as a use of the file that declares it, not of files that re-export it. So a parent may re-export its children.
+//! A name counts as a use of the file that declares it, not of files that re-export it. So a parent may re-export its
+//! children.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -17,7 +18,9 @@ pub(super) struct Circle {
 impl fmt::Display for Circle {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "import circle of {} files:", self.files.len())?;
-        self.imports.iter().try_for_each(|(user, used, names)| write!(f, "\n    {user} uses {used}: {}", names.join(", ")))
+        self.imports
+            .iter()
+            .try_for_each(|(user, used, names)| write!(f, "\n    {user} uses {used}: {}", names.join(", ")))
     }
 }
 
@@ -150,7 +153,8 @@ impl Modules {
             reached
         };
         let reached: Vec<BTreeSet<usize>> = (0..self.0.len()).map(reachable).collect();
-        let circle_of = |at: usize| reached[at].iter().copied().filter(|other| reached[*other].contains(&at)).collect::<Vec<_>>();
+        let circle_of =
+            |at: usize| reached[at].iter().copied().filter(|other| reached[*other].contains(&at)).collect::<Vec<_>>();
         let groups: BTreeSet<Vec<usize>> = (0..self.0.len()).map(circle_of).filter(|group| group.len() > 1).collect();
         let name = |at: &usize| self.0[*at].file.clone();
         let circle = |group: Vec<usize>| Circle {
@@ -171,5 +175,9 @@ pub(super) fn circles(
     is_root: impl Fn(&str) -> bool,
     files_of: impl Fn(&str, &str) -> [String; 2],
 ) -> Vec<Circle> {
-    sources.keys().filter(|path| is_root(path)).flat_map(|root| Modules::new(root, sources, &files_of).circles()).collect()
+    sources
+        .keys()
+        .filter(|path| is_root(path))
+        .flat_map(|root| Modules::new(root, sources, &files_of).circles())
+        .collect()
 }

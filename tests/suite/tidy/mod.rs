@@ -1,8 +1,8 @@
-//! Rules for the source code that no compiler or linter checks: dependencies between crates and files, the use of files and clocks, and
-//! sizes.
+//! Rules for the source code that no compiler or linter checks: dependencies between crates and files, the use of files
+//! and clocks, and sizes.
 //!
-//! Each rule is a function from sources to complaints. Its test first applies it to wrong sources, which shows that it can fail. `UPDATE=1`
-//! updates `ratchet.txt`.
+//! Each rule is a function from sources to complaints. Its test first applies it to wrong sources, which shows that it
+//! can fail. `UPDATE=1` updates `ratchet.txt`.
 
 mod crates;
 mod imports;
@@ -156,17 +156,20 @@ fn is_test(path: &str) -> bool {
 }
 
 fn name_complaints(path: &str, text: &str) -> Vec<String> {
-    // The system calls of `rustix::fs` need a file that is already open. The crates' dependencies decide who may use them.
+    // The system calls of `rustix::fs` need a file that is already open. The crates' dependencies decide who may use
+    // them.
     let text = text.replace("rustix::fs", "rustix");
     let whole = Code::of(&text);
     let product = Code::of(&text).without_tests();
     let in_place = |allowed: &[&str]| allowed.iter().any(|prefix| path.starts_with(prefix));
-    let found = |word: &str| if word.ends_with('!') { whole.mentions(word) } else { !is_test(path) && product.mentions(word) };
+    let found =
+        |word: &str| if word.ends_with('!') { whole.mentions(word) } else { !is_test(path) && product.mentions(word) };
     let bad = RESTRICTED_NAMES.iter().filter(|(word, allowed, _)| !in_place(allowed) && found(word));
     bad.map(|(word, _, why)| format!("{path} uses `{word}`: {why}")).collect()
 }
 
-/// Product files that name a type for recognizing repeated requests although they may not, and permissions that no file needs.
+/// Product files that name a type for recognizing repeated requests although they may not, and permissions that no file
+/// needs.
 fn idempotence_complaints(sources: &BTreeMap<String, String>, allowed: &[&str]) -> Vec<String> {
     let knows = |text: &str| {
         let product = Code::of(text).without_tests();
@@ -202,7 +205,8 @@ fn link_complaints(text: &str, read: impl Fn(&str) -> Option<String>) -> Vec<Str
                 .and_then(|n| n.strip_suffix('`'))
                 .filter(|n| n.chars().all(|c| c.is_alphanumeric() || "_:".contains(c)));
             let last = declared?.rsplit("::").next()?;
-            (target.ends_with(".rs") && !Code::of(&content).declared().contains(last)).then(|| format!("{target} declares no `{last}`"))
+            (target.ends_with(".rs") && !Code::of(&content).declared().contains(last))
+                .then(|| format!("{target} declares no `{last}`"))
         })
         .collect()
 }
@@ -214,7 +218,9 @@ fn assert_none(complaints: &[String]) {
 /// Crates use only the crates that they may use.
 #[test]
 fn crates_use_allowed_crates() {
-    let upward = "[dependencies]\ntidegate-api.workspace = true\nrocksdb = \"1\"\n[dev-dependencies]\naxum = \"1\"".parse().unwrap();
+    let upward = "[dependencies]\ntidegate-api.workspace = true\nrocksdb = \"1\"\n[dev-dependencies]\naxum = \"1\""
+        .parse()
+        .unwrap();
     assert_eq!(dependency_complaints("cluster", &upward).len(), 3, "the rule can fail");
     let complaints: Vec<_> = CRATES.iter().flat_map(|(name, _)| dependency_complaints(name, &manifest(name))).collect();
     assert_none(&complaints);
@@ -234,8 +240,12 @@ fn names_stay_in_their_places() {
 #[test]
 fn files_have_a_subject_and_a_crate() {
     assert!(opening_complaints("a/src/b.rs", "use x;").is_some(), "the rule can fail");
-    let made_up =
-        [("client/src/lib.rs", "mod b; // mod c;"), ("client/src/b.rs", "mod d;"), ("client/src/b/d.rs", ""), ("client/src/c.rs", "")];
+    let made_up = [
+        ("client/src/lib.rs", "mod b; // mod c;"),
+        ("client/src/b.rs", "mod d;"),
+        ("client/src/b/d.rs", ""),
+        ("client/src/c.rs", ""),
+    ];
     let made_up = made_up.map(|(path, text)| (path.to_owned(), text.to_owned())).into();
     assert_eq!(unreachable_complaints(&made_up), ["client/src/c.rs belongs to no crate"], "the rule can fail");
     let sources = sources();
@@ -286,7 +296,10 @@ fn idempotence_stays_in_its_places() {
 fn lines_have_a_width() {
     let wide = format!("// {}", "x".repeat(LINE_COLUMNS));
     let text = "y".repeat(LINE_COLUMNS);
-    let made_up = format!("{wide}\n    {wide}\nf(\"{text}\");\nlet {text};\nlet a = \"\n {text}\n\";\n// {}", "é".repeat(LINE_COLUMNS - 3));
+    let made_up = format!(
+        "{wide}\n    {wide}\nf(\"{text}\");\nlet {text};\nlet a = \"\n {text}\n\";\n// {}",
+        "é".repeat(LINE_COLUMNS - 3)
+    );
     let found = width_complaints("x.rs", &made_up);
     let at = |line| format!("x.rs:{line} is wider than {LINE_COLUMNS} columns");
     assert_eq!(found, [at(1), at(2), at(4)], "the rule can fail");
@@ -299,10 +312,15 @@ fn lines_have_a_width() {
 /// Large files and functions do not grow, and there are no new ones.
 #[test]
 fn nothing_large_grows() {
-    let made_up = BTreeMap::from([("a/src/lib.rs".to_owned(), format!("//! x\nfn f() {{\n{}}}", "g();\n".repeat(FILE_LINES)))]);
+    let made_up =
+        BTreeMap::from([("a/src/lib.rs".to_owned(), format!("//! x\nfn f() {{\n{}}}", "g();\n".repeat(FILE_LINES)))]);
     let found = large(&made_up);
     assert_eq!(found.len(), 2, "a file and a function");
-    assert_eq!(ratchet_complaints("400 a/src/lib.rs\n500 a/src/lib.rs f\n9 gone", &found).len(), 2, "grown and gone; f has its place");
+    assert_eq!(
+        ratchet_complaints("400 a/src/lib.rs\n500 a/src/lib.rs f\n9 gone", &found).len(),
+        2,
+        "grown and gone; f has its place"
+    );
     let found = large(&sources());
     let list = root().join("tests/suite/ratchet.txt");
     if std::env::var_os("UPDATE").is_some() {
@@ -323,7 +341,11 @@ fn nothing_large_grows() {
 fn documents_name_what_exists() {
     let made_up = "see [`A::b`](x.rs), [`c`](x.rs), [gone](y.md), [out](https://example.org)";
     let read = |target: &str| (target == "x.rs").then(|| "fn b() {}".to_owned());
-    assert_eq!(link_complaints(made_up, read), ["x.rs declares no `c`", "[gone] leads to y.md, which is not there"], "the rule can fail");
+    assert_eq!(
+        link_complaints(made_up, read),
+        ["x.rs declares no `c`", "[gone] leads to y.md, which is not there"],
+        "the rule can fail"
+    );
     let mut complaints = Vec::new();
     let mut documents = vec![
         "README.md".to_owned(),
@@ -335,7 +357,8 @@ fn documents_name_what_exists() {
         "findings/README.md".into(),
     ];
     for folder in ["docs", "docs/guide", "docs/decisions"] {
-        let files = fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+        let files =
+            fs::read_dir(root().join(folder)).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
         documents.extend(files.filter(|name| name.ends_with(".md")).map(|name| format!("{folder}/{name}")));
     }
     for document in documents {
@@ -348,7 +371,9 @@ fn documents_name_what_exists() {
                 fs::read(target).ok().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
             }
         };
-        complaints.extend(link_complaints(&fs::read_to_string(&path).unwrap(), read).into_iter().map(|c| format!("{document}: {c}")));
+        complaints.extend(
+            link_complaints(&fs::read_to_string(&path).unwrap(), read).into_iter().map(|c| format!("{document}: {c}")),
+        );
     }
     assert_none(&complaints);
 }

@@ -12,7 +12,8 @@ report = runner['run'](runner['Program']('suite', '.', sys.argv[2:]))
 sys.exit(0 if runner['summarize']([report]) else 1)
 ";
 
-/// Runs a test program on a machine without Node.js and without a previous build. Returns whether it passed, and the output.
+/// Runs a test program on a machine without Node.js and without a previous build. Returns whether it passed, and the
+/// output.
 fn run(command: &[&str]) -> (bool, String) {
     let mut python = Command::new(program("python").unwrap());
     python.args(["-c", SCRIPT]).arg(root().join("tests/run")).args(command);

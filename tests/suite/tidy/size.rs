@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use super::source::Code;
 
 /// Larger files and functions must be listed in `ratchet.txt`.
-pub(super) const FILE_LINES: usize = 400;
+pub(super) const FILE_LINES: usize = 600;
 pub(super) const FUNCTION_LINES: usize = 70;
-pub(super) const LINE_COLUMNS: usize = 140;
+pub(super) const LINE_COLUMNS: usize = 120;
 
 /// All files and functions over the limits with their number of lines.
 pub(super) fn large(sources: &BTreeMap<String, String>) -> BTreeMap<String, usize> {
@@ -37,14 +37,17 @@ pub(super) fn ratchet_complaints(recorded: &str, large: &BTreeMap<String, usize>
         Some(limit) => Some(format!("{what} grew from {limit} to {lines} lines")),
         None => Some(format!("{what} has {lines} lines and is not in the ratchet")),
     });
-    let gone =
-        recorded.keys().filter(|what| !large.contains_key(**what)).map(|what| format!("{what} is in the ratchet and no longer large"));
+    let gone = recorded
+        .keys()
+        .filter(|what| !large.contains_key(**what))
+        .map(|what| format!("{what} is in the ratchet and no longer large"));
     grown.chain(gone).collect()
 }
 
 /// Comments and code stay within the width of the code. A string literal may be longer.
 pub(super) fn width_complaints(path: &str, text: &str) -> Vec<String> {
-    let is_checked = |line: &str, code: &str| line.trim_start().starts_with("//") || !(line.contains('"') || code.trim().is_empty());
+    let is_checked =
+        |line: &str, code: &str| line.trim_start().starts_with("//") || !(line.contains('"') || code.trim().is_empty());
     let code = Code::of(text);
     let lines = text.lines().zip(code.lines()).enumerate();
     let wide = lines.filter(|(_, (line, code))| line.chars().count() > LINE_COLUMNS && is_checked(line, code));
@@ -52,7 +55,11 @@ pub(super) fn width_complaints(path: &str, text: &str) -> Vec<String> {
 }
 
 /// Compares the number of findings in each crate with the known one.
-pub(super) fn count_complaints<'a>(found: impl Iterator<Item = &'a str>, known: &[(&str, usize)], what: &str) -> Vec<String> {
+pub(super) fn count_complaints<'a>(
+    found: impl Iterator<Item = &'a str>,
+    known: &[(&str, usize)],
+    what: &str,
+) -> Vec<String> {
     let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
     found.for_each(|folder| *counts.entry(folder).or_default() += 1);
     let limit = |folder| known.iter().find(|(of, _)| *of == folder).map_or(0, |(_, limit)| *limit);

@@ -97,7 +97,9 @@ impl Code {
                 at = import_tree(&tokens, at + 1, &[], is_public, &mut imports);
             } else if tokens[at].starts_with(is_word) {
                 let start = at;
-                while tokens.get(at + 1) == Some(&"::") && tokens.get(at + 2).is_some_and(|next| next.starts_with(is_word)) {
+                while tokens.get(at + 1) == Some(&"::")
+                    && tokens.get(at + 2).is_some_and(|next| next.starts_with(is_word))
+                {
                     at += 2;
                 }
                 let is_field = start > 0 && tokens[start - 1] == ".";
@@ -115,7 +117,8 @@ impl Code {
         let wanted = Self { text: path.to_owned() };
         let wanted = wanted.words();
         // The search in the text is much faster than splitting it.
-        wanted.iter().all(|word| self.text.contains(word)) && self.words().windows(wanted.len()).any(|seen| seen == wanted)
+        wanted.iter().all(|word| self.text.contains(word))
+            && self.words().windows(wanted.len()).any(|seen| seen == wanted)
     }
 
     /// Names of the modules that the source declares in files of their own.
@@ -283,6 +286,8 @@ mod tests { use std::fs; }
     assert_eq!(lengths, [("one".to_owned(), 1), ("three".to_owned(), 4)]);
     assert_eq!(code.modules(), ["six"]);
     assert!(code.declared().contains("three") && !code.declared().contains("five"));
-    assert!(code.mentions("fs") && code.mentions("four::five") && !code.mentions("four::fi") && !code.mentions("five!"));
+    assert!(
+        code.mentions("fs") && code.mentions("four::five") && !code.mentions("four::fi") && !code.mentions("five!")
+    );
     assert!(!code.without_tests().mentions("fs"));
 }

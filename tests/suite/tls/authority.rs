@@ -85,7 +85,10 @@ pub(super) struct Caller(pub(super) ClientConfig);
 impl Caller {
     /// The handshake is done with the first read or write.
     pub(super) fn connect(&self, address: SocketAddr) -> io::Result<Connection> {
-        Ok(StreamOwned::new(ClientConnection::new(Arc::new(self.0.clone()), address.ip().into()).unwrap(), connect(address)?))
+        Ok(StreamOwned::new(
+            ClientConnection::new(Arc::new(self.0.clone()), address.ip().into()).unwrap(),
+            connect(address)?,
+        ))
     }
 
     /// Sends a request on a new connection.
@@ -113,6 +116,8 @@ impl Caller {
 
     pub(super) fn metric(&self, address: SocketAddr, series: &str) -> u64 {
         let page = self.must(address, &Request::get("/metrics")).text();
-        page.lines().find_map(|line| line.strip_prefix(series)?.trim().parse().ok()).unwrap_or_else(|| panic!("no {series}"))
+        page.lines()
+            .find_map(|line| line.strip_prefix(series)?.trim().parse().ok())
+            .unwrap_or_else(|| panic!("no {series}"))
     }
 }

@@ -32,7 +32,8 @@ fn running(mut nodes: Nodes, count: u8, folder: &Path, authority: &Authority) ->
     nodes
 }
 
-/// Three nodes replicate by copying and forward both ways. After all files are replaced, a node that knows only the new authority is back.
+/// Three nodes replicate by copying and forward both ways. After all files are replaced, a node that knows only the new
+/// authority is back.
 #[test]
 fn nodes_replicate_and_forward() {
     let folder = tempfile::tempdir().unwrap();
@@ -42,12 +43,15 @@ fn nodes_replicate_and_forward() {
     let leader = load::leader(nodes.at, 1, "t", 0).unwrap();
     let other = leader % 3 + 1;
     let value = "x".repeat(900_000);
-    let written = nodes.at.call(other, "POST", "/v1/topics/t/records", &json!({"records": [{"value": value}]})).unwrap();
+    let written =
+        nodes.at.call(other, "POST", "/v1/topics/t/records", &json!({"records": [{"value": value}]})).unwrap();
     assert_eq!(written.status, 200, "{}", written.text());
     let read = nodes.at.call(other, "GET", "/v1/topics/t/partitions/0/records?offset=0", &Value::Null).unwrap();
     assert!(read.json()["records"][0]["value"] == value);
     assert!(metric(nodes.at.client(other), "tidegate_forwarded_calls_total").unwrap() >= 1.0);
-    let sent = |path| metric(nodes.at.client(leader), &format!("tidegate_replication_sent_bytes_total{{path=\"{path}\"}}")).unwrap();
+    let sent = |path| {
+        metric(nodes.at.client(leader), &format!("tidegate_replication_sent_bytes_total{{path=\"{path}\"}}")).unwrap()
+    };
     assert!(sent("sendfile") < 1.0 && sent("copy") > 1_800_000.0, "{} {}", sent("sendfile"), sent("copy"));
 
     let next = Authority::new("next");
@@ -57,11 +61,14 @@ fn nodes_replicate_and_forward() {
         nodes.logs(node, "TLS files reloaded").unwrap();
     }
     nodes.kill(leader).unwrap();
-    nodes.shows(other, "/v1/topics/t/partitions/0/records?offset=0", |read| read["records"][0]["value"] == value).unwrap();
+    nodes
+        .shows(other, "/v1/topics/t/partitions/0/records?offset=0", |read| read["records"][0]["value"] == value)
+        .unwrap();
     nodes.start_all().unwrap();
 }
 
-/// A node ends, and says why, if it has no TLS, a foreign authority or another secret, or if the other side has another name or no TLS.
+/// A node ends, and says why, if it has no TLS, a foreign authority or another secret, or if the other side has another
+/// name or no TLS.
 #[test]
 fn strangers_are_refused() {
     let folder = tempfile::tempdir().unwrap();
@@ -106,17 +113,22 @@ fn the_client_calls_leaders_with_https() {
     }
     let at = nodes.at;
     let caller = authority.caller(None);
-    let is_ready = |node| caller.send(at.client(node), &Request::get("/readyz")).is_ok_and(|answer| answer.status == 200);
+    let is_ready =
+        |node| caller.send(at.client(node), &Request::get("/readyz")).is_ok_and(|answer| answer.status == 200);
     until("both nodes are ready", || is_ready(1) && is_ready(2));
-    let topic = caller.must(at.client(1), &Request::json("/v1/topics", r#"{"name":"t","partitions":2,"replication_factor":1}"#)).json();
+    let topic = caller
+        .must(at.client(1), &Request::json("/v1/topics", r#"{"name":"t","partitions":2,"replication_factor":1}"#))
+        .json();
     assert_ne!(topic["partitions"][0]["leader"], topic["partitions"][1]["leader"], "{topic}");
     tokio::runtime::Runtime::new().unwrap().block_on(async {
-        let client = Client::builder(&format!("https://{}", at.client(1))).authorities(authority.pem()).build().unwrap();
+        let client =
+            Client::builder(&format!("https://{}", at.client(1))).authorities(authority.pem()).build().unwrap();
         let producer = client.producer().build().unwrap();
         for partition in [0, 1] {
             producer.send_to("t", partition, NewRecord::text("v")).await.unwrap().await.unwrap();
         }
     });
-    let produces = |node| caller.metric(at.client(node), "tidegate_requests_total{api=\"produceBatches\",code=\"200\"}");
+    let produces =
+        |node| caller.metric(at.client(node), "tidegate_requests_total{api=\"produceBatches\",code=\"200\"}");
     assert_eq!([1, 2].map(produces), [1, 1]);
 }

@@ -40,7 +40,10 @@ impl Site {
     fn asking(auth: &str, clients: &Authority, keys: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let file = put(folder.path(), "ca.pem", &clients.pem());
-        Self::in_folder(folder, &[&[format!("tls.client.auth={auth}").as_str(), &format!("tls.client.ca.file={file}")], keys].concat())
+        Self::in_folder(
+            folder,
+            &[&[format!("tls.client.auth={auth}").as_str(), &format!("tls.client.ca.file={file}")], keys].concat(),
+        )
     }
 
     fn in_folder(folder: TempDir, keys: &[&str]) -> Self {
@@ -74,17 +77,25 @@ fn get(connection: &mut Connection, target: &str) -> http::Answer {
     read_answer(connection, false).unwrap()
 }
 
-/// Writes 18 MB, more than the sockets hold, on a node without TLS. Returns the batches as it sends them with `sendfile`.
+/// Writes 18 MB, more than the sockets hold, on a node without TLS. Returns the batches as it sends them with
+/// `sendfile`.
 fn plain_batches(data: &Path) -> Vec<u8> {
     let node = Process::start(data).unwrap();
     assert_eq!(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap().status, 201);
     for n in 0..20 {
-        let value: Vec<u8> = (0..900_000).map(|i| u8::try_from((i * 7 + n * 13 + i / 251) % 255 + 1).unwrap()).collect();
-        let request = Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/octet-stream").body(value);
+        let value: Vec<u8> =
+            (0..900_000).map(|i| u8::try_from((i * 7 + n * 13 + i / 251) % 255 + 1).unwrap()).collect();
+        let request =
+            Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/octet-stream").body(value);
         assert_eq!(request.send(node.address()).unwrap().status, 200);
     }
     let batches = http::get(node.address(), BATCHES).unwrap().body;
-    http::await_metric(node.address(), "tidegate_fetch_bytes_total{path=\"sendfile\"}", batches.len().try_into().unwrap()).unwrap();
+    http::await_metric(
+        node.address(),
+        "tidegate_fetch_bytes_total{path=\"sendfile\"}",
+        batches.len().try_into().unwrap(),
+    )
+    .unwrap();
     node.terminate().unwrap();
     node.wait().unwrap();
     batches
@@ -122,7 +133,8 @@ fn batches_equal_the_plain_read() {
 fn sockets_work() {
     let Site { node, at, caller, folder: _folder, .. } = Site::new(&[]);
     caller.must(at, &Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#));
-    let request = ClientRequestBuilder::new(format!("wss://{at}/v1/ws").parse().unwrap()).with_sub_protocol("tidegate.v1.json");
+    let request =
+        ClientRequestBuilder::new(format!("wss://{at}/v1/ws").parse().unwrap()).with_sub_protocol("tidegate.v1.json");
     let (mut socket, _) = client(request, caller.connect(at).unwrap()).unwrap();
     let subscribe = json!({"op": "subscribe", "id": 1, "sub": 1, "topic": "t", "from": {"at": "earliest"}});
     for frame in [json!({"op": "hello"}), subscribe] {
@@ -131,7 +143,8 @@ fn sockets_work() {
     // The value needs two records of TLS.
     let value = "x".repeat(20_000);
     caller.must(at, &Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string()));
-    let mut frames = std::iter::repeat_with(|| serde_json::from_slice::<Value>(&socket.read().unwrap().into_data()).unwrap());
+    let mut frames =
+        std::iter::repeat_with(|| serde_json::from_slice::<Value>(&socket.read().unwrap().into_data()).unwrap());
     let frame = frames.find(|frame| frame["op"] == "records" || frame["op"] == "error").unwrap();
     assert!(frame["records"][0]["value"] == value, "{frame}");
     node.terminate().unwrap();
@@ -204,7 +217,8 @@ fn certificates_are_reloaded() {
     assert_eq!(get(&mut old, "/livez").status, 200);
 }
 
-/// A certificate that is sent must be valid. Only `required` refuses clients without one. A new authority replaces the old one.
+/// A certificate that is sent must be valid. Only `required` refuses clients without one. A new authority replaces the
+/// old one.
 #[test]
 fn certificates_of_clients() {
     let clients = Authority::new("clients");
@@ -228,7 +242,8 @@ fn certificates_of_clients() {
     }
 }
 
-/// The subject of a certificate is a principal, which ACLs apply to. A client without a subject or a certificate is nobody.
+/// The subject of a certificate is a principal, which ACLs apply to. A client without a subject or a certificate is
+/// nobody.
 #[test]
 fn subjects_are_principals() {
     let clients = Authority::new("clients");
@@ -251,12 +266,18 @@ fn subjects_are_principals() {
     }
 
     let key = std::fs::read_to_string(site.folder.path().join("data/admin.token")).unwrap();
-    let as_admin = |request: Request| site.caller.must(at, &request.header("authorization", format!("Bearer {}", key.trim())));
+    let as_admin =
+        |request: Request| site.caller.must(at, &request.header("authorization", format!("Bearer {}", key.trim())));
     as_admin(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#));
-    let produce = |caller: &Caller| caller.send(at, &Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#)).unwrap().status;
+    let produce = |caller: &Caller| {
+        caller.send(at, &Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#)).unwrap().status
+    };
     assert_eq!(produce(&app), 403);
-    let grant = json!({"grant": [{"template": "producer", "principal": "User:CN=app,O=Example", "topic": {"name": "t"}}]});
-    as_admin(Request::new("PATCH", "/v1/security/acls").header("content-type", "application/json").body(grant.to_string()));
+    let grant =
+        json!({"grant": [{"template": "producer", "principal": "User:CN=app,O=Example", "topic": {"name": "t"}}]});
+    as_admin(
+        Request::new("PATCH", "/v1/security/acls").header("content-type", "application/json").body(grant.to_string()),
+    );
     assert_eq!((produce(&app), produce(&lookalike)), (200, 403));
 }
 
@@ -289,14 +310,26 @@ fn wrong_files_are_start_errors() {
         ("certificate=good.pem key=good.key client.ca=ca.pem", "client.ca", "it needs tls.client.auth"),
         ("peer.certificate=good.pem peer.key=good.key", "peer.certificate", "it needs tls.peer.ca.file"),
         ("peer.certificate=good.pem peer.key=good.key peer.ca=good.key", "peer.ca", "it has no certificate in PEM"),
-        ("peer.certificate=good.pem peer.key=good.key peer.ca=foreign.pem", "peer.certificate", "other nodes would refuse it"),
-        ("peer.certificate=server.pem peer.key=server.key peer.ca=ca.pem", "peer.certificate", "other nodes would refuse it"),
+        (
+            "peer.certificate=good.pem peer.key=good.key peer.ca=foreign.pem",
+            "peer.certificate",
+            "other nodes would refuse it",
+        ),
+        (
+            "peer.certificate=server.pem peer.key=server.key peer.ca=ca.pem",
+            "peer.certificate",
+            "other nodes would refuse it",
+        ),
     ] {
-        let set = |pair: &str| format!("--set=tls.{}", pair.replace('=', &format!(".file={}/", folder.path().display())));
+        let set =
+            |pair: &str| format!("--set=tls.{}", pair.replace('=', &format!(".file={}/", folder.path().display())));
         let keys: Vec<_> = keys.split(' ').map(set).collect();
         let arguments: Vec<_> = ["config", "check"].into_iter().chain(keys.iter().map(String::as_str)).collect();
         let (code, _, error) = process::run(&arguments).unwrap();
-        assert!(code != Some(0) && error.contains(&format!("tls.{key}.file: ")) && error.contains(reason), "{keys:?}: {error}");
+        assert!(
+            code != Some(0) && error.contains(&format!("tls.{key}.file: ")) && error.contains(reason),
+            "{keys:?}: {error}"
+        );
         assert!(!error.contains(good.key.lines().nth(1).unwrap()));
     }
     let (_, _, error) = process::run(&["config", "check", "--set", "tls.client.auth=required"]).unwrap();

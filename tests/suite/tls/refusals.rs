@@ -26,7 +26,8 @@ fn error_of_command(site: &Site, identity: &Identity) -> String {
     let authority = put(site.folder.path(), "servers.pem", &site.authority.pem());
     let own = put(site.folder.path(), "app.pem", &format!("{}{}", identity.certificate, identity.key));
     let (_, _, errors) =
-        process::run(&["whoami", "--server", &format!("https://{}", site.at), "--ca", &authority, "--cert", &own]).unwrap();
+        process::run(&["whoami", "--server", &format!("https://{}", site.at), "--ca", &authority, "--cert", &own])
+            .unwrap();
     errors
 }
 
@@ -35,11 +36,14 @@ fn error_of_command(site: &Site, identity: &Identity) -> String {
 fn certificates() {
     let clients = Authority::new("clients");
     let site = Site::asking("required", &clients, &[]);
-    let for_servers = clients.sign("app", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+    let for_servers =
+        clients.sign("app", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
     let expired = clients.sign("app", |params| params.not_after = date_time_ymd(2020, 1, 1));
     let foreign = Authority::new("foreign").sign("app", |_| {});
 
-    for (identity, reason) in [(for_servers, "clientAuth"), (expired, "it has expired"), (foreign, "no authority that the server trusts")] {
+    for (identity, reason) in
+        [(for_servers, "clientAuth"), (expired, "it has expired"), (foreign, "no authority that the server trusts")]
+    {
         assert!(!site.caller.is_accepted(site.at));
         assert!(!site.authority.caller(Some(&identity)).is_accepted(site.at));
         let error = error_of_command(&site, &identity);
@@ -47,7 +51,12 @@ fn certificates() {
     }
     has_logged_once(
         site.node,
-        ["has sent no certificate", "for client authentication", "127.0.0.1 is refused: it has expired", "no trusted authority"],
+        [
+            "has sent no certificate",
+            "for client authentication",
+            "127.0.0.1 is refused: it has expired",
+            "no trusted authority",
+        ],
     );
 }
 
@@ -60,7 +69,8 @@ fn version_1() {
     let mut der = CertificateDer::from_pem_slice(identity.certificate.as_bytes()).unwrap().to_vec();
     let version = memchr::memmem::find(&der, &VERSION_3).unwrap() + VERSION_3.len() - 1;
     der[version] = 0;
-    identity.certificate = format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der));
+    identity.certificate =
+        format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", STANDARD.encode(der));
 
     let error = error_of_command(&site, &identity);
     assert!(error.contains("it has X.509 version 1; sign it with an extension"), "{error}");
@@ -70,12 +80,17 @@ fn version_1() {
 #[test]
 fn origins_and_hosts() {
     let node = Guarded::start(&["--set", "cors.origins=https://listed.example"]).unwrap();
-    let from = |method: &str, name: &str| Request::new(method, "/v1/topics").header("origin", format!("https://{name}.example"));
+    let from = |method: &str, name: &str| {
+        Request::new(method, "/v1/topics").header("origin", format!("https://{name}.example"))
+    };
     let cases = [
         (from("POST", "writes"), r#"cors.origins does not list its origin "https://writes.example""#),
         (from("GET", "reads"), "https://reads.example"),
         (from("OPTIONS", "asks").header("access-control-request-method", "POST"), "https://asks.example"),
-        (from("GET", "listed").header("cookie", format!("tidegate_session={}", node.admin.token)), "auth.cookie.origins does not list"),
+        (
+            from("GET", "listed").header("cookie", format!("tidegate_session={}", node.admin.token)),
+            "auth.cookie.origins does not list",
+        ),
         (from("GET", "listed"), "https://listed.example"),
         (Request::get("/v1/topics").host("other.example"), "other.example is not a known name"),
     ];

@@ -1,7 +1,8 @@
 //! Batches that keep their offsets: copies from another log, as a restore writes them.
 //!
-//! Compaction leaves gaps: records are missing within a batch, and whole batches are missing between two others. A new log must have no
-//! gaps between its batches: no CRC covers offsets, so a gap there counts as damage. Therefore a batch without records fills each gap.
+//! Compaction leaves gaps: records are missing within a batch, and whole batches are missing between two others. A new
+//! log must have no gaps between its batches: no CRC covers offsets, so a gap there counts as damage. Therefore a batch
+//! without records fills each gap.
 
 use super::error::BatchError;
 use super::header::BatchHeader;
@@ -18,8 +19,8 @@ const NO_TIMESTAMP: i64 = -1;
 pub const COPIED_OFFSETS_MAX: u64 = i32::MAX as u64;
 
 impl StoredBatch {
-    /// A batch without records that covers the offsets from `first` to `last`; `None` if `last` is before `first`, or 2³¹ or more offsets
-    /// after it.
+    /// A batch without records that covers the offsets from `first` to `last`; `None` if `last` is before `first`, or
+    /// 2³¹ or more offsets after it.
     pub fn without_records(first: Offset, last: Offset) -> Option<Self> {
         let RecordBatch { header, bytes, .. } = filler(first, last, NO_TIMESTAMP)?;
         Some(Self { header, bytes })
@@ -27,15 +28,23 @@ impl StoredBatch {
 
     /// Whether both batches hold the same records at the same offsets. Producer and leader epoch may differ.
     pub fn is_copy_of(&self, other: &Self) -> bool {
-        let compared = |header: &BatchHeader| BatchHeader { length: 0, leader_epoch: 0, crc: 0, ..header.with_producer(None) };
-        compared(&self.header) == compared(&other.header) && self.bytes.get(BATCH_HEADER_BYTES..) == other.bytes.get(BATCH_HEADER_BYTES..)
+        let compared =
+            |header: &BatchHeader| BatchHeader { length: 0, leader_epoch: 0, crc: 0, ..header.with_producer(None) };
+        compared(&self.header) == compared(&other.header)
+            && self.bytes.get(BATCH_HEADER_BYTES..) == other.bytes.get(BATCH_HEADER_BYTES..)
     }
 }
 
 impl SequencedBatch {
-    /// A batch without records that covers the offsets from `first` to `last`, written in `epoch`. It has the producer of the batch that it
-    /// replaces, if there is one. `None` if `last` is before `first`, or 2³¹ or more offsets after it.
-    pub fn without_records(first: Offset, last: Offset, epoch: LeaderEpoch, replaced: Option<&BatchHeader>) -> Option<Self> {
+    /// A batch without records that covers the offsets from `first` to `last`, written in `epoch`. It has the producer
+    /// of the batch that it replaces, if there is one. `None` if `last` is before `first`, or 2³¹ or more offsets after
+    /// it.
+    pub fn without_records(
+        first: Offset,
+        last: Offset,
+        epoch: LeaderEpoch,
+        replaced: Option<&BatchHeader>,
+    ) -> Option<Self> {
         let batch = filler(first, last, NO_TIMESTAMP)?;
         let producer = replaced.and_then(BatchHeader::producer);
         let batch = if let Some(producer) = producer { batch.with_producer(producer) } else { batch };
@@ -44,12 +53,16 @@ impl SequencedBatch {
 }
 
 impl RecordBatch {
-    /// Checks a batch from another log that is to be written at the same offsets: CRC, lengths, ascending offsets, the largest timestamp
-    /// and bounds. Records may be missing. The result has no producer. `check` gets each record and may refuse it.
+    /// Checks a batch from another log that is to be written at the same offsets: CRC, lengths, ascending offsets, the
+    /// largest timestamp and bounds. Records may be missing. The result has no producer. `check` gets each record and
+    /// may refuse it.
     ///
     /// # Errors
     /// The first error in the format, or the first record that is refused.
-    pub fn validate_copy(batch: &StoredBatch, mut check: impl FnMut(&Record<'_>) -> Result<(), &'static str>) -> Result<Self, BatchError> {
+    pub fn validate_copy(
+        batch: &StoredBatch,
+        mut check: impl FnMut(&Record<'_>) -> Result<(), &'static str>,
+    ) -> Result<Self, BatchError> {
         let header = batch.header;
         batch.verify()?;
         header.check_client_attributes()?;
@@ -100,7 +113,8 @@ fn check_timestamp(record: &Record<'_>) -> Result<(), &'static str> {
     if is_valid { Ok(()) } else { Err("its timestamp is out of range") }
 }
 
-/// Makes the copies contiguous from `expected` on: batches without records fill the gaps before, between and after them.
+/// Makes the copies contiguous from `expected` on: batches without records fill the gaps before, between and after
+/// them.
 ///
 /// # Errors
 /// [`BatchError::Rule`] if a batch overlaps the previous one or begins before `expected`; if the copies span more than
@@ -113,17 +127,26 @@ pub fn chain_copies(expected: Offset, copies: Vec<RecordBatch>) -> Result<Vec<Re
     for copy in copies {
         let first = copy.header.first_offset();
         if first < end {
-            return Err(BatchError::Rule("a batch begins before expected_offset, or before the end of the batch before it"));
+            return Err(BatchError::Rule(
+                "a batch begins before expected_offset, or before the end of the batch before it",
+            ));
         }
-        let after = copy.header.last_offset().checked_add(1).ok_or(BatchError::Rule("no offset would be left after the batch"))?;
+        let after = copy
+            .header
+            .last_offset()
+            .checked_add(1)
+            .ok_or(BatchError::Rule("no offset would be left after the batch"))?;
         if after.since(expected) > COPIED_OFFSETS_MAX {
-            return Err(BatchError::Rule("the batches end more than 2^31 - 1 offsets after expected_offset: fill that gap first"));
+            return Err(BatchError::Rule(
+                "the batches end more than 2^31 - 1 offsets after expected_offset: fill that gap first",
+            ));
         }
         end = after;
         if copy.header.record_count == 0 {
             continue;
         }
-        // The filler has the timestamp of the next batch, so it changes neither the age nor the largest timestamp of its segment.
+        // The filler has the timestamp of the next batch, so it changes neither the age nor the largest timestamp of
+        // its segment.
         chain.extend(filler_before(first, covered, copy.header.max_timestamp));
         chain.push(copy);
         covered = after;
@@ -183,8 +206,8 @@ mod tests {
     }
 
     proptest! {
-        /// A copy of a compacted log has the same records with the same offsets, timestamps, keys, headers and encodings, and its batches
-        /// cover every offset.
+        /// A copy of a compacted log has the same records with the same offsets, timestamps, keys, headers and
+        /// encodings, and its batches cover every offset.
         #[test]
         fn copies_keep_all_records(
             records in proptest::collection::vec(any_record(), 1..10),

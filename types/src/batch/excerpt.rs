@@ -1,4 +1,5 @@
-//! Batches of chosen records of a log, for readers. As after compaction, they can begin below their first record and have gaps.
+//! Batches of chosen records of a log, for readers. As after compaction, they can begin below their first record and
+//! have gaps.
 
 use super::builder::put_record;
 use super::header::BatchHeader;
@@ -18,7 +19,8 @@ pub struct Excerpt {
 }
 
 impl Excerpt {
-    /// Appends a record to `out`. Returns false and appends nothing if its offset or timestamp is too far from the base.
+    /// Appends a record to `out`. Returns false and appends nothing if its offset or timestamp is too far from the
+    /// base.
     pub fn put_record(self, out: &mut Vec<u8>, record: &Record<'_>) -> bool {
         let offset_delta = i32::try_from(record.offset.since(self.base_offset)).ok();
         let timestamp_delta = record.timestamp.millis().checked_sub(self.base_timestamp.millis());
@@ -32,11 +34,13 @@ impl Excerpt {
         true
     }
 
-    /// Appends an uncompressed batch to `out`. `encoded` comes from [`Excerpt::put_record`], and `records` describes each record in it.
+    /// Appends an uncompressed batch to `out`. `encoded` comes from [`Excerpt::put_record`], and `records` describes
+    /// each record in it.
     pub fn put_batch(self, out: &mut Vec<u8>, encoded: &[u8], records: impl Iterator<Item = (Offset, Timestamp)>) {
         let base_offset = self.base_offset.to_i64();
         let base_timestamp = self.base_timestamp.millis();
-        let mut header = BatchHeader { base_offset, base_timestamp, max_timestamp: i64::MIN, record_count: 0, ..BatchHeader::EMPTY };
+        let mut header =
+            BatchHeader { base_offset, base_timestamp, max_timestamp: i64::MIN, record_count: 0, ..BatchHeader::EMPTY };
         for (offset, timestamp) in records {
             header.record_count += 1;
             header.last_offset_delta = i32::try_from(offset.since(self.base_offset)).unwrap_or(i32::MAX);

@@ -73,8 +73,8 @@ impl BatchHeader {
 
     /// Reads the header at the front of `buf`, which may end before the batch does.
     ///
-    /// Checks the magic byte, the bounds of the length, that deltas and counts are not negative, that offsets are below 2⁵³, and that the
-    /// codec is known. Does not check the CRC.
+    /// Checks the magic byte, the bounds of the length, that deltas and counts are not negative, that offsets are below
+    /// 2⁵³, and that the codec is known. Does not check the CRC.
     ///
     /// # Errors
     /// [`BatchError::Truncated`] if `buf` has fewer than 61 bytes; else the first check that fails.
@@ -116,7 +116,8 @@ impl BatchHeader {
         Ok(header)
     }
 
-    /// Completes the batch in `bytes`: writes this header over its first 61 bytes, with the length and the CRC of `bytes`.
+    /// Completes the batch in `bytes`: writes this header over its first 61 bytes, with the length and the CRC of
+    /// `bytes`.
     pub(super) fn write_to(mut self, bytes: &mut [u8]) -> Self {
         assert!(bytes.len() <= limits::BATCH_BYTES_MAX, "a batch is not larger than the request that it comes from");
         self.length = i32::try_from(bytes.len() - LENGTH_OVERHEAD).unwrap_or(i32::MAX);

@@ -6,9 +6,9 @@
 //!                               └────────────── CRC-32C covers from 21 to the end ──────────────────────┘
 //! ```
 //!
-//! The CRC covers neither the offset nor the leader epoch. The log therefore sets them without reading a record: a [`RecordBatch`]
-//! (checked, complete) becomes a [`SequencedBatch`] (with its offsets). Source: `DefaultRecordBatch.java` and `DefaultRecord.java` of
-//! Apache Kafka.
+//! The CRC covers neither the offset nor the leader epoch. The log therefore sets them without reading a record: a
+//! [`RecordBatch`] (checked, complete) becomes a [`SequencedBatch`] (with its offsets). Source:
+//! `DefaultRecordBatch.java` and `DefaultRecord.java` of Apache Kafka.
 
 mod builder;
 mod copied;

@@ -30,7 +30,8 @@ impl RecordBatch {
         Self { header, bytes: bytes.into(), keeps_offset: false }
     }
 
-    /// Takes a batch that another node of the cluster has checked or built. `keeps_offset` says that it is a copy from another log.
+    /// Takes a batch that another node of the cluster has checked or built. `keeps_offset` says that it is a copy from
+    /// another log.
     ///
     /// # Errors
     /// [`BatchError::Crc`] if the bytes have changed since.
@@ -85,10 +86,15 @@ impl RecordBatch {
     }
 
     fn with_header(self, header: BatchHeader) -> Self {
-        if header == self.header { self } else { Self { keeps_offset: self.keeps_offset, ..Self::new(header, self.bytes.into()) } }
+        if header == self.header {
+            self
+        } else {
+            Self { keeps_offset: self.keeps_offset, ..Self::new(header, self.bytes.into()) }
+        }
     }
 
-    /// The same records, compressed with `codec`. The batch stays as it is if it would become larger than `bytes_max`, and if it is a copy.
+    /// The same records, compressed with `codec`. The batch stays as it is if it would become larger than `bytes_max`,
+    /// and if it is a copy.
     ///
     /// # Errors
     /// The codec's.
@@ -109,18 +115,21 @@ impl RecordBatch {
         Ok(Self::new(BatchHeader { attributes, ..self.header }, bytes))
     }
 
-    /// The same records with the time of writing as their timestamps (`message.timestamp.type=LogAppendTime`). A copy keeps its timestamps.
+    /// The same records with the time of writing as their timestamps (`message.timestamp.type=LogAppendTime`). A copy
+    /// keeps its timestamps.
     #[must_use]
     pub fn with_append_time(self, now: Timestamp) -> Self {
         if self.keeps_offset { self } else { Self::new(self.header.with_append_time(now.millis()), self.bytes.into()) }
     }
 
-    /// The bytes as a client sends them. Where the log sets offset and leader epoch, they are zero, or as the client has sent them.
+    /// The bytes as a client sends them. Where the log sets offset and leader epoch, they are zero, or as the client
+    /// has sent them.
     pub fn into_bytes(self) -> Bytes {
         self.bytes
     }
 
-    /// Sets the offset of the first record and the leader epoch. `None` if the last offset would be beyond [`Offset::MAX`].
+    /// Sets the offset of the first record and the leader epoch. `None` if the last offset would be beyond
+    /// [`Offset::MAX`].
     pub fn sequence(self, base: Offset, epoch: LeaderEpoch) -> Option<SequencedBatch> {
         base.checked_add(u64::from(self.header.last_offset_delta.unsigned_abs()))?;
         let header = BatchHeader { base_offset: base.to_i64(), leader_epoch: epoch.get(), ..self.header };

@@ -1,9 +1,9 @@
 //! Compacting a batch: it keeps some of its records, at their offsets and with their timestamps.
 //!
-//! First and last offset, leader epoch, producer, codec and timestamp type stay. Record count, base and largest timestamp, and CRC change.
-//! A batch that keeps a tombstone gets a *delete horizon*, the time from which its tombstones may be removed: bit 6 of the attributes says
-//! that the base timestamp is that horizon, and the records' deltas are relative to it. The horizon is set once, and goes with the batch's
-//! last tombstone.
+//! First and last offset, leader epoch, producer, codec and timestamp type stay. Record count, base and largest
+//! timestamp, and CRC change. A batch that keeps a tombstone gets a *delete horizon*, the time from which its
+//! tombstones may be removed: bit 6 of the attributes says that the base timestamp is that horizon, and the records'
+//! deltas are relative to it. The horizon is set once, and goes with the batch's last tombstone.
 
 use super::builder::put_record;
 use super::error::BatchError;
@@ -44,13 +44,15 @@ struct Kept {
 }
 
 impl StoredBatch {
-    /// Removes the records for which `keep` returns false. If a tombstone stays and the batch has no delete horizon yet, it gets `horizon`.
+    /// Removes the records for which `keep` returns false. If a tombstone stays and the batch has no delete horizon
+    /// yet, it gets `horizon`.
     ///
-    /// If the horizon would make the batch or its decompressed records larger than the limits, it is not set. The tombstones then stay for
-    /// good.
+    /// If the horizon would make the batch or its decompressed records larger than the limits, it is not set. The
+    /// tombstones then stay for good.
     ///
     /// # Errors
-    /// [`BatchError::Compression`], [`BatchError::Record`] and [`BatchError::Header`] if the batch is malformed. The CRC is not checked.
+    /// [`BatchError::Compression`], [`BatchError::Record`] and [`BatchError::Header`] if the batch is malformed. The
+    /// CRC is not checked.
     pub fn retain(&self, horizon: Timestamp, keep: impl FnMut(&Record<'_>) -> bool) -> Result<Retained, BatchError> {
         let records = self.records()?;
         let kept = self.choose(&records.data, keep)?;
@@ -66,7 +68,8 @@ impl StoredBatch {
         if let Some(batch) = self.rewrite(&records.data, &kept, wanted)? {
             return Ok(Retained::Rewritten(batch));
         }
-        let without = if is_whole { None } else { self.rewrite(&records.data, &kept, known.filter(|_| kept.has_tombstone))? };
+        let without =
+            if is_whole { None } else { self.rewrite(&records.data, &kept, known.filter(|_| kept.has_tombstone))? };
         Ok(without.map_or(Retained::Whole, Retained::Rewritten))
     }
 
@@ -80,7 +83,8 @@ impl StoredBatch {
 
     fn choose(&self, data: &[u8], mut keep: impl FnMut(&Record<'_>) -> bool) -> Result<Kept, BatchError> {
         let header = &self.header;
-        let mut kept = Kept { stays: Vec::new(), count: 0, has_tombstone: false, first_timestamp: -1, max_timestamp: i64::MIN };
+        let mut kept =
+            Kept { stays: Vec::new(), count: 0, has_tombstone: false, first_timestamp: -1, max_timestamp: i64::MIN };
         let mut before = None;
         each_record(header, data, |index, raw| {
             let malformed = |reason| BatchError::Record { index, reason };
@@ -130,16 +134,22 @@ impl StoredBatch {
         }
         let packed = match header.codec() {
             Codec::None => records,
-            codec => codec.compress(&records).map_err(|error| CompressionError::Malformed { codec, detail: error.to_string() })?,
+            codec => codec
+                .compress(&records)
+                .map_err(|error| CompressionError::Malformed { codec, detail: error.to_string() })?,
         };
         if BATCH_HEADER_BYTES + packed.len() > limits::BATCH_BYTES_MAX {
             return Ok(None);
         }
         let mut bytes = vec![0; BATCH_HEADER_BYTES];
         bytes.extend_from_slice(&packed);
-        let attributes = header.attributes & !DELETE_HORIZON_BIT | if horizon.is_some() { DELETE_HORIZON_BIT } else { 0 };
+        let attributes =
+            header.attributes & !DELETE_HORIZON_BIT | if horizon.is_some() { DELETE_HORIZON_BIT } else { 0 };
         let max_timestamp = kept.max_timestamp;
-        Ok(Some(stored(BatchHeader { attributes, base_timestamp, max_timestamp, record_count: kept.count, ..*header }, bytes)))
+        Ok(Some(stored(
+            BatchHeader { attributes, base_timestamp, max_timestamp, record_count: kept.count, ..*header },
+            bytes,
+        )))
     }
 }
 
@@ -179,8 +189,9 @@ mod tests {
     }
 
     proptest! {
-        /// Kept records keep offset, timestamp, encoding, key, value and headers. The batch keeps its offsets and codec, and its timestamps
-        /// are right. It has a delete horizon exactly if it has a tombstone, and the horizon never changes.
+        /// Kept records keep offset, timestamp, encoding, key, value and headers. The batch keeps its offsets and
+        /// codec, and its timestamps are right. It has a delete horizon exactly if it has a tombstone, and the horizon
+        /// never changes.
         #[test]
         fn kept_records_do_not_change(
             records in proptest::collection::vec(any_record(), 1..12),
@@ -239,15 +250,19 @@ mod tests {
     #[test]
     fn a_full_batch_gets_no_horizon() {
         let value = vec![0; limits::BATCH_BYTES_MAX - 200];
-        let records = [(T0, 0, Some(b"k".to_vec()), Some(value), vec![]), (T0, 0, Some(b"removed".to_vec()), None, vec![])];
+        let records =
+            [(T0, 0, Some(b"k".to_vec()), Some(value), vec![]), (T0, 0, Some(b"removed".to_vec()), None, vec![])];
         let batch = batch_of(&records, Codec::None, None);
         assert!(matches!(batch.retain(HORIZON, |_| true).unwrap(), Retained::Rewritten(_)));
         let room = limits::BATCH_BYTES_MAX - batch.bytes().len();
         let value = vec![0; limits::BATCH_BYTES_MAX - 200 + room - 1];
-        let records = [(T0, 0, Some(b"k".to_vec()), Some(value), vec![]), (T0, 0, Some(b"removed".to_vec()), None, vec![])];
+        let records =
+            [(T0, 0, Some(b"k".to_vec()), Some(value), vec![]), (T0, 0, Some(b"removed".to_vec()), None, vec![])];
         let batch = batch_of(&records, Codec::None, None);
         assert!(matches!(batch.retain(HORIZON, |_| true).unwrap(), Retained::Whole));
-        let Retained::Rewritten(left) = batch.retain(HORIZON, |record| record.value.is_none()).unwrap() else { panic!("a record is lost") };
+        let Retained::Rewritten(left) = batch.retain(HORIZON, |record| record.value.is_none()).unwrap() else {
+            panic!("a record is lost")
+        };
         assert_eq!(left.header.delete_horizon(), Some(HORIZON));
     }
 }

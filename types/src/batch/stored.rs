@@ -36,7 +36,8 @@ impl StoredBatch {
     /// Takes the batch at the front of `bytes`, the body of a client's request. Does not check the CRC.
     ///
     /// # Errors
-    /// As [`StoredBatch::parse`]. Messages of Kafka's older formats, which can be shorter than a batch's header, are [`BatchError::Magic`].
+    /// As [`StoredBatch::parse`]. Messages of Kafka's older formats, which can be shorter than a batch's header, are
+    /// [`BatchError::Magic`].
     pub fn parse_sent(bytes: &Bytes) -> Result<Self, BatchError> {
         Self::parse(bytes).map_err(|error| match (error, bytes.get(MAGIC_AT)) {
             (BatchError::Truncated { .. }, Some(&magic @ 0..2)) => BatchError::Magic(magic),
@@ -72,8 +73,8 @@ impl StoredBatch {
     }
 }
 
-/// Iterates over batches that follow one another. Ends at the end of the bytes, at zeros (prepared space of a segment), or after the first
-/// error.
+/// Iterates over batches that follow one another. Ends at the end of the bytes, at zeros (prepared space of a segment),
+/// or after the first error.
 #[derive(Debug, Clone)]
 pub struct StoredBatches {
     rest: Bytes,
@@ -196,7 +197,8 @@ impl<'a> RawRecord<'a> {
         if !(0..=header.last_offset_delta).contains(&self.offset_delta) {
             return Err("its offset is outside the batch");
         }
-        let offset = Offset::from_i64(header.base_offset + i64::from(self.offset_delta)).ok_or("its offset is out of range")?;
+        let offset =
+            Offset::from_i64(header.base_offset + i64::from(self.offset_delta)).ok_or("its offset is out of range")?;
         let timestamp = if header.is_append_time() {
             header.max_timestamp
         } else {
@@ -213,7 +215,8 @@ impl<'a> RawRecord<'a> {
     }
 }
 
-/// Passes each record in `data`, the decompressed records of a batch with `header`, to `visit`, with its index in the batch.
+/// Passes each record in `data`, the decompressed records of a batch with `header`, to `visit`, with its index in the
+/// batch.
 pub(super) fn each_record<'a>(
     header: &BatchHeader,
     data: &'a [u8],

@@ -16,7 +16,12 @@ use crate::time::Timestamp;
 static LIMITS: LazyLock<Limits> = LazyLock::new(Limits::default);
 
 pub(super) fn unhex(hex: &str) -> Vec<u8> {
-    hex.as_bytes().as_chunks::<2>().0.iter().map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap()).collect()
+    hex.as_bytes()
+        .as_chunks::<2>()
+        .0
+        .iter()
+        .map(|pair| u8::from_str_radix(std::str::from_utf8(pair).unwrap(), 16).unwrap())
+        .collect()
 }
 
 pub(super) fn stored(bytes: Vec<u8>) -> StoredBatch {
@@ -38,8 +43,7 @@ const V1: &str = "00000000000000000000003a0000000002e99b8dd80000000000000000018b
 pub(super) const V2: &str = "000000000000006400000052000000030298bbee8f0000000000020000018bcfe568000000018bcfe568070000000000000fa000010000000a0000000314000000046b310476310018000a0201047632020268027810000e04046b330100";
 const COMMIT: &str = "0000000000000067000000420000000302a51ed46c0030000000000000018bcfe5680a0000018bcfe5680a0000000000000fa00001ffffffff000000012000000008000000010c00000000000700";
 const ABORT: &str = "0000000000000067000000420000000302512002240030000000000000018bcfe5680a0000018bcfe5680a0000000000000fa00001ffffffff000000012000000008000000000c00000000000700";
-pub(super) const EMPTY: &str =
-    "0000000000000064000000310000000302f7392749000000000002ffffffffffffffff0000018bcfe568070000000000000fa000010000000a00000000";
+pub(super) const EMPTY: &str = "0000000000000064000000310000000302f7392749000000000002ffffffffffffffff0000018bcfe568070000000000000fa000010000000a00000000";
 pub(super) const T0: i64 = 1_700_000_000_000;
 
 /// A built batch is byte for byte Kafka's. Another decoder has read these bytes.
@@ -72,7 +76,10 @@ fn golden_batches_read_back() {
     }
     let batch = stored(unhex(V2));
     let header = batch.header;
-    assert_eq!((header.leader_epoch, header.producer_id, header.producer_epoch, header.base_sequence), (3, 4000, 1, 10));
+    assert_eq!(
+        (header.leader_epoch, header.producer_id, header.producer_epoch, header.base_sequence),
+        (3, 4000, 1, 10)
+    );
     let records = batch.records().unwrap();
     let records: Vec<_> = records.iter().map(Result::unwrap).collect();
     let brief: Vec<_> = records.iter().map(|r| (r.offset.get(), r.timestamp.millis() - T0, r.key, r.value)).collect();
@@ -116,7 +123,8 @@ pub(super) fn owned(record: &Record<'_>) -> OwnedRecord {
 }
 
 proptest! {
-    /// Records are read as they were written, in order and at consecutive offsets, with every codec and for any split into sets.
+    /// Records are read as they were written, in order and at consecutive offsets, with every codec and for any split
+    /// into sets.
     #[test]
     fn in_equals_out(
         sets in proptest::collection::vec(proptest::collection::vec(any_record(), 1..6), 1..4),
@@ -196,17 +204,29 @@ fn contradictions_are_refused() {
         ("transactional bit", set(22, &[1 << 4]), ErrorCode::RecordRejected),
         ("delete horizon", set(22, &[1 << 6]), ErrorCode::RecordRejected),
         ("producer id alone", set(43, &7_i64.to_be_bytes()), ErrorCode::CorruptBatch),
-        ("producer id without a sequence", set(43, &[&7_i64.to_be_bytes()[..], &[0, 0]].concat()), ErrorCode::CorruptBatch),
-        ("producer id of a name", set(43, &[&(1_i64 << 61).to_be_bytes()[..], &[0; 6]].concat()), ErrorCode::RecordRejected),
-        ("producer id of a key", set(43, &[&(1_i64 << 62 | 5).to_be_bytes()[..], &[0; 6]].concat()), ErrorCode::RecordRejected),
+        (
+            "producer id without a sequence",
+            set(43, &[&7_i64.to_be_bytes()[..], &[0, 0]].concat()),
+            ErrorCode::CorruptBatch,
+        ),
+        (
+            "producer id of a name",
+            set(43, &[&(1_i64 << 61).to_be_bytes()[..], &[0; 6]].concat()),
+            ErrorCode::RecordRejected,
+        ),
+        (
+            "producer id of a key",
+            set(43, &[&(1_i64 << 62 | 5).to_be_bytes()[..], &[0; 6]].concat()),
+            ErrorCode::RecordRejected,
+        ),
         ("record attributes", set(62, &[4]), ErrorCode::RecordRejected),
     ] {
         assert_eq!(codes(&batch).code(), code, "{what}: {}", codes(&batch));
     }
 }
 
-/// Batches are accepted as other Kafka clients send them: a negative producer id means "none" whatever epoch and sequence follow, the base
-/// timestamp need not be that of the first record, and a wrong max timestamp is corrected.
+/// Batches are accepted as other Kafka clients send them: a negative producer id means "none" whatever epoch and
+/// sequence follow, the base timestamp need not be that of the first record, and a wrong max timestamp is corrected.
 #[test]
 fn batches_of_other_clients_are_accepted() {
     let mut builder = BatchBuilder::with_capacity(0);
@@ -238,7 +258,11 @@ fn batches_of_other_clients_are_accepted() {
             let written = stored(written(&accepted.sequence(Offset::ZERO, LeaderEpoch::ZERO).unwrap()));
             written.verify().unwrap();
             assert_eq!(written.header.max_timestamp, T0 + 5);
-            assert_eq!(written.bytes()[BATCH_HEADER_BYTES..], bytes[BATCH_HEADER_BYTES..], "the records stay as they are");
+            assert_eq!(
+                written.bytes()[BATCH_HEADER_BYTES..],
+                bytes[BATCH_HEADER_BYTES..],
+                "the records stay as they are"
+            );
         }
     }
 }
@@ -247,7 +271,8 @@ fn batches_of_other_clients_are_accepted() {
 #[test]
 fn all_refused_records_are_named() {
     let batch = |count: usize, is_keyed: fn(usize) -> bool| {
-        let records: Vec<_> = (0..count).map(|n| (T0, 0, is_keyed(n).then(|| b"k".to_vec()), None, Vec::new())).collect();
+        let records: Vec<_> =
+            (0..count).map(|n| (T0, 0, is_keyed(n).then(|| b"k".to_vec()), None, Vec::new())).collect();
         let mut builder = BatchBuilder::with_capacity(0);
         builder.push(&set_of(&records));
         builder.finish().bytes.to_vec()
@@ -262,7 +287,10 @@ fn all_refused_records_are_named() {
     assert_eq!(refused(batch(6, |n| n % 2 == 1)), [0, 2, 4]);
     assert_eq!(refused(batch(5_000, |n| n == 1)).len(), 1_000);
     let error = BatchError::Refused(vec![(3, "no"), (5, "never")]);
-    assert_eq!((error.to_string().as_str(), error.code()), ("2 records break rules; the first: record 3: no", ErrorCode::RecordRejected));
+    assert_eq!(
+        (error.to_string().as_str(), error.code()),
+        ("2 records break rules; the first: record 3: no", ErrorCode::RecordRejected)
+    );
 }
 
 /// A message of Kafka's older formats is recognised, even if it is shorter than a batch's header.

@@ -12,11 +12,13 @@ use crate::record::{Encoding, Record};
 const REFUSED_MAX: usize = 1_000;
 
 impl RecordBatch {
-    /// Checks the format of a client's batch to its last byte: CRC, lengths and offset deltas 0…n−1. Compressed records are decompressed
-    /// for it. `check` gets each record and may refuse it. Without `keeps_producer`, the result has no producer.
+    /// Checks the format of a client's batch to its last byte: CRC, lengths and offset deltas 0…n−1. Compressed records
+    /// are decompressed for it. `check` gets each record and may refuse it. Without `keeps_producer`, the result has no
+    /// producer.
     ///
-    /// As in Kafka, a negative producer id means that there is no producer, whatever epoch and sequence follow; the base timestamp need not
-    /// be that of the first record; and the result has the largest timestamp of the records, whatever the header says.
+    /// As in Kafka, a negative producer id means that there is no producer, whatever epoch and sequence follow; the
+    /// base timestamp need not be that of the first record; and the result has the largest timestamp of the records,
+    /// whatever the header says.
     ///
     /// # Errors
     /// The first error in the format; or [`BatchError::Refused`] with at most 1,000 records that break rules.

@@ -41,7 +41,9 @@ impl Cache {
 
     pub(super) fn insert(&mut self, token: Digest, entry: Arc<Entry>) {
         let caller = &entry.claims.caller;
-        let bytes = ENTRY_BYTES + caller.name.len() + caller.groups.iter().map(|group| GROUP_BYTES + group.len()).sum::<usize>();
+        let bytes = ENTRY_BYTES
+            + caller.name.len()
+            + caller.groups.iter().map(|group| GROUP_BYTES + group.len()).sum::<usize>();
         if self.young_bytes + bytes > GENERATION_BYTES_MAX {
             self.old = std::mem::take(&mut self.young);
             self.young_bytes = 0;

@@ -39,17 +39,24 @@ impl Claims {
         check_audience(payload, config)?;
         let skew = i64::try_from(config.clock_skew.as_millis()).unwrap_or(i64::MAX);
         let end = millis(&payload["exp"]).ok_or(JwtError::Invalid("the token has no valid end (exp)"))?;
-        let start = payload.get("nbf").map(|start| millis(start).ok_or(JwtError::Invalid("the token's start (nbf) is not a time")));
+        let start = payload
+            .get("nbf")
+            .map(|start| millis(start).ok_or(JwtError::Invalid("the token's start (nbf) is not a time")));
         let not_before = start.transpose()?.map(|start| Timestamp::from_millis(start.saturating_sub(skew)));
 
         let name = find(payload, &config.principal_claim).and_then(|claim| prefixed(claim, config));
         let name = name.ok_or(JwtError::Invalid("the token's principal claim is missing or not a valid name"))?;
         // Some providers let users enter any address.
-        if config.principal_claim == "email" && payload.get("email_verified").is_some_and(|is| *is != true && *is != "true") {
+        if config.principal_claim == "email"
+            && payload.get("email_verified").is_some_and(|is| *is != true && *is != "true")
+        {
             return Err(JwtError::Invalid("the token's email address is not verified"));
         }
         let groups = groups(payload, config)?;
-        Ok(Self { caller: Verified { name, groups, expires_at: Timestamp::from_millis(end.saturating_add(skew)) }, not_before })
+        Ok(Self {
+            caller: Verified { name, groups, expires_at: Timestamp::from_millis(end.saturating_add(skew)) },
+            not_before,
+        })
     }
 
     /// The caller, if the token is valid at the time `now`.
@@ -75,15 +82,19 @@ fn check_audience(payload: &Value, config: &IssuerConfig) -> Result<(), JwtError
     match find(payload, &config.audience_claim) {
         Some(claim) if is_own(claim) => Ok(()),
         Some(_) => Err(JwtError::Invalid("the token's audience claim is not this cluster")),
-        None => Err(JwtError::Invalid("the token has no audience (aud), or not the claim that the issuer's audience.claim names")),
+        None => Err(JwtError::Invalid(
+            "the token has no audience (aud), or not the claim that the issuer's audience.claim names",
+        )),
     }
 }
 
 /// Whether a token says that the claim at `path` has to be fetched from elsewhere.
 ///
-/// `_claim_names` is from OpenID Connect Core 1.0, 5.6.2. `hasgroups` is from the access token claims reference of Microsoft Entra.
+/// `_claim_names` is from OpenID Connect Core 1.0, 5.6.2. `hasgroups` is from the access token claims reference of
+/// Microsoft Entra.
 fn is_elsewhere(payload: &Value, path: &str) -> bool {
-    let contains_path = |name: &String| path.strip_prefix(name.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
+    let contains_path =
+        |name: &String| path.strip_prefix(name.as_str()).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
     let is_distributed = payload["_claim_names"].as_object().is_some_and(|names| names.keys().any(contains_path));
     let has_groups = payload.get("hasgroups").is_some_and(|has| *has != false && *has != "false");
     is_distributed || (path == "groups" && has_groups)
@@ -123,11 +134,14 @@ fn millis(claim: &Value) -> Option<i64> {
 
 /// Follows a path with dots. A name may contain dots itself, as `https://example.org/roles` does.
 fn find<'v>(object: &'v Value, path: &str) -> Option<&'v Value> {
-    object.get(path).or_else(|| path.match_indices('.').find_map(|(at, _)| find(object.get(&path[..at])?, &path[at + 1..])))
+    object
+        .get(path)
+        .or_else(|| path.match_indices('.').find_map(|(at, _)| find(object.get(&path[..at])?, &path[at + 1..])))
 }
 
 /// The prefix and the claim, if the claim can be a name. `*` means everybody in ACLs.
 fn prefixed(claim: &Value, config: &IssuerConfig) -> Option<String> {
-    let is_name = |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && *name != "*" && !name.contains(char::is_control);
+    let is_name =
+        |name: &&str| (1..=NAME_BYTES_MAX).contains(&name.len()) && *name != "*" && !name.contains(char::is_control);
     claim.as_str().filter(is_name).map(|name| format!("{}{name}", config.prefix))
 }

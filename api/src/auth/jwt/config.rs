@@ -55,7 +55,10 @@ impl IssuerConfig {
         for (at, config) in configs.iter().enumerate() {
             config.check_keys().map_err(|problem| format!("auth.jwt.{}.{problem}", config.name))?;
             if let Some(other) = configs[..at].iter().find(|other| other.issuer == config.issuer) {
-                return Err(format!("auth.jwt.{}.issuer: auth.jwt.{}.issuer has the same value", config.name, other.name));
+                return Err(format!(
+                    "auth.jwt.{}.issuer: auth.jwt.{}.issuer has the same value",
+                    config.name, other.name
+                ));
             }
         }
         Ok(())
@@ -72,12 +75,17 @@ impl IssuerConfig {
         if let Some((key, _)) = required.iter().find(|(_, is_missing)| *is_missing) {
             return Err(format!("{key}: this key needs a value"));
         }
-        let is_asymmetric = |name: &str| name.parse().is_ok_and(|algorithm: Algorithm| algorithm.family() != AlgorithmFamily::Hmac);
+        let is_asymmetric =
+            |name: &str| name.parse().is_ok_and(|algorithm: Algorithm| algorithm.family() != AlgorithmFamily::Hmac);
         if let Some(name) = self.algorithms.iter().find(|name| !is_asymmetric(name)) {
-            return Err(format!("algorithms: '{name}' is not one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA"));
+            return Err(format!(
+                "algorithms: '{name}' is not one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384, EdDSA"
+            ));
         }
         if self.prefix.len() > PREFIX_BYTES_MAX || self.prefix.contains(char::is_control) {
-            return Err(format!("principal.prefix: a prefix has at most {PREFIX_BYTES_MAX} bytes and no control characters"));
+            return Err(format!(
+                "principal.prefix: a prefix has at most {PREFIX_BYTES_MAX} bytes and no control characters"
+            ));
         }
         self.check_source()
     }
@@ -86,7 +94,9 @@ impl IssuerConfig {
     fn check_source(&self) -> Result<(), String> {
         if let Some(file) = &self.jwks_file {
             if self.jwks_uri.is_some() || self.token_file.is_some() || self.authorities.is_some() {
-                return Err("jwks.file: with a file of keys, jwks.uri, jwks.token.file and ca.file cannot be set".to_owned());
+                return Err(
+                    "jwks.file: with a file of keys, jwks.uri, jwks.token.file and ca.file cannot be set".to_owned()
+                );
             }
             return file.parse_now(key_set).map(drop).map_err(|problem| format!("jwks.file: {problem}"));
         }
@@ -120,7 +130,9 @@ impl IssuerConfig {
         let Some(pem) = &self.authorities else { return Ok(None) };
         let mut roots = RootCertStore::empty();
         for certificate in CertificateDer::pem_slice_iter(pem) {
-            roots.add(certificate.map_err(|error| format!("ca.file: {error}"))?).map_err(|error| format!("ca.file: {error}"))?;
+            roots
+                .add(certificate.map_err(|error| format!("ca.file: {error}"))?)
+                .map_err(|error| format!("ca.file: {error}"))?;
         }
         if roots.is_empty() {
             return Err("ca.file: the file has no certificate in PEM format".to_owned());

@@ -40,12 +40,12 @@ impl Fetcher {
     /// A sentence for the log.
     pub(super) async fn fetch(&self) -> Result<KeySet, String> {
         match self {
-            Self::File(file) => {
-                timeout(TIMEOUT, file.parse(key_set)).await.map_err(|_| format!("jwks.file was not read within {TIMEOUT:?}"))?
-            }
-            Self::Provider(provider) => {
-                timeout(TIMEOUT, provider.fetch()).await.map_err(|_| format!("the provider did not answer within {TIMEOUT:?}"))?
-            }
+            Self::File(file) => timeout(TIMEOUT, file.parse(key_set))
+                .await
+                .map_err(|_| format!("jwks.file was not read within {TIMEOUT:?}"))?,
+            Self::Provider(provider) => timeout(TIMEOUT, provider.fetch())
+                .await
+                .map_err(|_| format!("the provider did not answer within {TIMEOUT:?}"))?,
         }
     }
 }
@@ -62,12 +62,18 @@ pub(super) struct Provider {
 
 impl Provider {
     fn new(config: &IssuerConfig) -> Result<Self, String> {
-        let refuse = |error: &dyn Error| format!("auth.jwt.{}.ca.file: TLS cannot be set up: {}", config.name, with_causes(error));
+        let refuse = |error: &dyn Error| {
+            format!("auth.jwt.{}.ca.file: TLS cannot be set up: {}", config.name, with_causes(error))
+        };
         let url = config.first_url()?;
         let is_https = url.scheme() == "https";
         let tls = tls(config.roots()?, is_https).map_err(|error| refuse(&error))?;
         let follow = |attempt: Attempt<'_>| {
-            if attempt.url().scheme() == "https" && attempt.previous().len() <= REDIRECTS_MAX { attempt.follow() } else { attempt.stop() }
+            if attempt.url().scheme() == "https" && attempt.previous().len() <= REDIRECTS_MAX {
+                attempt.follow()
+            } else {
+                attempt.stop()
+            }
         };
         let mut http = reqwest::Client::builder()
             .http1_only()
@@ -81,7 +87,12 @@ impl Provider {
             http = http.no_proxy();
         }
         let discovered_issuer = config.jwks_uri.is_none().then(|| config.issuer.clone());
-        Ok(Self { token_file: config.token_file.clone(), http: http.build().map_err(|error| refuse(&error))?, url, discovered_issuer })
+        Ok(Self {
+            token_file: config.token_file.clone(),
+            http: http.build().map_err(|error| refuse(&error))?,
+            url,
+            discovered_issuer,
+        })
     }
 
     async fn fetch(&self) -> Result<KeySet, String> {
@@ -127,9 +138,15 @@ impl Provider {
 /// The URL of the keys in the discovery document of `issuer`.
 pub(super) fn jwks_uri(document: &Value, issuer: &str) -> Result<Url, String> {
     if document["issuer"] != issuer {
-        return Err(format!("the discovery document names the issuer {:.200}, not \"{issuer}\"", document["issuer"].to_string()));
+        return Err(format!(
+            "the discovery document names the issuer {:.200}, not \"{issuer}\"",
+            document["issuer"].to_string()
+        ));
     }
-    let uri = document["jwks_uri"].as_str().filter(|uri| uri.len() <= 2048).ok_or("the discovery document has no jwks_uri")?;
+    let uri = document["jwks_uri"]
+        .as_str()
+        .filter(|uri| uri.len() <= 2048)
+        .ok_or("the discovery document has no jwks_uri")?;
     safe_url(uri).map_err(|problem| format!("jwks_uri of the discovery document: {problem}"))
 }
 

@@ -39,16 +39,22 @@ impl Key {
     /// Returns `None` for a key of an unknown type, for another purpose, or with wrong sizes.
     fn parse(jwk: &Value) -> Option<Self> {
         let is_for_signatures = jwk.get("use").is_none_or(|purpose| purpose == "sig")
-            && jwk.get("key_ops").is_none_or(|operations| operations.as_array().is_some_and(|all| all.contains(&"verify".into())));
+            && jwk
+                .get("key_ops")
+                .is_none_or(|operations| operations.as_array().is_some_and(|all| all.contains(&"verify".into())));
         let bytes = |name: &str| URL_SAFE_NO_PAD.decode(jwk[name].as_str()?.trim_end_matches('=')).ok();
         // The library panics for a short Ed25519 key.
         let sized = |name: &str, size: usize| bytes(name).filter(|bytes| bytes.len() == size);
-        let point = |size: usize| Some(DecodingKey::from_ec_der(&[vec![4], sized("x", size)?, sized("y", size)?].concat()));
+        let point =
+            |size: usize| Some(DecodingKey::from_ec_der(&[vec![4], sized("x", size)?, sized("y", size)?].concat()));
         let (public, fitting) = match (jwk["kty"].as_str()?, jwk["crv"].as_str()) {
             ("RSA", _) => {
                 let modulus: Vec<u8> = bytes("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
                 let modulus = Some(modulus).filter(|modulus| MODULUS_BYTES.contains(&modulus.len()))?;
-                (DecodingKey::from_rsa_raw_components(&modulus, &bytes("e")?), AlgorithmFamily::Rsa.algorithms().to_vec())
+                (
+                    DecodingKey::from_rsa_raw_components(&modulus, &bytes("e")?),
+                    AlgorithmFamily::Rsa.algorithms().to_vec(),
+                )
             }
             ("EC", Some("P-256")) => (point(32)?, vec![Algorithm::ES256]),
             ("EC", Some("P-384")) => (point(48)?, vec![Algorithm::ES384]),
@@ -59,7 +65,8 @@ impl Key {
             Some(name) => Some(name.as_str()?.parse().ok()?),
             None => None,
         };
-        let algorithms: Vec<_> = fitting.into_iter().filter(|algorithm| named.is_none_or(|named| named == *algorithm)).collect();
+        let algorithms: Vec<_> =
+            fitting.into_iter().filter(|algorithm| named.is_none_or(|named| named == *algorithm)).collect();
         let digest = digest(jwk.to_string().as_bytes());
         let id = jwk["kid"].as_str().map(str::to_owned);
         (is_for_signatures && !algorithms.is_empty()).then_some(Self { digest, id, algorithms, public })
@@ -99,13 +106,15 @@ impl KeySet {
         self.0.iter().filter(move |key| key.algorithms.contains(&signed.algorithm) && has_id(key)).take(CANDIDATES_MAX)
     }
 
-    /// The key that has signed a token; `None` if a key that is not in this set may have. Takes up to some milliseconds.
+    /// The key that has signed a token; `None` if a key that is not in this set may have. Takes up to some
+    /// milliseconds.
     ///
     /// # Errors
     /// The token names a key of this set, and that key has not signed it.
     pub(super) fn signer(&self, signed: &Signed) -> Result<Option<Digest>, JwtError> {
         let has_signed = |key: &&Key| {
-            jsonwebtoken::crypto::verify(&signed.signature, signed.message.as_bytes(), &key.public, signed.algorithm).unwrap_or(false)
+            jsonwebtoken::crypto::verify(&signed.signature, signed.message.as_bytes(), &key.public, signed.algorithm)
+                .unwrap_or(false)
         };
         match self.candidates(signed).find(has_signed) {
             None if signed.key_id.is_some() && self.candidates(signed).any(|key| key.id.is_some()) => {

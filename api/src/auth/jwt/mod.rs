@@ -64,7 +64,8 @@ struct Issuer {
 }
 
 impl Issuers {
-    /// Starts one task for each issuer, which fetches its keys until `self` is dropped. No provider has to be reachable.
+    /// Starts one task for each issuer, which fetches its keys until `self` is dropped. No provider has to be
+    /// reachable.
     ///
     /// # Errors
     /// A sentence that begins with the configuration key: see [`IssuerConfig::check`]. TLS cannot be set up.
@@ -90,7 +91,8 @@ impl Issuers {
     /// [`JwtError`].
     pub async fn verify(&self, token: &str) -> Result<Verified, JwtError> {
         let digest = keys::digest(token.as_bytes());
-        let cached = self.cache().get(&digest).filter(|entry| self.issuers[entry.issuer].keys.current().contains(&entry.key));
+        let cached =
+            self.cache().get(&digest).filter(|entry| self.issuers[entry.issuer].keys.current().contains(&entry.key));
         let entry = match cached {
             Some(entry) => entry,
             None => {

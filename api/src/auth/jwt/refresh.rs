@@ -1,4 +1,5 @@
-//! Keeps an issuer's keys current. One task fetches them: at the start, at an interval, and when a token has an unknown key.
+//! Keeps an issuer's keys current. One task fetches them: at the start, at an interval, and when a token has an unknown
+//! key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,8 @@ use super::fetch::Fetcher;
 use super::keys::KeySet;
 use super::token::JwtError;
 
-/// The time after a fetch for an unknown key in which no other unknown key causes one. A failed fetch is repeated after the same time.
+/// The time after a fetch for an unknown key in which no other unknown key causes one. A failed fetch is repeated after
+/// the same time.
 pub(super) const PAUSE: Duration = Duration::from_secs(5);
 /// The most requests that wait for one fetch.
 const WAITING_MAX: usize = 1024;
@@ -30,7 +32,8 @@ struct State {
 }
 
 impl State {
-    /// Asks for a fetch, unless the keys are newer than `seen` or the pause lasts. Returns whether the task has to be woken.
+    /// Asks for a fetch, unless the keys are newer than `seen` or the pause lasts. Returns whether the task has to be
+    /// woken.
     fn want(&mut self, seen: &Arc<KeySet>, now: Duration) -> bool {
         let is_due = !self.is_wanted && now >= self.paused_until && Arc::ptr_eq(seen, &self.keys);
         self.is_wanted |= is_due;
@@ -39,7 +42,8 @@ impl State {
 
     /// Records a fetch. `was_wanted` says whether requests were waiting when it began.
     fn record(&mut self, fetched: Result<KeySet, String>, was_wanted: bool, now: Duration) {
-        // A regular fetch that began before the request may have missed the new key. Then the request waits for the next one.
+        // A regular fetch that began before the request may have missed the new key. Then the request waits for the
+        // next one.
         if was_wanted || fetched.is_err() || self.outcome.is_none() {
             self.is_wanted = false;
         }
@@ -116,8 +120,12 @@ fn log_change(issuer: &str, known: &KeySet, before: Option<&Result<(), String>>,
     match (before, fetched) {
         (Some(Ok(())), Ok(keys)) if keys.is_same(known) => {}
         (Some(Err(earlier)), Err(reason)) if earlier == reason => {}
-        (_, Ok(keys)) if keys.count() == 0 => tracing::warn!(issuer, "the issuer publishes no usable key; its tokens are refused"),
+        (_, Ok(keys)) if keys.count() == 0 => {
+            tracing::warn!(issuer, "the issuer publishes no usable key; its tokens are refused")
+        }
         (_, Ok(keys)) => tracing::info!(issuer, keys = keys.count(), "fetched the issuer's keys"),
-        (_, Err(reason)) => tracing::warn!(issuer, %reason, known_keys = known.count(), "cannot fetch the issuer's keys"),
+        (_, Err(reason)) => {
+            tracing::warn!(issuer, %reason, known_keys = known.count(), "cannot fetch the issuer's keys")
+        }
     }
 }

@@ -1,7 +1,7 @@
 //! The parts of a token in compact form (RFC 7515), and why a token is refused.
 //!
-//! Only `alg`, `kid` and `crit` of the header are read. So a key that the token carries or points to (`jwk`, `jku`, `x5c`, `x5u`) is
-//! never used.
+//! Only `alg`, `kid` and `crit` of the header are read. So a key that the token carries or points to (`jwk`, `jku`,
+//! `x5c`, `x5u`) is never used.
 
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -20,7 +20,8 @@ pub enum JwtError {
     Invalid(&'static str),
     /// The token is genuine, and its time is over.
     Expired,
-    /// The token cannot be judged now: its key is unknown and the provider does not answer, or too many tokens wait for their check.
+    /// The token cannot be judged now: its key is unknown and the provider does not answer, or too many tokens wait for
+    /// their check.
     Unavailable,
 }
 

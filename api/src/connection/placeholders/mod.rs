@@ -1,8 +1,8 @@
 //! Files on their way to a socket, among the bytes that hyper writes.
 //!
-//! Hyper writes only bytes. So the body gives it placeholders: slices of one region of memory that has no other use, each as long as the
-//! part of a file that it stands for. That part goes into a queue. The socket compares addresses: where hyper writes a slice of the region,
-//! the socket sends the front of the queue.
+//! Hyper writes only bytes. So the body gives it placeholders: slices of one region of memory that has no other use,
+//! each as long as the part of a file that it stands for. That part goes into a queue. The socket compares addresses:
+//! where hyper writes a slice of the region, the socket sends the front of the queue.
 //!
 //! ```text
 //!   hyper writes     [head 1][······ 1 MiB ······][··· 300 KiB ···][head 2]
@@ -10,8 +10,8 @@
 //!   sent             [head 1][  bytes of file a  ][bytes of b     ][head 2]
 //! ```
 //!
-//! Both are in the same order, because the body queues a part when hyper takes its slice. If the length of a slice and its part ever
-//! differ, the connection is closed. The bytes of the region are never sent.
+//! Both are in the same order, because the body queues a part when hyper takes its slice. If the length of a slice and
+//! its part ever differ, the connection is closed. The bytes of the region are never sent.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -50,8 +50,8 @@ impl QueuedRange for FileRange {
     }
 }
 
-/// The files of one connection that are not sent yet. Hyper takes the next part of a body only when its buffer has room, so the queue stays
-/// short.
+/// The files of one connection that are not sent yet. Hyper takes the next part of a body only when its buffer has
+/// room, so the queue stays short.
 #[derive(Debug)]
 pub(crate) struct SendfileQueue<R = FileRange> {
     ranges: Mutex<VecDeque<R>>,

@@ -31,8 +31,13 @@ fn any_part() -> impl Strategy<Value = Part> {
     prop_oneof![bytes(30).prop_map(Part::Head), bytes(200).prop_map(Part::File)]
 }
 
-/// Writes as hyper does: unwritten bytes stay at the front. `takes` returns how many bytes the socket takes next. Returns what was sent.
-fn write(queue: &SendfileQueue<Content>, mut buffers: VecDeque<Bytes>, mut takes: impl FnMut() -> usize) -> io::Result<Vec<u8>> {
+/// Writes as hyper does: unwritten bytes stay at the front. `takes` returns how many bytes the socket takes next.
+/// Returns what was sent.
+fn write(
+    queue: &SendfileQueue<Content>,
+    mut buffers: VecDeque<Bytes>,
+    mut takes: impl FnMut() -> usize,
+) -> io::Result<Vec<u8>> {
     let mut wire = Vec::new();
     while !buffers.is_empty() {
         let slices: Vec<_> = buffers.iter().map(|buffer| IoSlice::new(buffer)).collect();
@@ -76,7 +81,8 @@ fn buffers_of(queue: &SendfileQueue<Content>, parts: &[Part]) -> VecDeque<Bytes>
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
-    /// The socket sends exactly the heads and the bytes of the files, in any order and however little it takes at a time.
+    /// The socket sends exactly the heads and the bytes of the files, in any order and however little it takes at a
+    /// time.
     #[test]
     fn files_are_sent_in_place_of_placeholders(
         parts in proptest::collection::vec(any_part(), 0..20), takes in proptest::collection::vec(1_usize..300, 1..40),

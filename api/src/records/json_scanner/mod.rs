@@ -1,6 +1,7 @@
 //! Reads JSON in one pass, without building values.
 //!
-//! Each byte is checked. A value that is skipped is therefore valid JSON of bounded depth, and can be embedded in a response as it is.
+//! Each byte is checked. A value that is skipped is therefore valid JSON of bounded depth, and can be embedded in a
+//! response as it is.
 
 mod strings;
 
@@ -130,7 +131,8 @@ impl<'a> Scanner<'a> {
         self.expect(b'{', "an object is expected here")
     }
 
-    /// Returns the name of the next field and skips its colon; `None` after the last field. `first` is true for the first call only.
+    /// Returns the name of the next field and skips its colon; `None` after the last field. `first` is true for the
+    /// first call only.
     pub(crate) fn next_field(&mut self, first: bool) -> Result<Option<Cow<'a, str>>, ScanError> {
         match self.peek() {
             Some(b'}') => {
@@ -151,7 +153,8 @@ impl<'a> Scanner<'a> {
         self.expect(b'[', "an array is expected here")
     }
 
-    /// Whether the array has another element. Skips the comma before it, or the `]`. `first` is true for the first call only.
+    /// Whether the array has another element. Skips the comma before it, or the `]`. `first` is true for the first call
+    /// only.
     pub(crate) fn next_element(&mut self, first: bool) -> Result<bool, ScanError> {
         match self.peek() {
             Some(b']') if first => {
@@ -220,7 +223,8 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    /// Skips a scalar or an empty container and returns true, or skips the opening of another container and returns false.
+    /// Skips a scalar or an empty container and returns true, or skips the opening of another container and returns
+    /// false.
     fn begin_value(&mut self) -> Result<bool, ScanError> {
         match self.peek() {
             Some(b'"') => self.skip_string().map(|()| true),

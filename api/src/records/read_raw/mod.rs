@@ -93,7 +93,11 @@ impl<'a> RawRecord<'a> {
             content_type,
             headers: if is_described || !kept.is_empty() { record_headers(headers, kept)? } else { Vec::new() },
             kept: if kept.is_empty() { 0 } else { kept.of(headers).count() },
-            attributes: if mode == Some(ContentMode::Binary) { event_headers::of_request(headers)? } else { Vec::new() },
+            attributes: if mode == Some(ContentMode::Binary) {
+                event_headers::of_request(headers)?
+            } else {
+                Vec::new()
+            },
         })
     }
 
@@ -109,7 +113,8 @@ impl<'a> RawRecord<'a> {
 
     /// The fields that a retry under the same `Idempotency-Key` must repeat.
     pub(crate) fn fields<'p>(&'p self, body: &'p [u8]) -> Vec<Cow<'p, [u8]>> {
-        let number = |number: Option<i64>| Cow::Owned(number.map(|number| number.to_string()).unwrap_or_default().into_bytes());
+        let number =
+            |number: Option<i64>| Cow::Owned(number.map(|number| number.to_string()).unwrap_or_default().into_bytes());
         let key = self.key.as_deref();
         let has_key = if key.is_some() { &b"key"[..] } else { b"" };
         let mut fields = vec![
@@ -120,9 +125,10 @@ impl<'a> RawRecord<'a> {
             number(self.partition.map(|partition| partition.get().into())),
             Cow::Borrowed(self.content_type.as_ref().map_or(&b""[..], |stated| stated.text.as_bytes())),
         ];
-        // Some clients change the order of headers with different names. The order of equal names is kept. Kept headers do not count: a
-        // webhook that is delivered again has another time and signature.
-        let mut headers: Vec<_> = self.headers.iter().skip(self.kept).copied().chain(self.attribute_headers()).collect();
+        // Some clients change the order of headers with different names. The order of equal names is kept. Kept headers
+        // do not count: a webhook that is delivered again has another time and signature.
+        let mut headers: Vec<_> =
+            self.headers.iter().skip(self.kept).copied().chain(self.attribute_headers()).collect();
         headers.sort_by_key(|header| header.name);
         let bytes = |header: Header<'p>| [header.name.as_bytes(), header.value.unwrap_or_default()].map(Cow::Borrowed);
         fields.extend(headers.into_iter().flat_map(bytes));
@@ -141,13 +147,16 @@ impl<'a> RawRecord<'a> {
             }
             Some(ContentMode::OtherFormat) => (Encoding::Bytes, None),
             // SDKs send a text as data without quotes, although its type is JSON, and no data as an empty body.
-            Some(ContentMode::Binary) => (self.encoding(body, json_depth).unwrap_or_else(|_| encoding_of_text(body)), None),
+            Some(ContentMode::Binary) => {
+                (self.encoding(body, json_depth).unwrap_or_else(|_| encoding_of_text(body)), None)
+            }
             Some(ContentMode::Batched) | None => (self.encoding(body, json_depth).map_err(not_json)?, None),
         };
         Ok(RawValue { encoding, value: body, key })
     }
 
-    /// The form in which readers get a value of the request's content type. Returns what is wrong with a value that is to be JSON.
+    /// The form in which readers get a value of the request's content type. Returns what is wrong with a value that is
+    /// to be JSON.
     fn encoding(&self, body: &[u8], json_depth: usize) -> Result<Encoding, &'static str> {
         match &self.content_type {
             // A structured event without a type has JSON as its data, and some SDKs send the same data so.
@@ -164,12 +173,16 @@ impl<'a> RawRecord<'a> {
         let content_type = match &self.content_type {
             Some(_) if self.is_batch() => Some(EVENT_JSON),
             Some(stated) if self.mode.is_some() => Some(stated.text),
-            Some(stated) if stated.says_more(value.encoding) && !self.headers.iter().any(|header| header.name == CONTENT_TYPE.as_str()) => {
+            Some(stated)
+                if stated.says_more(value.encoding)
+                    && !self.headers.iter().any(|header| header.name == CONTENT_TYPE.as_str()) =>
+            {
                 Some(stated.text)
             }
             _ => None,
         };
-        let content_type = content_type.map(|text| Header { name: CONTENT_TYPE.as_str(), value: Some(text.as_bytes()) });
+        let content_type =
+            content_type.map(|text| Header { name: CONTENT_TYPE.as_str(), value: Some(text.as_bytes()) });
         content_type.into_iter().chain(self.attribute_headers()).chain(self.headers.iter().copied()).collect()
     }
 
@@ -202,7 +215,9 @@ fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Result<Option<&'a str>
 
 /// The value of a header. It must be visible ASCII, because servers disagree on the meaning of other bytes.
 fn ascii<'a>(name: &str, value: &'a HeaderValue) -> Result<&'a str, ApiError> {
-    value.to_str().map_err(|_| ApiError::malformed_header(name, "only visible ASCII can be sent so; use base64 or the JSON envelope"))
+    value.to_str().map_err(|_| {
+        ApiError::malformed_header(name, "only visible ASCII can be sent so; use base64 or the JSON envelope")
+    })
 }
 
 fn number<N: std::str::FromStr>(name: &HeaderName, text: &str) -> Result<N, ApiError> {
@@ -213,10 +228,14 @@ fn number<N: std::str::FromStr>(name: &HeaderName, text: &str) -> Result<N, ApiE
 
 fn key<'a>(plain: Option<&'a str>, base64: Option<&str>) -> Result<Option<Cow<'a, [u8]>>, ApiError> {
     match (plain, base64) {
-        (Some(_), Some(_)) => Err(ApiError::malformed_header(KEY_BASE64.as_str(), "a record has at most one of record-key and this")),
+        (Some(_), Some(_)) => {
+            Err(ApiError::malformed_header(KEY_BASE64.as_str(), "a record has at most one of record-key and this"))
+        }
         (Some(key), None) => Ok(Some(Cow::Borrowed(key.as_bytes()))),
         (None, Some(key)) => {
-            let key = STANDARD.decode(key).map_err(|_| ApiError::malformed_header(KEY_BASE64.as_str(), "it is not base64"))?;
+            let key = STANDARD
+                .decode(key)
+                .map_err(|_| ApiError::malformed_header(KEY_BASE64.as_str(), "it is not base64"))?;
             Ok(Some(Cow::Owned(key)))
         }
         (None, None) => Ok(None),
@@ -269,7 +288,8 @@ impl<'a> ContentType<'a> {
             return false;
         }
         let parameters = self.text.split_once(';').map_or("", |(_, parameters)| parameters.trim());
-        let is_utf8 = ["", "charset=utf-8", "charset=\"utf-8\""].iter().any(|utf8| parameters.eq_ignore_ascii_case(utf8));
+        let is_utf8 =
+            ["", "charset=utf-8", "charset=\"utf-8\""].iter().any(|utf8| parameters.eq_ignore_ascii_case(utf8));
         self.essence != implied || !is_utf8
     }
 }

@@ -22,18 +22,21 @@ fn records(map: &HeaderMap, body: &[u8]) -> Result<Vec<Found>, ErrorCode> {
         let headers = raw.headers(value);
         let record = raw.as_new(value, &headers);
         let text = |bytes: &[u8]| String::from_utf8(bytes.to_vec()).unwrap();
-        let headers = record.headers.iter().map(|header| format!("{}: {}", header.name, text(header.value.unwrap()))).collect();
+        let headers =
+            record.headers.iter().map(|header| format!("{}: {}", header.name, text(header.value.unwrap()))).collect();
         (record.encoding, record.key.map(text), headers)
     };
     if !raw.is_batch() {
         return raw.value(body, 128).map(|value| vec![found(&value)]).map_err(|error| error.code());
     }
     let mut batch = Batch::new(std::str::from_utf8(body).unwrap(), 128).unwrap();
-    Ok(std::iter::from_fn(|| batch.next_event().unwrap()).map(|(event, key)| found(&RawValue::of_event(event, key))).collect())
+    Ok(std::iter::from_fn(|| batch.next_event().unwrap())
+        .map(|(event, key)| found(&RawValue::of_event(event, key)))
+        .collect())
 }
 
-/// The content type decides the encoding. It is stored only if readers would not get it from the encoding. A body that is not the JSON that
-/// it claims to be is refused.
+/// The content type decides the encoding. It is stored only if readers would not get it from the encoding. A body that
+/// is not the JSON that it claims to be is refused.
 #[test]
 fn content_types_decide_the_encoding() {
     let of = |content_type: Option<&'static str>, body: &[u8]| {
@@ -57,22 +60,36 @@ fn content_types_decide_the_encoding() {
         (None, b"x", Encoding::Bytes, false),
     ] {
         let stored = content_type.filter(|_| is_stored).map(|stated| format!("content-type: {stated}"));
-        assert_eq!(of(content_type, body), Ok(vec![(expected, None, stored.into_iter().collect())]), "{content_type:?}");
+        assert_eq!(
+            of(content_type, body),
+            Ok(vec![(expected, None, stored.into_iter().collect())]),
+            "{content_type:?}"
+        );
     }
     for body in [&b""[..], b"{", b"\xff", b"1 2"] {
         assert_eq!(of(Some("application/json"), body), Err(ErrorCode::RecordRejected));
     }
 }
 
-/// A CloudEvent becomes the record that the Kafka binding describes. Its partition key is the record's key unless the request has one.
+/// A CloudEvent becomes the record that the Kafka binding describes. Its partition key is the record's key unless the
+/// request has one.
 #[test]
 fn events_become_records() {
-    let event = [("ce-specversion", &b"1.0"[..]), ("ce-id", b"1"), ("ce-source", b"/s"), ("ce-type", b"t"), ("ce-partitionkey", b"p")];
+    let event = [
+        ("ce-specversion", &b"1.0"[..]),
+        ("ce-id", b"1"),
+        ("ce-source", b"/s"),
+        ("ce-type", b"t"),
+        ("ce-partitionkey", b"p"),
+    ];
     let with = |more: &[(&'static str, &'static [u8])]| headers(&[&event, more].concat());
-    let stored = ["ce_specversion: 1.0", "ce_id: 1", "ce_source: /s", "ce_type: t", "ce_partitionkey: p"].map(str::to_owned);
+    let stored =
+        ["ce_specversion: 1.0", "ce_id: 1", "ce_source: /s", "ce_type: t", "ce_partitionkey: p"].map(str::to_owned);
     let with_type = |stated: &str| [&[format!("content-type: {stated}")], &stored[..]].concat();
     let json = "application/json";
-    for (body, encoding) in [(&b"{}"[..], Encoding::Json), (b"plain", Encoding::Text), (b"", Encoding::Text), (b"\xff", Encoding::Bytes)] {
+    for (body, encoding) in
+        [(&b"{}"[..], Encoding::Json), (b"plain", Encoding::Text), (b"", Encoding::Text), (b"\xff", Encoding::Bytes)]
+    {
         let found = records(&with(&[("content-type", json.as_bytes())]), body);
         assert_eq!(found, Ok(vec![(encoding, Some("p".to_owned()), with_type(json))]));
     }
@@ -82,9 +99,15 @@ fn events_become_records() {
     let text = r#"{"specversion":"1.0","id":"1","source":"/s","type":"t","partitionkey":"q"}"#;
     let record = |stated: &str| (Encoding::Json, Some("q".to_owned()), vec![format!("content-type: {stated}")]);
     let structured = "application/cloudevents+json; charset=utf-8";
-    assert_eq!(records(&with(&[("content-type", structured.as_bytes())]), text.as_bytes()), Ok(vec![record(structured)]));
+    assert_eq!(
+        records(&with(&[("content-type", structured.as_bytes())]), text.as_bytes()),
+        Ok(vec![record(structured)])
+    );
     let batch = headers(&[("content-type", b"application/cloudevents-batch+json; charset=utf-8")]);
-    assert_eq!(records(&batch, format!("[{text},{text}]").as_bytes()), Ok(vec![record(EVENT_JSON), record(EVENT_JSON)]));
+    assert_eq!(
+        records(&batch, format!("[{text},{text}]").as_bytes()),
+        Ok(vec![record(EVENT_JSON), record(EVENT_JSON)])
+    );
     assert_eq!(records(&headers(&[("content-type", EVENT_JSON.as_bytes())]), b"{}"), Err(ErrorCode::RecordRejected));
     let avro = "application/cloudevents+avro";
     let expected = (Encoding::Bytes, None, vec![format!("content-type: {avro}")]);
@@ -105,7 +128,10 @@ fn headers_are_read() {
     ]);
     let kept = KeptHeaders::parse(Some("X-Kept")).unwrap();
     let raw = RawRecord::read(&map, Some(3), &kept).unwrap();
-    assert_eq!((raw.key.as_deref(), raw.timestamp, raw.partition), (Some(&b""[..]), Some(0), Some(PartitionIndex::new(3))));
+    assert_eq!(
+        (raw.key.as_deref(), raw.timestamp, raw.partition),
+        (Some(&b""[..]), Some(0), Some(PartitionIndex::new(3)))
+    );
     let value = RawValue { encoding: Encoding::Bytes, value: b"", key: None };
     let read: Vec<_> = raw.headers(&value).iter().map(|header| (header.name, header.value.unwrap())).collect();
     assert_eq!(read, [("content-type", &b"image/png"[..]), ("x-kept", b"k"), ("unit", b"C"), ("unit", b"")]);
@@ -114,7 +140,8 @@ fn headers_are_read() {
     assert_eq!((raw.key.as_deref(), raw.headers(&value).len(), raw.partition), (Some(&b"\xff"[..]), 0, None));
 }
 
-/// A retry repeats all that is stored. It may change the order of headers with different names, but not that of equal names.
+/// A retry repeats all that is stored. It may change the order of headers with different names, but not that of equal
+/// names.
 #[test]
 fn retries_are_compared() {
     let fields = |list: &[(&'static str, &[u8])]| {
@@ -122,14 +149,20 @@ fn retries_are_compared() {
         let raw = read(&map, None).unwrap();
         raw.fields(b"value").iter().map(|field| field.to_vec()).collect::<Vec<_>>()
     };
-    let [a, b, c] =
-        [("record-header-a", "1"), ("record-header-b", "2"), ("record-header-b", "3")].map(|(name, value)| (name, value.as_bytes()));
+    let [a, b, c] = [("record-header-a", "1"), ("record-header-b", "2"), ("record-header-b", "3")]
+        .map(|(name, value)| (name, value.as_bytes()));
     assert_eq!(fields(&[a, b, c]), fields(&[b, a, c]));
     assert_ne!(fields(&[a, b, c]), fields(&[a, c, b]));
     assert_ne!(fields(&[a, b]), fields(&[a, c]));
     assert_ne!(fields(&[("content-type", b"text/plain")]), fields(&[]));
     let event = |subject: &'static [u8]| {
-        fields(&[("ce-specversion", b"1.0"), ("ce-id", b"1"), ("ce-source", b"/s"), ("ce-type", b"t"), ("ce-subject", subject)])
+        fields(&[
+            ("ce-specversion", b"1.0"),
+            ("ce-id", b"1"),
+            ("ce-source", b"/s"),
+            ("ce-type", b"t"),
+            ("ce-subject", subject),
+        ])
     };
     assert_ne!(event(b"a"), event(b"b"));
 }

@@ -34,8 +34,8 @@ async fn get_cluster_config(state: ApiState, _: Query<NoParameters>) -> Result<J
 
 /// Change the cluster's configs
 ///
-/// The change applies at once to every topic that has no value of its own. `log.retention.hours`, `log.retention.minutes` and
-/// `log.roll.hours` are accepted too, and are stored as milliseconds.
+/// The change applies at once to every topic that has no value of its own. `log.retention.hours`,
+/// `log.retention.minutes` and `log.roll.hours` are accepted too, and are stored as milliseconds.
 #[utoipa::path(
     patch, path = "/v1/cluster/config", operation_id = "alterClusterConfig", tag = "cluster", params(AlterQuery),
     request_body(content = AlterClusterConfig, content_type = "application/json"),
@@ -50,7 +50,9 @@ async fn alter_cluster_config(
     let change = config_change(body.value.config, body.value.reset)?;
     if query.dry_run {
         let planned = gateway.plan_cluster_config(&change)?;
-        return Ok((body.ignored, JsonBody(ClusterConfig::new(Some(&planned), &gateway.metadata().image))).into_response());
+        return Ok(
+            (body.ignored, JsonBody(ClusterConfig::new(Some(&planned), &gateway.metadata().image))).into_response()
+        );
     }
     gateway.alter_cluster_config(&change).await?;
     let image = gateway.metadata().image;
@@ -77,7 +79,8 @@ pub(crate) struct AlterClusterConfig {
     "log.retention.ms": {"value": "86400000", "source": "cluster"}, "num.partitions": {"value": "1", "source": "default"}
 }}))]
 pub(crate) struct ClusterConfig {
-    /// All configs by name: `num.partitions`, and the defaults for topic configs under the names that Kafka's brokers use.
+    /// All configs by name: `num.partitions`, and the defaults for topic configs under the names that Kafka's brokers
+    /// use.
     config: BTreeMap<String, ConfigValue>,
 }
 
@@ -87,7 +90,10 @@ impl ClusterConfig {
             let set = set.and_then(|config| config.get(definition.name));
             let value = match set {
                 Some(value) => ConfigValue { value: value.clone(), source: "cluster" },
-                None => ConfigValue { value: definition.default_with(image.default_replication_factor()), source: "default" },
+                None => ConfigValue {
+                    value: definition.default_with(image.default_replication_factor()),
+                    source: "default",
+                },
             };
             (definition.name.to_owned(), value)
         };

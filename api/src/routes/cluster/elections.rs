@@ -20,23 +20,31 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 
 /// Elect leaders of partitions
 ///
-/// `preferred` makes the first replica the leader if it is in sync. `unclean` gives a partition without a leader one that may lack
-/// acknowledged records; those records are then lost. The result has each partition that the request names or, if it names none, each
-/// partition that needed an election.
+/// `preferred` makes the first replica the leader if it is in sync. `unclean` gives a partition without a leader one
+/// that may lack acknowledged records; those records are then lost. The result has each partition that the request
+/// names or, if it names none, each partition that needed an election.
 #[utoipa::path(
     post, path = "/v1/leader-elections", operation_id = "electLeaders", tag = "cluster",
     request_body(content = ElectLeaders, content_type = "application/json"),
     responses((status = 200, description = "The result for each partition", body = ElectionResults))
 )]
-async fn elect_leaders(state: ApiState, _: Query<NoParameters>, body: Json<ElectLeaders>) -> Result<Response, ApiError> {
+async fn elect_leaders(
+    state: ApiState,
+    _: Query<NoParameters>,
+    body: Json<ElectLeaders>,
+) -> Result<Response, ApiError> {
     let kind = match body.value.kind {
         ElectionKind::Preferred => RequestedElection::Preferred,
         ElectionKind::Unclean => RequestedElection::Unclean,
     };
-    let name = |named: ElectionPartition| PartitionName { topic: named.topic, partition: PartitionIndex::new(named.partition) };
+    let name = |named: ElectionPartition| PartitionName {
+        topic: named.topic,
+        partition: PartitionIndex::new(named.partition),
+    };
     let partitions: Option<Vec<_>> = body.value.partitions.map(|partitions| partitions.into_iter().map(name).collect());
     let results = state.gateway()?.elect_leaders(kind, partitions.as_deref()).await?;
-    Ok((body.ignored, JsonBody(ElectionResults { partitions: results.iter().map(ElectionResult::from).collect() })).into_response())
+    Ok((body.ignored, JsonBody(ElectionResults { partitions: results.iter().map(ElectionResult::from).collect() }))
+        .into_response())
 }
 
 /// A request for elections.

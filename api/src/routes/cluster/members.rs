@@ -17,14 +17,15 @@ use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    let members = OpenApiRouter::new().routes(routes!(add_node)).routes(routes!(remove_node)).routes(routes!(replace_node));
+    let members =
+        OpenApiRouter::new().routes(routes!(add_node)).routes(routes!(remove_node)).routes(routes!(replace_node));
     members.routes(routes!(drain_node)).routes(routes!(undrain_node))
 }
 
 /// Add a node
 ///
-/// Adds the node that waits at a peer address. It receives the metadata, and is listed when it has registered. The controller makes it a
-/// voter if the quorum needs one. The request can be repeated.
+/// Adds the node that waits at a peer address. It receives the metadata, and is listed when it has registered. The
+/// controller makes it a voter if the quorum needs one. The request can be repeated.
 #[utoipa::path(
     post, path = "/v1/nodes", operation_id = "addNode", tag = "cluster",
     request_body(content = AddNode, content_type = "application/json"),
@@ -33,14 +34,15 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     )
 )]
 async fn add_node(state: ApiState, _: Query<NoParameters>, body: Json<AddNode>) -> Result<Response, ApiError> {
-    let node_id = state.gateway()?.change_members(&MemberChange::Add { peer_address: checked(body.value.peer_address)? }).await?;
+    let node_id =
+        state.gateway()?.change_members(&MemberChange::Add { peer_address: checked(body.value.peer_address)? }).await?;
     Ok((body.ignored, accepted("nodes/", node_id, JsonBody(AcceptedNode { node_id: node_id.get() }))).into_response())
 }
 
 /// Remove a node
 ///
-/// The node must have no replicas. If it votes, another node with the role `controller` must be able to take its place. A removed node
-/// that is running stops.
+/// The node must have no replicas. If it votes, another node with the role `controller` must be able to take its place.
+/// A removed node that is running stops.
 #[utoipa::path(
     delete, path = "/v1/nodes/{node_id}", operation_id = "removeNode", tag = "cluster", params(NodePath),
     responses((status = 204, description = "The node was removed"))
@@ -52,8 +54,8 @@ async fn remove_node(state: ApiState, path: NodePath, _: Query<NoParameters>) ->
 
 /// Replace a node whose data directory is lost
 ///
-/// The node must run with its id and an empty data directory. The cluster forgets the old one; the new one receives the metadata and the
-/// records of its replicas, and votes again when it has the metadata. The request can be repeated.
+/// The node must run with its id and an empty data directory. The cluster forgets the old one; the new one receives the
+/// metadata and the records of its replicas, and votes again when it has the metadata. The request can be repeated.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/replace", operation_id = "replaceNode", tag = "cluster", params(NodePath),
     request_body(content = ReplaceNode, content_type = "application/json"),
@@ -61,16 +63,25 @@ async fn remove_node(state: ApiState, path: NodePath, _: Query<NoParameters>) ->
         (status = 202, description = "The new node is a member", body = AcceptedNode, headers(("Location" = String, description = "The node's URL, relative to that of the request"))),
     )
 )]
-async fn replace_node(state: ApiState, path: NodePath, _: Query<NoParameters>, body: Json<ReplaceNode>) -> Result<Response, ApiError> {
-    let change = MemberChange::Replace { node_id: path.node_id, peer_address: body.value.peer_address.map(checked).transpose()? };
+async fn replace_node(
+    state: ApiState,
+    path: NodePath,
+    _: Query<NoParameters>,
+    body: Json<ReplaceNode>,
+) -> Result<Response, ApiError> {
+    let change = MemberChange::Replace {
+        node_id: path.node_id,
+        peer_address: body.value.peer_address.map(checked).transpose()?,
+    };
     let node_id = state.gateway()?.change_members(&change).await?;
     Ok((body.ignored, accepted("../", node_id, JsonBody(AcceptedNode { node_id: node_id.get() }))).into_response())
 }
 
 /// Drain a node
 ///
-/// Other in-sync replicas take over the partitions that the node leads. It keeps its replicas, and leads only partitions that no other node
-/// can lead. Its `state` is `drained` when it leads none. The node stays drained when it restarts.
+/// Other in-sync replicas take over the partitions that the node leads. It keeps its replicas, and leads only
+/// partitions that no other node can lead. Its `state` is `drained` when it leads none. The node stays drained when it
+/// restarts.
 #[utoipa::path(
     post, path = "/v1/nodes/{node_id}/drain", operation_id = "drainNode", tag = "cluster", params(NodePath),
     responses(
@@ -107,8 +118,10 @@ fn accepted(folder: &str, node_id: NodeId, body: impl IntoResponse) -> Response 
 /// # Errors
 /// 422 if the address is not `host:port`.
 fn checked(address: String) -> Result<String, ApiError> {
-    let is_host =
-        |host: &str| (1..=255).contains(&host.len()) && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte));
+    let is_host = |host: &str| {
+        (1..=255).contains(&host.len())
+            && host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_:[]".contains(&byte))
+    };
     match address.rsplit_once(':') {
         Some((host, port)) if is_host(host) && port.parse::<u16>().is_ok() => Ok(address),
         _ => Err(ApiError::invalid("/peer_address", "invalid-address", "a peer address is host:port")),

@@ -53,7 +53,11 @@ async fn get_node(state: ApiState, path: NodePath, _: Query<NoParameters>) -> Re
 /// 404 `node-not-found`.
 pub(super) fn describe_node(gateway: &Gateway, node_id: NodeId) -> Result<JsonBody<NodeDetail>, ApiError> {
     let cluster = gateway.describe_cluster();
-    let node = cluster.nodes.iter().find(|description| description.node.node_id == node_id).ok_or(Error::NodeNotFound(node_id))?;
+    let node = cluster
+        .nodes
+        .iter()
+        .find(|description| description.node.node_id == node_id)
+        .ok_or(Error::NodeNotFound(node_id))?;
     Ok(JsonBody(NodeDetail::from(node)))
 }
 
@@ -91,8 +95,8 @@ pub(crate) struct ClusterDetail {
     /// Number of partitions with fewer in-sync replicas than replicas.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     under_replicated_partitions: u64,
-    /// Up to 100 topics whose replication factor is below the default, which is the smaller of 3 and the number of brokers. Absent if
-    /// there are none.
+    /// Up to 100 topics whose replication factor is below the default, which is the smaller of 3 and the number of
+    /// brokers. Absent if there are none.
     #[schema(required = false)]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     topics_below_default_replication: Vec<String>,
@@ -114,11 +118,13 @@ pub(crate) struct NodeDetail {
     /// The node's id.
     #[schema(value_type = u32)]
     pub(crate) node_id: u64,
-    /// `online`; `fenced` while the node starts or does not answer; `stopping` during its controlled shutdown; `draining` or `drained` if
-    /// it is online and was drained, while it leads partitions and when it leads none. Later versions may add states.
+    /// `online`; `fenced` while the node starts or does not answer; `stopping` during its controlled shutdown;
+    /// `draining` or `drained` if it is online and was drained, while it leads partitions and when it leads none. Later
+    /// versions may add states.
     #[schema(value_type = String)]
     state: &'static str,
-    /// `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later versions may add roles.
+    /// `broker` stores partitions, `controller` may become a voter, `voter` votes in the metadata quorum. Later
+    /// versions may add roles.
     #[schema(value_type = Vec<String>)]
     roles: Vec<&'static str>,
     /// The node's address for clients: `host:port`, or `https://host:port` if its listener has TLS.
@@ -127,7 +133,8 @@ pub(crate) struct NodeDetail {
     #[schema(nullable = false)]
     #[serde(skip_serializing_if = "Option::is_none")]
     peer_address: Option<String>,
-    /// Number of partitions that the node leads. Without `describe` on the cluster, only topics that the caller may describe count.
+    /// Number of partitions that the node leads. Without `describe` on the cluster, only topics that the caller may
+    /// describe count.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     leaders: u64,
     /// Number of partitions that the node has a replica of. The same topics count.
@@ -153,7 +160,8 @@ pub(crate) struct NodeList {
 impl From<&NodeDescription> for NodeDetail {
     fn from(description: &NodeDescription) -> Self {
         let node = &description.node;
-        let roles = [("broker", node.roles().broker), ("controller", node.roles().controller), ("voter", description.is_voter)];
+        let roles =
+            [("broker", node.roles().broker), ("controller", node.roles().controller), ("voter", description.is_voter)];
         Self {
             node_id: node.node_id.get(),
             state: match (node.state, node.is_drained, description.is_leading) {
@@ -177,7 +185,8 @@ impl From<&ClusterDescription> for ClusterDetail {
         let default = cluster.published.image.default_replication_factor();
         let below_default = topics.filter(|topic| topic.replication_factor < default && !topic.name.is_internal());
         let lacking = cluster.published.image.partitions_lacking_racks().take(100);
-        let lacking = lacking.map(|(topic, partition)| PartitionName::from(&TopicPartition { topic: topic.name.clone(), partition }));
+        let lacking = lacking
+            .map(|(topic, partition)| PartitionName::from(&TopicPartition { topic: topic.name.clone(), partition }));
         Self {
             partitions_lacking_racks: lacking.collect(),
             topics_below_default_replication: below_default.take(100).map(|topic| topic.name.to_string()).collect(),

@@ -39,8 +39,8 @@ async fn plan_upgrade(state: ApiState, _: Query<NoParameters>) -> Result<JsonBod
 
 /// Finalize an upgrade
 ///
-/// Raises the cluster version to `target_version`. Programs that do not support that version cannot be started any more. The request can
-/// be repeated.
+/// Raises the cluster version to `target_version`. Programs that do not support that version cannot be started any
+/// more. The request can be repeated.
 #[utoipa::path(
     post, path = "/v1/cluster/upgrade/finalize", operation_id = "finalizeUpgrade", tag = "cluster",
     responses((status = 200, description = "The versions after the change", body = UpgradePlan))
@@ -67,7 +67,8 @@ pub(crate) struct QuorumDetail {
     /// The Raft term. It rises with each election.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     term: u64,
-    /// The active controller. Absent if this node has not heard from it recently, or is a leader that no majority answers.
+    /// The active controller. Absent if this node has not heard from it recently, or is a leader that no majority
+    /// answers.
     #[schema(nullable = false, value_type = Option<u32>)]
     #[serde(skip_serializing_if = "Option::is_none")]
     controller: Option<u64>,

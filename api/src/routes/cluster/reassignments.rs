@@ -19,13 +19,15 @@ use crate::state::ApiState;
 const THROTTLES: std::ops::RangeInclusive<u64> = 1_024..=9_007_199_254_740_991;
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(create_reassignment, list_reassignments)).routes(routes!(get_reassignment, cancel_reassignment))
+    OpenApiRouter::new()
+        .routes(routes!(create_reassignment, list_reassignments))
+        .routes(routes!(get_reassignment, cancel_reassignment))
 }
 
 /// Move partitions to other replicas
 ///
-/// The new replicas copy each partition while it stays in use. When they are all in sync, the other replicas are removed. The number of
-/// replicas can change too.
+/// The new replicas copy each partition while it stays in use. When they are all in sync, the other replicas are
+/// removed. The number of replicas can change too.
 #[utoipa::path(
     post, path = "/v1/reassignments", operation_id = "createReassignment", tag = "cluster",
     request_body(content = CreateReassignment, content_type = "application/json"),
@@ -33,7 +35,11 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
         (status = 202, description = "The reassignment has begun", body = ReassignmentDetail, headers(("Location" = String, description = "The reassignment's URL, relative to that of the request"))),
     )
 )]
-async fn create_reassignment(state: ApiState, _: Query<NoParameters>, body: Json<CreateReassignment>) -> Result<Response, ApiError> {
+async fn create_reassignment(
+    state: ApiState,
+    _: Query<NoParameters>,
+    body: Json<CreateReassignment>,
+) -> Result<Response, ApiError> {
     let CreateReassignment { partitions, throttle_bytes_per_second: throttle } = body.value;
     if throttle.is_some_and(|throttle| !THROTTLES.contains(&throttle)) {
         let detail = format!("the throttle is {} to {} bytes per second", THROTTLES.start(), THROTTLES.end());
@@ -56,7 +62,9 @@ async fn create_reassignment(state: ApiState, _: Query<NoParameters>, body: Json
     responses((status = 200, description = "The reassignments", body = ReassignmentList))
 )]
 async fn list_reassignments(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<ReassignmentList>, ApiError> {
-    Ok(JsonBody(ReassignmentList { items: state.gateway()?.reassignments().iter().map(ReassignmentDetail::from).collect() }))
+    Ok(JsonBody(ReassignmentList {
+        items: state.gateway()?.reassignments().iter().map(ReassignmentDetail::from).collect(),
+    }))
 }
 
 /// Show the progress of a reassignment
@@ -64,18 +72,27 @@ async fn list_reassignments(state: ApiState, _: Query<NoParameters>) -> Result<J
     get, path = "/v1/reassignments/{reassignment_id}", operation_id = "getReassignment", tag = "cluster", params(ReassignmentPath),
     responses((status = 200, description = "The reassignment", body = ReassignmentDetail))
 )]
-async fn get_reassignment(state: ApiState, path: ReassignmentPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
+async fn get_reassignment(
+    state: ApiState,
+    path: ReassignmentPath,
+    _: Query<NoParameters>,
+) -> Result<Response, ApiError> {
     Ok(JsonBody(ReassignmentDetail::from(&state.gateway()?.reassignment(path.reassignment_id)?)).into_response())
 }
 
 /// Cancel a reassignment
 ///
-/// The partitions that are still being moved get their former replicas back. The others keep their new ones. The request can be repeated.
+/// The partitions that are still being moved get their former replicas back. The others keep their new ones. The
+/// request can be repeated.
 #[utoipa::path(
     delete, path = "/v1/reassignments/{reassignment_id}", operation_id = "cancelReassignment", tag = "cluster", params(ReassignmentPath),
     responses((status = 204, description = "No partition of the reassignment is being moved"))
 )]
-async fn cancel_reassignment(state: ApiState, path: ReassignmentPath, _: Query<NoParameters>) -> Result<StatusCode, ApiError> {
+async fn cancel_reassignment(
+    state: ApiState,
+    path: ReassignmentPath,
+    _: Query<NoParameters>,
+) -> Result<StatusCode, ApiError> {
     state.gateway()?.cancel_reassignment(path.reassignment_id).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -16,7 +16,10 @@ use crate::schemas::groups::PartitionName;
 use crate::state::ApiState;
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(list_groups)).routes(routes!(get_group, delete_group)).routes(routes!(get_group_lag))
+    OpenApiRouter::new()
+        .routes(routes!(list_groups))
+        .routes(routes!(get_group, delete_group))
+        .routes(routes!(get_group_lag))
 }
 
 /// The groups of the node.
@@ -69,7 +72,8 @@ struct GroupDetail {
     /// The records that the group has not read yet, in all partitions that are available.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lag_records: u64,
-    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read.
+    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
+    /// read.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<f64>,
@@ -126,11 +130,13 @@ struct GroupPartition {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,
-    /// The records that the group has not read yet. Deleted records do not count. Absent if the partition is not available.
+    /// The records that the group has not read yet. Deleted records do not count. Absent if the partition is not
+    /// available.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_records: Option<u64>,
-    /// The age of the first of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read.
+    /// The age of the first of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
+    /// read.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<f64>,
@@ -153,7 +159,8 @@ struct GroupLag {
     /// The records that the group has not read yet, in all partitions that are available.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     records: u64,
-    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read.
+    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
+    /// read.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     seconds: Option<f64>,
@@ -200,9 +207,11 @@ async fn get_group(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> 
 async fn get_group_lag(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let group = gateway.describe_group(&path.group).await?;
-    let GroupDetail { lag_records, lag_seconds, partitions, .. } = GroupDetail::new(&group, &gateway.group_lag(&group).await);
+    let GroupDetail { lag_records, lag_seconds, partitions, .. } =
+        GroupDetail::new(&group, &gateway.group_lag(&group).await);
     let unavailable_partitions = partitions.iter().filter(|partition| partition.lag_records.is_none()).count();
-    Ok(JsonBody(GroupLag { records: lag_records, seconds: lag_seconds, unavailable_partitions, partitions }).into_response())
+    Ok(JsonBody(GroupLag { records: lag_records, seconds: lag_seconds, unavailable_partitions, partitions })
+        .into_response())
 }
 
 /// Delete a group
@@ -261,7 +270,11 @@ impl From<&PartitionLag> for GroupPartition {
             latest_offset: lag.latest.map(Offset::get),
             lag_records: lag.records,
             lag_seconds: lag.age.map(|age| age.as_secs_f64()),
-            metadata: lag.committed.as_ref().map(|committed| committed.metadata.clone()).filter(|text| !text.is_empty()),
+            metadata: lag
+                .committed
+                .as_ref()
+                .map(|committed| committed.metadata.clone())
+                .filter(|text| !text.is_empty()),
             member_id: lag.member.as_ref().map(ToString::to_string),
         }
     }

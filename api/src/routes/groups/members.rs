@@ -1,7 +1,7 @@
 //! Members of consumer groups: joining, polling, heartbeats, leaving.
 //!
-//! The cursor in each answer has the member's positions. The next call returns it. A call that is repeated with the same cursor, because
-//! its answer was lost, gets the same records.
+//! The cursor in each answer has the member's positions. The next call returns it. A call that is repeated with the
+//! same cursor, because its answer was lost, gets the same records.
 
 use axum::extract::Request;
 use axum::http::StatusCode;
@@ -24,7 +24,8 @@ use crate::response::page;
 use crate::routes::read::fetch::partitions::{PARTITIONS_MAX, body_page_limits, body_wait};
 use crate::routes::read::fetch::query::MAX_BYTES_DEFAULT;
 use crate::schemas::groups::{
-    JoinGroup, MemberState, PartitionName, PartitionPosition, PausedPartition, PollResponse, SeekPosition, SkippedRecords,
+    JoinGroup, MemberState, PartitionName, PartitionPosition, PausedPartition, PollResponse, SeekPosition,
+    SkippedRecords,
 };
 use crate::state::ApiState;
 
@@ -87,11 +88,13 @@ struct Heartbeat {
 #[into_params(parameter_in = Query)]
 #[schema(example = json!({"cursor": "AQEAAA"}))]
 struct LeaveGroup {
-    /// The cursor of the member's last answer, if all records before it are processed: the group then commits their offsets.
+    /// The cursor of the member's last answer, if all records before it are processed: the group then commits their
+    /// offsets.
     #[param(nullable = false)]
     #[schema(nullable = false)]
     cursor: Option<String>,
-    /// Whether to keep the member's partitions for its session timeout, because it will come back under its name or with its `instance_id`.
+    /// Whether to keep the member's partitions for its session timeout, because it will come back under its name or
+    /// with its `instance_id`.
     #[param(nullable = false, default = false)]
     #[schema(nullable = false, default = false)]
     hold: Option<bool>,
@@ -99,27 +102,34 @@ struct LeaveGroup {
 
 /// Join a group
 ///
-/// Adds a member, or replaces it: a client that has lost its cursor joins again with the same name. The client chooses the member's name,
-/// such as a UUID. With `cursor`, the member changes only its subscription and goes on with its partitions.
+/// Adds a member, or replaces it: a client that has lost its cursor joins again with the same name. The client chooses
+/// the member's name, such as a UUID. With `cursor`, the member changes only its subscription and goes on with its
+/// partitions.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/members/{member}", operation_id = "joinGroup", tag = "groups", params(GroupMemberPath),
     request_body(content = JoinGroup, content_type = "application/json"),
     responses((status = 200, description = "The member, with its first partitions", body = MemberState))
 )]
-async fn join_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<JoinGroup>) -> Result<Response, ApiError> {
+async fn join_group(
+    state: ApiState,
+    path: GroupMemberPath,
+    _: Query<NoParameters>,
+    body: Json<JoinGroup>,
+) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let cursor = body.value.cursor.as_deref().map(|cursor| path.read_cursor(cursor)).transpose()?;
     let start = body.value.start();
     let takes_over = body.value.takes_over();
     let subscription = body.value.into_subscription()?;
-    let member = gateway.join_group(&path.group, &path.member, subscription, start, cursor.as_ref(), takes_over).await?;
+    let member =
+        gateway.join_group(&path.group, &path.member, subscription, start, cursor.as_ref(), takes_over).await?;
     Ok((body.ignored, JsonBody(member_state(&member, &path))).into_response())
 }
 
 /// Poll a group
 ///
-/// Returns the next records of the member's partitions, and commits the offsets of the records before them. Waits until there are records.
-/// If the response is lost, repeat the request: it returns the same records.
+/// Returns the next records of the member's partitions, and commits the offsets of the records before them. Waits until
+/// there are records. If the response is lost, repeat the request: it returns the same records.
 ///
 /// When the member's partitions change, a poll returns at once, possibly without records. Continue with the new cursor.
 #[utoipa::path(
@@ -127,14 +137,21 @@ async fn join_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameter
     request_body(content = PollGroup, content_type = "application/json"),
     responses((status = 200, description = "The records, possibly none, and the next cursor", body = PollResponse))
 )]
-async fn poll_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<PollGroup>) -> Result<Response, ApiError> {
+async fn poll_group(
+    state: ApiState,
+    path: GroupMemberPath,
+    _: Query<NoParameters>,
+    body: Json<PollGroup>,
+) -> Result<Response, ApiError> {
     let Json { value: poll, ignored, permit: _ } = body;
     let (limits, page_limits) = poll.limits(state.limits())?;
     let cursor = path.read_cursor(&poll.cursor)?;
     let gateway = state.gateway()?;
     let (mut member, fetched) = gateway.poll_group(&path.group, &path.member, &cursor, &poll.what(limits)?).await?;
     let end = move |read: &[(Fetched, Offset)]| {
-        read.iter().filter(|(fetched, next)| *next > fetched.start).for_each(|(fetched, next)| member.advance(fetched, *next));
+        read.iter()
+            .filter(|(fetched, next)| *next > fetched.start)
+            .for_each(|(fetched, next)| member.advance(fetched, *next));
         let MemberState { cursor, member_epoch, assignment, rejected, skipped, .. } = member_state(&member, &path);
         PollEnd { cursor, member_epoch, assignment, rejected, skipped }
     };
@@ -143,14 +160,19 @@ async fn poll_group(state: ApiState, path: GroupMemberPath, _: Query<NoParameter
 
 /// Send a heartbeat
 ///
-/// Shows that the member is alive while it processes records, and returns its partitions. With `max_wait_ms`, waits until they change. A
-/// client that sends heartbeats has to go on with them: from then on its session timeout counts.
+/// Shows that the member is alive while it processes records, and returns its partitions. With `max_wait_ms`, waits
+/// until they change. A client that sends heartbeats has to go on with them: from then on its session timeout counts.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/heartbeat", operation_id = "heartbeat", tag = "groups", params(GroupMemberPath),
     request_body(content = Heartbeat, content_type = "application/json"),
     responses((status = 200, description = "The member", body = MemberState))
 )]
-async fn heartbeat(state: ApiState, path: GroupMemberPath, _: Query<NoParameters>, body: Json<Heartbeat>) -> Result<Response, ApiError> {
+async fn heartbeat(
+    state: ApiState,
+    path: GroupMemberPath,
+    _: Query<NoParameters>,
+    body: Json<Heartbeat>,
+) -> Result<Response, ApiError> {
     let max_wait = body_wait(body.value.max_wait_ms.unwrap_or(0), state.limits())?;
     let cursor = path.read_cursor(&body.value.cursor)?;
     let acknowledges = body.value.ack.unwrap_or(false);
@@ -160,19 +182,24 @@ async fn heartbeat(state: ApiState, path: GroupMemberPath, _: Query<NoParameters
 
 /// Leave a group
 ///
-/// Other members get the partitions at once, or with `hold` after the session timeout, if the member does not come back.
+/// Other members get the partitions at once, or with `hold` after the session timeout, if the member does not come
+/// back.
 #[utoipa::path(
     delete, path = "/v1/groups/{group}/members/{member}", operation_id = "leaveGroup", tag = "groups", params(GroupMemberPath, LeaveGroup),
     responses((status = 204, description = "The group has no such member any more"))
 )]
-async fn leave_group(state: ApiState, path: GroupMemberPath, Query(leave): Query<LeaveGroup>) -> Result<StatusCode, ApiError> {
+async fn leave_group(
+    state: ApiState,
+    path: GroupMemberPath,
+    Query(leave): Query<LeaveGroup>,
+) -> Result<StatusCode, ApiError> {
     leave.run(&state, &path).await
 }
 
 /// Leave a group with POST
 ///
-/// The same as `leaveGroup`, for browsers: when a page is closed, `navigator.sendBeacon` can send only POST requests. The body can be
-/// empty, and its content type does not matter.
+/// The same as `leaveGroup`, for browsers: when a page is closed, `navigator.sendBeacon` can send only POST requests.
+/// The body can be empty, and its content type does not matter.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/members/{member}/leave", operation_id = "leaveGroupByPost", tag = "groups", params(GroupMemberPath),
     request_body(content = LeaveGroup, content_type = "application/json"),
@@ -186,7 +213,8 @@ async fn leave_group_by_post(
 ) -> Result<StatusCode, ApiError> {
     let (parts, body) = request.into_parts();
     let (body, _permit) = read_body(&state, &parts.headers, body).await?;
-    let leave = if body.is_empty() { LeaveGroup::default() } else { parse_json_as(&body, Handling::of(&parts.headers))?.0 };
+    let leave =
+        if body.is_empty() { LeaveGroup::default() } else { parse_json_as(&body, Handling::of(&parts.headers))?.0 };
     leave.run(&state, &path).await
 }
 

@@ -20,7 +20,8 @@ use crate::state::ApiState;
 
 /// Offsets that one request changes.
 const OFFSETS_MAX: usize = 10_000;
-/// The length of all `metadata` of a request. The offsets of a request are written together, so they have to fit into one batch.
+/// The length of all `metadata` of a request. The offsets of a request are written together, so they have to fit into
+/// one batch.
 const ALL_METADATA_BYTES_MAX: usize = 1 << 20;
 /// As Kafka's `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4_096;
@@ -97,8 +98,8 @@ struct CommittedOffset {
     metadata: String,
 }
 
-/// Where a group continues: exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset outside a partition becomes the
-/// partition's nearest end.
+/// Where a group continues: exactly one of `at`, `offset`, `timestamp`, `tail` and `shift_by`. An offset outside a
+/// partition becomes the partition's nearest end.
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"topics": ["orders"], "at": "earliest", "dry_run": true}))]
 struct ResetOffsets {
@@ -154,8 +155,8 @@ struct PlannedOffset {
 
 /// Get the offsets of a group
 ///
-/// Returns the committed offsets, also those of partitions that are not available. If a log has lost records that the group has
-/// read, the offset is that at which the group continues.
+/// Returns the committed offsets, also those of partitions that are not available. If a log has lost records that the
+/// group has read, the offset is that at which the group continues.
 #[utoipa::path(
     get, path = "/v1/groups/{group}/offsets", operation_id = "getGroupOffsets", tag = "groups", params(GroupPath),
     responses((status = 200, description = "The offsets", body = GroupOffsets))
@@ -173,15 +174,20 @@ async fn get_group_offsets(state: ApiState, path: GroupPath, _: Query<NoParamete
 
 /// Reset the offsets of a group
 ///
-/// Returns a plan with the old and the new offset of each partition. With `dry_run: false`, also commits it; the group must have no
-/// members then. A repeated request is planned again, so `shift_by` would apply twice. Sending the plan's `offsets` to `commitOffsets` is
-/// safe to repeat.
+/// Returns a plan with the old and the new offset of each partition. With `dry_run: false`, also commits it; the group
+/// must have no members then. A repeated request is planned again, so `shift_by` would apply twice. Sending the plan's
+/// `offsets` to `commitOffsets` is safe to repeat.
 #[utoipa::path(
     post, path = "/v1/groups/{group}/offsets/reset", operation_id = "resetOffsets", tag = "groups", params(GroupPath),
     request_body(content = ResetOffsets, content_type = "application/json"),
     responses((status = 200, description = "The plan", body = ResetPlan))
 )]
-async fn reset_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>, body: Json<ResetOffsets>) -> Result<Response, ApiError> {
+async fn reset_offsets(
+    state: ApiState,
+    path: GroupPath,
+    _: Query<NoParameters>,
+    body: Json<ResetOffsets>,
+) -> Result<Response, ApiError> {
     let ResetOffsets { topics, at, offset, timestamp, tail, shift_by, dry_run } = body.value;
     let positions = [
         at.map(StartPosition::from),
@@ -191,7 +197,11 @@ async fn reset_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>,
     ];
     let mut given = positions.into_iter().flatten().map(ResetTarget::At).chain(shift_by.map(ResetTarget::Shift));
     let (Some(target), None) = (given.next(), given.next()) else {
-        return Err(ApiError::invalid("", "exactly-one-of", "exactly one of at, offset, timestamp, tail and shift_by is given"));
+        return Err(ApiError::invalid(
+            "",
+            "exactly-one-of",
+            "exactly one of at, offset, timestamp, tail and shift_by is given",
+        ));
     };
     let gateway = state.gateway()?;
     let plan = gateway.plan_reset(&path.group, parse_topics(&topics.unwrap_or_default())?, target).await?;
@@ -210,8 +220,9 @@ async fn reset_offsets(state: ApiState, path: GroupPath, _: Query<NoParameters>,
 
 /// Commit offsets
 ///
-/// Sets the offsets of a group without members, for example to read records again. Members commit their offsets with `pollGroup`,
-/// `heartbeat` and `commitMemberOffsets`. Other partitions of the same topics get offset 0 if they have no offset.
+/// Sets the offsets of a group without members, for example to read records again. Members commit their offsets with
+/// `pollGroup`, `heartbeat` and `commitMemberOffsets`. Other partitions of the same topics get offset 0 if they have no
+/// offset.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/offsets", operation_id = "commitOffsets", tag = "groups", params(GroupPath),
     request_body(content = CommitOffsets, content_type = "application/json"),
@@ -238,22 +249,28 @@ struct DeleteOffsets {
 
 /// Delete the offsets of a topic
 ///
-/// Deletes the group's offsets in all partitions of a topic, which then no longer counts for the group's lag. The group can have members.
-/// If one of them reads the topic, the answer is 409 `group-not-empty`. The caller must be allowed to describe the topic.
+/// Deletes the group's offsets in all partitions of a topic, which then no longer counts for the group's lag. The group
+/// can have members. If one of them reads the topic, the answer is 409 `group-not-empty`. The caller must be allowed to
+/// describe the topic.
 #[utoipa::path(
     delete, path = "/v1/groups/{group}/offsets", operation_id = "deleteOffsets", tag = "groups", params(GroupPath, DeleteOffsets),
     responses((status = 204, description = "The group has no offsets in the topic"))
 )]
-async fn delete_offsets(state: ApiState, path: GroupPath, Query(query): Query<DeleteOffsets>) -> Result<StatusCode, ApiError> {
-    let topic = TopicName::new(&query.topic).map_err(|error| ApiError::invalid("?topic", "topic-name", error.to_string()))?;
+async fn delete_offsets(
+    state: ApiState,
+    path: GroupPath,
+    Query(query): Query<DeleteOffsets>,
+) -> Result<StatusCode, ApiError> {
+    let topic =
+        TopicName::new(&query.topic).map_err(|error| ApiError::invalid("?topic", "topic-name", error.to_string()))?;
     state.gateway()?.delete_offsets(&path.group, topic).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Commit offsets of a member
 ///
-/// Commits offsets of the member's partitions between two polls. Use it with polls that have `ack: false`, if records are not processed in
-/// the order in which polls return them. The offsets can also move back.
+/// Commits offsets of the member's partitions between two polls. Use it with polls that have `ack: false`, if records
+/// are not processed in the order in which polls return them. The offsets can also move back.
 #[utoipa::path(
     put, path = "/v1/groups/{group}/members/{member}/offsets", operation_id = "commitMemberOffsets", tag = "groups",
     params(GroupMemberPath), request_body(content = CommitMemberOffsets, content_type = "application/json"),
@@ -273,7 +290,8 @@ async fn commit_member_offsets(
 
 fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> {
     require_range("/offsets", offsets.len(), 1, OFFSETS_MAX)?;
-    let commits = offsets.into_iter().enumerate().map(|(index, item)| item.into_commit(index)).collect::<Result<Vec<_>, _>>()?;
+    let commits =
+        offsets.into_iter().enumerate().map(|(index, item)| item.into_commit(index)).collect::<Result<Vec<_>, _>>()?;
     if commits.iter().map(|commit| commit.metadata.len()).sum::<usize>() > ALL_METADATA_BYTES_MAX {
         let detail = format!("the metadata of all offsets has at most {ALL_METADATA_BYTES_MAX} bytes");
         return Err(ApiError::invalid("/offsets", "too-long", detail));
@@ -288,8 +306,9 @@ fn commits(offsets: Vec<OffsetItem>) -> Result<Vec<OffsetCommit>, ApiError> {
 
 impl OffsetItem {
     fn into_commit(self, index: usize) -> Result<OffsetCommit, ApiError> {
-        let invalid =
-            |field: &str, code: &'static str, detail: String| ApiError::invalid(format!("/offsets/{index}/{field}"), code, detail);
+        let invalid = |field: &str, code: &'static str, detail: String| {
+            ApiError::invalid(format!("/offsets/{index}/{field}"), code, detail)
+        };
         let topic = TopicName::new(&self.topic).map_err(|error| invalid("topic", "topic-name", error.to_string()))?;
         let offset = |field: &str, offset: u64| {
             Offset::new(offset).ok_or_else(|| invalid(field, "out-of-range", "offsets lie below 2^53".to_owned()))

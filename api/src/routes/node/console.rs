@@ -1,10 +1,12 @@
-//! Serves the web console from the files in the binary. All of its links are relative, because a proxy may have put a prefix before the
-//! paths.
+//! Serves the web console from the files in the binary. All of its links are relative, because a proxy may have put a
+//! prefix before the paths.
 
 use std::io::Read as _;
 
 use axum::Router;
-use axum::http::header::{ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, VARY};
+use axum::http::header::{
+    ACCEPT_ENCODING, CACHE_CONTROL, CONTENT_ENCODING, CONTENT_SECURITY_POLICY, CONTENT_TYPE, VARY,
+};
 use axum::http::{HeaderMap, Uri};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
@@ -35,17 +37,30 @@ async fn serve(state: ApiState, uri: Uri, headers: HeaderMap) -> Result<Response
     let path = uri.path().strip_prefix("/console/").unwrap_or_default();
     let name = if path.starts_with("assets/") { path } else { "index.html" };
     let Some(&(_, packed)) = files.iter().find(|file| file.0 == name) else {
-        let detail = if files.is_empty() { "this binary was built without the console: run `make run`" } else { "there is no such file" };
+        let detail = if files.is_empty() {
+            "this binary was built without the console: run `make run`"
+        } else {
+            "there is no such file"
+        };
         return Err(ApiError::new(ErrorCode::RouteNotFound, detail));
     };
     if name != path || name == "index.html" {
         let base = format!(r#"<base href="./{}""#, "../".repeat(path.matches('/').count()));
-        let head = [(CONTENT_TYPE, "text/html; charset=utf-8"), (CACHE_CONTROL, "no-cache"), (CONTENT_SECURITY_POLICY, POLICY)];
+        let head = [
+            (CONTENT_TYPE, "text/html; charset=utf-8"),
+            (CACHE_CONTROL, "no-cache"),
+            (CONTENT_SECURITY_POLICY, POLICY),
+        ];
         return Ok((head, String::from_utf8_lossy(&unpack(packed)?).replacen(BASE, &base, 1)).into_response());
     }
-    let content_type = CONTENT_TYPES.iter().find(|(ending, _)| name.ends_with(ending)).map_or("application/octet-stream", |it| it.1);
+    let content_type =
+        CONTENT_TYPES.iter().find(|(ending, _)| name.ends_with(ending)).map_or("application/octet-stream", |it| it.1);
     // The name has a hash of the content.
-    let head = [(CONTENT_TYPE, content_type), (CACHE_CONTROL, "public, max-age=31536000, immutable"), (VARY, ACCEPT_ENCODING.as_str())];
+    let head = [
+        (CONTENT_TYPE, content_type),
+        (CACHE_CONTROL, "public, max-age=31536000, immutable"),
+        (VARY, ACCEPT_ENCODING.as_str()),
+    ];
     if accepts_coding(&headers, ContentCoding::Gzip) {
         return Ok((head, [(CONTENT_ENCODING, "gzip")], packed).into_response());
     }

@@ -1,5 +1,5 @@
-//! The documentation of the API: `/openapi.json` for programs and `/docs` for people. Both are part of the binary and load nothing from
-//! elsewhere.
+//! The documentation of the API: `/openapi.json` for programs and `/docs` for people. Both are part of the binary and
+//! load nothing from elsewhere.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::{Arc, OnceLock};
@@ -33,13 +33,16 @@ pub(crate) fn documented(render: fn() -> String) -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_open_api)).layer(Extension(RenderDocument(render)))
 }
 
-/// The pages for people, which are not in the document. `render` returns the document for them. All their links are relative, because a
-/// proxy may have put a prefix before the paths.
+/// The pages for people, which are not in the document. `render` returns the document for them. All their links are
+/// relative, because a proxy may have put a prefix before the paths.
 pub(crate) fn router(render: fn() -> String) -> Router<ApiState> {
     Router::new()
         .route("/docs", get(async || Redirect::permanent("docs/")))
         .route("/docs/", get(async || page("index.html")))
-        .route("/docs/openapi.json", get(async move || ([(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-cache")], render())))
+        .route(
+            "/docs/openapi.json",
+            get(async move || ([(CONTENT_TYPE, "application/json"), (CACHE_CONTROL, "no-cache")], render())),
+        )
         .route("/docs/{*file}", get(async |Path(file): Path<String>| page(&file)))
 }
 
@@ -85,11 +88,14 @@ async fn get_open_api(Extension(render): Extension<RenderDocument>, headers: Hea
 fn page(file: &str) -> Result<Response, ApiError> {
     static CONFIG: OnceLock<Arc<Config<'static>>> = OnceLock::new();
     let config = CONFIG.get_or_init(|| Arc::new(Config::from("openapi.json").validator_url("none")));
-    let found =
-        utoipa_swagger_ui::serve(file, Arc::clone(config)).map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
+    let found = utoipa_swagger_ui::serve(file, Arc::clone(config))
+        .map_err(|error| ApiError::new(ErrorCode::Internal, error.to_string()))?;
     let found = found.ok_or_else(|| ApiError::new(ErrorCode::RouteNotFound, "there is no such page"))?;
     let headers = [
-        (CONTENT_TYPE, HeaderValue::try_from(&found.content_type).unwrap_or(HeaderValue::from_static("application/octet-stream"))),
+        (
+            CONTENT_TYPE,
+            HeaderValue::try_from(&found.content_type).unwrap_or(HeaderValue::from_static("application/octet-stream")),
+        ),
         (CONTENT_SECURITY_POLICY, HeaderValue::from_static(PAGE_POLICY)),
         (CACHE_CONTROL, HeaderValue::from_static("max-age=3600")),
     ];

@@ -25,8 +25,8 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_liveness)).routes(routes!(get_readiness)).routes(routes!(get_metrics))
 }
 
-/// What load balancers ask for if nothing is configured: `GET /`, and `OPTIONS` on any of these paths. The document does not have these
-/// routes.
+/// What load balancers ask for if nothing is configured: `GET /`, and `OPTIONS` on any of these paths. The document
+/// does not have these routes.
 pub(crate) fn defaults_of_load_balancers() -> Router<ApiState> {
     Router::new()
         .route("/", get(get_root).options(ask_readiness))
@@ -34,7 +34,8 @@ pub(crate) fn defaults_of_load_balancers() -> Router<ApiState> {
         .route("/readyz", options(ask_readiness))
 }
 
-/// A page with links to the console and the documentation. It is no redirect, because many load balancers accept only status 200.
+/// A page with links to the console and the documentation. It is no redirect, because many load balancers accept only
+/// status 200.
 async fn get_root(state: ApiState) -> Result<impl IntoResponse, ApiError> {
     const PAGE: &str = "<!DOCTYPE html>\n<title>Tidegate</title>\n<p>The node is ready. <a href=\"console/\">Its console</a>, <a href=\"docs/\">its API</a></p>\n";
     ready_cluster(&state, false)?;
@@ -68,9 +69,13 @@ fn ready_cluster(state: &ApiState, must_be_in_sync: bool) -> Result<ClusterDescr
 
     let needs_controller = must_be_in_sync || !has_standing_rule;
     let (check, detail) = match standing.lagging_replicas {
-        _ if cluster.controller.is_none() && needs_controller => ("metadata-leader", "the metadata has no leader just now".to_owned()),
+        _ if cluster.controller.is_none() && needs_controller => {
+            ("metadata-leader", "the metadata has no leader just now".to_owned())
+        }
         _ if !standing.is_online => ("online", "the node is fenced, or the controller does not answer it".to_owned()),
-        lagging @ 1.. if must_be_in_sync => ("in-sync", format!("replicas of this node that are not in sync: {lagging}")),
+        lagging @ 1.. if must_be_in_sync => {
+            ("in-sync", format!("replicas of this node that are not in sync: {lagging}"))
+        }
         _ => return Ok(cluster),
     };
     Err(ApiError::new(ErrorCode::LeaderUnavailable, detail).with("checks", vec![check]))
@@ -101,9 +106,9 @@ async fn get_liveness() -> impl IntoResponse {
 
 /// Check that the node accepts requests
 ///
-/// The status is 503 while the node starts or stops, and while the voters do not confirm it: it is fenced, or cut off from their majority.
-/// `checks` names the failed check. Faults, such as an offline partition or a full disk, do not cause a 503, because the node still serves
-/// all other requests. `verbose` lists the faults.
+/// The status is 503 while the node starts or stops, and while the voters do not confirm it: it is fenced, or cut off
+/// from their majority. `checks` names the failed check. Faults, such as an offline partition or a full disk, do not
+/// cause a 503, because the node still serves all other requests. `verbose` lists the faults.
 #[utoipa::path(
     get, path = "/readyz", operation_id = "getReadiness", tag = "health", params(ReadinessQuery),
     responses(

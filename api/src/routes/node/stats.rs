@@ -7,7 +7,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::stats_json::{
-    ClusterStats, GroupHistory, GroupStatsItem, GroupStatsPage, NodeStats, TopicStatsItem, TopicStatsPage, TrafficHistory,
+    ClusterStats, GroupHistory, GroupStatsItem, GroupStatsPage, NodeStats, TopicStatsItem, TopicStatsPage,
+    TrafficHistory,
 };
 use crate::error::ApiError;
 use crate::request::{GroupPath, NoParameters, Query, TopicPath, require_range};
@@ -117,10 +118,15 @@ async fn get_cluster_stats(state: ApiState, _: Query<NoParameters>) -> Result<Js
     get, path = "/v1/stats/topics", operation_id = "listTopicStats", tag = "stats", params(TopicStatsQuery),
     responses((status = 200, description = "A page of topics", body = TopicStatsPage))
 )]
-async fn list_topic_stats(state: ApiState, Query(query): Query<TopicStatsQuery>) -> Result<JsonBody<TopicStatsPage>, ApiError> {
+async fn list_topic_stats(
+    state: ApiState,
+    Query(query): Query<TopicStatsQuery>,
+) -> Result<JsonBody<TopicStatsPage>, ApiError> {
     let is_wanted = name_matcher(query.contains);
-    let mut all =
-        state.gateway()?.topic_overviews(|name| (query.internal == Some(true) || !name.is_internal()) && is_wanted(name.as_str())).await;
+    let mut all = state
+        .gateway()?
+        .topic_overviews(|name| (query.internal == Some(true) || !name.is_internal()) && is_wanted(name.as_str()))
+        .await;
     let size = |it: &TopicOverview| match query.sort.unwrap_or(TopicSort::Name) {
         TopicSort::Name => 0.0,
         TopicSort::Partitions => it.topic.partition_count().into(),
@@ -139,23 +145,33 @@ async fn list_topic_stats(state: ApiState, Query(query): Query<TopicStatsQuery>)
     get, path = "/v1/stats/topics/{topic}", operation_id = "getTopicStats", tag = "stats", params(TopicPath),
     responses((status = 200, description = "The rates of the last hour", body = TrafficHistory))
 )]
-async fn get_topic_stats(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> Result<JsonBody<TrafficHistory>, ApiError> {
+async fn get_topic_stats(
+    state: ApiState,
+    path: TopicPath,
+    _: Query<NoParameters>,
+) -> Result<JsonBody<TrafficHistory>, ApiError> {
     let gateway = state.gateway()?;
     Ok(JsonBody(TrafficHistory::new(gateway.rate_history(Some(gateway.topic(path.topic.as_str())?.id)))))
 }
 
 /// List groups with their numbers
 ///
-/// The numbers change between two requests, so pages can overlap. If the state of some groups cannot be read, the request fails.
+/// The numbers change between two requests, so pages can overlap. If the state of some groups cannot be read, the
+/// request fails.
 #[utoipa::path(
     get, path = "/v1/stats/groups", operation_id = "listGroupStats", tag = "stats", params(GroupStatsQuery),
     responses((status = 200, description = "A page of groups", body = GroupStatsPage))
 )]
-async fn list_group_stats(state: ApiState, Query(query): Query<GroupStatsQuery>) -> Result<JsonBody<GroupStatsPage>, ApiError> {
+async fn list_group_stats(
+    state: ApiState,
+    Query(query): Query<GroupStatsQuery>,
+) -> Result<JsonBody<GroupStatsPage>, ApiError> {
     let gateway = state.gateway()?;
     let is_wanted = name_matcher(query.contains);
     let mut all = gateway.group_overviews().await?;
-    let has_topic = |it: &GroupOverview| query.topic.as_ref().is_none_or(|wanted| it.topics().any(|topic| topic.as_str() == wanted));
+    let has_topic = |it: &GroupOverview| {
+        query.topic.as_ref().is_none_or(|wanted| it.topics().any(|topic| topic.as_str() == wanted))
+    };
     all.retain(|it| is_wanted(it.summary.group.as_str()) && has_topic(it));
     let size = |it: &GroupOverview| match query.sort.unwrap_or(GroupSort::Name) {
         GroupSort::Name => 0.0,
@@ -173,7 +189,11 @@ async fn list_group_stats(state: ApiState, Query(query): Query<GroupStatsQuery>)
     get, path = "/v1/stats/groups/{group}", operation_id = "getGroupStats", tag = "stats", params(GroupPath),
     responses((status = 200, description = "The lag and the rates of the last hour", body = GroupHistory))
 )]
-async fn get_group_stats(state: ApiState, path: GroupPath, _: Query<NoParameters>) -> Result<JsonBody<GroupHistory>, ApiError> {
+async fn get_group_stats(
+    state: ApiState,
+    path: GroupPath,
+    _: Query<NoParameters>,
+) -> Result<JsonBody<GroupHistory>, ApiError> {
     let gateway = state.gateway()?;
     let group = gateway.describe_group(&path.group).await?;
     Ok(JsonBody(GroupHistory::new(gateway.pace_history(&group))))

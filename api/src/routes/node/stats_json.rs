@@ -119,7 +119,8 @@ pub(super) struct GroupStatsItem {
     /// The records that the group has not read yet, in all partitions that are available.
     #[schema(maximum = 9_007_199_254_740_991_i64)]
     lag_records: u64,
-    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be read in time.
+    /// The age of the oldest of these records in seconds, by its timestamp; 0 if there are none. Absent if it cannot be
+    /// read in time.
     #[schema(nullable = false, minimum = 0)]
     #[serde(skip_serializing_if = "Option::is_none")]
     lag_seconds: Option<f64>,
@@ -160,7 +161,8 @@ pub(super) struct GroupHistory {
     stalled_seconds: f64,
     /// The mean of the last 30 s.
     current: GroupRates,
-    /// The samples, oldest first. While more than 1,000 groups are in use, those with the least lag have only recent samples.
+    /// The samples, oldest first. While more than 1,000 groups are in use, those with the least lag have only recent
+    /// samples.
     samples: Vec<GroupRates>,
 }
 
@@ -236,7 +238,12 @@ impl GroupRates {
 impl GroupHistory {
     pub(super) fn new((current, stalled, samples): (GroupPace, Duration, Vec<(Timestamp, GroupPace)>)) -> Self {
         let samples = samples.into_iter().map(|(at, pace)| GroupRates::new(Some(at), pace)).collect();
-        Self { interval_ms: interval_ms(), stalled_seconds: stalled.as_secs_f64(), current: GroupRates::new(None, current), samples }
+        Self {
+            interval_ms: interval_ms(),
+            stalled_seconds: stalled.as_secs_f64(),
+            current: GroupRates::new(None, current),
+            samples,
+        }
     }
 }
 

@@ -1,7 +1,7 @@
 //! Producing stored batches: a producer's own, or copies from another log, as for a restore.
 //!
-//! Copies keep their offsets. They are written only if the partition's log ends at the expected offset. After the first write the log ends
-//! later, so a repeated request is refused with 409 `offset-mismatch`.
+//! Copies keep their offsets. They are written only if the partition's log ends at the expected offset. After the first
+//! write the log ends later, so a repeated request is refused with 409 `offset-mismatch`.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
@@ -16,7 +16,9 @@ use utoipa_axum::routes;
 
 use super::records::{AckOptions, AcksName};
 use crate::error::ApiError;
-use crate::produce::idempotency_headers::{IDEMPOTENCY_KEY, IdempotencyHeaders, KeyHeader, RequestTarget, read_identity};
+use crate::produce::idempotency_headers::{
+    IDEMPOTENCY_KEY, IdempotencyHeaders, KeyHeader, RequestTarget, read_identity,
+};
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{BatchesResponse, durability, status};
 use crate::records::read_raw::check_stored_value;
@@ -38,19 +40,20 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct ProduceBatchesQuery {
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's write, `none` at once.
+    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
+    /// write, `none` at once.
     #[param(inline, nullable = false)]
     acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     timeout_ms: Option<u64>,
-    /// Whether the batches keep their producer ids: `keep` (default) for batches that the producer numbers itself, `drop` for copies of
-    /// batches that were written elsewhere.
+    /// Whether the batches keep their producer ids: `keep` (default) for batches that the producer numbers itself,
+    /// `drop` for copies of batches that were written elsewhere.
     #[param(inline, nullable = false)]
     producers: Option<Producers>,
-    /// The batches are copies that keep their offsets and timestamps, for example in a restore. If the partition's log does not end at this
-    /// offset, nothing is written, and the response is 409 `offset-mismatch`. Offsets that no batch covers stay without records. Producer
-    /// ids are dropped.
+    /// The batches are copies that keep their offsets and timestamps, for example in a restore. If the partition's log
+    /// does not end at this offset, nothing is written, and the response is 409 `offset-mismatch`. Offsets that no
+    /// batch covers stay without records. Producer ids are dropped.
     #[param(nullable = false, minimum = 0, maximum = 9_007_199_254_740_991_i64)]
     expected_offset: Option<u64>,
 }
@@ -75,10 +78,10 @@ pub(crate) enum BatchKind {
 
 /// Produce stored batches
 ///
-/// The body consists of record batches (version 2), one after the other, as `fetchBatches` returns them. All records are checked first.
-/// Then either all batches are written, with new offsets, or none. A batch with a producer id (`initProducer`), an epoch and a base
-/// sequence must be alone in its request. Such a request can be repeated and is written only once. To copy fetched batches, use
-/// `producers=drop`. To keep their offsets too, use `expected_offset`.
+/// The body consists of record batches (version 2), one after the other, as `fetchBatches` returns them. All records
+/// are checked first. Then either all batches are written, with new offsets, or none. A batch with a producer id
+/// (`initProducer`), an epoch and a base sequence must be alone in its request. Such a request can be repeated and is
+/// written only once. To copy fetched batches, use `producers=drop`. To keep their offsets too, use `expected_offset`.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/batches", operation_id = "produceBatches", tag = "records",
     params(PartitionPath, ProduceBatchesQuery, KeyHeader),
@@ -99,14 +102,20 @@ async fn produce_batches(
     let (parts, body) = request.into_parts();
     let identity = read_identity(&parts.headers, RequestTarget::Batches, acks)?;
     if content_type(&parts.headers)?.as_deref() != Some(BATCHES) {
-        return Err(ApiError::new(ErrorCode::UnsupportedMediaType, format!("this path takes {BATCHES}")).with("supported", vec![BATCHES]));
+        return Err(ApiError::new(ErrorCode::UnsupportedMediaType, format!("this path takes {BATCHES}"))
+            .with("supported", vec![BATCHES]));
     }
     let (body, _permit) = read_body(&state, &parts.headers, body).await?;
     let kind = query.kind(!identity.is_none(), acks)?;
     let gateway = state.gateway()?;
     let pending = {
-        let options =
-            ProduceOptions { identity, partition: Some(path.partition), acks, timeout: Some(timeout), ..ProduceOptions::default() };
+        let options = ProduceOptions {
+            identity,
+            partition: Some(path.partition),
+            acks,
+            timeout: Some(timeout),
+            ..ProduceOptions::default()
+        };
         let work = Work::on_batches(&body);
         let own_gateway = gateway.clone();
         let json_depth = state.limits().json_depth;
@@ -129,8 +138,8 @@ async fn produce_batches(
 
 impl ProduceBatchesQuery {
     /// # Errors
-    /// 400 `malformed-parameter` or `malformed-header` for what contradicts `expected_offset`; 422 `validation-failed` if that is no
-    /// offset.
+    /// 400 `malformed-parameter` or `malformed-header` for what contradicts `expected_offset`; 422 `validation-failed`
+    /// if that is no offset.
     fn kind(&self, has_identity: bool, acks: Acks) -> Result<BatchKind, ApiError> {
         let Some(expected) = self.expected_offset else {
             return Ok(BatchKind::Own { keeps_producers: self.producers.unwrap_or_default() == Producers::Keep });
@@ -139,7 +148,10 @@ impl ProduceBatchesQuery {
             return Err(ApiError::malformed_parameter("producers", "with 'expected_offset' producer ids are dropped"));
         }
         if acks == Acks::None {
-            return Err(ApiError::malformed_parameter("acks", "with 'none' nobody learns whether the log ends at 'expected_offset'"));
+            return Err(ApiError::malformed_parameter(
+                "acks",
+                "with 'none' nobody learns whether the log ends at 'expected_offset'",
+            ));
         }
         if has_identity {
             let detail = "'expected_offset' already makes the request safe to repeat: leave the key out";
@@ -167,7 +179,9 @@ pub(crate) fn submit(
     let check_value = |record: &Record<'_>| check_stored_value(record, json_depth);
     match kind {
         BatchKind::Own { keeps_producers } => {
-            produce.push_batches(body, keeps_producers, check_value).map_err(|error| produce_problem(error, Form::Record))?;
+            produce
+                .push_batches(body, keeps_producers, check_value)
+                .map_err(|error| produce_problem(error, Form::Record))?;
         }
         BatchKind::Copies { expected } => produce.push_copies(body, expected, check_value).map_err(|error| {
             let is_long = error.code() == ErrorCode::BodyTooLarge;
@@ -176,7 +190,10 @@ pub(crate) fn submit(
         })?,
     }
     if acks == Acks::None && produce.is_numbered_batch() {
-        return Err(ApiError::malformed_parameter("acks", "with 'none' nobody learns whether a numbered batch is to be sent again"));
+        return Err(ApiError::malformed_parameter(
+            "acks",
+            "with 'none' nobody learns whether a numbered batch is to be sent again",
+        ));
     }
     produce.submit().map_err(|error| produce_problem(error, Form::Record))
 }

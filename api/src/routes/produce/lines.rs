@@ -1,4 +1,5 @@
-//! Producing a stream of records as JSON, one on each line. [`write_lines`](super::write_lines) writes them as they arrive.
+//! Producing a stream of records as JSON, one on each line. [`write_lines`](super::write_lines) writes them as they
+//! arrive.
 
 use axum::extract::Request;
 use axum::http::HeaderMap;
@@ -30,16 +31,17 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 
 /// Produce a stream of records
 ///
-/// The body has one record on each line, as in `ProduceRequest.records`. Blank lines are skipped. With `Content-Type: text/plain`, each
-/// line is the text of a record. Lines are written as they arrive, and the response follows at the end of the body. A stream can last for
-/// days, and the client can pause. If the connection breaks, each complete line that has arrived is written.
+/// The body has one record on each line, as in `ProduceRequest.records`. Blank lines are skipped. With
+/// `Content-Type: text/plain`, each line is the text of a record. Lines are written as they arrive, and the response
+/// follows at the end of the body. A stream can last for days, and the client can pause. If the connection breaks, each
+/// complete line that has arrived is written.
 ///
-/// If a line is invalid or a write fails, the problem contains the number of written records (`committed_records`), the `line` at which to
-/// continue, and whether some of the following lines may have been written (`in_doubt`).
+/// If a line is invalid or a write fails, the problem contains the number of written records (`committed_records`), the
+/// `line` at which to continue, and whether some of the following lines may have been written (`in_doubt`).
 ///
-/// With an `Idempotency-Key`, the client can send the whole body again instead: each piece of 1,000 lines is written only once. Such a
-/// stream is written in whole pieces, the last one after the complete body has arrived. It can last ten minutes at most, and no longer than
-/// half of `idempotency.window.ms`.
+/// With an `Idempotency-Key`, the client can send the whole body again instead: each piece of 1,000 lines is written
+/// only once. Such a stream is written in whole pieces, the last one after the complete body has arrived. It can last
+/// ten minutes at most, and no longer than half of `idempotency.window.ms`.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/records/stream", operation_id = "produceStream", tag = "records",
     params(TopicPath, ProduceQuery, KeyHeader),

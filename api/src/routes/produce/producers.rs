@@ -34,35 +34,41 @@ struct Producer {
 
 /// Get a producer id
 ///
-/// Returns a new, unique id for the headers of stored batches (`produceBatches`). Clients that write JSON do not need one: they use an
-/// `Idempotency-Key`, or a name of their own in `Producer-Id`.
+/// Returns a new, unique id for the headers of stored batches (`produceBatches`). Clients that write JSON do not need
+/// one: they use an `Idempotency-Key`, or a name of their own in `Producer-Id`.
 #[utoipa::path(
     post, path = "/v1/producers", operation_id = "initProducer", tag = "producers",
     responses((status = 201, description = "The new producer id", body = Producer))
 )]
 async fn init_producer(state: ApiState) -> Result<Response, ApiError> {
     let identity = state.gateway()?.init_producer().await?;
-    Ok((StatusCode::CREATED, JsonBody(Producer { name: None, producer_id: identity.producer_id, epoch: identity.epoch })).into_response())
+    Ok((
+        StatusCode::CREATED,
+        JsonBody(Producer { name: None, producer_id: identity.producer_id, epoch: identity.epoch }),
+    )
+        .into_response())
 }
 
 /// Begin a producer's next epoch
 ///
-/// Assigns an id to the name, if it has none, and begins a new epoch. Requests with an earlier epoch are then refused (`producer-fenced`).
-/// Assigned epochs begin at 32768, above all epochs that clients choose themselves. Sequences begin at 0 again. Each call begins another
-/// epoch.
+/// Assigns an id to the name, if it has none, and begins a new epoch. Requests with an earlier epoch are then refused
+/// (`producer-fenced`). Assigned epochs begin at 32768, above all epochs that clients choose themselves. Sequences
+/// begin at 0 again. Each call begins another epoch.
 #[utoipa::path(
     put, path = "/v1/producers/{name}", operation_id = "bindProducer", tag = "producers", params(ProducerPath),
     responses((status = 200, description = "The producer's id and new epoch", body = Producer))
 )]
 async fn bind_producer(state: ApiState, path: ProducerPath) -> Result<Response, ApiError> {
     let identity = state.gateway()?.bind_producer(&path.name).await?;
-    Ok(JsonBody(Producer { name: Some(path.name), producer_id: identity.producer_id, epoch: identity.epoch }).into_response())
+    Ok(JsonBody(Producer { name: Some(path.name), producer_id: identity.producer_id, epoch: identity.epoch })
+        .into_response())
 }
 
 /// Unbind a producer's name
 ///
-/// Removes the id that `bindProducer` assigned to the name. Clients can then choose the name's epochs themselves again, and the partitions
-/// treat the name as the producer that it was before. If the name is bound again, it gets another id and a later epoch.
+/// Removes the id that `bindProducer` assigned to the name. Clients can then choose the name's epochs themselves again,
+/// and the partitions treat the name as the producer that it was before. If the name is bound again, it gets another id
+/// and a later epoch.
 #[utoipa::path(
     delete, path = "/v1/producers/{name}", operation_id = "unbindProducer", tag = "producers", params(ProducerPath),
     responses((status = 204, description = "The name has no assigned id"))

@@ -40,11 +40,13 @@ pub(crate) struct ProduceRawQuery {
     /// The partition. If it is absent, the key determines the partition.
     #[param(nullable = false)]
     pub(crate) partition: Option<u32>,
-    /// Names of request headers to store as headers of the record, with commas between them: `X-GitHub-Event,X-Hub-Signature-256`. The
-    /// record has them in lower case. Headers that the request does not have are left out.
+    /// Names of request headers to store as headers of the record, with commas between them:
+    /// `X-GitHub-Event,X-Hub-Signature-256`. The record has them in lower case. Headers that the request does not have
+    /// are left out.
     #[param(nullable = false)]
     pub(super) keep_headers: Option<String>,
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's write, `none` at once.
+    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
+    /// write, `none` at once.
     #[param(inline, nullable = false)]
     pub(crate) acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
@@ -54,12 +56,13 @@ pub(crate) struct ProduceRawQuery {
 
 /// Produce the body as one record
 ///
-/// The body is the record's value, in any format. The headers `Record-Key` or `Record-Key-Base64`, `Record-Timestamp` and
-/// `Record-Header-<name>` contain the record's key, timestamp and headers. The content type is stored with the record.
+/// The body is the record's value, in any format. The headers `Record-Key` or `Record-Key-Base64`, `Record-Timestamp`
+/// and `Record-Header-<name>` contain the record's key, timestamp and headers. The content type is stored with the
+/// record.
 ///
-/// A request can also be a CloudEvent, in the binary or the structured mode of its HTTP binding, or a batch of events in JSON
-/// (`application/cloudevents-batch+json`). A batch becomes one record for each event. If one event is invalid, none is written. The
-/// attribute `partitionkey` is the key of the record, unless the request has another one.
+/// A request can also be a CloudEvent, in the binary or the structured mode of its HTTP binding, or a batch of events
+/// in JSON (`application/cloudevents-batch+json`). A batch becomes one record for each event. If one event is invalid,
+/// none is written. The attribute `partitionkey` is the key of the record, unless the request has another one.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/raw", operation_id = "produceRaw", tag = "records",
     params(
@@ -110,7 +113,8 @@ pub(super) async fn produce_body(
     let gateway = state.gateway()?;
     let json_depth = state.limits().json_depth;
     let work = Work::Bytes(body.len());
-    let options = gateway.route(&topic, ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() }).await?;
+    let options =
+        gateway.route(&topic, ProduceOptions { identity, request_bytes: body.len(), ..waiting.options() }).await?;
     let pending = if work.is_inline() {
         let pending = submit(gateway, &topic, options, &record, &body, json_depth)?;
         drop(record);
@@ -121,7 +125,9 @@ pub(super) async fn produce_body(
         let own_gateway = gateway.clone();
         let topic = Arc::clone(&topic);
         // The record borrows the headers, so it is read again on the other thread.
-        let submit = move || submit(&own_gateway, &topic, options, &RawRecord::read(&headers, partition, &kept)?, &body, json_depth);
+        let submit = move || {
+            submit(&own_gateway, &topic, options, &RawRecord::read(&headers, partition, &kept)?, &body, json_depth)
+        };
         Box::pin(gateway.compute(work, submit)).await??
     };
     let response = match pending {
@@ -131,10 +137,14 @@ pub(super) async fn produce_body(
     Ok(if reads_events { without_body(response) } else { response })
 }
 
-/// Whether the client reads the response as another event. Knative says so with this header. It takes any other body for a failure, and
-/// sends the event again.
+/// Whether the client reads the response as another event. Knative says so with this header. It takes any other body
+/// for a failure, and sends the event again.
 fn prefers_reply(headers: &HeaderMap) -> bool {
-    let preferences = headers.get_all(PREFER).iter().filter_map(|value| value.to_str().ok()).flat_map(|value| value.split([',', ';']));
+    let preferences = headers
+        .get_all(PREFER)
+        .iter()
+        .filter_map(|value| value.to_str().ok())
+        .flat_map(|value| value.split([',', ';']));
     preferences.into_iter().any(|preference| preference.trim().eq_ignore_ascii_case("reply"))
 }
 

@@ -21,7 +21,8 @@ use crate::records::read_error::UnknownFields;
 use crate::records::read_json::read_records;
 use crate::records::schemas::ProduceRequest;
 use crate::request::{
-    Handling, IgnoredFields, PartitionPath, Query, TopicPath, is_utf16, read_body, require_json, require_range, without_mark,
+    Handling, IgnoredFields, PartitionPath, Query, TopicPath, is_utf16, read_body, require_json, require_range,
+    without_mark,
 };
 use crate::routes::partition_of;
 use crate::state::ApiState;
@@ -38,7 +39,8 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 pub(crate) struct ProduceQuery {
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's write, `none` at once.
+    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
+    /// write, `none` at once.
     #[param(inline, nullable = false)]
     pub(crate) acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
@@ -90,9 +92,9 @@ impl AckOptions {
 
 /// Produce records
 ///
-/// Writes all records, or none if one of them is invalid. Each record is written to its `partition` or, without one, to the partition that
-/// its key determines. Records with neither are written to the same partition. A request with an `Idempotency-Key` can be repeated and is
-/// written only once. Without a key, a repeated request is written again.
+/// Writes all records, or none if one of them is invalid. Each record is written to its `partition` or, without one, to
+/// the partition that its key determines. Records with neither are written to the same partition. A request with an
+/// `Idempotency-Key` can be repeated and is written only once. Without a key, a repeated request is written again.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/records", operation_id = "produceRecords", tag = "records",
     params(TopicPath, ProduceQuery, KeyHeader),
@@ -114,9 +116,9 @@ pub(crate) async fn produce_records(
 
 /// Produce records to a partition
 ///
-/// Like `produceRecords`, but with the partition in the path. With `Producer-Id`, `Producer-Epoch` and `Producer-Seq`, a producer can also
-/// repeat requests, and its records keep their order when several requests are in flight. Up to four requests that arrive too early are
-/// held for at most one second, until the missing ones arrive.
+/// Like `produceRecords`, but with the partition in the path. With `Producer-Id`, `Producer-Epoch` and `Producer-Seq`,
+/// a producer can also repeat requests, and its records keep their order when several requests are in flight. Up to
+/// four requests that arrive too early are held for at most one second, until the missing ones arrive.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "produceToPartition", tag = "records",
     params(PartitionPath, ProduceQuery, KeyHeader, ProducerHeaders),
@@ -153,7 +155,8 @@ async fn produce_json(
     let gateway = state.gateway()?;
     let request_bytes = body.len();
     let (pending, ignored) = {
-        let options = gateway.route(&topic, ProduceOptions { identity, partition, request_bytes, ..waiting.options() }).await?;
+        let options =
+            gateway.route(&topic, ProduceOptions { identity, partition, request_bytes, ..waiting.options() }).await?;
         let own_gateway = gateway.clone();
         let topic = Arc::clone(&topic);
         let json_depth = state.limits().json_depth;
@@ -190,7 +193,9 @@ pub(crate) fn submit_json(
         }
     });
     read.map_err(|error| match error {
-        InputError::Read(error) => hints::on_body(read_problem(error, text, Form::Envelope, json_depth), text, topic.name.as_str()),
+        InputError::Read(error) => {
+            hints::on_body(read_problem(error, text, Form::Envelope, json_depth), text, topic.name.as_str())
+        }
         InputError::Produce(error) => produce_problem(error, Form::Envelope),
     })?;
     let pending = produce.submit().map_err(|error| produce_problem(error, Form::Envelope))?;
@@ -200,8 +205,11 @@ pub(crate) fn submit_json(
 /// JSON is UTF-8. A byte order mark before it is skipped.
 pub(crate) fn utf8(body: &[u8]) -> Result<&str, ApiError> {
     std::str::from_utf8(without_mark(body)).map_err(|error| {
-        let reason =
-            if is_utf16(body) { "it is UTF-16".to_owned() } else { format!("it is no UTF-8 from byte {} on", error.valid_up_to()) };
+        let reason = if is_utf16(body) {
+            "it is UTF-16".to_owned()
+        } else {
+            format!("it is no UTF-8 from byte {} on", error.valid_up_to())
+        };
         ApiError::malformed_body(reason)
     })
 }
@@ -215,7 +223,8 @@ pub(crate) async fn finish(
     form: Form,
 ) -> Result<Response, ApiError> {
     let retry_by = pending.retry_by();
-    let mut produced = pending.wait(timeout).await.map_err(|error| produce_problem(error, form).with_retry_advice(retry_by))?;
+    let mut produced =
+        pending.wait(timeout).await.map_err(|error| produce_problem(error, form).with_retry_advice(retry_by))?;
     gateway.add_written_timestamps(topic, &mut produced).await;
     Ok(respond(acks, &produced))
 }

@@ -39,7 +39,8 @@ impl Tally {
 
     /// The problem of a request that is not written completely.
     pub(super) fn problem(&self, error: ApiError) -> ApiError {
-        let last: Vec<serde_json::Value> = self.last_offsets().iter().filter_map(|last| serde_json::to_value(last).ok()).collect();
+        let last: Vec<serde_json::Value> =
+            self.last_offsets().iter().filter_map(|last| serde_json::to_value(last).ok()).collect();
         let in_doubt = error.code().side_effects() == SideEffects::Possible;
         let error = if self.committed == 0 { error } else { error.after_effects() };
         error.with("committed_records", self.committed).with("in_doubt", in_doubt).with("last", last)

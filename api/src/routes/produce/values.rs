@@ -7,8 +7,8 @@
 //! | `text/plain` | lines of text |
 //! | none, or one that clients add by themselves | JSON if it begins so ([`JsonStart`]), else lines of text |
 //!
-//! With `key` or `timestamp`, text is JSON too. A body with a known length, and each JSON body, is checked completely before a record is
-//! written. Other lines are written as they arrive.
+//! With `key` or `timestamp`, text is JSON too. A body with a known length, and each JSON body, is checked completely
+//! before a record is written. Other lines are written as they arrive.
 
 use axum::body::Body;
 use axum::extract::Request;
@@ -35,7 +35,9 @@ use crate::produce::response::StreamResponse;
 use crate::records::event_fields::EventFields;
 use crate::records::kept_headers::KeptHeaders;
 use crate::records::schemas::RawBytes;
-use crate::request::{BodyLines, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body, without_mark};
+use crate::request::{
+    BodyLines, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body, without_mark,
+};
 use crate::routes::require_partition;
 use crate::state::ApiState;
 
@@ -45,28 +47,31 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_values))
 }
 
-/// Where key and timestamp are in each value, the partition, the headers to keep, and the acknowledgement that the request waits for.
+/// Where key and timestamp are in each value, the partition, the headers to keep, and the acknowledgement that the
+/// request waits for.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct ProduceValuesQuery {
-    /// A JSON pointer (RFC 6901) to the key in each value, such as `/user/id`. The key is the text of a string, or the JSON of a number or
-    /// boolean. A value without this field, or with `null`, has no key.
+    /// A JSON pointer (RFC 6901) to the key in each value, such as `/user/id`. The key is the text of a string, or the
+    /// JSON of a number or boolean. A value without this field, or with `null`, has no key.
     #[param(nullable = false, pattern = "^/")]
     key: Option<String>,
-    /// A JSON pointer to the timestamp in each value, such as `/time`: seconds or milliseconds since 1970-01-01 UTC, or ISO 8601 with a
-    /// time zone. Numbers below 100000000000 are seconds. A value without this field, or with `null` or an empty text, gets the current
-    /// time.
+    /// A JSON pointer to the timestamp in each value, such as `/time`: seconds or milliseconds since 1970-01-01 UTC, or
+    /// ISO 8601 with a time zone. Numbers below 100000000000 are seconds. A value without this field, or with `null` or
+    /// an empty text, gets the current time.
     #[param(nullable = false, pattern = "^/")]
     timestamp: Option<String>,
     /// The partition of all records. If it is absent, the keys determine the partitions.
     #[param(nullable = false)]
     partition: Option<u32>,
-    /// Names of request headers to store as headers of each record, with commas between them: `X-Syslog-Host,X-Syslog-Program`. The records
-    /// have them in lower case. Headers that the request does not have are left out.
+    /// Names of request headers to store as headers of each record, with commas between them:
+    /// `X-Syslog-Host,X-Syslog-Program`. The records have them in lower case. Headers that the request does not have
+    /// are left out.
     #[param(nullable = false)]
     keep_headers: Option<String>,
-    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's write, `none` at once.
+    /// When to respond: `all` (default) after the records have the topic's durability, `leader` after the leader's
+    /// write, `none` at once.
     #[param(inline, nullable = false)]
     acks: Option<AcksName>,
     /// Maximum time to wait for the acknowledgement, in ms.
@@ -76,14 +81,15 @@ struct ProduceValuesQuery {
 
 /// Produce plain events
 ///
-/// Each JSON value of the body is the value of a record, with its exact bytes: a single value, the elements of an array, or values one
-/// after the other. In an NDJSON type, an array is one record. With `Content-Type: text/plain`, each line is the text of a record. Without
-/// a content type, a body that begins like a JSON object or a list of them is JSON; any other is text. So log shippers need no template.
-/// CloudEvents are written and answered as by `produceRaw`.
+/// Each JSON value of the body is the value of a record, with its exact bytes: a single value, the elements of an
+/// array, or values one after the other. In an NDJSON type, an array is one record. With `Content-Type: text/plain`,
+/// each line is the text of a record. Without a content type, a body that begins like a JSON object or a list of them
+/// is JSON; any other is text. So log shippers need no template. CloudEvents are written and answered as by
+/// `produceRaw`.
 ///
-/// A JSON body, and any body with a `Content-Length` or an `Idempotency-Key`, is checked before it is written: after a 4xx response,
-/// nothing is written. Other lines are written as they arrive, as in `produceStream`. A repeated request with the same `Idempotency-Key`
-/// is written only once.
+/// A JSON body, and any body with a `Content-Length` or an `Idempotency-Key`, is checked before it is written: after a
+/// 4xx response, nothing is written. Other lines are written as they arrive, as in `produceStream`. A repeated request
+/// with the same `Idempotency-Key` is written only once.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/values", operation_id = "produceValues", tag = "records",
     params(TopicPath, ProduceValuesQuery, KeyHeader),
@@ -119,7 +125,9 @@ async fn produce_values(
     let stated = stated_layout(&parts.headers)?;
     let options = ProduceOptions { identity, partition, ..waiting.options() };
     match read(&state, &parts, body, stated, &fields, &options).await? {
-        Arrival::Whole(layout, text, _permit) => write_values(&state, &topic, options, waiting, ValueBody { text, layout, fields }).await,
+        Arrival::Whole(layout, text, _permit) => {
+            write_values(&state, &topic, options, waiting, ValueBody { text, layout, fields }).await
+        }
         Arrival::Lines(layout, lines) => {
             let form = if layout == Layout::Text { LineForm::Text(fields) } else { LineForm::Value(fields) };
             write_lines(state, &parts, *lines, LineStream { topic, options, waiting, form }).await
@@ -207,12 +215,17 @@ mod tests {
 
     use super::*;
 
-    /// Media types that programs send for JSON, lines of JSON and text are known by all their names. Other types are refused.
+    /// Media types that programs send for JSON, lines of JSON and text are known by all their names. Other types are
+    /// refused.
     #[test]
     fn media_types_are_known() {
-        let layout = |value: &str| stated_layout(&HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_str(value).unwrap())]));
+        let layout =
+            |value: &str| stated_layout(&HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_str(value).unwrap())]));
         for (expected, values) in [
-            (Some(Layout::Json), &["application/json", "Application/JSON; charset=utf-8", "text/json", "application/vnd.api+json"][..]),
+            (
+                Some(Layout::Json),
+                &["application/json", "Application/JSON; charset=utf-8", "text/json", "application/vnd.api+json"][..],
+            ),
             (Some(Layout::Json), &["application/json-seq", "application/geo+json-seq"]),
             (
                 Some(Layout::JsonLines),
@@ -226,7 +239,9 @@ mod tests {
                 assert_eq!(layout(value).unwrap(), expected, "{value}");
             }
         }
-        for other in ["text/csv", "application/msgpack", "multipart/form-data; boundary=x", "text/plain; charset=latin1"] {
+        for other in
+            ["text/csv", "application/msgpack", "multipart/form-data; boundary=x", "text/plain; charset=latin1"]
+        {
             assert_eq!(layout(other).unwrap_err().code(), ErrorCode::UnsupportedMediaType, "{other}");
         }
     }

@@ -1,8 +1,9 @@
 //! Writes the lines of a body as they arrive, each as a record.
 //!
-//! A body may last for days. It is cut into pieces of up to 1,000 lines. The pieces are written one after the other, each completely or not
-//! at all. If a stream fails, **all lines before `line` are written**, and no later line is, unless `in_doubt` says that some may be. So a
-//! client can continue at `line`. `side_effects` is about the whole body, as everywhere: it is `none` only if no line is written.
+//! A body may last for days. It is cut into pieces of up to 1,000 lines. The pieces are written one after the other,
+//! each completely or not at all. If a stream fails, **all lines before `line` are written**, and no later line is,
+//! unless `in_doubt` says that some may be. So a client can continue at `line`. `side_effects` is about the whole body,
+//! as everywhere: it is `none` only if no line is written.
 //!
 //! | | without an `Idempotency-Key` | with one |
 //! |---|---|---|
@@ -11,8 +12,9 @@
 //! | the client may pause | as long as it is reachable | as with any body |
 //! | the stream may last | without limit | up to ten minutes |
 //!
-//! With a key, the pieces depend on the body alone: a repeated request is recognised piece by piece, and a shorter piece would be a
-//! different one. Producer headers are refused: they number the records of one partition, and the lines of a stream go to several.
+//! With a key, the pieces depend on the body alone: a repeated request is recognised piece by piece, and a shorter
+//! piece would be a different one. Producer headers are refused: they number the records of one partition, and the
+//! lines of a stream go to several.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -52,24 +54,36 @@ pub(super) struct LineStream {
 }
 
 /// A reader of the lines of a body. With an `Idempotency-Key`, they are read in pieces that depend on the body alone.
-pub(super) fn read_lines(state: &ApiState, parts: &Parts, body: Body, options: &ProduceOptions) -> Result<BodyLines, ApiError> {
+pub(super) fn read_lines(
+    state: &ApiState,
+    parts: &Parts,
+    body: Body,
+    options: &ProduceOptions,
+) -> Result<BodyLines, ApiError> {
     let cut = if options.identity.is_none() { Cut::Arrived } else { Cut::Counted };
     BodyLines::new(state, &parts.headers, body, cut)
 }
 
 /// Writes the lines of a body and responds at its end.
-pub(crate) async fn write_lines(state: ApiState, parts: &Parts, lines: BodyLines, stream: LineStream) -> Result<Response, ApiError> {
+pub(crate) async fn write_lines(
+    state: ApiState,
+    parts: &Parts,
+    lines: BodyLines,
+    stream: LineStream,
+) -> Result<Response, ApiError> {
     let LineStream { topic, mut options, waiting, form } = stream;
     let is_live = options.identity.is_none();
     if is_live {
-        // Records without a key have one partition, so that they keep the order of the lines. With an `Idempotency-Key`, each piece has its
-        // own.
+        // Records without a key have one partition, so that they keep the order of the lines. With an
+        // `Idempotency-Key`, each piece has its own.
         options.keyless_partition = Some(state.gateway()?.keyless_partition(&topic));
     }
-    let quiet = parts.extensions.get::<RequestConnection>().filter(|_| is_live).cloned().map(RequestConnection::allow_idle);
+    let quiet =
+        parts.extensions.get::<RequestConnection>().filter(|_| is_live).cloned().map(RequestConnection::allow_idle);
     let answer = Stream { state, topic, options, waiting, form, tally: Tally::default(), _quiet: quiet }.answer(lines);
     if is_live && parts.version == Version::HTTP_2 {
-        // HTTP/2 drops the call when the client disconnects. A separate task still writes the complete lines that have arrived.
+        // HTTP/2 drops the call when the client disconnects. A separate task still writes the complete lines that have
+        // arrived.
         return tokio::spawn(answer).await.unwrap_or_else(|error| Err(ApiError::fault(ErrorCode::Internal, error)));
     }
     answer.await
@@ -108,7 +122,8 @@ impl Stream {
 
     async fn run(&mut self, mut body: BodyLines) -> Result<(), Stopped> {
         let state = self.state.clone();
-        let ends = longest(self.options.identity.is_key(), &self.topic.config).map(|longest| (Instant::now() + longest, longest));
+        let ends = longest(self.options.identity.is_key(), &self.topic.config)
+            .map(|longest| (Instant::now() + longest, longest));
         loop {
             let line = body.next_line();
             let stopped = |error| Stopped { line, error };
@@ -136,9 +151,11 @@ impl Stream {
         while end > 0 {
             match self.write_lines(gateway, &piece.lines[..end], piece.first_line).await {
                 Ok(()) => break,
-                // Other requests are refused at once and sent again. The lines of a stream have already arrived, and their client slows
-                // down while they wait.
-                Err(bad) if is_for_room(&bad.error) && begun.elapsed() < ROOM_WAIT_MAX => tokio::time::sleep(ROOM_WAIT_STEP).await,
+                // Other requests are refused at once and sent again. The lines of a stream have already arrived, and
+                // their client slows down while they wait.
+                Err(bad) if is_for_room(&bad.error) && begun.elapsed() < ROOM_WAIT_MAX => {
+                    tokio::time::sleep(ROOM_WAIT_STEP).await
+                }
                 // The lines before the bad one are still written.
                 Err(bad) => {
                     end = bad.index;
@@ -152,8 +169,14 @@ impl Stream {
     /// Writes all lines or, unless the write fails in between, none.
     async fn write_lines(&mut self, gateway: &Gateway, lines: &[Bytes], first_line: u64) -> Result<(), BadLine> {
         let request_bytes = lines.iter().map(Bytes::len).sum();
-        let options = ProduceOptions { piece: first_line, divisible_records: Some(PIECE_LINES), request_bytes, ..self.options.clone() };
-        let options = gateway.route(&self.topic, options).await.map_err(|error| BadLine { index: 0, error: error.into() })?;
+        let options = ProduceOptions {
+            piece: first_line,
+            divisible_records: Some(PIECE_LINES),
+            request_bytes,
+            ..self.options.clone()
+        };
+        let options =
+            gateway.route(&self.topic, options).await.map_err(|error| BadLine { index: 0, error: error.into() })?;
 
         let (produce, bad) = self.read_lines(gateway, lines, options)?;
         if produce.record_count() == 0 {
@@ -173,14 +196,15 @@ impl Stream {
             }
             // No earlier request has written these lines.
             (Err(_), Some(bad)) => Err(bad),
-            (Err(error), None) => {
-                Err(BadLine { index: 0, error: produce_problem(error, self.form.problems()).with_retry_advice(retry_by) })
-            }
+            (Err(error), None) => Err(BadLine {
+                index: 0,
+                error: produce_problem(error, self.form.problems()).with_retry_advice(retry_by),
+            }),
         }
     }
 
-    /// Reads lines. With an `Idempotency-Key`, lines that break a rule of the topic do not end this: an earlier request may have written
-    /// them before the rule existed. The first of them is returned.
+    /// Reads lines. With an `Idempotency-Key`, lines that break a rule of the topic do not end this: an earlier request
+    /// may have written them before the rule existed. The first of them is returned.
     fn read_lines<'g>(
         &mut self,
         gateway: &'g Gateway,
@@ -189,7 +213,8 @@ impl Stream {
     ) -> Result<(Produce<'g>, Option<BadLine>), BadLine> {
         let first_line = options.piece;
         let topic = Arc::clone(&self.topic);
-        let mut produce = gateway.produce(&topic, options).map_err(|error| BadLine { index: 0, error: error.into() })?;
+        let mut produce =
+            gateway.produce(&topic, options).map_err(|error| BadLine { index: 0, error: error.into() })?;
         let mut bad = None;
         for (index, line) in lines.iter().enumerate() {
             let number = first_line + index as u64;
@@ -199,7 +224,8 @@ impl Stream {
             } else {
                 self.form.read(text, &mut produce, self.state.limits().json_depth)
             };
-            let bad_line = |error| BadLine { index, error: self.form.at_line(error, number, text, topic.name.as_str()) };
+            let bad_line =
+                |error| BadLine { index, error: self.form.at_line(error, number, text, topic.name.as_str()) };
             read.map_err(bad_line)?;
             if bad.is_none()
                 && let Some(refusal) = produce.refusal()
@@ -225,8 +251,8 @@ fn is_for_room(error: &ApiError) -> bool {
     error.code() == ErrorCode::Overloaded && error.side_effects() == SideEffects::None
 }
 
-/// How long a stream may last, if it has a limit. With a key, the limit is half of the time for which a key is remembered: if the stream is
-/// sent again at the same speed, each piece still meets its first copy.
+/// How long a stream may last, if it has a limit. With a key, the limit is half of the time for which a key is
+/// remembered: if the stream is sent again at the same speed, each piece still meets its first copy.
 fn longest(has_key: bool, config: &TopicConfig) -> Option<Duration> {
     let window = Duration::from_millis(config.key_window_ms.unsigned_abs());
     has_key.then(|| DURATION_MAX.min(window / 2))
@@ -241,7 +267,8 @@ async fn over(ends: Option<(Instant, Duration)>) -> Duration {
 
 fn too_long(longest: Duration) -> ApiError {
     let why = if longest < DURATION_MAX { ", half of idempotency.window.ms" } else { "" };
-    let detail = format!("under a key a stream goes on for at most {longest:?}{why}: go on at `line`, under another key");
+    let detail =
+        format!("under a key a stream goes on for at most {longest:?}{why}: go on at `line`, under another key");
     ApiError::new(ErrorCode::RequestTimeout, detail)
 }
 
@@ -249,14 +276,19 @@ fn too_long(longest: Duration) -> ApiError {
 mod tests {
     use super::*;
 
-    /// A stream with a key ends early enough that it can be sent again at the same speed while its pieces are remembered.
+    /// A stream with a key ends early enough that it can be sent again at the same speed while its pieces are
+    /// remembered.
     #[test]
     fn a_stream_can_be_sent_again_within_the_window() {
         let of_window = |key_window_ms| TopicConfig { key_window_ms, ..TopicConfig::default() };
         for (has_key, window_ms, seconds) in
             [(false, 1_000, None), (true, 600_000, Some(300)), (true, 10_000, Some(5)), (true, i64::MAX, Some(600))]
         {
-            assert_eq!(longest(has_key, &of_window(window_ms)), seconds.map(Duration::from_secs), "{has_key} {window_ms}");
+            assert_eq!(
+                longest(has_key, &of_window(window_ms)),
+                seconds.map(Duration::from_secs),
+                "{has_key} {window_ms}"
+            );
         }
     }
 }

@@ -41,7 +41,8 @@ pub(super) struct ValueBody {
 /// A body whose records are queued.
 struct Submitted {
     pending: PendingProduce,
-    /// The problem with the first record that breaks a rule of the topic, unless an earlier request has written the body.
+    /// The problem with the first record that breaks a rule of the topic, unless an earlier request has written the
+    /// body.
     refused: Option<ApiError>,
 }
 
@@ -76,7 +77,13 @@ fn problem(error: ProduceError, refused: Option<ApiError>) -> ApiError {
 
 impl ValueBody {
     /// Reads, checks and queues all records. Returns `None` if there are none.
-    fn submit(&self, gateway: &Gateway, topic: &Topic, options: ProduceOptions, json_depth: usize) -> Result<Option<Submitted>, ApiError> {
+    fn submit(
+        &self,
+        gateway: &Gateway,
+        topic: &Topic,
+        options: ProduceOptions,
+        json_depth: usize,
+    ) -> Result<Option<Submitted>, ApiError> {
         let mut values = match self.layout {
             Layout::Text if is_utf16(&self.text) => return Err(ApiError::malformed_body("it is UTF-16")),
             Layout::Text => Values::of_text(&self.text),
@@ -84,7 +91,8 @@ impl ValueBody {
         };
         let can_be_retry = !options.identity.is_none();
         let partition = options.partition;
-        let options = ProduceOptions { divisible_records: Some(RECORDS_MAX), request_bytes: self.text.len(), ..options };
+        let options =
+            ProduceOptions { divisible_records: Some(RECORDS_MAX), request_bytes: self.text.len(), ..options };
         let mut produce = gateway.produce(topic, options)?;
         // The same values in another layout, or with another key, timestamp or partition are other records.
         produce.add_content(&self.text);
@@ -95,7 +103,9 @@ impl ValueBody {
         while let Some((start, event)) = values.next().map_err(|error| self.unreadable(error, json_depth))? {
             let index = produce.record_count();
             match event {
-                Ok(event) => produce.push(&event.as_new(&headers)).map_err(|error| self.refused(error, index, start))?,
+                Ok(event) => {
+                    produce.push(&event.as_new(&headers)).map_err(|error| self.refused(error, index, start))?
+                }
                 Err(error) => produce.reject(error),
             }
             if refused.is_none() {

@@ -24,7 +24,8 @@ use crate::search::layout::{CSV_HEADER, Layout};
 use crate::search::{Conditions, Order, Search, Stop};
 use crate::state::ApiState;
 
-/// A page unpacks a batch of each partition again, so it is large. Its bytes limit it first, unless the records are tiny.
+/// A page unpacks a batch of each partition again, so it is large. Its bytes limit it first, unless the records are
+/// tiny.
 const PAGE_RECORDS: usize = 50_000;
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
@@ -81,22 +82,27 @@ struct ExportQuery {
 
 /// Export records as NDJSON
 ///
-/// Returns all matching records that exist when the request begins, each in one line and in the shape of `fetchRecords`. Line breaks
-/// between the tokens of a JSON value become spaces. If the export fails after its first bytes, the node breaks the
-/// transfer off, so that the client gets an error.
+/// Returns all matching records that exist when the request begins, each in one line and in the shape of
+/// `fetchRecords`. Line breaks between the tokens of a JSON value become spaces. If the export fails after its first
+/// bytes, the node breaks the transfer off, so that the client gets an error.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/export.ndjson", operation_id = "exportNdjson", tag = "records", params(TopicPath, ExportQuery),
     responses((status = 200, description = "The records", body = ExportedRecords, content_type = "application/x-ndjson"))
 )]
-async fn export_ndjson(state: ApiState, path: TopicPath, Query(query): Query<ExportQuery>) -> Result<Response, ApiError> {
+async fn export_ndjson(
+    state: ApiState,
+    path: TopicPath,
+    Query(query): Query<ExportQuery>,
+) -> Result<Response, ApiError> {
     let layout = Layout::Lines(ValueFormat { shape: ValueShape::Auto, json_depth: state.limits().json_depth });
     export(state, path, query, layout).await
 }
 
 /// Export records as CSV
 ///
-/// As `exportNdjson`, for spreadsheets. The columns are `partition`, `offset`, `timestamp`, `key`, `value` and `headers`. Bytes that are
-/// not UTF-8 are written as `base64:…`. A text that a spreadsheet would run as a formula gets an apostrophe before it.
+/// As `exportNdjson`, for spreadsheets. The columns are `partition`, `offset`, `timestamp`, `key`, `value` and
+/// `headers`. Bytes that are not UTF-8 are written as `base64:…`. A text that a spreadsheet would run as a formula gets
+/// an apostrophe before it.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/export.csv", operation_id = "exportCsv", tag = "records", params(TopicPath, ExportQuery),
     responses((status = 200, description = "The records", body = ExportedRecords, content_type = "text/csv"))
@@ -122,10 +128,12 @@ async fn export(state: ApiState, path: TopicPath, query: ExportQuery, layout: La
     });
     let disposition = format!("attachment; filename=\"{}.{extension}\"", path.topic);
     let headers = [(CONTENT_TYPE, content_type), (CONTENT_DISPOSITION, &disposition), (CACHE_CONTROL, "no-store")];
-    Ok((headers, Body::from_stream(stream::iter([Ok(Bytes::from_static(first_line)), Ok(first)]).chain(later))).into_response())
+    Ok((headers, Body::from_stream(stream::iter([Ok(Bytes::from_static(first_line)), Ok(first)]).chain(later)))
+        .into_response())
 }
 
-/// The whole page counts among the messages to slow clients, so that stalled downloads cannot take the memory of requests.
+/// The whole page counts among the messages to slow clients, so that stalled downloads cannot take the memory of
+/// requests.
 async fn next_page(state: &ApiState, search: &mut Search, layout: Layout) -> Result<(Bytes, Stop), ApiError> {
     let caller = state.gateway()?;
     let page = search.page(layout).await?;
@@ -137,7 +145,8 @@ impl ExportQuery {
     async fn open(self, state: &ApiState, path: &TopicPath) -> Result<Search, ApiError> {
         let gateway = state.gateway()?;
         let topic = gateway.topic(path.topic.as_str())?;
-        let partitions = read_partitions(self.partitions.as_deref())?.unwrap_or_else(|| (0..topic.partition_count()).collect());
+        let partitions =
+            read_partitions(self.partitions.as_deref())?.unwrap_or_else(|| (0..topic.partition_count()).collect());
         let range = |partition| SearchRange { partition, from_offset: self.from_offset, to_offset: self.to_offset };
         let only = key_partition(&topic, self.key_partition_only, self.key.as_deref(), '?')?;
         let ranges = choose_ranges(&topic, Some(partitions.into_iter().map(range).collect()), only)?;

@@ -22,9 +22,9 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct OffsetsQuery {
-    /// Look up the `earliest` offset, the `latest` (the high watermark), or that of the record with the largest timestamp
-    /// (`max_timestamp`). While acknowledged records may be above the high watermark, `latest` gets 503 `leader-unavailable`. So does a
-    /// lookup without a match.
+    /// Look up the `earliest` offset, the `latest` (the high watermark), or that of the record with the largest
+    /// timestamp (`max_timestamp`). While acknowledged records may be above the high watermark, `latest` gets 503
+    /// `leader-unavailable`. So does a lookup without a match.
     #[param(inline, nullable = false)]
     at: Option<OffsetParam>,
     /// Look up the first record with at least this timestamp, in ms since 1970-01-01 UTC.
@@ -51,7 +51,9 @@ impl OffsetsQuery {
     /// 422 `validation-failed` if there are two.
     fn question(&self) -> Result<Option<OffsetQuery>, ApiError> {
         match (self.at, self.timestamp) {
-            (Some(_), Some(_)) => Err(ApiError::invalid("?timestamp", "at-most-one-of", "at most one of at and timestamp is given")),
+            (Some(_), Some(_)) => {
+                Err(ApiError::invalid("?timestamp", "at-most-one-of", "at most one of at and timestamp is given"))
+            }
             (Some(OffsetParam::Earliest), None) => Ok(Some(OffsetQuery::Earliest)),
             (Some(OffsetParam::Latest), None) => Ok(Some(OffsetQuery::Latest)),
             (Some(OffsetParam::MaxTimestamp), None) => Ok(Some(OffsetQuery::MaxTimestamp)),
@@ -103,7 +105,8 @@ impl PartitionOffsets {
 
 /// Look up offsets
 ///
-/// Returns the earliest and latest offset of a partition. With `at` or `timestamp`, it also returns the matching offset.
+/// Returns the earliest and latest offset of a partition. With `at` or `timestamp`, it also returns the matching
+/// offset.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/offsets", operation_id = "getOffsets", tag = "records",
     params(PartitionPath, OffsetsQuery),
@@ -133,6 +136,9 @@ mod tests {
         let both = OffsetsQuery { at: Some(OffsetParam::Latest), timestamp: Some(1) };
         assert_eq!(both.question().unwrap_err().code(), ErrorCode::ValidationFailed);
         assert_eq!(OffsetsQuery::default().question().unwrap(), None);
-        assert_eq!(OffsetsQuery { at: None, timestamp: Some(-1) }.question().unwrap(), Some(OffsetQuery::Timestamp(-1)));
+        assert_eq!(
+            OffsetsQuery { at: None, timestamp: Some(-1) }.question().unwrap(),
+            Some(OffsetQuery::Timestamp(-1))
+        );
     }
 }

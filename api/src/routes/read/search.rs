@@ -34,11 +34,12 @@ struct SearchTopic {
     /// Which records come first: the `oldest` (the default) or the `newest`.
     #[schema(value_type = Option<String>, nullable = false, pattern = "^(oldest|newest)$")]
     order: Option<Order>,
-    /// The partitions and their offsets. The default is all. To continue a search, send the `ranges` of its last answer.
+    /// The partitions and their offsets. The default is all. To continue a search, send the `ranges` of its last
+    /// answer.
     #[schema(nullable = false, max_items = 10_000)]
     ranges: Option<Vec<SearchRange>>,
-    /// Whether only the partition that the node chooses for `key` is searched. The search then misses records whose producer chose the
-    /// partition, and records from before partitions were added.
+    /// Whether only the partition that the node chooses for `key` is searched. The search then misses records whose
+    /// producer chose the partition, and records from before partitions were added.
     #[schema(nullable = false, default = false)]
     key_partition_only: Option<bool>,
     /// Only records with at least this timestamp, in ms since 1970-01-01 UTC.
@@ -130,15 +131,20 @@ struct UnsearchedRange {
 
 /// Search a topic
 ///
-/// Returns matching records of all partitions, the oldest or the newest first. An answer takes about 250 ms at most, so it can be empty
-/// although later records match. Repeat the request with the answer's `ranges` until `stopped_by` is `end`. Records that are written after
-/// the first request are not searched.
+/// Returns matching records of all partitions, the oldest or the newest first. An answer takes about 250 ms at most, so
+/// it can be empty although later records match. Repeat the request with the answer's `ranges` until `stopped_by` is
+/// `end`. Records that are written after the first request are not searched.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/search", operation_id = "searchTopic", tag = "records", params(TopicPath),
     request_body(content = SearchTopic, content_type = "application/json"),
     responses((status = 200, description = "The records, possibly none", body = SearchPage))
 )]
-async fn search_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, body: Json<SearchTopic>) -> Result<Response, ApiError> {
+async fn search_topic(
+    state: ApiState,
+    path: TopicPath,
+    _: Query<NoParameters>,
+    body: Json<SearchTopic>,
+) -> Result<Response, ApiError> {
     let request = body.value;
     let gateway = state.gateway()?;
     let topic = gateway.topic(path.topic.as_str())?;
@@ -187,7 +193,12 @@ async fn search_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, 
 ///
 /// # Errors
 /// 422 `validation-failed` without a key.
-pub(super) fn key_partition(topic: &Topic, only: Option<bool>, key: Option<&str>, place: char) -> Result<Option<PartitionIndex>, ApiError> {
+pub(super) fn key_partition(
+    topic: &Topic,
+    only: Option<bool>,
+    key: Option<&str>,
+    place: char,
+) -> Result<Option<PartitionIndex>, ApiError> {
     match (only == Some(true), key) {
         (false, _) => Ok(None),
         (true, Some(key)) => Ok(Some(partitioner::partition_for_key(key.as_bytes(), topic.partition_count()))),
@@ -212,7 +223,10 @@ pub(super) fn choose_ranges(
     }
     let offset = |offset| Offset::new(offset).unwrap_or(Offset::MAX);
     let range = |it: SearchRange| {
-        (PartitionIndex::new(it.partition), it.from_offset.map_or(Offset::ZERO, offset)..it.to_offset.map_or(Offset::MAX, offset))
+        (
+            PartitionIndex::new(it.partition),
+            it.from_offset.map_or(Offset::ZERO, offset)..it.to_offset.map_or(Offset::MAX, offset),
+        )
     };
     Ok(given.into_iter().map(range).filter(|(partition, _)| only.is_none_or(|only| only == *partition)).collect())
 }

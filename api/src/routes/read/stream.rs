@@ -1,6 +1,7 @@
 //! Following a topic in one long response: server-sent events, or one line of JSON for each frame.
 //!
-//! Sizes, heartbeats and the answer of a stopping node suit clients with default settings (`docs/decisions/live-streams.md`).
+//! Sizes, heartbeats and the answer of a stopping node suit clients with default settings
+//! (`docs/decisions/live-streams.md`).
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
@@ -66,7 +67,8 @@ struct FrameStream(#[expect(dead_code, reason = "it is a schema")] String);
 #[into_params(parameter_in = Query)]
 #[serde(default)]
 struct FollowQuery {
-    /// Begin at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key (`state`).
+    /// Begin at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key
+    /// (`state`).
     #[param(nullable = false, inline)]
     at: Option<Place>,
     /// Begin after the frame that had this cursor.
@@ -81,7 +83,8 @@ struct FollowQuery {
     /// Begin this number of records before the end of each partition.
     #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     tail: Option<u64>,
-    /// Only these partitions, such as `0,4-7`. The default is all, also those that are added later. Events hold 256 partitions.
+    /// Only these partitions, such as `0,4-7`. The default is all, also those that are added later. Events hold 256
+    /// partitions.
     #[param(nullable = false)]
     partitions: Option<String>,
     /// `sse` or `ndjson`. The default is `ndjson` with `Accept: application/x-ndjson`, otherwise `sse`.
@@ -90,7 +93,8 @@ struct FollowQuery {
     /// With `false`, the response ends after `caught_up`.
     #[param(nullable = false, default = true)]
     follow: Option<bool>,
-    /// The size of an event (default 60,000) or of a line (default 4 MiB). A record that does not fit is sent as `omitted`.
+    /// The size of an event (default 60,000) or of a line (default 4 MiB). A record that does not fit is sent as
+    /// `omitted`.
     #[param(nullable = false, minimum = 32_768, maximum = 4_194_304)]
     max_event_bytes: Option<usize>,
     /// The shape of the values, as in `fetchRecords`.
@@ -115,12 +119,12 @@ struct FollowQuery {
 
 /// Follow a topic
 ///
-/// Sends the records of a topic as they are written. Each event or line is a frame: a JSON object whose `op` is `ok`, `records`,
-/// `caught_up`, `gap`, `ping`, `reconnect` or `error`. To continue after a frame, send its `cursor`. It is also the id of the event, and
-/// `Last-Event-ID` takes precedence over the position in the query.
+/// Sends the records of a topic as they are written. Each event or line is a frame: a JSON object whose `op` is `ok`,
+/// `records`, `caught_up`, `gap`, `ping`, `reconnect` or `error`. To continue after a frame, send its `cursor`. It is
+/// also the id of the event, and `Last-Event-ID` takes precedence over the position in the query.
 ///
-/// Clients of server-sent events give up after an error status. So with `Accept: text/event-stream`, each retryable error becomes a 200
-/// with only `retry:` and the code as a comment.
+/// Clients of server-sent events give up after an error status. So with `Accept: text/event-stream`, each retryable
+/// error becomes a 200 with only `retry:` and the code as a comment.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/stream", operation_id = "followTopic", tag = "live",
     params(TopicPath, FollowQuery, ("Last-Event-ID" = Option<String>, Header, nullable = false, description = "The id of the last event")),
@@ -136,7 +140,9 @@ async fn follow_topic(
     version: Version,
     headers: HeaderMap,
 ) -> Result<Response, ApiError> {
-    let header = |name: &str| headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default();
+    let header = |name: &str| {
+        headers.get(name).map(|value| String::from_utf8_lossy(value.as_bytes()).into_owned()).unwrap_or_default()
+    };
     let accepts_lines = header(ACCEPT.as_str()).split([',', ';']).any(|accepted| is_json_lines(accepted.trim()));
     let is_event = query.format.map_or(!accepts_lines, |syntax| syntax == Syntax::Sse);
     let follows = query.follow != Some(false);
@@ -156,8 +162,10 @@ async fn follow_topic(
         follows,
         comments: 0,
     };
-    // The first event has an id. So a client that began at the end and reconnects before the first record misses nothing.
-    let ok = follower.wrap(frames::encode(&OkFrame { id: None, sub: None, cursor: Some(cursor.clone()) }, false), &cursor);
+    // The first event has an id. So a client that began at the end and reconnects before the first record misses
+    // nothing.
+    let ok =
+        follower.wrap(frames::encode(&OkFrame { id: None, sub: None, cursor: Some(cursor.clone()) }, false), &cursor);
     let retry = if is_event { format!("retry: {RETRY_MS}\n") } else { String::new() };
     let first = Bytes::from([retry.as_bytes(), &ok].concat());
     let frames = stream::unfold((Some(first), follower), async |(first, mut follower)| {
@@ -178,24 +186,38 @@ fn head(is_event: bool) -> [(HeaderName, &'static str); 4] {
 
 /// Whether a request is from a client of server-sent events. `template` is the path of its route.
 pub(crate) fn is_from_event_source(request: &Request, template: Option<&str>) -> bool {
-    let accepts_events = || request.headers().get_all(ACCEPT).iter().any(|it| it.to_str().is_ok_and(|it| it.contains(EVENT_STREAM)));
+    let accepts_events =
+        || request.headers().get_all(ACCEPT).iter().any(|it| it.to_str().is_ok_and(|it| it.contains(EVENT_STREAM)));
     template == Some("/v1/topics/{topic}/stream") && request.method() == Method::GET && accepts_events()
 }
 
-/// What such a client gets in place of a retryable error. After any status but 200, an `EventSource` never connects again (HTML Standard,
-/// "Server-sent events"). The comment names the error for people.
+/// What such a client gets in place of a retryable error. After any status but 200, an `EventSource` never connects
+/// again (HTML Standard, "Server-sent events"). The comment names the error for people.
 pub(crate) fn reconnect_later(error: &ApiError) -> Response {
     let wait_ms = error.extras().get("retry_after_ms").and_then(serde_json::Value::as_u64).unwrap_or(0).max(RETRY_MS);
     (head(true), format!("retry: {wait_ms}\n: {}\n\n", error.code().as_str())).into_response()
 }
 
 impl FollowQuery {
-    async fn open(self, state: &ApiState, path: &TopicPath, last_event_id: String, is_event: bool) -> Result<Feed, ApiError> {
+    async fn open(
+        self,
+        state: &ApiState,
+        path: &TopicPath,
+        last_event_id: String,
+        is_event: bool,
+    ) -> Result<Feed, ApiError> {
         let max_bytes = self.max_event_bytes.unwrap_or(if is_event { EVENT_BYTES_DEFAULT } else { MESSAGE_BYTES_MAX });
         require_range("?max_event_bytes", max_bytes, MESSAGE_BYTES_MIN, MESSAGE_BYTES_MAX)?;
         let chosen = read_partitions(self.partitions.as_deref())?;
         let from = if last_event_id.is_empty() {
-            LiveStart { at: self.at, cursor: self.cursor, offset: self.offset, offsets: None, timestamp: self.timestamp, tail: self.tail }
+            LiveStart {
+                at: self.at,
+                cursor: self.cursor,
+                offset: self.offset,
+                offsets: None,
+                timestamp: self.timestamp,
+                tail: self.tail,
+            }
         } else {
             LiveStart { cursor: Some(last_event_id), ..LiveStart::default() }
         };
@@ -210,10 +232,20 @@ impl FollowQuery {
             .compile('?')?,
             gateway: state.gateway()?.clone(),
             cache: Arc::clone(state.live()),
-            format: Format::Line(ValueFormat { shape: self.encoding.unwrap_or_default(), json_depth: state.limits().json_depth }),
+            format: Format::Line(ValueFormat {
+                shape: self.encoding.unwrap_or_default(),
+                json_depth: state.limits().json_depth,
+            }),
             accepted: Vec::new(),
         };
-        Feed::of_topic(options, Framing { sub: None, max_bytes, max_records: u64::MAX, is_event }, path.topic.as_str(), chosen, from).await
+        Feed::of_topic(
+            options,
+            Framing { sub: None, max_bytes, max_records: u64::MAX, is_event },
+            path.topic.as_str(),
+            chosen,
+            from,
+        )
+        .await
     }
 }
 
@@ -222,7 +254,9 @@ impl FollowQuery {
 /// # Errors
 /// 400 `malformed-parameter`.
 pub(super) fn read_partitions(text: Option<&str>) -> Result<Option<BTreeSet<u32>>, ApiError> {
-    let malformed = || ApiError::malformed_parameter("partitions", "it lists numbers and ranges, such as 0,4-7, each partition once");
+    let malformed = || {
+        ApiError::malformed_parameter("partitions", "it lists numbers and ranges, such as 0,4-7, each partition once")
+    };
     text.map(|text| parse_partitions(text).ok_or_else(malformed)).transpose()
 }
 

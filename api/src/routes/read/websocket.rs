@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use axum::Extension;
 use axum::extract::Request;
-use axum::http::header::{CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE};
+use axum::http::header::{
+    CONNECTION, SEC_WEBSOCKET_ACCEPT, SEC_WEBSOCKET_KEY, SEC_WEBSOCKET_PROTOCOL, SEC_WEBSOCKET_VERSION, UPGRADE,
+};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
@@ -25,17 +27,21 @@ const BINARY: &str = "tidegate.v1.bin";
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
     let router = OpenApiRouter::new().routes(routes!(open_socket));
     #[cfg(feature = "echo")]
-    let router = router.route("/v1/ws-echo", axum::routing::get(async |state: ApiState, request| upgrade(&state, request, Wire::echo)));
+    let router = router.route(
+        "/v1/ws-echo",
+        axum::routing::get(async |state: ApiState, request| upgrade(&state, request, Wire::echo)),
+    );
     router
 }
 
 /// Open a WebSocket
 ///
-/// One socket carries subscriptions, members of groups and produces. The subprotocol is `tidegate.v1.json` (the default; text messages)
-/// or `tidegate.v1.bin` (binary messages: the length of the frame in 4 bytes, big-endian, the frame, and record batches). The first frame
-/// is `hello`. `/asyncapi.json` describes the frames.
+/// One socket carries subscriptions, members of groups and produces. The subprotocol is `tidegate.v1.json` (the
+/// default; text messages) or `tidegate.v1.bin` (binary messages: the length of the frame in 4 bytes, big-endian, the
+/// frame, and record batches). The first frame is `hello`. `/asyncapi.json` describes the frames.
 ///
-/// On a node that needs credentials, a browser offers the subprotocol `bearer.TOKEN` beside one of the two, or sends `token` in `hello`.
+/// On a node that needs credentials, a browser offers the subprotocol `bearer.TOKEN` beside one of the two, or sends
+/// `token` in `hello`.
 #[utoipa::path(
     get, path = "/v1/ws", operation_id = "openSocket", tag = "live",
     responses((status = 101, description = "The connection is a WebSocket from now on"))
@@ -47,9 +53,13 @@ async fn open_socket(
     request: Request,
 ) -> Result<Response, ApiError> {
     let headers = request.headers();
-    let protocol = tokens(headers, &SEC_WEBSOCKET_PROTOCOL).find_map(|offered| [JSON, BINARY].into_iter().find(|known| *known == offered));
+    let protocol = tokens(headers, &SEC_WEBSOCKET_PROTOCOL)
+        .find_map(|offered| [JSON, BINARY].into_iter().find(|known| *known == offered));
     if protocol.is_none() && tokens(headers, &SEC_WEBSOCKET_PROTOCOL).next().is_some() {
-        return Err(ApiError::malformed_header(SEC_WEBSOCKET_PROTOCOL.as_str(), format_args!("it offers neither {JSON} nor {BINARY}")));
+        return Err(ApiError::malformed_header(
+            SEC_WEBSOCKET_PROTOCOL.as_str(),
+            format_args!("it offers neither {JSON} nor {BINARY}"),
+        ));
     }
     let id = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
     let own = state.node().map(|_| state.clone())?;
@@ -63,7 +73,8 @@ fn tokens<'h>(headers: &'h HeaderMap, name: &HeaderName) -> impl Iterator<Item =
     lists.flat_map(|list| list.split(',')).map(str::trim).filter(|token| !token.is_empty())
 }
 
-/// Checks the request, and runs `serve` in a task once the response is sent. The connection keeps its place within the node's limits.
+/// Checks the request, and runs `serve` in a task once the response is sent. The connection keeps its place within the
+/// node's limits.
 fn upgrade<F: Future<Output = ()> + Send>(
     state: &ApiState,
     mut request: Request,
@@ -72,7 +83,10 @@ fn upgrade<F: Future<Output = ()> + Send>(
     let is_upgradable = request.method() == Method::GET && request.version() == Version::HTTP_11;
     for (name, expected) in [(UPGRADE, "websocket"), (CONNECTION, "upgrade"), (SEC_WEBSOCKET_VERSION, "13")] {
         if !is_upgradable || !tokens(request.headers(), &name).any(|token| token.eq_ignore_ascii_case(expected)) {
-            let problem = ApiError::malformed_header(name.as_str(), format_args!("a WebSocket needs '{expected}', in a GET of HTTP/1.1"));
+            let problem = ApiError::malformed_header(
+                name.as_str(),
+                format_args!("a WebSocket needs '{expected}', in a GET of HTTP/1.1"),
+            );
             return Err(problem.header(SEC_WEBSOCKET_VERSION, HeaderValue::from_static("13")));
         }
     }
@@ -88,6 +102,9 @@ fn upgrade<F: Future<Output = ()> + Send>(
             serve(Wire::new(connection, gateway, &limits).await).await;
         }
     });
-    Ok((StatusCode::SWITCHING_PROTOCOLS, [(CONNECTION, "upgrade"), (UPGRADE, "websocket"), (SEC_WEBSOCKET_ACCEPT, &accept)])
+    Ok((
+        StatusCode::SWITCHING_PROTOCOLS,
+        [(CONNECTION, "upgrade"), (UPGRADE, "websocket"), (SEC_WEBSOCKET_ACCEPT, &accept)],
+    )
         .into_response())
 }

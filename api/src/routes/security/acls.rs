@@ -8,7 +8,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::security::acl::ANY_NAME;
 use tidegate_cluster::security::{
-    self, Explanation, Identity, Method, NamePattern, Operation, PatternType, Permission, Resource, ResourceType, Template, Verdict,
+    self, Explanation, Identity, Method, NamePattern, Operation, PatternType, Permission, Resource, ResourceType,
+    Template, Verdict,
 };
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
@@ -35,8 +36,8 @@ struct Acl {
     /// `allow` (the default) or `deny`.
     #[schema(nullable = false, value_type = Option<String>, pattern = "^(allow|deny)$")]
     permission: Option<Permission>,
-    /// The operation. Allowing any also allows `describe`. Groups have `read`, `delete` and `describe`; the cluster has `alter`, `describe`
-    /// and the two for configs.
+    /// The operation. Allowing any also allows `describe`. Groups have `read`, `delete` and `describe`; the cluster has
+    /// `alter`, `describe` and the two for configs.
     #[schema(value_type = String, pattern = "^(all|read|write|create|delete|alter|describe|describe_configs|alter_configs)$")]
     operation: Operation,
     /// `topic`, `group` or `cluster`.
@@ -55,11 +56,18 @@ struct Acl {
 
 fn read_host(host: Option<&str>, pointer: &str) -> Result<Option<IpAddr>, ApiError> {
     let wrong = |_| ApiError::invalid(format!("{pointer}/host"), "host", "a host is an IP address or '*'");
-    host.filter(|host| *host != "*").map(|host| host.parse::<IpAddr>().map(|host| host.to_canonical()).map_err(wrong)).transpose()
+    host.filter(|host| *host != "*")
+        .map(|host| host.parse::<IpAddr>().map(|host| host.to_canonical()).map_err(wrong))
+        .transpose()
 }
 
 /// The name of an ACL or a question, after a check of its operation.
-fn read_name(operation: Operation, resource_type: ResourceType, name: Option<String>, pointer: &str) -> Result<String, ApiError> {
+fn read_name(
+    operation: Operation,
+    resource_type: ResourceType,
+    name: Option<String>,
+    pointer: &str,
+) -> Result<String, ApiError> {
     if !operation.applies_to(resource_type) {
         let detail = format!("a {} has no operation '{}'", resource_type.as_str(), operation.as_str());
         return Err(ApiError::invalid(format!("{pointer}/operation"), "operation", detail));
@@ -80,7 +88,11 @@ impl Acl {
         let name = read_name(operation, resource_type, self.name, pointer)?;
         let pattern_type = self.pattern_type.unwrap_or(PatternType::Literal);
         if name == ANY_NAME && pattern_type == PatternType::Prefixed {
-            return Err(ApiError::invalid(format!("{pointer}/pattern_type"), "pattern", "'*' means all names only as a literal"));
+            return Err(ApiError::invalid(
+                format!("{pointer}/pattern_type"),
+                "pattern",
+                "'*' means all names only as a literal",
+            ));
         }
         let principal = read_principal(&self.principal, &format!("{pointer}/principal"))?;
         let host = read_host(self.host.as_deref(), pointer)?;
@@ -128,8 +140,8 @@ impl From<&security::Acl> for AclDetail {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"template": "consumer", "principal": "User:alice", "topic": {"name": "flights"}, "group": {"prefix": "alice-"}}))]
 struct Grant {
-    /// `producer` writes to `topic`. `consumer` reads `topic` in `group`. `browser_tail` reads `topic`. `operator` manages the cluster and
-    /// all topics and groups, but reads and writes no records.
+    /// `producer` writes to `topic`. `consumer` reads `topic` in `group`. `browser_tail` reads `topic`. `operator`
+    /// manages the cluster and all topics and groups, but reads and writes no records.
     #[schema(value_type = String, pattern = "^(producer|consumer|browser_tail|operator)$")]
     template: Template,
     /// As in an ACL.
@@ -155,8 +167,12 @@ impl Grant {
             let is_needed = self.template != Template::Operator && rights.iter().any(|(own, _)| *own == resource_type);
             match (given.map(|it| it.read(&pointer, resource_type == ResourceType::Topic)).transpose()?, is_needed) {
                 (None, true) => Err(ApiError::invalid(pointer, "required", format!("this template needs a {field}"))),
-                (Some(_), false) => Err(ApiError::invalid(pointer, "not-allowed", format!("this template takes no {field}"))),
-                (Some(it), _) if it.text() == ANY_NAME => Err(ApiError::invalid(pointer, "pattern", "the empty prefix means all names")),
+                (Some(_), false) => {
+                    Err(ApiError::invalid(pointer, "not-allowed", format!("this template takes no {field}")))
+                }
+                (Some(it), _) if it.text() == ANY_NAME => {
+                    Err(ApiError::invalid(pointer, "pattern", "the empty prefix means all names"))
+                }
                 (Some(NamePattern::Name(name)), _) => Ok((PatternType::Literal, name)),
                 (Some(NamePattern::Prefix(prefix)), _) if !prefix.is_empty() => Ok((PatternType::Prefixed, prefix)),
                 _ => Ok(all.clone()),
@@ -226,16 +242,21 @@ async fn list_acls(state: ApiState, Query(query): Query<ListAclsQuery>) -> Resul
     let limit = read_limit(query.limit)?;
     let principal = query.principal.map(|text| read_principal(&text, "?principal")).transpose()?;
     let read_token = |token: String| serde_json::from_slice(&URL_SAFE_NO_PAD.decode(token).ok()?).ok();
-    let after: Option<security::Acl> = query.page_token.map(|token| read_token(token).ok_or_else(wrong_page_token)).transpose()?;
+    let after: Option<security::Acl> =
+        query.page_token.map(|token| read_token(token).ok_or_else(wrong_page_token)).transpose()?;
     let is_wanted = |acl: &&security::Acl| {
         let matches = |name: &String| match acl.pattern_type {
-            PatternType::Literal => acl.name == *name || (acl.name == ANY_NAME && acl.resource_type != ResourceType::Cluster),
+            PatternType::Literal => {
+                acl.name == *name || (acl.name == ANY_NAME && acl.resource_type != ResourceType::Cluster)
+            }
             PatternType::Prefixed => name.starts_with(&acl.name),
         };
         query.resource_type.is_none_or(|wanted| wanted == acl.resource_type) && query.name.as_ref().is_none_or(matches)
     };
-    let mut acls: Vec<_> = accounts.acls().list(principal.as_ref(), after.as_ref()).filter(is_wanted).take(limit + 1).collect();
-    let next_page_token = end_page(&mut acls, limit, |last| URL_SAFE_NO_PAD.encode(serde_json::to_vec(last).unwrap_or_default()));
+    let mut acls: Vec<_> =
+        accounts.acls().list(principal.as_ref(), after.as_ref()).filter(is_wanted).take(limit + 1).collect();
+    let next_page_token =
+        end_page(&mut acls, limit, |last| URL_SAFE_NO_PAD.encode(serde_json::to_vec(last).unwrap_or_default()));
     Ok(JsonBody(AclPage { items: acls.into_iter().map(AclDetail::from).collect(), next_page_token }))
 }
 
@@ -273,7 +294,8 @@ struct AclChanges {
 
 /// Add and remove ACLs
 ///
-/// Makes all changes or none; removals come first. The request can be repeated. Subscriptions that lose their right end.
+/// Makes all changes or none; removals come first. The request can be repeated. Subscriptions that lose their right
+/// end.
 #[utoipa::path(
     patch, path = "/v1/security/acls", operation_id = "alterAcls", tag = "security", request_body = AlterAcls,
     responses((status = 200, description = "What has changed", body = AclChanges))
@@ -285,7 +307,9 @@ async fn alter_acls(state: ApiState, _: Query<NoParameters>, body: Json<AlterAcl
     let mut read = |(field, acls): (&str, Vec<Acl>), (template_field, grants): (&str, Vec<Grant>)| {
         let acls = acls.into_iter().enumerate().map(|(n, acl)| acl.read(&format!("/{field}/{n}")).map(|acl| vec![acl]));
         let mut all = Vec::new();
-        for some in acls.chain(grants.into_iter().enumerate().map(|(n, grant)| grant.read(&format!("/{template_field}/{n}")))) {
+        for some in
+            acls.chain(grants.into_iter().enumerate().map(|(n, grant)| grant.read(&format!("/{template_field}/{n}"))))
+        {
             let some = some?;
             room = room.checked_sub(some.len()).ok_or_else(too_many)?;
             all.extend(some);
@@ -295,7 +319,10 @@ async fn alter_acls(state: ApiState, _: Query<NoParameters>, body: Json<AlterAcl
     let add = read(("add", add), ("grant", grant))?;
     let remove = read(("remove", remove), ("revoke", revoke))?;
     let (added, removed) = state.gateway()?.alter_acls(add, remove).await?;
-    let changes = AclChanges { added: added.iter().map(AclDetail::from).collect(), removed: removed.iter().map(AclDetail::from).collect() };
+    let changes = AclChanges {
+        added: added.iter().map(AclDetail::from).collect(),
+        removed: removed.iter().map(AclDetail::from).collect(),
+    };
     Ok((body.ignored, JsonBody(changes)).into_response())
 }
 
@@ -340,7 +367,8 @@ struct AclAnswer {
 
 /// Check a right
 ///
-/// Says whether the ACLs allow a principal an operation, and which ACLs decide that. The scope of a token can allow less.
+/// Says whether the ACLs allow a principal an operation, and which ACLs decide that. The scope of a token can allow
+/// less.
 #[utoipa::path(
     post, path = "/v1/security/acls/check", operation_id = "checkAcl", tag = "security", request_body = AclQuestion,
     responses((status = 200, description = "The answer", body = AclAnswer))
@@ -354,7 +382,8 @@ async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclQuesti
     let groups = groups.iter().flatten().map(|group| read_principal(group, "/groups")).collect::<Result<_, _>>()?;
     let who = Identity::new(Method::Jwt, read_principal(&principal, "/principal")?, groups, None);
     let resource = Resource { resource_type, name: &read_name(operation, resource_type, name, "")? };
-    let Explanation { verdict, acls } = state.gateway()?.explain(&who, read_host(host.as_deref(), "")?, operation, resource)?;
+    let Explanation { verdict, acls } =
+        state.gateway()?.explain(&who, read_host(host.as_deref(), "")?, operation, resource)?;
     let right = format!("{principal} '{}' on {resource}", operation.as_str());
     let (allowed, reason, detail) = match verdict {
         Verdict::SuperUser => (true, "super_user", format!("{principal} is a super user (super.users)")),
@@ -365,5 +394,9 @@ async fn check_acl(state: ApiState, _: Query<NoParameters>, body: Json<AclQuesti
             (false, "internal_topic", format!("{resource} is internal, and {principal} may not describe the cluster"))
         }
     };
-    Ok((body.ignored, JsonBody(AclAnswer { allowed, reason, detail, acls: acls.iter().map(AclDetail::from).collect() })).into_response())
+    Ok((
+        body.ignored,
+        JsonBody(AclAnswer { allowed, reason, detail, acls: acls.iter().map(AclDetail::from).collect() }),
+    )
+        .into_response())
 }

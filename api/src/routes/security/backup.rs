@@ -80,9 +80,10 @@ fn encode(accounts: &Accounts, permit: &mut Permit) -> Result<Vec<u8>, ApiError>
 
 /// Import accounts
 ///
-/// Adds entries of an export to the accounts. Send all entries in their order, in one request or in several. A cluster takes each entry
-/// once, so a request can be repeated safely. After a whole export it takes no other: 422 with the rule `imported-before`. If another user
-/// has the name of one in the export, other than `admin`, the response is 409 `cluster-change-refused`.
+/// Adds entries of an export to the accounts. Send all entries in their order, in one request or in several. A cluster
+/// takes each entry once, so a request can be repeated safely. After a whole export it takes no other: 422 with the
+/// rule `imported-before`. If another user has the name of one in the export, other than `admin`, the response is 409
+/// `cluster-change-refused`.
 #[utoipa::path(
     post, path = "/v1/security/import", operation_id = "importAccounts", tag = "security",
     request_body(content = AccountImport, content_type = "application/json"),
@@ -95,11 +96,17 @@ async fn import_accounts(
 ) -> Result<StatusCode, ApiError> {
     let AccountImport { export_id, first, last, entries } = body.value;
     if entries.iter().map(String::len).sum::<usize>() > PART_BYTES_MAX {
-        return Err(ApiError::invalid("/entries", "too-long", format!("the entries of a request have at most {PART_BYTES_MAX} bytes")));
+        return Err(ApiError::invalid(
+            "/entries",
+            "too-long",
+            format!("the entries of a request have at most {PART_BYTES_MAX} bytes"),
+        ));
     }
 
-    let unreadable = |index| ApiError::invalid(format!("/entries/{index}"), "invalid-entry", "it is damaged, or of a later version");
-    let entries = entries.iter().enumerate().map(|(index, text)| serde_json::from_str(text).map_err(|_| unreadable(index)));
+    let unreadable =
+        |index| ApiError::invalid(format!("/entries/{index}"), "invalid-entry", "it is damaged, or of a later version");
+    let entries =
+        entries.iter().enumerate().map(|(index, text)| serde_json::from_str(text).map_err(|_| unreadable(index)));
     let part = ImportPart { export_id, first, is_last: last, entries: entries.collect::<Result<_, _>>()? };
 
     state.gateway()?.import_accounts(part).await?;

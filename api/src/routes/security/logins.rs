@@ -30,7 +30,8 @@ struct FailedLoginsQuery {
 struct FailedLoginsItem {
     /// An IPv4 address, or an IPv6 network such as `2001:db8::/64`.
     address: String,
-    /// The wrong passwords that still count, and those that wait for their check. For each name, one is forgotten in six seconds.
+    /// The wrong passwords that still count, and those that wait for their check. For each name, one is forgotten in
+    /// six seconds.
     failures: u32,
     /// Whether it gets 429 now for some name.
     throttled: bool,
@@ -41,7 +42,11 @@ struct FailedLoginsItem {
 impl From<FailedLogins> for FailedLoginsItem {
     fn from(failed: FailedLogins) -> Self {
         Self {
-            address: if failed.address.is_ipv6() { format!("{}/64", failed.address) } else { failed.address.to_string() },
+            address: if failed.address.is_ipv6() {
+                format!("{}/64", failed.address)
+            } else {
+                failed.address.to_string()
+            },
             failures: failed.failures,
             throttled: failed.is_throttled,
             users: failed.users.iter().map(|user| user.short_name().to_owned()).collect(),
@@ -59,12 +64,16 @@ struct FailedLoginsList {
 
 /// List failed logins
 ///
-/// Returns the addresses whose wrong passwords still count on the node that answers. Each node counts for itself, for a minute at most.
+/// Returns the addresses whose wrong passwords still count on the node that answers. Each node counts for itself, for a
+/// minute at most.
 #[utoipa::path(
     get, path = "/v1/security/failed-logins", operation_id = "listFailedLogins", tag = "security", params(FailedLoginsQuery),
     responses((status = 200, description = "The addresses", body = FailedLoginsList))
 )]
-async fn list_failed_logins(state: ApiState, Query(query): Query<FailedLoginsQuery>) -> Result<JsonBody<FailedLoginsList>, ApiError> {
+async fn list_failed_logins(
+    state: ApiState,
+    Query(query): Query<FailedLoginsQuery>,
+) -> Result<JsonBody<FailedLoginsList>, ApiError> {
     let limit = read_limit(query.limit)?;
     let failed = state.gateway()?.failed_logins()?;
     Ok(JsonBody(FailedLoginsList { items: failed.into_iter().take(limit).map(Into::into).collect() }))

@@ -51,7 +51,8 @@ pub(super) fn check_name(text: &str, pointer: &str, is_topic: bool) -> Result<()
 
 /// Reads `User:NAME` or `Group:NAME`.
 pub(super) fn read_principal(text: &str, pointer: &str) -> Result<Principal, ApiError> {
-    Principal::parse(text).ok_or_else(|| ApiError::invalid(pointer, "principal", "a principal is User:NAME, Group:NAME or User:*"))
+    Principal::parse(text)
+        .ok_or_else(|| ApiError::invalid(pointer, "principal", "a principal is User:NAME, Group:NAME or User:*"))
 }
 
 /// The size of a page.
@@ -98,7 +99,10 @@ impl TokenScope {
         require_range("/scope/actions", self.actions.len(), 1, 9)?;
         let read = |pointer: &'static str, all: Vec<NameOrPrefix>, is_topic| {
             require_range(pointer, all.len(), 0, PATTERNS_MAX)?;
-            all.into_iter().enumerate().map(|(n, it)| it.read(&format!("{pointer}/{n}"), is_topic)).collect::<Result<Vec<_>, _>>()
+            all.into_iter()
+                .enumerate()
+                .map(|(n, it)| it.read(&format!("{pointer}/{n}"), is_topic))
+                .collect::<Result<Vec<_>, _>>()
         };
         let topics = read("/scope/topics", self.topics, true)?;
         let groups = read("/scope/groups", self.groups, false)?;
@@ -126,8 +130,9 @@ pub(crate) struct Rate {
 
 impl Rate {
     pub(crate) fn read(&self) -> Result<security::Rate, ApiError> {
-        let read =
-            |pointer, limit: Option<u64>| require_range(pointer, limit.unwrap_or(1), 1, NUMBER_MAX).map(|()| NonZeroU64::new(limit?));
+        let read = |pointer, limit: Option<u64>| {
+            require_range(pointer, limit.unwrap_or(1), 1, NUMBER_MAX).map(|()| NonZeroU64::new(limit?))
+        };
         Ok(security::Rate {
             requests_per_second: read("/rate/requests_per_second", self.requests_per_second)?,
             bytes_in_per_second: read("/rate/bytes_in_per_second", self.bytes_in_per_second)?,
@@ -144,8 +149,8 @@ pub(super) struct CreateToken {
     /// A label for people.
     #[schema(nullable = false, max_length = 128)]
     name: Option<String>,
-    /// How long it is valid, in ms. A token has 10 minutes by default and 30 days at most, and ends no later than the credential that
-    /// mints it. A key does not expire by default.
+    /// How long it is valid, in ms. A token has 10 minutes by default and 30 days at most, and ends no later than the
+    /// credential that mints it. A key does not expire by default.
     #[schema(nullable = false, minimum = 1, maximum = 315_360_000_000_i64)]
     expires_in_ms: Option<u64>,
     #[schema(value_type = TokenScope, required = false)]
@@ -161,8 +166,16 @@ impl CreateToken {
     /// `default_ms` and `max_ms` are for its lifetime.
     pub(super) fn read(self, default_ms: Option<u64>, max_ms: u64) -> Result<NewToken, ApiError> {
         require_range("/expires_in_ms", self.expires_in_ms.unwrap_or(1), 1, max_ms)?;
-        if self.name.as_ref().is_some_and(|name| name.chars().count() > LABEL_CHARACTERS_MAX || name.chars().any(char::is_control)) {
-            return Err(ApiError::invalid("/name", "label", "a name has at most 128 characters, and no control character"));
+        if self
+            .name
+            .as_ref()
+            .is_some_and(|name| name.chars().count() > LABEL_CHARACTERS_MAX || name.chars().any(char::is_control))
+        {
+            return Err(ApiError::invalid(
+                "/name",
+                "label",
+                "a name has at most 128 characters, and no control character",
+            ));
         }
         let scope = self.scope.map(TokenScope::read).transpose()?;
         let rate = self.rate.unwrap_or_default().read()?;

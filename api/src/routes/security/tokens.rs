@@ -84,19 +84,26 @@ async fn get_caller(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<
 
 /// The response with a new token.
 pub(crate) fn created(token: &Token, secret: Option<&TokenSecret>) -> impl IntoResponse + use<> {
-    (StatusCode::CREATED, [(CACHE_CONTROL, "no-store")], Extension(CreatedToken(token.id())), JsonBody(TokenDetail::new(token, secret)))
+    (
+        StatusCode::CREATED,
+        [(CACHE_CONTROL, "no-store")],
+        Extension(CreatedToken(token.id())),
+        JsonBody(TokenDetail::new(token, secret)),
+    )
 }
 
 /// Mint a token
 ///
-/// The token belongs to the caller's principal, and can do no more than the caller: its scope must be a subset of the caller's, it ends no
-/// later, and it counts in the caller's rates too. Revoking the caller's token revokes it. Each call makes another token.
+/// The token belongs to the caller's principal, and can do no more than the caller: its scope must be a subset of the
+/// caller's, it ends no later, and it counts in the caller's rates too. Revoking the caller's token revokes it. Each
+/// call makes another token.
 #[utoipa::path(
     post, path = "/v1/security/tokens", operation_id = "createToken", tag = "security", request_body = CreateToken,
     responses((status = 201, description = "The token, with its secret", body = TokenDetail))
 )]
 async fn create_token(state: ApiState, _: Query<NoParameters>, body: Json<CreateToken>) -> Result<Response, ApiError> {
-    let (token, secret) = state.gateway()?.create_token(body.value.read(Some(LIFETIME_DEFAULT_MS), LIFETIME_MAX_MS)?).await?;
+    let (token, secret) =
+        state.gateway()?.create_token(body.value.read(Some(LIFETIME_DEFAULT_MS), LIFETIME_MAX_MS)?).await?;
     Ok((body.ignored, created(&token, Some(&secret))).into_response())
 }
 
@@ -139,13 +146,16 @@ async fn list_tokens(state: ApiState, Query(query): Query<ListTokensQuery>) -> R
     let after = query.page_token.map(|text| TokenId::parse(&text).ok_or_else(wrong_page_token)).transpose()?;
     let mut tokens = state.gateway()?.list_tokens(principal.as_ref(), after, limit + 1)?;
     let next_page_token = end_page(&mut tokens, limit, |last| last.id().to_string());
-    Ok(JsonBody(TokenPage { items: tokens.iter().map(|token| TokenDetail::new(token, None)).collect(), next_page_token }))
+    Ok(JsonBody(TokenPage {
+        items: tokens.iter().map(|token| TokenDetail::new(token, None)).collect(),
+        next_page_token,
+    }))
 }
 
 /// Revoke a token or a key
 ///
-/// Also revokes all tokens that it has minted, and closes their sockets and streams. A caller revokes its own tokens; an administrator
-/// revokes any.
+/// Also revokes all tokens that it has minted, and closes their sockets and streams. A caller revokes its own tokens;
+/// an administrator revokes any.
 #[utoipa::path(
     delete, path = "/v1/security/tokens/{token_id}", operation_id = "revokeToken", tag = "security", params(TokenPath),
     responses((status = 204, description = "The token is revoked"))
@@ -162,8 +172,8 @@ struct CreateTicket {
     /// The path of the request, as the node receives it, without a query.
     #[schema(max_length = 1024, pattern = "^/[!-~]*$")]
     path: String,
-    /// Whether it opens the path any number of times, until the caller's credential ends. An `EventSource` needs that to reconnect. The
-    /// path must begin with `/v1/topics/`, and the credential must have an end.
+    /// Whether it opens the path any number of times, until the caller's credential ends. An `EventSource` needs that
+    /// to reconnect. The path must begin with `/v1/topics/`, and the credential must have an end.
     #[serde(default)]
     reusable: bool,
 }
@@ -181,8 +191,8 @@ struct Ticket {
 
 /// Get a ticket
 ///
-/// A ticket is the only credential for a URL. As `?ticket=…`, it stands for the caller in one GET to one path within 30 seconds, on any
-/// node. The stream or socket that it opens lasts as long as the caller's credential.
+/// A ticket is the only credential for a URL. As `?ticket=…`, it stands for the caller in one GET to one path within 30
+/// seconds, on any node. The stream or socket that it opens lasts as long as the caller's credential.
 ///
 /// A `reusable` ticket works until that credential ends or is revoked. It is listed and revoked as a token is.
 #[utoipa::path(
@@ -196,8 +206,15 @@ async fn create_ticket(
     body: Json<CreateTicket>,
 ) -> Result<Response, ApiError> {
     let path = body.value.path;
-    if !path.starts_with('/') || path.len() > TICKET_PATH_BYTES_MAX || !path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'?') {
-        return Err(ApiError::invalid("/path", "path", "a path begins with '/', has at most 1024 visible ASCII characters, and no query"));
+    if !path.starts_with('/')
+        || path.len() > TICKET_PATH_BYTES_MAX
+        || !path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'?')
+    {
+        return Err(ApiError::invalid(
+            "/path",
+            "path",
+            "a path begins with '/', has at most 1024 visible ASCII characters, and no query",
+        ));
     }
     // With `/v1/ws`, one path would give all rights of the caller.
     if body.value.reusable && !path.starts_with("/v1/topics/") {
@@ -220,7 +237,8 @@ async fn create_ticket(
 
     let unchanged = created.is_none().then_some(Extension(NothingChanged));
     let ticket = Ticket { ticket: secret.reveal().to_owned(), expires_at: end.millis() };
-    Ok((StatusCode::CREATED, body.ignored, created, unchanged, [(CACHE_CONTROL, "no-store")], JsonBody(ticket)).into_response())
+    Ok((StatusCode::CREATED, body.ignored, created, unchanged, [(CACHE_CONTROL, "no-store")], JsonBody(ticket))
+        .into_response())
 }
 
 fn presented_token(state: &ApiState, headers: &HeaderMap) -> Option<TokenSecret> {
@@ -247,8 +265,8 @@ fn set_cookie(
 
 /// Sign in a browser
 ///
-/// Mints a token for at most 12 hours, and puts it into a cookie that scripts cannot read. The cookie counts only for pages of the node
-/// itself and of `auth.cookie.origins`.
+/// Mints a token for at most 12 hours, and puts it into a cookie that scripts cannot read. The cookie counts only for
+/// pages of the node itself and of `auth.cookie.origins`.
 #[utoipa::path(
     post, path = "/v1/security/session", operation_id = "createSession", tag = "security",
     responses((status = 201, description = "The token, without its secret", body = TokenDetail))
@@ -279,7 +297,9 @@ async fn delete_session(
     _: Query<NoParameters>,
 ) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
-    if let Some(secret) = state.config().auth.as_ref().and_then(|auth| TokenSecret::parse(cookie(&headers, &auth.cookie_name)?)) {
+    if let Some(secret) =
+        state.config().auth.as_ref().and_then(|auth| TokenSecret::parse(cookie(&headers, &auth.cookie_name)?))
+    {
         match gateway.revoke_token(secret.id()).await {
             Ok(()) | Err(Error::Access(AccessError::TokenNotFound)) => {}
             Err(error) => return Err(error.into()),

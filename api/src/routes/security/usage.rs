@@ -36,9 +36,10 @@ struct UsageQuery {
 struct UsageItem {
     /// The user. `User:ANONYMOUS` has what was stored without an owner.
     principal: String,
-    /// The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or node on which the user
-    /// is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers: `request_bytes`, `subscription_bytes`,
-    /// `filter_bytes`, `message_bytes`, `key_index_bytes`, `key_list_bytes`. Later versions may add pools.
+    /// The pool; its name ends with its unit. Of the cluster: `producer_names`, `token_bytes`. Of the coordinator or
+    /// node on which the user is nearest to its limit: `group_bytes`, `replicas`. Of the node that answers:
+    /// `request_bytes`, `subscription_bytes`, `filter_bytes`, `message_bytes`, `key_index_bytes`, `key_list_bytes`.
+    /// Later versions may add pools.
     #[schema(value_type = String)]
     pool: &'static str,
     /// What the user holds.
@@ -59,7 +60,8 @@ struct UsageList {
 
 /// List what users hold
 ///
-/// Returns each user's part of the pools that all users share. If the state of some groups cannot be read, the request fails.
+/// Returns each user's part of the pools that all users share. If the state of some groups cannot be read, the request
+/// fails.
 #[utoipa::path(
     get, path = "/v1/security/usage", operation_id = "listUsage", tag = "security", params(UsageQuery),
     responses((status = 200, description = "What users hold", body = UsageList))
@@ -70,7 +72,8 @@ async fn list_usage(state: ApiState, Query(query): Query<UsageQuery>) -> Result<
 
     let all = state.gateway()?.usage().await?;
     let wanted = all.into_iter().filter(|it| owner.as_ref().is_none_or(|owner| it.owner == *owner)).take(limit);
-    let items = wanted.map(|it| UsageItem { principal: it.owner.to_string(), pool: it.pool, used: it.used, limit: it.limit });
+    let items =
+        wanted.map(|it| UsageItem { principal: it.owner.to_string(), pool: it.pool, used: it.used, limit: it.limit });
     Ok(JsonBody(UsageList { items: items.collect() }))
 }
 
@@ -118,7 +121,10 @@ struct ProducerNamePage {
     get, path = "/v1/security/producers", operation_id = "listProducerNames", tag = "security", params(ProducerNamesQuery),
     responses((status = 200, description = "A page of names", body = ProducerNamePage))
 )]
-async fn list_producer_names(state: ApiState, Query(query): Query<ProducerNamesQuery>) -> Result<JsonBody<ProducerNamePage>, ApiError> {
+async fn list_producer_names(
+    state: ApiState,
+    Query(query): Query<ProducerNamesQuery>,
+) -> Result<JsonBody<ProducerNamePage>, ApiError> {
     let owner = query.principal.map(|text| read_principal(&text, "?principal")).transpose()?;
     let limit = read_limit(query.limit)?;
     let after = URL_SAFE_NO_PAD.decode(query.page_token.unwrap_or_default()).map_err(|_| wrong_page_token())?;
@@ -126,7 +132,8 @@ async fn list_producer_names(state: ApiState, Query(query): Query<ProducerNamesQ
 
     let mut names = state.gateway()?.list_producers(owner.as_ref(), &after, limit + 1)?;
     let next_page_token = end_page(&mut names, limit, |last| URL_SAFE_NO_PAD.encode(last.place()));
-    let items = names.into_iter().map(|it| ProducerName { principal: it.owner.to_string(), name: it.name, epoch: it.epoch });
+    let items =
+        names.into_iter().map(|it| ProducerName { principal: it.owner.to_string(), name: it.name, epoch: it.epoch });
     Ok(JsonBody(ProducerNamePage { items: items.collect(), next_page_token }))
 }
 
@@ -143,7 +150,8 @@ struct UnbindQuery {
 
 /// Unbind producer names of any user
 ///
-/// Has the effect of `unbindProducer`: a producer that still uses an assigned epoch is refused until it binds its name again.
+/// Has the effect of `unbindProducer`: a producer that still uses an assigned epoch is refused until it binds its name
+/// again.
 #[utoipa::path(
     delete, path = "/v1/security/producers", operation_id = "unbindProducerNames", tag = "security", params(UnbindQuery),
     responses((status = 204, description = "The names have no assigned id"))
@@ -151,7 +159,11 @@ struct UnbindQuery {
 async fn unbind_producer_names(state: ApiState, Query(query): Query<UnbindQuery>) -> Result<StatusCode, ApiError> {
     let owner = read_principal(&query.principal, "?principal")?;
     if query.name.as_ref().is_some_and(|name| !is_producer_name(name.as_bytes())) {
-        return Err(ApiError::invalid("?name", "producer-name", "a producer's name is 1 to 128 visible ASCII characters"));
+        return Err(ApiError::invalid(
+            "?name",
+            "producer-name",
+            "a producer's name is 1 to 128 visible ASCII characters",
+        ));
     }
     state.gateway()?.unbind_producers(owner, query.name.as_deref()).await?;
     Ok(StatusCode::NO_CONTENT)

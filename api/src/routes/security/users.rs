@@ -115,7 +115,8 @@ async fn get_user(state: ApiState, path: UserPath, _: Query<NoParameters>) -> Re
 #[derive(Deserialize, ToSchema)]
 #[schema(example = json!({"groups": ["ops"]}))]
 struct PutUser {
-    /// Its password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that the old one has minted, but no key.
+    /// Its password, 8 to 1,024 bytes. Setting it revokes the tokens and sessions that the old one has minted, but no
+    /// key.
     #[schema(nullable = false, min_length = 8, max_length = 1024, format = Password)]
     password: Option<String>,
     /// Its groups.
@@ -133,7 +134,12 @@ struct PutUser {
         (status = 201, description = "The user was created", body = UserDetail),
     )
 )]
-async fn put_user(state: ApiState, path: UserPath, _: Query<NoParameters>, body: Json<PutUser>) -> Result<Response, ApiError> {
+async fn put_user(
+    state: ApiState,
+    path: UserPath,
+    _: Query<NoParameters>,
+    body: Json<PutUser>,
+) -> Result<Response, ApiError> {
     let detail = "a user's name is 1 to 64 letters, digits, '.', '_', '@' or '-', and not ANONYMOUS";
     let principal = Principal::local_user(&path.user).ok_or_else(|| ApiError::invalid("/user", "user-name", detail))?;
     let PutUser { password, groups } = body.value;
@@ -141,15 +147,24 @@ async fn put_user(state: ApiState, path: UserPath, _: Query<NoParameters>, body:
         return Err(ApiError::invalid("/password", "password", "a password has 8 to 1024 bytes, and is no token"));
     }
     require_range("/groups", groups.as_ref().map_or(0, Vec::len), 0, GROUPS_MAX)?;
-    let wrong = || ApiError::invalid("/groups", "group-name", "a group's name has 1 to 512 bytes, no control character, and is not '*'");
-    let groups = groups.map(|names| names.iter().map(|name| Principal::group(name).ok_or_else(wrong)).collect()).transpose()?;
+    let wrong = || {
+        ApiError::invalid(
+            "/groups",
+            "group-name",
+            "a group's name has 1 to 512 bytes, no control character, and is not '*'",
+        )
+    };
+    let groups =
+        groups.map(|names| names.iter().map(|name| Principal::group(name).ok_or_else(wrong)).collect()).transpose()?;
     let (user, is_new) = state.gateway()?.put_user(principal, groups, password).await?;
-    Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, body.ignored, JsonBody(UserDetail::from(&user))).into_response())
+    Ok((if is_new { StatusCode::CREATED } else { StatusCode::OK }, body.ignored, JsonBody(UserDetail::from(&user)))
+        .into_response())
 }
 
 /// Delete a user
 ///
-/// Also removes its keys, tokens, ACLs, quota and producer names, so a later user with the same name inherits no rights.
+/// Also removes its keys, tokens, ACLs, quota and producer names, so a later user with the same name inherits no
+/// rights.
 #[utoipa::path(
     delete, path = "/v1/security/users/{user}", operation_id = "deleteUser", tag = "security", params(UserPath),
     responses((status = 204, description = "The user is deleted"))
@@ -166,8 +181,14 @@ async fn delete_user(state: ApiState, path: UserPath, _: Query<NoParameters>) ->
     post, path = "/v1/security/users/{user}/keys", operation_id = "createKey", tag = "security", params(UserPath),
     request_body = CreateToken, responses((status = 201, description = "The key, with its secret", body = TokenDetail))
 )]
-async fn create_key(state: ApiState, path: UserPath, _: Query<NoParameters>, body: Json<CreateToken>) -> Result<Response, ApiError> {
-    let (key, secret) = state.gateway()?.create_key(existing(&path)?, body.value.read(None, KEY_LIFETIME_MAX_MS)?).await?;
+async fn create_key(
+    state: ApiState,
+    path: UserPath,
+    _: Query<NoParameters>,
+    body: Json<CreateToken>,
+) -> Result<Response, ApiError> {
+    let (key, secret) =
+        state.gateway()?.create_key(existing(&path)?, body.value.read(None, KEY_LIFETIME_MAX_MS)?).await?;
     Ok((body.ignored, created(&key, Some(&secret))).into_response())
 }
 
@@ -204,14 +225,15 @@ struct QuotaList {
 )]
 async fn list_quotas(state: ApiState, _: Query<NoParameters>) -> Result<JsonBody<QuotaList>, ApiError> {
     let accounts = state.gateway()?.describe_accounts()?;
-    let items = accounts.quotas().map(|(principal, rate)| QuotaDetail { principal: principal.to_string(), rate: rate.into() });
+    let items =
+        accounts.quotas().map(|(principal, rate)| QuotaDetail { principal: principal.to_string(), rate: rate.into() });
     Ok(JsonBody(QuotaList { items: items.collect() }))
 }
 
 /// Set a quota
 ///
-/// Replaces the quota of a principal; an empty `rate` removes it. A request beyond it gets 429 `quota-exceeded` at once. Streams and
-/// subscriptions are slowed down.
+/// Replaces the quota of a principal; an empty `rate` removes it. A request beyond it gets 429 `quota-exceeded` at
+/// once. Streams and subscriptions are slowed down.
 #[utoipa::path(
     put, path = "/v1/security/quotas", operation_id = "setQuota", tag = "security", request_body = Quota,
     responses((status = 200, description = "The quota", body = QuotaDetail))

@@ -88,8 +88,14 @@ impl TryFrom<CreateTopic> for NewTopic {
     type Error = ApiError;
 
     fn try_from(topic: CreateTopic) -> Result<Self, ApiError> {
-        let name = TopicName::new(&topic.name).map_err(|why| ApiError::invalid("/name", "invalid-name", why.to_string()))?;
-        Ok(Self { name, partitions: topic.partitions, replication_factor: topic.replication_factor, config: topic.config })
+        let name =
+            TopicName::new(&topic.name).map_err(|why| ApiError::invalid("/name", "invalid-name", why.to_string()))?;
+        Ok(Self {
+            name,
+            partitions: topic.partitions,
+            replication_factor: topic.replication_factor,
+            config: topic.config,
+        })
     }
 }
 
@@ -138,7 +144,8 @@ pub(crate) fn config_change(
 pub(crate) struct TopicDetail {
     /// The topic's name.
     name: String,
-    /// The topic's id. A topic that is deleted and created again gets a new id. A restore keeps the id, unless another topic has it.
+    /// The topic's id. A topic that is deleted and created again gets a new id. A restore keeps the id, unless another
+    /// topic has it.
     topic_id: uuid::Uuid,
     /// The partitions, ordered by number.
     partitions: Vec<PartitionDetail>,
@@ -183,8 +190,8 @@ pub(crate) struct PartitionDetail {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     earliest_offset: Option<u64>,
-    /// The high watermark: all acknowledged records are below it. Absent until the leader has opened the partition, and while a new leader
-    /// has too few replicas to know which records were acknowledged.
+    /// The high watermark: all acknowledged records are below it. Absent until the leader has opened the partition, and
+    /// while a new leader has too few replicas to know which records were acknowledged.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     latest_offset: Option<u64>,
@@ -192,7 +199,8 @@ pub(crate) struct PartitionDetail {
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     #[serde(skip_serializing_if = "Option::is_none")]
     size_bytes: Option<u64>,
-    /// `online`, `read-only` (after a failed write or sync) or `offline` (neither readable nor writable). Later versions may add states.
+    /// `online`, `read-only` (after a failed write or sync) or `offline` (neither readable nor writable). Later
+    /// versions may add states.
     #[schema(value_type = String)]
     state: &'static str,
 }
@@ -337,16 +345,22 @@ mod tests {
         assert_eq!((new.name.as_str(), new.partitions, new.config["retention.ms"].as_str()), ("a", None, "1"));
         let bad: CreateTopic = parse_json(br#"{"name":"a/b"}"#).unwrap();
         let error = NewTopic::try_from(bad).unwrap_err();
-        assert_eq!((error.code(), &error.extras()["errors"][0]["pointer"]), (ErrorCode::ValidationFailed, &"/name".into()));
+        assert_eq!(
+            (error.code(), &error.extras()["errors"][0]["pointer"]),
+            (ErrorCode::ValidationFailed, &"/name".into())
+        );
         let change: AlterTopic = parse_json(br#"{"config":{"a":null,"b":"x"},"reset":["a","c"]}"#).unwrap();
         let change = TopicChange::try_from(change).unwrap();
-        let expected = [("a", None), ("b", Some("x")), ("c", None)].map(|(name, value)| (name.to_owned(), value.map(str::to_owned)));
+        let expected = [("a", None), ("b", Some("x")), ("c", None)]
+            .map(|(name, value)| (name.to_owned(), value.map(str::to_owned)));
         assert_eq!((change.partitions, change.config), (None, BTreeMap::from(expected)));
         let both: AlterTopic = parse_json(br#"{"config":{"b":"x"},"reset":["a","b"]}"#).unwrap();
         assert_eq!(TopicChange::try_from(both).unwrap_err().extras()["errors"][0]["pointer"], "/reset/1");
-        for malformed in
-            [&br#"{"name":"a","partitions":-1}"#[..], br#"{"name":"a","config":{"a":1}}"#, br#"{"name":"a","partitions":4294967296}"#]
-        {
+        for malformed in [
+            &br#"{"name":"a","partitions":-1}"#[..],
+            br#"{"name":"a","config":{"a":1}}"#,
+            br#"{"name":"a","partitions":4294967296}"#,
+        ] {
             assert_eq!(parse_json::<CreateTopic>(malformed).unwrap_err().code(), ErrorCode::MalformedBody);
         }
         assert_eq!(parse_json::<EnsureTopic>(br#"{"name":"a"}"#).unwrap_err().code(), ErrorCode::UnknownField);

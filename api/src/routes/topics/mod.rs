@@ -15,7 +15,8 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::json::{
-    AlterQuery, AlterTopic, CreateTopic, EnsureTopic, ListTopicsQuery, TopicDetail, TopicPage, TopicSummary, page_token, read_page_token,
+    AlterQuery, AlterTopic, CreateTopic, EnsureTopic, ListTopicsQuery, TopicDetail, TopicPage, TopicSummary,
+    page_token, read_page_token,
 };
 use crate::auth::audit::NothingChanged;
 use crate::error::ApiError;
@@ -24,7 +25,12 @@ use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(create_topic, list_topics)).routes(routes!(get_topic, ensure_topic, alter_topic, delete_topic))
+    OpenApiRouter::new().routes(routes!(create_topic, list_topics)).routes(routes!(
+        get_topic,
+        ensure_topic,
+        alter_topic,
+        delete_topic
+    ))
 }
 
 /// Create a topic
@@ -55,7 +61,10 @@ async fn list_topics(state: ApiState, Query(query): Query<ListTopicsQuery>) -> R
     let after = query.page_token.as_deref().map(read_page_token).transpose()?;
     let gateway = state.gateway()?;
     let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
-    Ok(JsonBody(page(&gateway.metadata().image, &query.prefix, after.as_deref(), limit, |name| gateway.sees_topic(name))).into_response())
+    Ok(JsonBody(page(&gateway.metadata().image, &query.prefix, after.as_deref(), limit, |name| {
+        gateway.sees_topic(name)
+    }))
+    .into_response())
 }
 
 /// Describe a topic
@@ -71,8 +80,8 @@ async fn get_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> 
 
 /// Ensure a topic
 ///
-/// Creates the topic if it does not exist. If it exists with other settings, nothing is changed: the response is 409 `topic-differs`, and
-/// `differences` lists them. The request can be repeated safely.
+/// Creates the topic if it does not exist. If it exists with other settings, nothing is changed: the response is 409
+/// `topic-differs`, and `differences` lists them. The request can be repeated safely.
 #[utoipa::path(
     put, path = "/v1/topics/{topic}", operation_id = "ensureTopic", tag = "topics", params(TopicPath),
     request_body(content = EnsureTopic, content_type = "application/json"),
@@ -81,7 +90,12 @@ async fn get_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>) -> 
         (status = 201, description = "The topic was created", body = TopicDetail, headers(("Location" = String, description = "The topic's URL, relative to that of the request"))),
     )
 )]
-async fn ensure_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, body: Json<EnsureTopic>) -> Result<Response, ApiError> {
+async fn ensure_topic(
+    state: ApiState,
+    path: TopicPath,
+    _: Query<NoParameters>,
+    body: Json<EnsureTopic>,
+) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let answer = match gateway.ensure_topic(body.value.named(path.topic)).await? {
         EnsureOutcome::Created(topic) => created(gateway, topic.name.as_str(), "").await?,
@@ -94,7 +108,8 @@ async fn ensure_topic(state: ApiState, path: TopicPath, _: Query<NoParameters>, 
 
 /// Change a topic
 ///
-/// Adds partitions and changes configs. `null` in `config` or the config's name in `reset` resets a config to its default.
+/// Adds partitions and changes configs. `null` in `config` or the config's name in `reset` resets a config to its
+/// default.
 #[utoipa::path(
     patch, path = "/v1/topics/{topic}", operation_id = "alterTopic", tag = "topics", params(TopicPath, AlterQuery),
     request_body(content = AlterTopic, content_type = "application/json"),
@@ -131,7 +146,8 @@ async fn described(gateway: &Gateway, topic: &str) -> Result<TopicDetail, ApiErr
     Ok(TopicDetail::from(&gateway.describe_topic(topic).await?))
 }
 
-/// `folder` leads from the request's URL to those of topics. A proxy may have put a prefix before the path, so no URL begins with `/`.
+/// `folder` leads from the request's URL to those of topics. A proxy may have put a prefix before the path, so no URL
+/// begins with `/`.
 async fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Response, ApiError> {
     let mut response = (StatusCode::CREATED, JsonBody(described(gateway, topic).await?)).into_response();
     // Topic names need no escapes in paths and headers.
@@ -142,7 +158,13 @@ async fn created(gateway: &Gateway, topic: &str, folder: &str) -> Result<Respons
 }
 
 /// `limit` visible topics with `prefix` that come after `after`.
-fn page(image: &MetadataImage, prefix: &str, after: Option<&str>, limit: usize, is_visible: impl Fn(&str) -> bool) -> TopicPage {
+fn page(
+    image: &MetadataImage,
+    prefix: &str,
+    after: Option<&str>,
+    limit: usize,
+    is_visible: impl Fn(&str) -> bool,
+) -> TopicPage {
     let start = match after {
         Some(after) if after >= prefix => Bound::Excluded(after),
         _ => Bound::Included(prefix),
@@ -153,7 +175,8 @@ fn page(image: &MetadataImage, prefix: &str, after: Option<&str>, limit: usize, 
         .take_while(|(name, _)| name.as_str().starts_with(prefix))
         .filter(|(name, _)| is_visible(name.as_str()))
         .map(|(_, topic)| topic);
-    let items: Vec<TopicSummary> = matching.by_ref().take(limit).map(|topic| TopicSummary::from(topic.as_ref())).collect();
+    let items: Vec<TopicSummary> =
+        matching.by_ref().take(limit).map(|topic| TopicSummary::from(topic.as_ref())).collect();
     let has_more = matching.next().is_some();
     let next_page_token = items.last().filter(|_| has_more).map(|last| page_token(&last.name));
     TopicPage { items, next_page_token }
@@ -192,9 +215,12 @@ mod tests {
     #[test]
     fn pages_list_each_topic_once() {
         let image = image(&["a", "b", "ba", "bb", "bbb", "bc", "c", "z"]);
-        for (prefix, expected) in
-            [("b", &["b", "ba", "bb", "bbb"][..]), ("", &["a", "b", "ba", "bb", "bbb", "c", "z"]), ("bb", &["bb", "bbb"]), ("x", &[])]
-        {
+        for (prefix, expected) in [
+            ("b", &["b", "ba", "bb", "bbb"][..]),
+            ("", &["a", "b", "ba", "bb", "bbb", "c", "z"]),
+            ("bb", &["bb", "bbb"]),
+            ("x", &[]),
+        ] {
             for limit in 1..9 {
                 let mut after = None;
                 let mut listed = Vec::new();

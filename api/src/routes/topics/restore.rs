@@ -19,12 +19,16 @@ use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(get_topic_history)).routes(routes!(begin_restore)).routes(routes!(finish_restore))
+    OpenApiRouter::new()
+        .routes(routes!(get_topic_history))
+        .routes(routes!(begin_restore))
+        .routes(routes!(finish_restore))
 }
 
 /// Get the history of a topic
 ///
-/// Returns what a restore needs so that cursors go on. A backup saves it after the records, and gives it to `finishRestore`.
+/// Returns what a restore needs so that cursors go on. A backup saves it after the records, and gives it to
+/// `finishRestore`.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/history", operation_id = "getTopicHistory", tag = "topics", params(TopicPath),
     responses((status = 200, description = "The history", body = TopicHistory))
@@ -36,15 +40,20 @@ async fn get_topic_history(state: ApiState, path: TopicPath, _: Query<NoParamete
 
 /// Begin to restore a topic
 ///
-/// Creates the topic if it is missing, and closes it until `finishRestore`: clients get 503 `topic-restoring`, and groups do not read it.
-/// It takes only `produceBatches` with `expected_offset`, trims, and the offsets of groups. A topic that exists keeps its settings, and
-/// closing it needs the right `delete`. The request can be repeated safely.
+/// Creates the topic if it is missing, and closes it until `finishRestore`: clients get 503 `topic-restoring`, and
+/// groups do not read it. It takes only `produceBatches` with `expected_offset`, trims, and the offsets of groups. A
+/// topic that exists keeps its settings, and closing it needs the right `delete`. The request can be repeated safely.
 #[utoipa::path(
     put, path = "/v1/topics/{topic}/restore", operation_id = "beginRestore", tag = "topics", params(TopicPath),
     request_body(content = BeginRestore, content_type = "application/json"),
     responses((status = 204, description = "The topic exists, and is closed"))
 )]
-async fn begin_restore(state: ApiState, path: TopicPath, _: Query<NoParameters>, body: Json<BeginRestore>) -> Result<StatusCode, ApiError> {
+async fn begin_restore(
+    state: ApiState,
+    path: TopicPath,
+    _: Query<NoParameters>,
+    body: Json<BeginRestore>,
+) -> Result<StatusCode, ApiError> {
     let BeginRestore { topic_id, partitions, replication_factor, config } = body.value;
     let new = NewTopic { name: path.topic, partitions: Some(partitions), replication_factor, config };
 
@@ -54,8 +63,8 @@ async fn begin_restore(state: ApiState, path: TopicPath, _: Query<NoParameters>,
 
 /// Finish the restore of a topic
 ///
-/// Opens the topic for clients. Cursors of the logs in the history go on from now on. A cursor beyond the restored records gets a `gap`.
-/// Without a restore in progress, nothing is changed.
+/// Opens the topic for clients. Cursors of the logs in the history go on from now on. A cursor beyond the restored
+/// records gets a `gap`. Without a restore in progress, nothing is changed.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/restore/finish", operation_id = "finishRestore", tag = "topics", params(TopicPath),
     request_body(content = FinishRestore, content_type = "application/json"),
@@ -68,7 +77,8 @@ async fn finish_restore(
     Unaudited(body): Unaudited<FinishRestore>,
 ) -> Result<StatusCode, ApiError> {
     let history = serde_json::from_str::<TopicHistory>(&body.value.history);
-    let history = history.map_err(|_| ApiError::invalid("/history", "invalid-history", "it is not the JSON text of a TopicHistory"))?;
+    let history = history
+        .map_err(|_| ApiError::invalid("/history", "invalid-history", "it is not the JSON text of a TopicHistory"))?;
 
     state.gateway()?.finish_restore(path.topic.as_str(), SavedHistory::from(&history)).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -96,7 +106,8 @@ struct BeginRestore {
 #[derive(Debug, Deserialize, ToSchema)]
 #[schema(example = json!({"history": "{\"logs\":[],\"removed\":[]}"}))]
 struct FinishRestore {
-    /// The answer of `getTopicHistory` as JSON text, with the holes of the backup added. Fields of later releases are ignored.
+    /// The answer of `getTopicHistory` as JSON text, with the holes of the backup added. Fields of later releases are
+    /// ignored.
     history: String,
 }
 
@@ -172,13 +183,23 @@ struct HistoryHole {
 impl From<&SavedHistory> for TopicHistory {
     fn from(saved: &SavedHistory) -> Self {
         let epoch = |ended: &EpochEnd| HistoryEpoch { leader_epoch: ended.epoch.get(), end_offset: ended.end.get() };
-        let partition = |it: &SourcePartition| HistoryPartition { end_offset: it.end.get(), epochs: it.epochs.iter().map(epoch).collect() };
-        let log = |log: &SourceLog| HistoryLog { log_id: log.id.get(), partitions: log.partitions.iter().map(partition).collect() };
+        let partition = |it: &SourcePartition| HistoryPartition {
+            end_offset: it.end.get(),
+            epochs: it.epochs.iter().map(epoch).collect(),
+        };
+        let log = |log: &SourceLog| HistoryLog {
+            log_id: log.id.get(),
+            partitions: log.partitions.iter().map(partition).collect(),
+        };
 
         let removed = saved.removed.iter().map(|(partition, removed)| RemovedRecords {
             partition: partition.get(),
             tombstone_floor: removed.tombstone_floor.get(),
-            holes: removed.holes.iter().map(|hole| HistoryHole { from_offset: hole.start.get(), to_offset: hole.end.get() }).collect(),
+            holes: removed
+                .holes
+                .iter()
+                .map(|hole| HistoryHole { from_offset: hole.start.get(), to_offset: hole.end.get() })
+                .collect(),
         });
         Self { logs: saved.logs.iter().map(log).collect(), removed: removed.collect() }
     }
@@ -188,10 +209,18 @@ impl From<&TopicHistory> for SavedHistory {
     fn from(history: &TopicHistory) -> Self {
         // The gateway limits each offset to the end of its partition.
         let offset = |number| Offset::new(number).unwrap_or(Offset::MAX);
-        let epoch = |ended: &HistoryEpoch| EpochEnd { epoch: LeaderEpoch::new(ended.leader_epoch), end: offset(ended.end_offset) };
-        let partition =
-            |it: &HistoryPartition| SourcePartition { end: offset(it.end_offset), epochs: it.epochs.iter().map(epoch).collect() };
-        let log = |log: &HistoryLog| SourceLog { id: TopicId::new(log.log_id), partitions: log.partitions.iter().map(partition).collect() };
+        let epoch = |ended: &HistoryEpoch| EpochEnd {
+            epoch: LeaderEpoch::new(ended.leader_epoch),
+            end: offset(ended.end_offset),
+        };
+        let partition = |it: &HistoryPartition| SourcePartition {
+            end: offset(it.end_offset),
+            epochs: it.epochs.iter().map(epoch).collect(),
+        };
+        let log = |log: &HistoryLog| SourceLog {
+            id: TopicId::new(log.log_id),
+            partitions: log.partitions.iter().map(partition).collect(),
+        };
 
         let removed = history.removed.iter().map(|removed| {
             let holes = removed.holes.iter().map(|hole| offset(hole.from_offset)..offset(hole.to_offset)).collect();

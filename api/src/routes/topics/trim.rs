@@ -19,9 +19,9 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 
 /// Trim a partition
 ///
-/// Deletes all records below an offset permanently. After the response, they can no longer be read, not even after a restart. Their disk
-/// space is freed soon after, in whole segments. An offset that is not above the earliest offset changes nothing. The request can be
-/// repeated safely.
+/// Deletes all records below an offset permanently. After the response, they can no longer be read, not even after a
+/// restart. Their disk space is freed soon after, in whole segments. An offset that is not above the earliest offset
+/// changes nothing. The request can be repeated safely.
 #[utoipa::path(
     post, path = "/v1/topics/{topic}/partitions/{partition}/trim", operation_id = "trimPartition", tag = "records",
     params(PartitionPath),

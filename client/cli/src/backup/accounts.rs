@@ -36,9 +36,15 @@ pub(super) async fn is_open(client: &Client, retry: RetryLimit<'_>) -> Result<bo
 }
 
 /// Encrypts the accounts into a new file of the folder.
-pub(super) fn save(export: &AccountExport, key: &Key, folder: &Folder, backup: &Backup) -> Result<AccountsFile, Failure> {
+pub(super) fn save(
+    export: &AccountExport,
+    key: &Key,
+    folder: &Folder,
+    backup: &Backup,
+) -> Result<AccountsFile, Failure> {
     let sealed = serde_json::to_vec(export).ok().and_then(|content| key.seal(content));
-    let sealed = sealed.ok_or_else(|| Failure::Local("the accounts cannot be encrypted: the system has no random bytes".to_owned()))?;
+    let sealed = sealed
+        .ok_or_else(|| Failure::Local("the accounts cannot be encrypted: the system has no random bytes".to_owned()))?;
 
     let xxh3 = folder.write_accounts(&sealed)?;
     Ok(AccountsFile { cluster_id: backup.cluster_id.clone(), saved_at: backup.started_at.clone(), xxh3 })
@@ -47,15 +53,25 @@ pub(super) fn save(export: &AccountExport, key: &Key, folder: &Folder, backup: &
 /// Decrypts the accounts of a backup.
 pub(super) fn open(folder: &Folder, backup: &Backup, key: &Key) -> Result<AccountExport, Failure> {
     let file = backup.accounts.as_ref();
-    let file = file.ok_or_else(|| Failure::Usage("the backup has no accounts, because it was made without --key-file".to_owned()))?;
+    let file = file.ok_or_else(|| {
+        Failure::Usage("the backup has no accounts, because it was made without --key-file".to_owned())
+    })?;
     let mut sealed = folder.read_accounts(file)?;
 
-    let content = key.open(&mut sealed).ok_or_else(|| Failure::Local("the key is not that of the backup's accounts".to_owned()))?;
-    serde_json::from_slice(content).map_err(|_| Failure::Local("this program cannot read the backup's accounts".to_owned()))
+    let content = key
+        .open(&mut sealed)
+        .ok_or_else(|| Failure::Local("the key is not that of the backup's accounts".to_owned()))?;
+    serde_json::from_slice(content)
+        .map_err(|_| Failure::Local("this program cannot read the backup's accounts".to_owned()))
 }
 
 /// Adds the accounts to a cluster, unless it has taken those of another backup.
-pub(super) async fn restore(client: &Client, retry: RetryLimit<'_>, export: &AccountExport, output: &Output) -> Result<bool, Failure> {
+pub(super) async fn restore(
+    client: &Client,
+    retry: RetryLimit<'_>,
+    export: &AccountExport,
+    output: &Output,
+) -> Result<bool, Failure> {
     let mut next = 0;
     while next < export.entries.len() {
         next = match retry.call(async || client.import_accounts(export, next).await).await {
@@ -70,5 +86,8 @@ pub(super) async fn restore(client: &Client, retry: RetryLimit<'_>, export: &Acc
 }
 
 fn was_imported_before(error: &Error) -> bool {
-    error.problem().and_then(|problem| problem.extras.get("errors")).is_some_and(|errors| errors[0]["code"] == "imported-before")
+    error
+        .problem()
+        .and_then(|problem| problem.extras.get("errors"))
+        .is_some_and(|errors| errors[0]["code"] == "imported-before")
 }

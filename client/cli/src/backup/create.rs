@@ -1,6 +1,7 @@
 //! `backup create`: saves the offsets of groups, fixes the ends of the logs, and copies the records below them.
 //!
-//! In this order, no group is ahead of the backup. A group has also not passed a record whose results in another topic are missing.
+//! In this order, no group is ahead of the backup. A group has also not passed a record whose results in another topic
+//! are missing.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -58,7 +59,12 @@ struct Run<'r> {
 }
 
 /// Backs up the topics that match `patterns`, or all, into the folder `path`.
-pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], options: &AccountOptions) -> Result<(), Failure> {
+pub(super) async fn run(
+    session: &Session,
+    path: &Path,
+    patterns: &[String],
+    options: &AccountOptions,
+) -> Result<(), Failure> {
     let key = options.key()?;
     let client = &session.client()?;
     let output = &session.output;
@@ -68,7 +74,11 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
     let started_at = now();
     let groups = groups::read(client, retry).await;
     let topics = retry.call(async || client.list_topics("").await).await?;
-    let names = matching(topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.as_str()), patterns, "of the node")?;
+    let names = matching(
+        topics.iter().filter(|topic| !topic.internal).map(|topic| topic.name.as_str()),
+        patterns,
+        "of the node",
+    )?;
 
     let folder = Folder::for_writing(path)?;
     let mut download = Download::new(client.clone(), &folder, retry, Progress::new(None, !output.is_quiet()))?;
@@ -76,11 +86,22 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
     download.backup.finished_at = None;
     download.backup.left_out.clear();
 
-    let mut run = Run { client, retry, output, download, groups: None, default_replicas: brokers(&cluster).min(3), failures: Vec::new() };
+    let mut run = Run {
+        client,
+        retry,
+        output,
+        download,
+        groups: None,
+        default_replicas: brokers(&cluster).min(3),
+        failures: Vec::new(),
+    };
     match groups {
         Ok(groups) => {
             if !groups.without_offsets.is_empty() {
-                run.leave_out(format!("the groups without offsets: {}", Vec::from_iter(groups.without_offsets).join(", ")));
+                run.leave_out(format!(
+                    "the groups without offsets: {}",
+                    Vec::from_iter(groups.without_offsets).join(", ")
+                ));
             }
             run.groups = Some(groups.by_topic);
         }
@@ -113,12 +134,16 @@ pub(super) async fn run(session: &Session, path: &Path, patterns: &[String], opt
     last.map_or(Ok(()), Err)
 }
 
-/// A scheduled run may meet a new cluster before its restore. It must not replace the accounts and configs of the lost one.
+/// A scheduled run may meet a new cluster before its restore. It must not replace the accounts and configs of the lost
+/// one.
 fn check_cluster(backup: &Backup, cluster_id: &str, sources: &[Source], path: &Path) -> Result<(), Failure> {
     let is_other = !backup.cluster_id.is_empty() && backup.cluster_id != cluster_id;
     let may_be_restored = sources.iter().any(|source| backup.topics.contains_key(&source.description.name));
     if is_other && (backup.accounts.is_some() || !may_be_restored) {
-        return Err(Failure::Local(format!("{} has the backup of another cluster: back this one up into another folder", path.display())));
+        return Err(Failure::Local(format!(
+            "{} has the backup of another cluster: back this one up into another folder",
+            path.display()
+        )));
     }
     Ok(())
 }
@@ -130,7 +155,8 @@ fn now() -> String {
 fn show(copied: &[TopicResult], output: &Output) -> Result<(), Failure> {
     let head = ["TOPIC", "PARTITIONS", "NEW RECORDS", "NEW BYTES", "RECORDS", "BYTES", "GROUPS"];
     let row = |topic: &TopicResult| {
-        let numbers = [topic.new_records, topic.new_bytes, topic.records, topic.bytes, topic.groups as u64].map(Field::count);
+        let numbers =
+            [topic.new_records, topic.new_bytes, topic.records, topic.bytes, topic.groups as u64].map(Field::count);
         [topic.topic.as_str().into(), Field::number(topic.partitions)].into_iter().chain(numbers).collect()
     };
     output.list(copied, |topic| topic.topic.clone(), |look| styled_table(look, &head, copied.iter().map(row)))
@@ -144,7 +170,10 @@ impl Run<'_> {
     }
 
     fn fail(&mut self, what: &str, failure: Failure) {
-        self.leave_out(format!("{what}, which the backup run of {} has failed to save", self.download.backup.started_at));
+        self.leave_out(format!(
+            "{what}, which the backup run of {} has failed to save",
+            self.download.backup.started_at
+        ));
         self.failures.push(failure);
     }
 
@@ -176,7 +205,10 @@ impl Run<'_> {
     /// Returns the id of the topic's log.
     async fn check(&mut self, topic: &TopicDescription) -> Result<String, Failure> {
         if self.download.backup.topics.get(&topic.name).is_some_and(|saved| !history::has_room(saved)) {
-            return Err(Failure::Local(format!("the runs have missed records of topic {} too often: use another folder", topic.name)));
+            return Err(Failure::Local(format!(
+                "the runs have missed records of topic {} too often: use another folder",
+                topic.name
+            )));
         }
         topic.partitions.iter().try_for_each(|partition| offsets(topic, partition).map(drop))?;
 
@@ -194,7 +226,9 @@ impl Run<'_> {
                 let set = config.into_iter().filter(|(_, entry)| entry.source != "default");
                 self.download.backup.cluster_config = set.map(|(name, entry)| (name, entry.value)).collect();
             }
-            None => self.leave_out("the configs of the cluster, because the caller lacks describe_configs on it".to_owned()),
+            None => {
+                self.leave_out("the configs of the cluster, because the caller lacks describe_configs on it".to_owned())
+            }
         }
 
         let access = if !accounts::is_open(client, retry).await? {
@@ -222,7 +256,8 @@ impl Run<'_> {
                 Err(failure) => self.fail("the latest accounts", failure),
             }
         } else if backup.access != Some(Access::Open) && !options.without_accounts {
-            self.output.warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
+            self.output
+                .warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
         }
         Ok(())
     }
@@ -246,7 +281,9 @@ impl Run<'_> {
             let topics = &mut self.download.backup.topics;
             topics.remove(name);
             topics.extend(before.map(|before| (name.clone(), before)));
-            let failure = Failure::Local(format!("topic {name} has lost records or was replaced during the backup: run it again"));
+            let failure = Failure::Local(format!(
+                "topic {name} has lost records or was replaced during the backup: run it again"
+            ));
             self.fail(&format!("the latest records of topic {name}"), failure);
             return Ok(None);
         }
@@ -275,12 +312,13 @@ impl Source {
     /// Whether the log still has the records that it had at the start of the run.
     fn is_start_of(&self, history: &TopicHistory) -> bool {
         let is_kept = |(then, now): (&PartitionDescription, &HistoryPartition)| {
-            now.epochs.iter().all(|ended| ended.leader_epoch < then.leader_epoch || Some(ended.end_offset) >= then.latest_offset)
+            now.epochs
+                .iter()
+                .all(|ended| ended.leader_epoch < then.leader_epoch || Some(ended.end_offset) >= then.latest_offset)
         };
-        history
-            .logs
-            .first()
-            .is_none_or(|log| log.log_id == self.log_id && self.description.partitions.iter().zip(&log.partitions).all(is_kept))
+        history.logs.first().is_none_or(|log| {
+            log.log_id == self.log_id && self.description.partitions.iter().zip(&log.partitions).all(is_kept)
+        })
     }
 }
 

@@ -1,7 +1,9 @@
-//! Copies records into a backup: each partition up to its end at the start of the run, while producers and consumers go on.
+//! Copies records into a backup: each partition up to its end at the start of the run, while producers and consumers go
+//! on.
 //!
-//! A run continues where the last one ended, finished or not. A compacted topic is read completely each time: a tombstone may have replaced
-//! older records and be deleted by now, and without it a restore would bring deleted keys back.
+//! A run continues where the last one ended, finished or not. A compacted topic is read completely each time: a
+//! tombstone may have replaced older records and be deleted by now, and without it a restore would bring deleted keys
+//! back.
 
 use std::collections::BTreeMap;
 
@@ -19,8 +21,8 @@ use crate::record::progress::Progress;
 const FILE_BYTES: u64 = 256 << 20;
 /// Bytes requested in one fetch.
 const FETCH_BYTES: u64 = 8 << 20;
-/// A compacted partition is read on until at most so many records were written meanwhile. They are read at once, before they can be
-/// compacted.
+/// A compacted partition is read on until at most so many records were written meanwhile. They are read at once, before
+/// they can be compacted.
 const CAUGHT_UP_RECORDS: u64 = 1_000;
 
 /// What a run has added to one topic.
@@ -61,14 +63,28 @@ fn is_full_copy(topic: &TopicDescription, before: Option<&TopicBackup>) -> bool 
 
 /// The earliest and latest offset of a partition.
 pub(super) fn offsets(topic: &TopicDescription, partition: &PartitionDescription) -> Result<(u64, u64), Failure> {
-    let reason = if partition.earliest_offset.is_some() { "too few replicas to know its end" } else { "no leader that responds" };
-    let unknown = || Failure::TooLate(format!("partition {} of topic {} has {reason}: try again later", partition.partition, topic.name));
+    let reason = if partition.earliest_offset.is_some() {
+        "too few replicas to know its end"
+    } else {
+        "no leader that responds"
+    };
+    let unknown = || {
+        Failure::TooLate(format!(
+            "partition {} of topic {} has {reason}: try again later",
+            partition.partition, topic.name
+        ))
+    };
     partition.earliest_offset.zip(partition.latest_offset).ok_or_else(unknown)
 }
 
 impl<'r> Download<'r> {
     /// Continues the last run in a folder.
-    pub(super) fn new(client: Client, folder: &'r Folder, retry: RetryLimit<'r>, progress: Progress) -> Result<Self, Failure> {
+    pub(super) fn new(
+        client: Client,
+        folder: &'r Folder,
+        retry: RetryLimit<'r>,
+        progress: Progress,
+    ) -> Result<Self, Failure> {
         let finished = folder.finished()?.unwrap_or_default();
         let backup = folder.progress()?.unwrap_or_else(|| finished.clone());
         Ok(Self { client, folder, retry, progress, finished, backup, unsaved_bytes: 0, records: 0 })
@@ -105,9 +121,14 @@ impl<'r> Download<'r> {
         Ok(())
     }
 
-    /// Whether the partition still holds the last batch of the backup. It does not if it lost records in a crash and others have their
-    /// offsets. `None` if that batch was trimmed.
-    async fn has_last_of(&mut self, topic: &str, partition: u32, before: &PartitionBackup) -> Result<Option<bool>, Failure> {
+    /// Whether the partition still holds the last batch of the backup. It does not if it lost records in a crash and
+    /// others have their offsets. `None` if that batch was trimmed.
+    async fn has_last_of(
+        &mut self,
+        topic: &str,
+        partition: u32,
+        before: &PartitionBackup,
+    ) -> Result<Option<bool>, Failure> {
         let Some(file) = before.files.last() else { return Ok(Some(true)) };
         let reader = self.folder.open(&partition_name(topic, partition as usize), &file.name);
         let last = reader.ok().and_then(|reader| reader.flatten().last());
@@ -130,7 +151,8 @@ impl<'r> Download<'r> {
         let config: BTreeMap<_, _> = topic
             .config
             .iter()
-            // Includes the cluster's defaults: the cluster of a restore may have others, and could delete records because of them.
+            // Includes the cluster's defaults: the cluster of a restore may have others, and could delete records
+            // because of them.
             .filter(|(_, entry)| entry.source != "default")
             .map(|(name, entry)| (name.clone(), entry.value.clone()))
             .collect();
@@ -140,7 +162,8 @@ impl<'r> Download<'r> {
         for partition in topic.partitions.iter().skip(partitions.len()) {
             partitions.push(PartitionBackup::from(offsets(topic, partition)?.0));
         }
-        let entry = TopicBackup { topic_id: topic.topic_id.clone(), config, partitions, ..before.cloned().unwrap_or_default() };
+        let entry =
+            TopicBackup { topic_id: topic.topic_id.clone(), config, partitions, ..before.cloned().unwrap_or_default() };
         self.backup.topics.insert(topic.name.clone(), entry);
         let mut added = Added::default();
         for (partition, described) in topic.partitions.iter().enumerate() {
@@ -166,23 +189,39 @@ impl<'r> Download<'r> {
 
     /// The partition's entry in the backup.
     fn known(&self, target: Target<'_>) -> PartitionBackup {
-        self.backup.topics.get(target.topic).and_then(|topic| topic.partitions.get(target.partition)).cloned().unwrap_or_default()
+        self.backup
+            .topics
+            .get(target.topic)
+            .and_then(|topic| topic.partitions.get(target.partition))
+            .cloned()
+            .unwrap_or_default()
     }
 
     fn update(&mut self, target: Target<'_>, found: &PartitionBackup) {
-        if let Some(known) = self.backup.topics.get_mut(target.topic).and_then(|topic| topic.partitions.get_mut(target.partition)) {
+        if let Some(known) =
+            self.backup.topics.get_mut(target.topic).and_then(|topic| topic.partitions.get_mut(target.partition))
+        {
             known.clone_from(found);
         }
     }
 
-    /// Reads from the end of `found` up to `latest`. If that fails, complete batches are kept, unless they would replace a finished copy.
-    async fn partition(&mut self, target: Target<'_>, mut found: PartitionBackup, earliest: u64, latest: u64) -> Result<(), Failure> {
+    /// Reads from the end of `found` up to `latest`. If that fails, complete batches are kept, unless they would
+    /// replace a finished copy.
+    async fn partition(
+        &mut self,
+        target: Target<'_>,
+        mut found: PartitionBackup,
+        earliest: u64,
+        latest: u64,
+    ) -> Result<(), Failure> {
         let mut next = found.end_offset.max(earliest);
         let mut writer = None;
         while next < latest {
             let result = self.read_more(target, &mut found, &mut writer, &mut next, latest).await;
             // A file also ends before trimmed records, so that the manifest shows them.
-            let is_full = writer.as_ref().is_some_and(|writer: &Writer| writer.bytes() >= FILE_BYTES || writer.end_offset() < next);
+            let is_full = writer
+                .as_ref()
+                .is_some_and(|writer: &Writer| writer.bytes() >= FILE_BYTES || writer.end_offset() < next);
             if (is_full || next >= latest || result.is_err())
                 && let Some(writer) = writer.take()
             {
@@ -195,14 +234,17 @@ impl<'r> Download<'r> {
         Ok(())
     }
 
-    /// Reads on up to the log's present end. While a compacted partition was read, compaction may have removed the latest record of a key,
-    /// because a later one had been written behind `end`.
+    /// Reads on up to the log's present end. While a compacted partition was read, compaction may have removed the
+    /// latest record of a key, because a later one had been written behind `end`.
     async fn catch_up(&mut self, target: Target<'_>, earliest: u64, mut end: u64) -> Result<(), Failure> {
         let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
         loop {
             let client = &self.client;
-            let latest =
-                self.retry.call(async || client.offsets(target.topic, partition, Some(OffsetQuery::Latest)).await).await?.latest_offset;
+            let latest = self
+                .retry
+                .call(async || client.offsets(target.topic, partition, Some(OffsetQuery::Latest)).await)
+                .await?
+                .latest_offset;
             if latest > end {
                 let found = self.known(target);
                 self.partition(target, found, earliest, latest).await?;
@@ -264,8 +306,12 @@ impl<'r> Download<'r> {
         };
         let before = *next;
         for batch in fetched.batches() {
-            let wrong =
-                |error| Failure::Local(format!("topic {}, partition {partition}: the node gave a damaged batch: {error}", target.topic));
+            let wrong = |error| {
+                Failure::Local(format!(
+                    "topic {}, partition {partition}: the node gave a damaged batch: {error}",
+                    target.topic
+                ))
+            };
             let batch = batch.map_err(wrong)?;
             batch.verify().map_err(wrong)?;
             if batch.header.first_offset().get() >= latest {
@@ -295,9 +341,11 @@ impl<'r> Download<'r> {
         let writer = match writer {
             Some(writer) => writer,
             None => {
-                let known = [&self.finished, &self.backup].map(|backup| backup.topics.get(target.topic)?.partitions.get(target.partition));
-                let in_use =
-                    |name: &str| known.iter().flatten().chain([&found]).any(|known| known.files.iter().any(|file| file.name == name));
+                let known = [&self.finished, &self.backup]
+                    .map(|backup| backup.topics.get(target.topic)?.partitions.get(target.partition));
+                let in_use = |name: &str| {
+                    known.iter().flatten().chain([&found]).any(|known| known.files.iter().any(|file| file.name == name))
+                };
                 let directory = partition_name(target.topic, target.partition);
                 writer.insert(self.folder.begin(&directory, batch.header.first_offset().get(), in_use)?)
             }

@@ -58,7 +58,9 @@ fn accounts_name(xxh3: &str) -> String {
 /// Reads the operator's key.
 pub(super) fn read_key(path: &Path) -> Result<Key, Failure> {
     let mut bytes = Vec::new();
-    File::open(path).and_then(|file| file.take(KEY_BYTES_MAX as u64 + 1).read_to_end(&mut bytes)).map_err(failed("read", path))?;
+    File::open(path)
+        .and_then(|file| file.take(KEY_BYTES_MAX as u64 + 1).read_to_end(&mut bytes))
+        .map_err(failed("read", path))?;
     Key::new(&bytes).map_err(|reason| Failure::Usage(format!("{}: {reason}", path.display())))
 }
 
@@ -80,19 +82,24 @@ impl Folder {
     /// [`Failure::Local`] if it has other files than a backup's, or another run writes to it.
     pub(super) fn for_writing(path: &Path) -> Result<Self, Failure> {
         make_directory(path)?;
-        let entries = fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(failed("list", path))?;
+        let entries =
+            fs::read_dir(path).and_then(Iterator::collect::<Result<Vec<_>, _>>).map_err(failed("list", path))?;
         let names: Vec<_> = entries.iter().map(|entry| entry.file_name().to_string_lossy().into_owned()).collect();
         let is_backup = names.iter().any(|name| name == FINISHED || name == PROGRESS);
         if let Some(other) = names.iter().find(|name| !is_backup && ![LOCK, LOST_AND_FOUND].contains(&name.as_str())) {
-            let reason =
-                format!("{} contains other files, such as '{other}', and no backup: choose an empty or new directory", path.display());
+            let reason = format!(
+                "{} contains other files, such as '{other}', and no backup: choose an empty or new directory",
+                path.display()
+            );
             return Err(Failure::Local(reason));
         }
         let lock_path = path.join(LOCK);
         let lock = create(&lock_path)?;
         match lock.try_lock() {
             Ok(()) => Ok(Self { path: path.to_owned(), _lock: Some(lock) }),
-            Err(TryLockError::WouldBlock) => Err(Failure::Local(format!("another backup is writing to {}", path.display()))),
+            Err(TryLockError::WouldBlock) => {
+                Err(Failure::Local(format!("another backup is writing to {}", path.display())))
+            }
             Err(TryLockError::Error(error)) => Err(failed("lock", &lock_path)(error)),
         }
     }
@@ -175,7 +182,8 @@ impl Folder {
         for entry in fs::read_dir(&self.path).map_err(failed("list", &self.path))? {
             let path = entry.map_err(failed("list", &self.path))?.path();
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let is_ours = name.starts_with("accounts-") && name.trim_end_matches(&format!(".{PART}")).ends_with(".sealed");
+            let is_ours =
+                name.starts_with("accounts-") && name.trim_end_matches(&format!(".{PART}")).ends_with(".sealed");
             if is_ours && Some(name) != current {
                 fs::remove_file(&path).map_err(failed("remove", &path))?;
             }
@@ -218,7 +226,12 @@ impl Folder {
     ///
     /// # Errors
     /// [`Failure::Local`] with the system's error.
-    pub(super) fn begin(&self, partition: &str, base: u64, is_in_use: impl Fn(&str) -> bool) -> Result<Writer, Failure> {
+    pub(super) fn begin(
+        &self,
+        partition: &str,
+        base: u64,
+        is_in_use: impl Fn(&str) -> bool,
+    ) -> Result<Writer, Failure> {
         let directory = self.path.join(partition);
         if !directory.is_dir() {
             make_directory(&directory)?;
@@ -237,7 +250,12 @@ impl Folder {
     pub(super) fn open(&self, partition: &str, name: &str) -> Result<Reader, String> {
         let path = self.path.join(partition).join(name);
         let file = File::open(&path).map_err(|error| error.to_string())?;
-        Ok(Reader { file: BufReader::with_capacity(BUFFER_BYTES, file), hash: XxHash3_64::new(), bytes: 0, is_over: false })
+        Ok(Reader {
+            file: BufReader::with_capacity(BUFFER_BYTES, file),
+            hash: XxHash3_64::new(),
+            bytes: 0,
+            is_over: false,
+        })
     }
 }
 

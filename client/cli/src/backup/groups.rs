@@ -47,7 +47,11 @@ pub(super) async fn read(client: &Client, retry: RetryLimit<'_>) -> Result<Group
             without_offsets.insert(group.clone());
         }
         for SavedOffset { topic, partition, next_offset, metadata } in offsets {
-            topics.entry(topic).or_default().entry(group.clone()).or_default().push(OffsetBackup { partition, next_offset, metadata });
+            topics.entry(topic).or_default().entry(group.clone()).or_default().push(OffsetBackup {
+                partition,
+                next_offset,
+                metadata,
+            });
         }
     }
     Ok(Groups { by_topic: topics, without_offsets })
@@ -68,13 +72,17 @@ impl OffsetRestore<'_> {
     /// Returns the number of groups that have got their offsets.
     pub(super) async fn run(&self) -> Result<usize, Failure> {
         let calls = stream::iter(&self.backup.groups).map(|(group, offsets)| self.group(group, offsets));
-        calls.buffer_unordered(CALLS_MAX).try_fold(0, async |count, is_restored| Ok(count + usize::from(is_restored))).await
+        calls
+            .buffer_unordered(CALLS_MAX)
+            .try_fold(0, async |count, is_restored| Ok(count + usize::from(is_restored)))
+            .await
     }
 
     async fn group(&self, group: &str, saved: &[OffsetBackup]) -> Result<bool, Failure> {
         let Self { client, retry, topic, .. } = *self;
         if self.keeps_present {
-            let present = unless(&[ErrorCode::GroupNotFound], retry.call(async || client.export_offsets(group).await).await)?;
+            let present =
+                unless(&[ErrorCode::GroupNotFound], retry.call(async || client.export_offsets(group).await).await)?;
             if present.iter().flatten().any(|offset| offset.topic == topic) {
                 self.output.note(&format!("group {group} keeps its present offsets in topic {topic}"));
                 return Ok(false);
@@ -84,13 +92,20 @@ impl OffsetRestore<'_> {
         // A client can commit an offset above the high watermark.
         let within = |saved: &OffsetBackup| {
             let next_offset = saved.next_offset.min(self.backup.partitions.get(saved.partition as usize)?.end_offset);
-            Some(SavedOffset { topic: topic.to_owned(), partition: saved.partition, next_offset, metadata: saved.metadata.clone() })
+            Some(SavedOffset {
+                topic: topic.to_owned(),
+                partition: saved.partition,
+                next_offset,
+                metadata: saved.metadata.clone(),
+            })
         };
         let offsets: Vec<_> = saved.iter().filter_map(within).collect();
         let tolerated: &[_] = if self.keeps_present { &[ErrorCode::GroupNotEmpty] } else { &[] };
         for part in offsets.chunks(REQUEST_OFFSETS) {
             if unless(tolerated, retry.call(async || client.import_offsets(group, part).await).await)?.is_none() {
-                self.output.warning(&format!("not restored: the offsets of group {group} in topic {topic}, because it has members"));
+                self.output.warning(&format!(
+                    "not restored: the offsets of group {group} in topic {topic}, because it has members"
+                ));
                 return Ok(false);
             }
         }

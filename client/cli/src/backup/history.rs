@@ -26,7 +26,8 @@ pub(super) fn log_id<'h>(history: &'h TopicHistory, topic_id: &'h str) -> &'h st
 pub(super) fn of(topic: &TopicBackup) -> TopicHistory {
     let mut logs = topic.history.logs.clone();
     if logs.is_empty() {
-        let partitions = topic.partitions.iter().map(|copy| HistoryPartition { end_offset: copy.end_offset, epochs: Vec::new() });
+        let partitions =
+            topic.partitions.iter().map(|copy| HistoryPartition { end_offset: copy.end_offset, epochs: Vec::new() });
         logs.push(HistoryLog { log_id: topic.topic_id.clone(), partitions: partitions.collect() });
     }
     for log in &mut logs {
@@ -56,7 +57,10 @@ pub(super) fn of(topic: &TopicBackup) -> TopicHistory {
 pub(super) fn between_files(copy: &PartitionBackup) -> impl Iterator<Item = HistoryHole> {
     let starts = [copy.start_offset].into_iter().chain(copy.files.iter().map(|file| file.end_offset));
     let ends = copy.files.iter().map(|file| file.base_offset).chain([copy.end_offset]);
-    starts.zip(ends).filter(|(start, end)| start < end).map(|(from_offset, to_offset)| HistoryHole { from_offset, to_offset })
+    starts
+        .zip(ends)
+        .filter(|(start, end)| start < end)
+        .map(|(from_offset, to_offset)| HistoryHole { from_offset, to_offset })
 }
 
 fn joined(mut holes: Vec<HistoryHole>) -> Vec<HistoryHole> {
@@ -73,7 +77,11 @@ fn joined(mut holes: Vec<HistoryHole>) -> Vec<HistoryHole> {
 
 /// Says what a hole is.
 pub(super) fn describe(partition: &str, hole: HistoryHole) -> String {
-    format!("the offsets {} to {} of {partition}, which were deleted before a backup copied them", hole.from_offset, hole.to_offset - 1)
+    format!(
+        "the offsets {} to {} of {partition}, which were deleted before a backup copied them",
+        hole.from_offset,
+        hole.to_offset - 1
+    )
 }
 
 /// Whether a restore would still take the holes of a topic after a run that adds one to each partition.
@@ -91,7 +99,11 @@ mod tests {
     #[test]
     fn holes_are_limited() {
         let after = |runs: u64| {
-            let files = (0..runs).map(|run| BatchFile { base_offset: 2 * run + 1, end_offset: 2 * run + 2, ..BatchFile::default() });
+            let files = (0..runs).map(|run| BatchFile {
+                base_offset: 2 * run + 1,
+                end_offset: 2 * run + 2,
+                ..BatchFile::default()
+            });
             let partition = PartitionBackup { start_offset: 0, end_offset: 2 * runs, files: files.collect() };
             has_room(&TopicBackup { partitions: vec![partition; 1_000], ..TopicBackup::default() })
         };

@@ -1,9 +1,10 @@
 //! The manifest of a backup: topics with their configs and groups, and the files of each partition and of the accounts.
 //!
-//! The format never changes without a new version, so no program restores a backup without a part that it does not know. Version 1 has
-//! only topics, their configs and their records.
+//! The format never changes without a new version, so no program restores a backup without a part that it does not
+//! know. Version 1 has only topics, their configs and their records.
 //!
-//! `xxh3` is XXH3-64 as 16 hex digits: of a file's bytes, and of the text of `backup`, so that a damaged manifest is noticed too.
+//! `xxh3` is XXH3-64 as 16 hex digits: of a file's bytes, and of the text of `backup`, so that a damaged manifest is
+//! noticed too.
 
 use std::collections::BTreeMap;
 
@@ -177,7 +178,12 @@ impl Backup {
     pub(super) fn to_text(&self) -> serde_json::Result<String> {
         let backup = RawValue::from_string(serde_json::to_string_pretty(self)?)?;
         let xxh3 = hex(XxHash3_64::oneshot(backup.get().as_bytes()));
-        let mut text = serde_json::to_string_pretty(&Envelope { format: FORMAT.to_owned(), version: VERSION, xxh3, backup: &backup })?;
+        let mut text = serde_json::to_string_pretty(&Envelope {
+            format: FORMAT.to_owned(),
+            version: VERSION,
+            xxh3,
+            backup: &backup,
+        })?;
         text.push('\n');
         Ok(text)
     }
@@ -187,18 +193,23 @@ impl Backup {
     /// # Errors
     /// The problem.
     pub(super) fn read(text: &str) -> Result<Self, String> {
-        let head: Head = serde_json::from_str(text).map_err(|error| format!("it is not a backup's manifest: {error}"))?;
+        let head: Head =
+            serde_json::from_str(text).map_err(|error| format!("it is not a backup's manifest: {error}"))?;
         if head.format != FORMAT {
             return Err("it is not a backup's manifest".to_owned());
         }
         if !(1..=VERSION).contains(&head.version) {
-            return Err(format!("the backup has format version {}, and this program reads versions 1 to {VERSION}", head.version));
+            return Err(format!(
+                "the backup has format version {}, and this program reads versions 1 to {VERSION}",
+                head.version
+            ));
         }
         let envelope: Envelope<'_> = serde_json::from_str(text).map_err(|error| format!("it is damaged: {error}"))?;
         if envelope.xxh3 != hex(XxHash3_64::oneshot(envelope.backup.get().as_bytes())) {
             return Err("it is damaged: its checksum does not match".to_owned());
         }
-        let backup: Self = serde_json::from_str(envelope.backup.get()).map_err(|error| format!("it is damaged: {error}"))?;
+        let backup: Self =
+            serde_json::from_str(envelope.backup.get()).map_err(|error| format!("it is damaged: {error}"))?;
         if backup.accounts.as_ref().is_some_and(|file| !file.xxh3.bytes().all(|byte| byte.is_ascii_hexdigit())) {
             return Err("it names an invalid file of accounts".to_owned());
         }
@@ -214,8 +225,14 @@ impl Backup {
     /// Returns all partitions with the names of their folders.
     pub(super) fn partitions(&self) -> impl Iterator<Item = (String, &PartitionBackup)> {
         let of_topic = |(name, topic): (&String, &'_ TopicBackup)| (name.clone(), topic.partitions.len());
-        let places = self.topics.iter().map(of_topic).flat_map(|(name, count)| (0..count).map(move |partition| (name.clone(), partition)));
-        places.filter_map(|(name, partition)| Some((partition_name(&name, partition), self.topics.get(&name)?.partitions.get(partition)?)))
+        let places = self
+            .topics
+            .iter()
+            .map(of_topic)
+            .flat_map(|(name, count)| (0..count).map(move |partition| (name.clone(), partition)));
+        places.filter_map(|(name, partition)| {
+            Some((partition_name(&name, partition), self.topics.get(&name)?.partitions.get(partition)?))
+        })
     }
 }
 
@@ -273,7 +290,13 @@ mod tests {
             ..TopicBackup::default()
         };
         let topics = BTreeMap::from([("orders".to_owned(), topic)]);
-        Backup { cluster_id: "c".to_owned(), started_at: "then".to_owned(), finished_at: None, topics, ..Backup::default() }
+        Backup {
+            cluster_id: "c".to_owned(),
+            started_at: "then".to_owned(),
+            finished_at: None,
+            topics,
+            ..Backup::default()
+        }
     }
 
     /// A manifest is the same after writing and reading. Any changed character is found.
@@ -323,9 +346,18 @@ mod tests {
     fn unused_names() {
         let first = file_name(42, |_| false);
         let second = file_name(42, |name| name == first);
-        assert_eq!((first.as_str(), second.as_str()), ("00000000000000000042.batches", "00000000000000000042-1.batches"));
+        assert_eq!(
+            (first.as_str(), second.as_str()),
+            ("00000000000000000042.batches", "00000000000000000042-1.batches")
+        );
         assert!([&first, &second].into_iter().all(|name| is_file_name(name)));
-        for other in ["42.batches", "00000000000000000042.log", "00000000000000000042-.batches", "0000000000000000004x.batches", ""] {
+        for other in [
+            "42.batches",
+            "00000000000000000042.log",
+            "00000000000000000042-.batches",
+            "0000000000000000004x.batches",
+            "",
+        ] {
             assert!(!is_file_name(other), "{other}");
         }
     }

@@ -1,4 +1,5 @@
-//! `backup …`: copies topics, the offsets of groups, configs and accounts into a folder while the node runs, and restores them.
+//! `backup …`: copies topics, the offsets of groups, configs and accounts into a folder while the node runs, and
+//! restores them.
 //!
 //! ```text
 //! DIR/backup.json                                the manifest of the last finished run, replaced atomically
@@ -66,7 +67,9 @@ pub(crate) enum BackupCommand {
         accounts: AccountOptions,
     },
     /// Check a backup, without a node; exit code 1 if anything is damaged
-    #[command(after_help = "Examples:\n  tidegate backup verify /backup/tidegate\n  tidegate backup verify /backup/tidegate -o json")]
+    #[command(
+        after_help = "Examples:\n  tidegate backup verify /backup/tidegate\n  tidegate backup verify /backup/tidegate -o json"
+    )]
     Verify {
         /// The backup's directory
         #[arg(value_name = "DIR", value_hint = ValueHint::DirPath)]
@@ -79,7 +82,9 @@ pub(crate) enum BackupCommand {
 
 pub(crate) fn run(command: &BackupCommand, session: &Session) -> Result<(), Failure> {
     match command {
-        BackupCommand::Create { path, topics, accounts } => session.block_on(create::run(session, path, topics, accounts)),
+        BackupCommand::Create { path, topics, accounts } => {
+            session.block_on(create::run(session, path, topics, accounts))
+        }
         BackupCommand::Restore { path, topics, new_name, accounts } => {
             session.block_on(restore::run(session, path, topics, new_name.as_deref(), accounts))
         }

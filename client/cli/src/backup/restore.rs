@@ -25,7 +25,8 @@ use crate::record::progress::Progress;
 use crate::session::Session;
 use crate::terminal::output::{Field, Output, styled_table};
 
-const NEVER_SAVED: &str = "a backup has no members of groups, producer names, idempotency keys, audit events or configs of nodes";
+const NEVER_SAVED: &str =
+    "a backup has no members of groups, producer names, idempotency keys, audit events or configs of nodes";
 
 /// The result for one topic.
 #[derive(Debug, Serialize)]
@@ -103,7 +104,8 @@ pub(super) async fn run(
     run.check_access().await?;
     let export = run.chosen_accounts(options, is_whole)?;
     check_files(folder, backup, &names)?;
-    let targets = names.iter().map(|from| Target { from, name: new_name.unwrap_or(from), backup: &backup.topics[from] });
+    let targets =
+        names.iter().map(|from| Target { from, name: new_name.unwrap_or(from), backup: &backup.topics[from] });
     let mut plans = run.plan(targets, |name| known.iter().any(|known| known.name == name)).await?;
 
     let is_alone = is_whole && known.iter().all(|topic| topic.internal || names.contains(&topic.name));
@@ -161,7 +163,9 @@ impl Run<'_> {
         };
         if is_protected && accounts::is_open(self.client, self.retry).await? {
             let reason = "the backup is of a cluster with accounts, and this node needs no credentials";
-            return Err(Failure::Local(format!("{reason}: start all nodes with auth.required=true, and restore with their first key")));
+            return Err(Failure::Local(format!(
+                "{reason}: start all nodes with auth.required=true, and restore with their first key"
+            )));
         }
         Ok(())
     }
@@ -180,7 +184,9 @@ impl Run<'_> {
             None if self.backup.accounts.is_none() => "the backup was made without --key-file",
             None if options.without_accounts || !is_whole => "no --key-file is given",
             None => {
-                return Err(Failure::Usage("the backup has accounts: give their key with --key-file, or --without-accounts".to_owned()));
+                return Err(Failure::Usage(
+                    "the backup has accounts: give their key with --key-file, or --without-accounts".to_owned(),
+                ));
             }
         };
         self.leave_out(&format!("the accounts, because {reason}"));
@@ -192,7 +198,8 @@ impl Run<'_> {
         targets: impl Iterator<Item = Target<'b>>,
         exists: impl Fn(&str) -> bool,
     ) -> Result<Vec<Plan<'b>>, Failure> {
-        let mut plans: Vec<_> = targets.map(|target| Plan { target, found: Found::Nothing, is_closed: false }).collect();
+        let mut plans: Vec<_> =
+            targets.map(|target| Plan { target, found: Found::Nothing, is_closed: false }).collect();
         let mut present = Vec::new();
         for plan in plans.iter_mut().filter(|plan| exists(plan.target.name)) {
             present.push((self.describe(plan.target.name).await?, plan));
@@ -209,14 +216,20 @@ impl Run<'_> {
         self.retry.call(async || self.client.describe_topic(name).await).await
     }
 
-    async fn compare(&mut self, target: Target<'_>, topic: &TopicDescription, was_interrupted: bool) -> Result<Found, Failure> {
+    async fn compare(
+        &mut self,
+        target: Target<'_>,
+        topic: &TopicDescription,
+        was_interrupted: bool,
+    ) -> Result<Found, Failure> {
         if topic.restoring {
             return self.upload.check(self.folder, target, topic).await.map(|_| Found::Part);
         }
 
         let present = history::read(self.client, self.retry, target.name).await?;
         let saved = history::of(target.backup);
-        let is_original = history::log_id(&present, &topic.topic_id) == history::log_id(&saved, &target.backup.topic_id);
+        let is_original =
+            history::log_id(&present, &topic.topic_id) == history::log_id(&saved, &target.backup.topic_id);
         let is_restored = present.logs.get(1) == saved.logs.first();
         // The interrupted run has opened this topic, so it may have new records.
         if is_restored && was_interrupted {
@@ -245,7 +258,10 @@ impl Run<'_> {
         if let Some((export, file)) = export.zip(self.backup.accounts.as_ref())
             && accounts::restore(client, retry, export, output).await?
         {
-            output.note(&format!("the accounts of {} are restored; revoke again what was revoked after that", file.saved_at));
+            output.note(&format!(
+                "the accounts of {} are restored; revoke again what was revoked after that",
+                file.saved_at
+            ));
         }
         self.cluster_config(is_alone).await?;
 
@@ -284,9 +300,14 @@ impl Run<'_> {
             self.output.note(&format!("topic {name} has a new id, because another topic has that of the backup"));
         }
         if let Some(replicas) = backup.replication_factor.filter(|replicas| *replicas != topic.replication_factor) {
-            self.leave_out(&format!("the replication factor {replicas} of topic {name}, which has {}", topic.replication_factor));
+            self.leave_out(&format!(
+                "the replication factor {replicas} of topic {name}, which has {}",
+                topic.replication_factor
+            ));
         }
-        for (key, value) in backup.config.iter().filter(|(key, value)| topic.config.get(*key).is_none_or(|own| own.value != **value)) {
+        for (key, value) in
+            backup.config.iter().filter(|(key, value)| topic.config.get(*key).is_none_or(|own| own.value != **value))
+        {
             self.leave_out(&format!("{key}={value} of topic {name}, because the topic existed with another value"));
         }
         Ok(is_closed)
@@ -298,7 +319,8 @@ impl Run<'_> {
         if backup.cluster_config.is_empty() {
             return Ok(());
         }
-        let present = unless(&[ErrorCode::Forbidden], retry.call(async || client.cluster_config().await).await)?.unwrap_or_default();
+        let present = unless(&[ErrorCode::Forbidden], retry.call(async || client.cluster_config().await).await)?
+            .unwrap_or_default();
         let is_new = is_alone && !self.is_cluster(&backup.cluster_id);
 
         let mut change = BTreeMap::new();
@@ -351,7 +373,9 @@ impl Run<'_> {
         for Target { from, name, backup } in plans.iter().map(|plan| plan.target) {
             if from != name && !backup.groups.is_empty() {
                 let groups = Vec::from_iter(backup.groups.keys().map(String::as_str)).join(", ");
-                self.leave_out(&format!("the offsets of these groups, because they read {from} and not {name}: {groups}"));
+                self.leave_out(&format!(
+                    "the offsets of these groups, because they read {from} and not {name}: {groups}"
+                ));
             }
             for removed in history::of(backup).removed {
                 let partition = partition_name(name, removed.partition as usize);

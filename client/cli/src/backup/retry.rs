@@ -75,7 +75,11 @@ impl Attempts<'_> {
 /// Makes `None` of a problem with one of these codes.
 pub(super) fn unless<T>(codes: &[ErrorCode], result: Result<T, Failure>) -> Result<Option<T>, Failure> {
     match result {
-        Err(Failure::Client(Error::Problem(problem))) if problem.known_code().is_some_and(|code| codes.contains(&code)) => Ok(None),
+        Err(Failure::Client(Error::Problem(problem)))
+            if problem.known_code().is_some_and(|code| codes.contains(&code)) =>
+        {
+            Ok(None)
+        }
         result => result.map(Some),
     }
 }

@@ -4,7 +4,8 @@
 //!   version 1 (1 byte) │ salt (32) │ ChaCha20-Poly1305 of the content, with the bytes before it as associated data │ tag (16)
 //! ```
 //!
-//! The cipher's key is PBKDF2-HMAC-SHA256 of the operator's key and the salt. Each file has a new salt, so the nonce can be 0.
+//! The cipher's key is PBKDF2-HMAC-SHA256 of the operator's key and the salt. Each file has a new salt, so the nonce
+//! can be 0.
 
 use std::num::NonZeroU32;
 
@@ -26,7 +27,9 @@ impl Key {
     pub(super) fn new(file: &[u8]) -> Result<Self, String> {
         let key = file.trim_ascii();
         if key.len() < KEY_BYTES_MIN || file.len() > KEY_BYTES_MAX {
-            return Err(format!("a key has {KEY_BYTES_MIN} to {KEY_BYTES_MAX} bytes; `head -c 32 /dev/urandom | base64` makes one"));
+            return Err(format!(
+                "a key has {KEY_BYTES_MIN} to {KEY_BYTES_MAX} bytes; `head -c 32 /dev/urandom | base64` makes one"
+            ));
         }
         Ok(Self(key.to_vec()))
     }

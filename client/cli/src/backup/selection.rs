@@ -4,14 +4,20 @@ use tidegate_client::ClusterDescription;
 
 use crate::failure::Failure;
 
-/// Returns the names that match any of `patterns`, sorted; all names if there are no patterns. `place` says where the names come from.
+/// Returns the names that match any of `patterns`, sorted; all names if there are no patterns. `place` says where the
+/// names come from.
 ///
 /// # Errors
 /// [`Failure::Usage`] for an invalid pattern, [`Failure::NotFound`] for one that matches no name.
-pub(super) fn matching<'n>(names: impl Iterator<Item = &'n str> + Clone, patterns: &[String], place: &str) -> Result<Vec<String>, Failure> {
+pub(super) fn matching<'n>(
+    names: impl Iterator<Item = &'n str> + Clone,
+    patterns: &[String],
+    place: &str,
+) -> Result<Vec<String>, Failure> {
     let mut selected = Vec::new();
     for text in patterns {
-        let pattern = glob::Pattern::new(text).map_err(|error| Failure::Usage(format!("'{text}' is not a valid pattern: {error}")))?;
+        let pattern = glob::Pattern::new(text)
+            .map_err(|error| Failure::Usage(format!("'{text}' is not a valid pattern: {error}")))?;
         let before = selected.len();
         selected.extend(names.clone().filter(|name| pattern.matches(name)).map(str::to_owned));
         if selected.len() == before {

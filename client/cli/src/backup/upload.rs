@@ -1,5 +1,5 @@
-//! Writes the batches of a backup at their old offsets. The end of a partition shows the progress of its restore, so an interrupted
-//! restore continues there.
+//! Writes the batches of a backup at their old offsets. The end of a partition shows the progress of its restore, so an
+//! interrupted restore continues there.
 
 use bytes::{Bytes, BytesMut};
 use tidegate_client::{Client, Error, Fetch, TopicDescription};
@@ -49,7 +49,10 @@ pub(super) struct Upload<'r> {
 
 /// Returns the batch with a record at `offset`. `None` if there is no batch, or if it has no records.
 fn batch_at(place: Place<'_>, offset: u64) -> Result<Option<StoredBatch>, Failure> {
-    let Some(file) = place.backup.files.iter().find(|file| (file.base_offset..file.end_offset).contains(&offset)) else { return Ok(None) };
+    let Some(file) = place.backup.files.iter().find(|file| (file.base_offset..file.end_offset).contains(&offset))
+    else {
+        return Ok(None);
+    };
     for batch in batches(place, &file.name)? {
         let batch = batch?;
         if batch.header.last_offset().get() >= offset {
@@ -60,7 +63,10 @@ fn batch_at(place: Place<'_>, offset: u64) -> Result<Option<StoredBatch>, Failur
     Ok(None)
 }
 
-fn batches<'p>(place: Place<'p>, name: &'p str) -> Result<impl Iterator<Item = Result<StoredBatch, Failure>> + use<'p>, Failure> {
+fn batches<'p>(
+    place: Place<'p>,
+    name: &'p str,
+) -> Result<impl Iterator<Item = Result<StoredBatch, Failure>> + use<'p>, Failure> {
     let path = place.folder.path().join(place.directory).join(name);
     let failed = move |reason: String| Failure::Local(format!("cannot read {}: {reason}", path.display()));
     let reader = place.folder.open(place.directory, name).map_err(&failed)?;
@@ -73,7 +79,12 @@ impl<'r> Upload<'r> {
     }
 
     /// Refuses a topic that has other records than the backup. Returns whether it has them all.
-    pub(super) async fn check(&mut self, folder: &Folder, target: Target<'_>, found: &TopicDescription) -> Result<bool, Failure> {
+    pub(super) async fn check(
+        &mut self,
+        folder: &Folder,
+        target: Target<'_>,
+        found: &TopicDescription,
+    ) -> Result<bool, Failure> {
         let mut is_complete = true;
         let there = found.partitions.len();
         let wanted = target.backup.partitions.len();
@@ -87,8 +98,11 @@ impl<'r> Upload<'r> {
         for (partition, backup) in (0_u32..).zip(&target.backup.partitions) {
             // Retention goes on during a restore.
             let there = found.partitions.iter().find(|one| one.partition == partition && !found.restoring);
-            // Records are only written at a partition's end, so records that were deleted at its start cannot be restored.
-            if let Some(earliest) = there.and_then(|one| one.earliest_offset).filter(|earliest| *earliest > backup.start_offset) {
+            // Records are only written at a partition's end, so records that were deleted at its start cannot be
+            // restored.
+            if let Some(earliest) =
+                there.and_then(|one| one.earliest_offset).filter(|earliest| *earliest > backup.start_offset)
+            {
                 let name = target.name;
                 return Err(Failure::Local(format!(
                     "topic {name} exists, and its partition {partition} no longer has the records before offset {earliest}{}",
@@ -96,7 +110,8 @@ impl<'r> Upload<'r> {
                 )));
             }
             let directory = partition_name(target.from, partition as usize);
-            let reached = self.reached(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
+            let reached =
+                self.reached(Place { folder, directory: &directory, backup, topic: target.name, partition }).await?;
             is_complete &= reached == backup.end_offset;
         }
         Ok(is_complete)
@@ -125,7 +140,8 @@ impl<'r> Upload<'r> {
             return Ok(0);
         }
         let foreign = || {
-            let what = format!("topic {topic} exists, and its partition {partition} holds records that are not in the backup");
+            let what =
+                format!("topic {topic} exists, and its partition {partition} holds records that are not in the backup");
             Failure::Local(format!("{what}{}", advice(topic)))
         };
         if latest > backup.end_offset {
@@ -184,7 +200,8 @@ impl<'r> Upload<'r> {
                 if batch.header.last_offset().get() < begun_at {
                     continue;
                 }
-                let is_full = request.bytes.len() + batch.bytes().len() > REQUEST_BYTES || request.batches >= self.request_batches;
+                let is_full = request.bytes.len() + batch.bytes().len() > REQUEST_BYTES
+                    || request.batches >= self.request_batches;
                 if request.batches > 0 && (is_full || reach(*next, &batch) > COPIED_OFFSETS_MAX) {
                     self.send(place, next, std::mem::take(&mut request)).await?;
                 }
@@ -206,7 +223,9 @@ impl<'r> Upload<'r> {
     /// Writes an empty batch for offsets without records, up to `end` or the limit of a request.
     async fn send_empty(&mut self, place: Place<'_>, next: &mut u64, end: u64) -> Result<(), Stopped> {
         let last = end.min(*next + COPIED_OFFSETS_MAX).saturating_sub(1);
-        let batch = Offset::new(*next).zip(Offset::new(last)).and_then(|(first, last)| StoredBatch::without_records(first, last));
+        let batch = Offset::new(*next)
+            .zip(Offset::new(last))
+            .and_then(|(first, last)| StoredBatch::without_records(first, last));
         let batch = batch.ok_or_else(|| Failure::Local(format!("there are no offsets from {next} to {last}")))?;
         let mut request = Request::default();
         request.push(&batch);

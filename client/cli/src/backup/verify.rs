@@ -1,4 +1,5 @@
-//! `backup verify`: checks that every file exists and matches the manifest, every batch is complete, and offsets increase.
+//! `backup verify`: checks that every file exists and matches the manifest, every batch is complete, and offsets
+//! increase.
 
 use std::path::Path;
 
@@ -54,7 +55,15 @@ pub(super) fn run(path: &Path, key_file: Option<&Path>, output: &Output) -> Resu
                 let state = if one.findings.is_empty() { "whole" } else { "damaged" };
                 let offsets = [one.start_offset, one.end_offset].map(|offset| offset.to_string());
                 let [start, end] = offsets;
-                vec![one.partition.clone(), start, end, count(one.files as u64), count(one.records), count(one.bytes), state.to_owned()]
+                vec![
+                    one.partition.clone(),
+                    start,
+                    end,
+                    count(one.files as u64),
+                    count(one.records),
+                    count(one.bytes),
+                    state.to_owned(),
+                ]
             };
             table(&["PARTITION", "START", "END", "FILES", "RECORDS", "BYTES", "STATE"], checked.iter().map(row))
         },
@@ -74,7 +83,8 @@ pub(super) fn run(path: &Path, key_file: Option<&Path>, output: &Output) -> Resu
 /// Returns the last finished backup.
 ///
 /// # Errors
-/// [`Failure::NotFound`] if there is none; [`Failure::Local`] if the first run is unfinished or the manifest is damaged.
+/// [`Failure::NotFound`] if there is none; [`Failure::Local`] if the first run is unfinished or the manifest is
+/// damaged.
 pub(super) fn finished(folder: &Folder, output: &Output) -> Result<Backup, Failure> {
     let path = folder.path().display();
     match (folder.finished()?, folder.progress()) {
@@ -138,7 +148,10 @@ fn check_file(folder: &Folder, partition: &str, file: &BatchFile) -> Result<(), 
         let wanted = file.bytes;
         return Err((
             bytes,
-            format!("it ends with {bytes} bytes before offset {next}, and had {wanted} bytes up to offset {}", file.end_offset),
+            format!(
+                "it ends with {bytes} bytes before offset {next}, and had {wanted} bytes up to offset {}",
+                file.end_offset
+            ),
         ));
     }
     if reader.xxh3() != file.xxh3 {

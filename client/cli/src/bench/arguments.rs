@@ -153,7 +153,10 @@ pub(crate) const fn codec_name(codec: Codec) -> &'static str {
 
 fn codec(name: &str) -> Result<Codec, String> {
     let known = || Codec::ALL.map(codec_name).join(", ");
-    Codec::ALL.into_iter().find(|codec| codec_name(*codec) == name).ok_or_else(|| format!("it must be one of {}", known()))
+    Codec::ALL
+        .into_iter()
+        .find(|codec| codec_name(*codec) == name)
+        .ok_or_else(|| format!("it must be one of {}", known()))
 }
 
 impl Load {
@@ -187,11 +190,16 @@ impl Load {
             return refuse(format!("--connections times --in-flight must be at most {IN_FLIGHT_MAX}"));
         }
         if self.record_bytes < VALUE_BYTES_MIN {
-            return refuse(format!("--record-bytes must be at least {VALUE_BYTES_MIN}, because each value has a stamp"));
+            return refuse(format!(
+                "--record-bytes must be at least {VALUE_BYTES_MIN}, because each value has a stamp"
+            ));
         }
         let body = self.record_bytes.saturating_mul(self.records_per_request() as usize);
         if body > limits.body_bytes / 2 {
-            return refuse(format!("a request would have {body} bytes of values: at most {} are possible here", limits.body_bytes / 2));
+            return refuse(format!(
+                "a request would have {body} bytes of values: at most {} are possible here",
+                limits.body_bytes / 2
+            ));
         }
         Ok(())
     }

@@ -1,7 +1,7 @@
 //! A connection to a node, with or without TLS, and the requests on it.
 //!
-//! It uses hyper without a connection pool, because the connections are measured: HTTP/1.1 with one request at a time, or HTTP/2 with
-//! several.
+//! It uses hyper without a connection pool, because the connections are measured: HTTP/1.1 with one request at a time,
+//! or HTTP/2 with several.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -55,8 +55,8 @@ pub(crate) struct Call {
     content_type: Option<HeaderValue>,
 }
 
-/// One sender on a connection. With HTTP/2 several senders share a connection. It is opened with the first request, and again after an
-/// error.
+/// One sender on a connection. With HTTP/2 several senders share a connection. It is opened with the first request, and
+/// again after an error.
 #[derive(Debug)]
 pub(crate) struct Connection {
     node: Node,
@@ -91,7 +91,9 @@ impl Node {
     /// # Errors
     /// [`Error::Input`] for an invalid target.
     pub(crate) fn call(&self, method: Method, target: &str, content_type: Option<&'static str>) -> Result<Call, Error> {
-        let parse = |text: String| text.parse::<Uri>().map_err(|error| Error::Input(format!("'{text}' is not a valid path: {error}")));
+        let parse = |text: String| {
+            text.parse::<Uri>().map_err(|error| Error::Input(format!("'{text}' is not a valid path: {error}")))
+        };
         let url = &self.endpoint.url;
         let path = format!("{}{target}", url.path().trim_end_matches('/'));
         let uri = parse(format!("{}://{}{path}", url.scheme(), self.authority))?;
@@ -159,7 +161,8 @@ impl Connection {
                         sender
                     }
                 };
-                let host = HeaderValue::from_str(&self.node.authority).map_err(|error| Error::Input(error.to_string()))?;
+                let host =
+                    HeaderValue::from_str(&self.node.authority).map_err(|error| Error::Input(error.to_string()))?;
                 request.headers_mut().entry(HOST).or_insert(host);
                 *request.uri_mut() = call.path.clone();
                 let response = sender.send_request(request).await.map_err(broken)?;
@@ -173,7 +176,8 @@ impl Connection {
                         Some(sender) => sender.clone(),
                         None => {
                             let stream = self.node.connect(b"h2").await?;
-                            let (sender, driver) = http2::handshake(TokioExecutor::new(), stream).await.map_err(broken)?;
+                            let (sender, driver) =
+                                http2::handshake(TokioExecutor::new(), stream).await.map_err(broken)?;
                             tokio::spawn(driver);
                             place.insert(sender).clone()
                         }
@@ -185,7 +189,11 @@ impl Connection {
         };
         let (head, body) = response.into_parts();
         // The limit also holds for error responses.
-        let body = Limited::new(body, ANSWER_BYTES_MAX).collect().await.map_err(|error| Error::Broken(error.to_string()))?.to_bytes();
+        let body = Limited::new(body, ANSWER_BYTES_MAX)
+            .collect()
+            .await
+            .map_err(|error| Error::Broken(error.to_string()))?
+            .to_bytes();
         if head.status.is_success() {
             return Ok(Answer { headers: head.headers, body });
         }
@@ -213,7 +221,8 @@ impl Answer {
     /// [`Error::Answer`] if the header is missing.
     pub(crate) fn number(&self, name: &'static str) -> Result<u64, Error> {
         let text = self.headers.get(name).and_then(|value| value.to_str().ok());
-        text.and_then(|text| text.parse().ok()).ok_or_else(|| unexpected(&format!("its header '{name}' is missing or no number")))
+        text.and_then(|text| text.parse().ok())
+            .ok_or_else(|| unexpected(&format!("its header '{name}' is missing or no number")))
     }
 }
 

@@ -36,7 +36,8 @@ pub(crate) enum ConsumeMode {
     Around,
     /// Read to the end, then wait for new records. Latencies are those of fetches.
     Follow,
-    /// As `Follow`, up to the offsets in `ends`. Latencies are those of records, from the stamp in their values, which counts from `epoch`.
+    /// As `Follow`, up to the offsets in `ends`. Latencies are those of records, from the stamp in their values, which
+    /// counts from `epoch`.
     Stamps { epoch: Instant, ends: watch::Receiver<Option<Vec<u64>>> },
 }
 
@@ -84,7 +85,14 @@ impl Consuming {
         progress: Arc<Progress>,
     ) -> Result<Self, Failure> {
         let tally = Tally::new(schedule.counts_from).map_err(|error| Failure::Local(error.to_string()))?;
-        Ok(Self { pages, starts, way, schedule, progress, state: Mutex::new(State { tally, ended_early: None, unseen: 0 }) })
+        Ok(Self {
+            pages,
+            starts,
+            way,
+            schedule,
+            progress,
+            state: Mutex::new(State { tally, ended_early: None, unseen: 0 }),
+        })
     }
 
     /// Fetches until the schedule ends. Each connection starts with another partition, if there are enough.
@@ -149,7 +157,13 @@ impl Consuming {
     }
 
     /// Reads a partition until all acknowledged records were received.
-    async fn watch(&self, mut connection: Connection, partition: usize, epoch: Instant, ends: watch::Receiver<Option<Vec<u64>>>) {
+    async fn watch(
+        &self,
+        mut connection: Connection,
+        partition: usize,
+        epoch: Instant,
+        ends: watch::Receiver<Option<Vec<u64>>>,
+    ) {
         let mut offset = self.starts.get(partition).copied().unwrap_or_default();
         let mut give_up_at = None;
         loop {

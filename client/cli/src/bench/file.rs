@@ -17,7 +17,9 @@ const BYTES_MAX: u64 = 64 << 20;
 /// # Errors
 /// A message with the path.
 pub(crate) fn write(path: &Path, result: &impl Serialize) -> Result<(), Failure> {
-    let fail = |error: &dyn std::fmt::Display| Failure::Local(format!("the result cannot be written to {}: {error}", path.display()));
+    let fail = |error: &dyn std::fmt::Display| {
+        Failure::Local(format!("the result cannot be written to {}: {error}", path.display()))
+    };
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let mut file = tempfile::NamedTempFile::new_in(folder).map_err(|error| fail(&error))?;
     serde_json::to_writer_pretty(&mut file, result).map_err(|error| fail(&error))?;
@@ -42,8 +44,9 @@ struct WrittenIntegrity {
 /// # Errors
 /// A message with the path if the file is not a result, or has no acknowledged records.
 pub(crate) fn read(path: &Path) -> Result<Digests, Failure> {
-    let fail =
-        |reason: &dyn std::fmt::Display| Failure::Local(format!("{} is not a result that can be compared: {reason}", path.display()));
+    let fail = |reason: &dyn std::fmt::Display| {
+        Failure::Local(format!("{} is not a result that can be compared: {reason}", path.display()))
+    };
     let mut text = Vec::new();
     File::open(path).and_then(|file| file.take(BYTES_MAX).read_to_end(&mut text)).map_err(|error| fail(&error))?;
     let Written { integrity } = serde_json::from_slice(&text).map_err(|error| fail(&error))?;

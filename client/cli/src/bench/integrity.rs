@@ -1,7 +1,8 @@
 //! Compares acknowledged with stored records: a sum of hashes over partition, offset and value.
 //!
-//! The sum does not depend on the order, and changes if a record is altered, moved or missing. Records with an unknown outcome may lie
-//! between acknowledged ones, so the acknowledged ranges of offsets are kept, and only these are compared.
+//! The sum does not depend on the order, and changes if a record is altered, moved or missing. Records with an unknown
+//! outcome may lie between acknowledged ones, so the acknowledged ranges of offsets are kept, and only these are
+//! compared.
 
 use std::collections::BTreeMap;
 
@@ -95,13 +96,17 @@ impl Digests {
 
     /// Returns each partition with the start of its first range and the end of the last.
     pub(crate) fn spans(&self) -> Vec<(u32, u64, u64)> {
-        let span = |(partition, digest): (&u32, &Digest)| Some((*partition, digest.ranges.first()?.0, digest.ranges.last()?.1));
+        let span = |(partition, digest): (&u32, &Digest)| {
+            Some((*partition, digest.ranges.first()?.0, digest.ranges.last()?.1))
+        };
         self.partitions.iter().filter_map(span).collect()
     }
 
     /// Returns the same ranges with empty sums, for reading.
     pub(crate) fn to_read(&self) -> Self {
-        let empty = |(partition, digest): (&u32, &Digest)| (*partition, Digest { ranges: digest.ranges.clone(), ..Digest::default() });
+        let empty = |(partition, digest): (&u32, &Digest)| {
+            (*partition, Digest { ranges: digest.ranges.clone(), ..Digest::default() })
+        };
         Self { partitions: self.partitions.iter().map(empty).collect(), overflowed: self.overflowed }
     }
 
@@ -132,9 +137,12 @@ impl Digests {
     pub(crate) fn from_list(list: Vec<PartitionDigest>) -> Result<Self, String> {
         let mut digests = Self::default();
         for PartitionDigest { partition, records, hash, ranges } in list {
-            let sum = u64::from_str_radix(&hash, 16).map_err(|_| format!("partition {partition}: '{hash}' is not a hash"))?;
-            let in_order = ranges.iter().all(|(start, end)| start < end) && ranges.windows(2).all(|two| two[0].1 < two[1].0);
-            let covered = ranges.iter().try_fold(0_u64, |sum, (start, end)| sum.checked_add(end.saturating_sub(*start)));
+            let sum =
+                u64::from_str_radix(&hash, 16).map_err(|_| format!("partition {partition}: '{hash}' is not a hash"))?;
+            let in_order =
+                ranges.iter().all(|(start, end)| start < end) && ranges.windows(2).all(|two| two[0].1 < two[1].0);
+            let covered =
+                ranges.iter().try_fold(0_u64, |sum, (start, end)| sum.checked_add(end.saturating_sub(*start)));
             if !in_order || covered != Some(records) {
                 return Err(format!("partition {partition}: its ranges are not those of {records} records"));
             }
@@ -149,9 +157,14 @@ impl Digests {
         let differ = |(partition, digest): (&u32, &Digest)| {
             let other = read.partitions.get(partition).unwrap_or(&nothing);
             if other.records != digest.records {
-                Some(format!("partition {partition}: {} records were acknowledged, {} of them can be read", digest.records, other.records))
+                Some(format!(
+                    "partition {partition}: {} records were acknowledged, {} of them can be read",
+                    digest.records, other.records
+                ))
             } else if other.sum != digest.sum {
-                Some(format!("partition {partition}: the records that can be read are not those that were acknowledged"))
+                Some(format!(
+                    "partition {partition}: the records that can be read are not those that were acknowledged"
+                ))
             } else {
                 None
             }
@@ -179,13 +192,17 @@ mod tests {
         read
     }
 
-    const GOOD: [(u32, u64, u64); 7] = [(0, 0, 10), (0, 1, 11), (0, 2, 12), (0, 3, 13), (0, 4, 14), (0, 5, 15), (1, 0, 20)];
+    const GOOD: [(u32, u64, u64); 7] =
+        [(0, 0, 10), (0, 1, 11), (0, 2, 12), (0, 3, 13), (0, 4, 14), (0, 5, 15), (1, 0, 20)];
 
     /// Adjacent ranges are joined, in any order.
     #[test]
     fn ranges_join() {
         let list = acknowledged().list();
-        assert_eq!((list[0].ranges.as_slice(), list[0].records, list[1].ranges.as_slice()), (&[(0, 6)][..], 6, &[(0, 1)][..]));
+        assert_eq!(
+            (list[0].ranges.as_slice(), list[0].records, list[1].ranges.as_slice()),
+            (&[(0, 6)][..], 6, &[(0, 1)][..])
+        );
         assert!(acknowledged().differences(&read_back(&GOOD)).is_empty());
         let mut digest = Digest::default();
         for (start, end) in [(0, 2), (4, 6), (8, 9)] {
@@ -208,8 +225,12 @@ mod tests {
                 (p, o, h)
             }
         });
-        for (what, records) in [("altered", &altered[..]), ("exchanged", &exchanged[..]), ("missing", &GOOD[1..]), ("all missing", &[][..])]
-        {
+        for (what, records) in [
+            ("altered", &altered[..]),
+            ("exchanged", &exchanged[..]),
+            ("missing", &GOOD[1..]),
+            ("all missing", &[][..]),
+        ] {
             assert!(!acknowledged().differences(&read_back(records)).is_empty(), "{what}");
         }
         let more = [&GOOD[..], &[(0, 6, 1), (7, 0, 1)]].concat();
@@ -221,10 +242,17 @@ mod tests {
     fn results_are_read_back() {
         assert_eq!(Digests::from_list(acknowledged().list()).unwrap(), acknowledged());
         let one = |records, hash: &str, ranges: &[(u64, u64)]| {
-            Digests::from_list(vec![PartitionDigest { partition: 0, records, hash: hash.to_owned(), ranges: ranges.to_vec() }])
+            Digests::from_list(vec![PartitionDigest {
+                partition: 0,
+                records,
+                hash: hash.to_owned(),
+                ranges: ranges.to_vec(),
+            }])
         };
         assert!(one(1, "0", &[(0, 1)]).is_ok());
-        for wrong in [one(1, "x", &[(0, 1)]), one(2, "0", &[(0, 1)]), one(2, "0", &[(1, 2), (0, 1)]), one(0, "0", &[(3, 1)])] {
+        for wrong in
+            [one(1, "x", &[(0, 1)]), one(2, "0", &[(0, 1)]), one(2, "0", &[(1, 2), (0, 1)]), one(0, "0", &[(3, 1)])]
+        {
             assert!(wrong.is_err());
         }
         assert!(one(u64::MAX, "0", &[(0, u64::MAX), (1, u64::MAX)]).is_err());

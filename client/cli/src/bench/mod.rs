@@ -6,7 +6,8 @@
 //!    open loop)
 //! ```
 //!
-//! Everything runs on one thread. If the node is on the same machine, they share it, so the result has the CPU time of this process.
+//! Everything runs on one thread. If the node is on the same machine, they share it, so the result has the CPU time of
+//! this process.
 //!
 //! | module | subject |
 //! |---|---|
@@ -80,7 +81,9 @@ pub(crate) struct ConsumeArguments {
 pub(crate) fn run(command: &BenchCommand, session: &Session) -> Result<(), Failure> {
     let (load, kind) = match command {
         BenchCommand::Produce(load) => (load.as_ref(), run::BenchKind::Produce),
-        BenchCommand::Consume(arguments) => (&arguments.load, run::BenchKind::Consume { verify: arguments.verify.clone() }),
+        BenchCommand::Consume(arguments) => {
+            (&arguments.load, run::BenchKind::Consume { verify: arguments.verify.clone() })
+        }
         BenchCommand::E2e(load) => (load.as_ref(), run::BenchKind::EndToEnd),
         BenchCommand::Mixed(load) => (load.as_ref(), run::BenchKind::Mixed),
     };

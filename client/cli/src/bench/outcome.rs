@@ -89,7 +89,8 @@ pub(crate) enum Verdict {
 
 impl Settings {
     pub(crate) fn new(load: &Load, partitions: u32) -> Self {
-        let Load { connections, in_flight, rate, form, codec, acks, durability, record_bytes, compressible, .. } = *load;
+        let Load { connections, in_flight, rate, form, codec, acks, durability, record_bytes, compressible, .. } =
+            *load;
         Self {
             connections,
             in_flight,
@@ -136,8 +137,11 @@ impl Outcome {
     /// Returns the result as text.
     pub(crate) fn text(&self) -> String {
         let mut text = String::new();
-        let parts =
-            [("produce", "requests", &self.produce), ("consume", "fetches", &self.consume), ("end to end", "records", &self.end_to_end)];
+        let parts = [
+            ("produce", "requests", &self.produce),
+            ("consume", "fetches", &self.consume),
+            ("end to end", "records", &self.end_to_end),
+        ];
         for (name, of_what, counts) in parts {
             if let Some(counts) = counts {
                 text.push_str(&part(name, of_what, counts));
@@ -179,7 +183,13 @@ fn part(name: &str, of_what: &str, counts: &Counts) -> String {
         text = format!("{name:<12}{records_per_second:.0} records/s ({records} records in {seconds:.2} s)\n");
     }
     if let Some(latency) = counts.latency_us {
-        let times = [("p50", latency.p50), ("p95", latency.p95), ("p99", latency.p99), ("p99.9", latency.p99_9), ("max", latency.max)];
+        let times = [
+            ("p50", latency.p50),
+            ("p95", latency.p95),
+            ("p99", latency.p99),
+            ("p99.9", latency.p99_9),
+            ("max", latency.max),
+        ];
         let times: Vec<_> = times.iter().map(|(name, us)| format!("{name} {}", time(*us))).collect();
         text.push_str(&format!("{:<12}{}\n", "", times.join("   ")));
     }

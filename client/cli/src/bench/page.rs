@@ -42,14 +42,21 @@ impl Pages {
     ///
     /// # Errors
     /// Those of any call.
-    pub(crate) async fn fetch(&self, connection: &mut Connection, partition: u32, offset: u64, wait_ms: u64) -> Result<Page, Error> {
+    pub(crate) async fn fetch(
+        &self,
+        connection: &mut Connection,
+        partition: u32,
+        offset: u64,
+        wait_ms: u64,
+    ) -> Result<Page, Error> {
         let Self { topic, bytes, records, .. } = self;
         let (what, most) = match self.form {
             ValueShape::Batches => ("batches", String::new()),
             ValueShape::Json | ValueShape::Ndjson | ValueShape::Raw => ("records", format!("&max_records={records}")),
         };
         let wait = if wait_ms == 0 { String::new() } else { format!("&max_wait_ms={wait_ms}") };
-        let target = format!("/v1/topics/{topic}/partitions/{partition}/{what}?offset={offset}&max_bytes={bytes}{most}{wait}");
+        let target =
+            format!("/v1/topics/{topic}/partitions/{partition}/{what}?offset={offset}&max_bytes={bytes}{most}{wait}");
         let answer: Answer = connection.exchange(&self.node.call(Method::GET, &target, None)?, Bytes::new()).await?;
         let next_offset = answer.number("next-offset")?;
         let high_watermark = answer.number("high-watermark")?;

@@ -1,7 +1,7 @@
 //! Builds request bodies before the run: a pool with distinct values, and their hashes.
 //!
-//! Each value is `{"t":"<16 hex digits>","d":"<filler>"}`. `t` is a stamp: the number of the value or, for end-to-end latencies, its due
-//! time.
+//! Each value is `{"t":"<16 hex digits>","d":"<filler>"}`. `t` is a stamp: the number of the value or, for end-to-end
+//! latencies, its due time.
 
 use bytes::Bytes;
 use serde_json::value::RawValue;
@@ -105,7 +105,9 @@ impl Shape {
                 let records: Vec<_> = values.iter().map(|value| format!(r#"{{"value":{value}}}"#)).collect();
                 format!(r#"{{"records":[{}]}}"#, records.join(",")).into()
             }
-            ValueShape::Ndjson => values.iter().map(|value| format!("{{\"value\":{value}}}\n")).collect::<String>().into(),
+            ValueShape::Ndjson => {
+                values.iter().map(|value| format!("{{\"value\":{value}}}\n")).collect::<String>().into()
+            }
             ValueShape::Raw => values.concat().into(),
             ValueShape::Batches => self.pack(values)?,
         };
@@ -132,8 +134,8 @@ impl Shape {
     }
 }
 
-/// Returns text without characters that JSON escapes. Each byte has 6 random bits, so a codec saves a quarter at most, unless
-/// `compressible` is set.
+/// Returns text without characters that JSON escapes. Each byte has 6 random bits, so a codec saves a quarter at most,
+/// unless `compressible` is set.
 fn filler(bytes: usize, compressible: bool) -> String {
     const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+-";
     if compressible {
@@ -155,7 +157,14 @@ mod tests {
 
     fn shape(form: ValueShape, records: usize, record_bytes: usize) -> Shape {
         let filler_bytes = record_bytes - VALUE_BYTES_MIN;
-        Shape { form, codec: Codec::None, records, filler: filler(filler_bytes + 100, false), filler_bytes, timestamp: 1 }
+        Shape {
+            form,
+            codec: Codec::None,
+            records,
+            filler: filler(filler_bytes + 100, false),
+            filler_bytes,
+            timestamp: 1,
+        }
     }
 
     /// A value has the requested size, is JSON, differs from its neighbours and returns its stamp.
@@ -177,7 +186,8 @@ mod tests {
     fn hashes() {
         let body = shape(ValueShape::Json, 3, 64).body(0, |n| n as u64).unwrap();
         let json: serde_json::Value = serde_json::from_slice(&body.bytes).unwrap();
-        let hashes: Vec<_> = json["records"].as_array().unwrap().iter().map(|r| hash(r["value"].to_string().as_bytes())).collect();
+        let hashes: Vec<_> =
+            json["records"].as_array().unwrap().iter().map(|r| hash(r["value"].to_string().as_bytes())).collect();
         // serde_json sorts the fields, which keeps their number.
         assert_eq!(hashes.len(), body.hashes.len());
         let text = String::from_utf8(body.bytes.to_vec()).unwrap();

@@ -100,8 +100,12 @@ impl Producing {
         let call = |partition: u32| {
             let query = acks.query();
             let (target, content_type) = match shape.form() {
-                ValueShape::Json => (format!("/v1/topics/{topic}/partitions/{partition}/records{query}"), "application/json"),
-                ValueShape::Batches => (format!("/v1/topics/{topic}/partitions/{partition}/batches{query}"), batch::MEDIA_TYPE),
+                ValueShape::Json => {
+                    (format!("/v1/topics/{topic}/partitions/{partition}/records{query}"), "application/json")
+                }
+                ValueShape::Batches => {
+                    (format!("/v1/topics/{topic}/partitions/{partition}/batches{query}"), batch::MEDIA_TYPE)
+                }
                 // Lines do not name a partition, so the server writes them together.
                 ValueShape::Ndjson => (format!("/v1/topics/{topic}/records/stream{query}"), "application/x-ndjson"),
                 ValueShape::Raw => {
@@ -170,7 +174,8 @@ impl Producing {
             Source::Stamped(epoch) => {
                 let stamp = u64::try_from(due.saturating_duration_since(*epoch).as_nanos()).unwrap_or(u64::MAX);
                 let first_index = usize::try_from(n).unwrap_or_default().wrapping_mul(self.shape.records());
-                made = self.shape.body(first_index, |_| stamp).map_err(|failure| Error::Input(format!("{failure:?}")))?;
+                made =
+                    self.shape.body(first_index, |_| stamp).map_err(|failure| Error::Input(format!("{failure:?}")))?;
                 &made
             }
         };
@@ -194,15 +199,20 @@ impl Producing {
             // The response only has the last offset of the stream.
             ValueShape::Ndjson => Ok(None),
             ValueShape::Json | ValueShape::Raw => {
-                let Results { results } = serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
+                let Results { results } =
+                    serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
                 let first = results.first().ok_or_else(not_sent)?;
                 let partition = first.partition;
                 let base = first.offset;
-                let follow = results.iter().zip(base..).all(|(result, offset)| (result.partition, result.offset) == (partition, offset));
+                let follow = results
+                    .iter()
+                    .zip(base..)
+                    .all(|(result, offset)| (result.partition, result.offset) == (partition, offset));
                 if follow && results.len() == records { Ok(Some((partition, base))) } else { Err(not_sent()) }
             }
             ValueShape::Batches => {
-                let appended: AppendedBatches = serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
+                let appended: AppendedBatches =
+                    serde_json::from_slice(&answer.body).map_err(|error| unexpected(&error.to_string()))?;
                 let (base, last) = appended.base_offset.zip(appended.last_offset).ok_or_else(not_sent)?;
                 let all_there = base.checked_add(records as u64) == last.checked_add(1);
                 if all_there { Ok(Some((u32::try_from(partition).unwrap_or_default(), base))) } else { Err(not_sent()) }
@@ -228,6 +238,10 @@ pub(crate) fn is_temporary(error: &Error) -> bool {
     match error {
         Error::Problem(problem) => problem.retryable,
         Error::Timeout(_) | Error::Broken(_) => true,
-        Error::Connect { .. } | Error::Certificate { .. } | Error::Address { .. } | Error::Input(_) | Error::Answer { .. } => false,
+        Error::Connect { .. }
+        | Error::Certificate { .. }
+        | Error::Address { .. }
+        | Error::Input(_)
+        | Error::Answer { .. } => false,
     }
 }

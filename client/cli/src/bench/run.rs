@@ -129,10 +129,12 @@ async fn open_topic(client: &Client, load: &Load) -> Result<(String, u32), Failu
         return Ok((topic.name, u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX)));
     }
     let mut random = [0; 4];
-    getrandom::fill(&mut random).map_err(|error| Failure::Local(format!("the system gives no random name: {error}")))?;
+    getrandom::fill(&mut random)
+        .map_err(|error| Failure::Local(format!("the system gives no random name: {error}")))?;
     let name = format!("bench-{:08x}", u32::from_le_bytes(random));
     let config = load.durability.map(|durability| ("durability".to_owned(), durability.as_str().to_owned()));
-    let new = NewTopic { partitions: Some(load.partitions), replication_factor: None, config: BTreeMap::from_iter(config) };
+    let new =
+        NewTopic { partitions: Some(load.partitions), replication_factor: None, config: BTreeMap::from_iter(config) };
     client.create_topic(&name, &new).await?;
     Ok((name, load.partitions))
 }
@@ -179,7 +181,9 @@ fn conclude(
         Verdict::Different => Err(Failure::Local(format!("integrity: {}", outcome.integrity.reasons.join("; ")))),
         Verdict::Equal | Verdict::NotChecked => match (shown.ended_early, outcome.unseen_records) {
             (Some(error), _) => Err(Failure::Client(error)),
-            (None, Some(unseen)) if unseen > 0 => Err(Failure::Local(format!("{unseen} acknowledged records were not seen in time"))),
+            (None, Some(unseen)) if unseen > 0 => {
+                Err(Failure::Local(format!("{unseen} acknowledged records were not seen in time")))
+            }
             (None, _) => Ok(()),
         },
     }
@@ -209,7 +213,13 @@ impl Bench<'_> {
         Ok(Arc::new(Schedule::start(warmup, duration, requests, rate)?))
     }
 
-    fn producing(&self, shape: Shape, source: Source, acks: AcksName, schedule: &Arc<Schedule>) -> Result<Producing, Failure> {
+    fn producing(
+        &self,
+        shape: Shape,
+        source: Source,
+        acks: AcksName,
+        schedule: &Arc<Schedule>,
+    ) -> Result<Producing, Failure> {
         let target = Target { node: &self.node, topic: &self.topic, partitions: self.partitions };
         Producing::new(&target, shape, source, acks, Arc::clone(schedule), Arc::clone(&self.progress))
     }
@@ -239,7 +249,10 @@ impl Bench<'_> {
                 Integrity::compare(acknowledged, &read)
             }
             Some(acknowledged) => Integrity::not_checked(acknowledged, "--no-verify"),
-            None => Integrity::not_checked(&Digests::default(), "it is not known what was acknowledged; --verify FILE says it"),
+            None => Integrity::not_checked(
+                &Digests::default(),
+                "it is not known what was acknowledged; --verify FILE says it",
+            ),
         };
         let acknowledged = acknowledged.unwrap_or_default();
         if integrity.verdict == Verdict::Different {
@@ -267,7 +280,9 @@ impl Bench<'_> {
     async fn fill(&self) -> Result<Digests, Failure> {
         self.progress.phase("filling");
         let records = self.load.records.unwrap_or(FILL_RECORDS);
-        let in_body = (FILL_BODY_BYTES / self.load.record_bytes).clamp(1, 10_000).min(usize::try_from(records).unwrap_or(usize::MAX));
+        let in_body = (FILL_BODY_BYTES / self.load.record_bytes)
+            .clamp(1, 10_000)
+            .min(usize::try_from(records).unwrap_or(usize::MAX));
         let shape = self.shape().with_batches().with_records(in_body);
         let source = Source::Pool(shape.pool()?);
         let schedule = Arc::new(Schedule::start(Duration::ZERO, None, Some(records.div_ceil(in_body as u64)), None)?);
@@ -321,7 +336,12 @@ impl Bench<'_> {
         let starts = interruptible(self.offsets(|partition| partition.latest_offset)).await?;
         let schedule = self.schedule(self.load.records, self.load.duration())?;
         // Consumers follow the producers, so their schedule has no times.
-        let following = Arc::new(Schedule::start(schedule.counts_from.saturating_duration_since(Instant::now()), None, None, None)?);
+        let following = Arc::new(Schedule::start(
+            schedule.counts_from.saturating_duration_since(Instant::now()),
+            None,
+            None,
+            None,
+        )?);
         let producing = self.producing(shape, source, self.load.acks, &schedule)?;
         let consuming = self.consuming(starts, ConsumeMode::Follow, &following)?;
         let meter = Meter::start();
@@ -346,7 +366,10 @@ impl Bench<'_> {
     }
 
     /// Returns one offset of each partition.
-    async fn offsets(&self, which: impl Fn(&tidegate_client::PartitionDescription) -> Option<u64>) -> Result<Vec<u64>, Failure> {
+    async fn offsets(
+        &self,
+        which: impl Fn(&tidegate_client::PartitionDescription) -> Option<u64>,
+    ) -> Result<Vec<u64>, Failure> {
         let topic = self.client.describe_topic(&self.topic).await?;
         Ok(topic.partitions.iter().map(|partition| which(partition).unwrap_or_default()).collect())
     }

@@ -1,8 +1,9 @@
 //! The times of requests, and the end of the run.
 //!
-//! Closed loop: a request is due when the last response has arrived. Open loop: requests are due at fixed times. Latencies start when a
-//! request is due, so a pause of the server shows in all requests that were due in it (coordinated omission). [`Schedule::unsent`] has the
-//! requests that were due and never sent because all connections were busy.
+//! Closed loop: a request is due when the last response has arrived. Open loop: requests are due at fixed times.
+//! Latencies start when a request is due, so a pause of the server shows in all requests that were due in it
+//! (coordinated omission). [`Schedule::unsent`] has the requests that were due and never sent because all connections
+//! were busy.
 
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -90,7 +91,9 @@ impl Schedule {
     /// Waits for the next due time; `None` at the end.
     pub(crate) async fn next(&self) -> Option<Instant> {
         // All times are taken. Other connections may still wait for theirs, so the schedule does not end here.
-        if self.is_over() || self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err() {
+        if self.is_over()
+            || self.left.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1)).is_err()
+        {
             return None;
         }
         let due = match &self.due {
@@ -136,8 +139,8 @@ impl Schedule {
         *self.is_over.borrow() || self.ends.is_some_and(|ends| Instant::now() >= ends)
     }
 
-    /// Returns the requests that were due until `now` or the end, and never sent. Times are distributed in order, so these are the last
-    /// ones.
+    /// Returns the requests that were due until `now` or the end, and never sent. Times are distributed in order, so
+    /// these are the last ones.
     pub(crate) fn unsent(&self, now: Instant) -> Option<Unsent> {
         let interval = self.interval?;
         let taken = self.taken.load(Ordering::Relaxed);
@@ -220,7 +223,8 @@ mod tests {
         assert!(stopped.next().await.is_none());
         let unsent = stopped.unsent(stopped.start + Duration::from_millis(5)).unwrap();
         assert_eq!((unsent.first, unsent.requests), (stopped.start, 5));
-        let due: Vec<_> = unsent.groups(2).map(|(due, requests)| ((due - stopped.start).as_millis(), requests)).collect();
+        let due: Vec<_> =
+            unsent.groups(2).map(|(due, requests)| ((due - stopped.start).as_millis(), requests)).collect();
         assert_eq!(due, [(0, 3), (3, 2)]);
     }
 

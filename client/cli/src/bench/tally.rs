@@ -64,7 +64,15 @@ impl Tally {
     /// None in practice: the bounds of the histogram are constants.
     pub(crate) fn new(counts_from: Instant) -> Result<Self, hdrhistogram::CreationError> {
         let latencies = Histogram::new_with_bounds(1, u64::try_from(LATENCY_MAX.as_nanos()).unwrap_or(u64::MAX), 3)?;
-        Ok(Self { counts_from, last: counts_from, latencies, requests: 0, records: 0, bytes: 0, errors: BTreeMap::new() })
+        Ok(Self {
+            counts_from,
+            last: counts_from,
+            latencies,
+            requests: 0,
+            records: 0,
+            bytes: 0,
+            errors: BTreeMap::new(),
+        })
     }
 
     /// Adds a response that arrived at `now` for a request that was due at `due`.

@@ -12,7 +12,8 @@ use crate::signals::Signals;
 /// The time limit for responses after the end of the schedule.
 const AFTER_INTERRUPT: Duration = Duration::from_secs(1);
 
-/// Waits until all tasks have ended. A signal ends the schedule, and tasks that still wait for a response are cancelled soon after.
+/// Waits until all tasks have ended. A signal ends the schedule, and tasks that still wait for a response are cancelled
+/// soon after.
 ///
 /// # Errors
 /// If a task has panicked, or the system's error if signals cannot be received.

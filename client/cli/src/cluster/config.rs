@@ -16,7 +16,9 @@ use crate::topic::{cluster_plan, configs_text};
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum ConfigCommand {
     /// Show configs and the source of each value
-    #[command(after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config get log.retention.hours")]
+    #[command(
+        after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config get log.retention.hours"
+    )]
     Get(GetArguments),
     /// Set configs, for all topics without their own value; needs --yes if records can be deleted
     #[command(
@@ -92,11 +94,17 @@ async fn get(client: &Client, keys: &[String], output: &Output) -> Result<(), Fa
     output.result(&configs, |look| configs_text(look, configs.iter().map(|(key, entry)| (key.as_str(), entry))))
 }
 
-async fn alter(client: &Client, wanted: &BTreeMap<String, Option<String>>, yes: bool, output: &Output) -> Result<(), Failure> {
+async fn alter(
+    client: &Client,
+    wanted: &BTreeMap<String, Option<String>>,
+    yes: bool,
+    output: &Output,
+) -> Result<(), Failure> {
     let plan = cluster_plan(&client.cluster_config().await?, wanted);
     if plan.destroys() && !yes {
         output.result(&plan, |look| plan.text(look))?;
-        let reason = "nothing was changed, because topics without a value of their own can lose records; confirm with --yes";
+        let reason =
+            "nothing was changed, because topics without a value of their own can lose records; confirm with --yes";
         return Err(Failure::Unconfirmed(reason.to_owned()));
     }
     // The request is sent even without a difference, because the server validates keys and values.
@@ -104,7 +112,11 @@ async fn alter(client: &Client, wanted: &BTreeMap<String, Option<String>>, yes: 
     let plan = if plan.is_empty() { plan } else { plan.done() };
     output.result(&plan, |look| plan.text(look))?;
     let of_topics = |name: &String| cluster_config::definition(name)?.topic_config;
-    for caution in wanted.iter().filter(|(_, value)| value.is_some()).filter_map(|(name, _)| topic_config::caution(of_topics(name)?)) {
+    for caution in wanted
+        .iter()
+        .filter(|(_, value)| value.is_some())
+        .filter_map(|(name, _)| topic_config::caution(of_topics(name)?))
+    {
         output.note(&format!("note: {caution}"));
     }
     Ok(())

@@ -23,7 +23,9 @@ pub(crate) enum MembersCommand {
         node: u32,
     },
     /// Accept a node with an empty data directory in the place of the lost node with its id
-    #[command(after_help = "Examples:\n  tidegate cluster replace 2\n  tidegate cluster replace 2 --address 10.0.0.9:8081")]
+    #[command(
+        after_help = "Examples:\n  tidegate cluster replace 2\n  tidegate cluster replace 2 --address 10.0.0.9:8081"
+    )]
     Replace {
         /// The node's id
         node: u32,
@@ -50,7 +52,9 @@ pub(crate) enum UpgradeCommand {
 pub(super) async fn run(command: &MembersCommand, client: &Client, output: &Output) -> Result<(), Failure> {
     let (node_id, done) = match command {
         MembersCommand::Add { address } => (client.add_node(address).await?, "added"),
-        MembersCommand::Remove { node } => client.remove_node((*node).into()).await.map(|()| ((*node).into(), "removed"))?,
+        MembersCommand::Remove { node } => {
+            client.remove_node((*node).into()).await.map(|()| ((*node).into(), "removed"))?
+        }
         MembersCommand::Replace { node, address } => {
             client.replace_node((*node).into(), address.as_deref()).await.map(|()| ((*node).into(), "replaced"))?
         }
@@ -67,7 +71,8 @@ pub(super) async fn run(command: &MembersCommand, client: &Client, output: &Outp
 
 fn plan_text(look: Look, plan: &UpgradePlan) -> String {
     let newest = plan.nodes.iter().map(|node| node.max_version).max().unwrap_or(0);
-    let behind: Vec<_> = plan.nodes.iter().filter(|node| node.max_version < newest).map(|node| node.node_id.to_string()).collect();
+    let behind: Vec<_> =
+        plan.nodes.iter().filter(|node| node.max_version < newest).map(|node| node.node_id.to_string()).collect();
     let next = if plan.target_version > plan.cluster_version {
         format!(
             "`tidegate cluster upgrade finalize` raises it to {}; until then the previous release can be started again",

@@ -28,7 +28,9 @@ pub(crate) enum ClusterCommand {
     Health(HealthArguments),
     /// Show and change the cluster's configs, which are the topics' defaults
     #[command(subcommand)]
-    #[command(after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config set log.retention.hours=720")]
+    #[command(
+        after_help = "Examples:\n  tidegate cluster config get\n  tidegate cluster config set log.retention.hours=720"
+    )]
     Config(config::ConfigCommand),
     #[command(flatten)]
     Members(members::MembersCommand),
@@ -58,7 +60,9 @@ pub(crate) fn run(command: &ClusterCommand, session: &Session) -> Result<(), Fai
         let client = &session.read_client()?;
         match command {
             ClusterCommand::Config(_) => Ok(()),
-            ClusterCommand::Members(command) => session.watched(members::run(command, &session.client()?, &session.output)).await,
+            ClusterCommand::Members(command) => {
+                session.watched(members::run(command, &session.client()?, &session.output)).await
+            }
             ClusterCommand::Status => session.watched(status(client, &session.output)).await,
             ClusterCommand::Health(arguments) if arguments.watch || arguments.exit_when_healthy => {
                 watch(client, arguments, session.timeout(), &session.output).await
@@ -75,7 +79,12 @@ pub(crate) fn run(command: &ClusterCommand, session: &Session) -> Result<(), Fai
 /// One line for a fault. With `names_node`, it says which node has it.
 fn fault_line(fault: &Fault, names_node: bool) -> String {
     let node = fault.node_id.filter(|_| names_node).map(|node| format!(" on node {node}")).unwrap_or_default();
-    let partition = fault.topic.as_ref().zip(fault.partition).map(|(topic, partition)| format!(" {topic}-{partition}")).unwrap_or_default();
+    let partition = fault
+        .topic
+        .as_ref()
+        .zip(fault.partition)
+        .map(|(topic, partition)| format!(" {topic}-{partition}"))
+        .unwrap_or_default();
     format!("{}{partition}{node}: {}", fault.code, fault.detail)
 }
 
@@ -94,10 +103,14 @@ pub fn status_text(look: Look, cluster: &ClusterDescription) -> String {
     let health = Health::of(cluster);
     let controller = cluster.controller.map_or_else(|| "none".to_owned(), |node| format!("node {node}"));
     let voters = cluster.voters.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
-    let lacking: Vec<_> = cluster.partitions_lacking_racks.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
+    let lacking: Vec<_> =
+        cluster.partitions_lacking_racks.iter().map(|at| format!("{}-{}", at.topic, at.partition)).collect();
     let few_racks = match lacking.as_slice() {
         [] => String::new(),
-        names => format!("\nreplicas in fewer racks than they could be (see `tidegate partition move plan`): {}", names.join(", ")),
+        names => format!(
+            "\nreplicas in fewer racks than they could be (see `tidegate partition move plan`): {}",
+            names.join(", ")
+        ),
     };
     let head = format!(
         "cluster {}\ncontroller {controller}, voters {voters}, metadata version {}\n{}{few_racks}",
@@ -145,13 +158,18 @@ impl Health {
         if cluster.offline_partitions > 0 && cluster.health.faults.is_empty() {
             add("offline-partitions", format!("{} without a leader", partitions(cluster.offline_partitions)));
         }
-        for node in cluster.nodes.iter().filter(|node| !["online", "draining", "drained"].contains(&node.state.as_str())) {
+        for node in
+            cluster.nodes.iter().filter(|node| !["online", "draining", "drained"].contains(&node.state.as_str()))
+        {
             add("node-not-online", format!("node {} is {}", node.node_id, node.state));
         }
         if cluster.under_replicated_partitions > 0 {
             add(
                 "under-replicated-partitions",
-                format!("{} with fewer in-sync replicas than replicas", partitions(cluster.under_replicated_partitions)),
+                format!(
+                    "{} with fewer in-sync replicas than replicas",
+                    partitions(cluster.under_replicated_partitions)
+                ),
             );
         }
         Self { healthy: problems.is_empty(), problems }
@@ -184,7 +202,12 @@ impl Health {
 }
 
 /// Shows the health repeatedly. A node that does not answer is shown as a problem.
-async fn watch(client: &Client, arguments: &HealthArguments, timeout: Option<Duration>, output: &Output) -> Result<(), Failure> {
+async fn watch(
+    client: &Client,
+    arguments: &HealthArguments,
+    timeout: Option<Duration>,
+    output: &Output,
+) -> Result<(), Failure> {
     let deadline = timeout.filter(|_| arguments.exit_when_healthy).map(|timeout| Instant::now() + timeout);
     let mut ticks = interval(arguments.interval);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -197,7 +220,8 @@ async fn watch(client: &Client, arguments: &HealthArguments, timeout: Option<Dur
                 Err(error) if is_temporary(&error) => Health::unreachable(&error),
                 Err(error) => return Err(Failure::from(error)),
             };
-            let line = |look: Look| format!("{}  {}", time::shown(SystemClock::new().wall().millis()), health.line(look));
+            let line =
+                |look: Look| format!("{}  {}", time::shown(SystemClock::new().wall().millis()), health.line(look));
             if output.is_screen() {
                 rows = output.redraw(rows, &line(output.look()))?;
             } else {
@@ -210,9 +234,9 @@ async fn watch(client: &Client, arguments: &HealthArguments, timeout: Option<Dur
     };
     match deadline {
         None => watching.await,
-        Some(deadline) => timeout_at(deadline, watching)
-            .await
-            .unwrap_or_else(|_| Err(Failure::TooLate(format!("not healthy within {} s", timeout.unwrap_or_default().as_secs_f64())))),
+        Some(deadline) => timeout_at(deadline, watching).await.unwrap_or_else(|_| {
+            Err(Failure::TooLate(format!("not healthy within {} s", timeout.unwrap_or_default().as_secs_f64())))
+        }),
     }
 }
 

@@ -35,7 +35,8 @@ pub(super) struct Reading<'a> {
     pub(super) limit: Option<u64>,
 }
 
-/// Writes records until the end of the topic, or until a signal. A record counts as read when it is written to the output.
+/// Writes records until the end of the topic, or until a signal. A record counts as read when it is written to the
+/// output.
 pub(super) async fn consume(reading: &Reading<'_>, session: &Session, show: &mut Show<'_>) -> Result<(), Failure> {
     let mut signals = Signals::listen()?;
     let client = session.client()?;
@@ -45,7 +46,11 @@ pub(super) async fn consume(reading: &Reading<'_>, session: &Session, show: &mut
     let mut consumer = match reading.from {
         PositionArgument::Start => consumer.from_earliest().build(),
         PositionArgument::End => consumer.build(),
-        _ => return Err(Failure::Usage("with --group, --from is start or end; `tidegate group seek` sets other places".to_owned())),
+        _ => {
+            return Err(Failure::Usage(
+                "with --group, --from is start or end; `tidegate group seek` sets other places".to_owned(),
+            ));
+        }
     };
     let result = tokio::select! {
         result = copy(&client, &mut consumer, reading, session, show) => result,
@@ -57,7 +62,8 @@ pub(super) async fn consume(reading: &Reading<'_>, session: &Session, show: &mut
     };
     match left {
         Err(reason) if show.written() > 0 => {
-            let text = format!("the member could not leave the group ({reason}): the last records may be delivered again");
+            let text =
+                format!("the member could not leave the group ({reason}): the last records may be delivered again");
             if result.is_ok() {
                 return Err(Failure::TooLate(text));
             }
@@ -132,7 +138,9 @@ async fn copy(
             show.record(&record.record)?;
         }
         if polled.records.is_empty() && !reading.follow && has_joined && consumer.positions() == before {
-            if before.is_empty() && client.describe_group(reading.group).await.is_ok_and(|group| group.members.len() > 1) {
+            if before.is_empty()
+                && client.describe_group(reading.group).await.is_ok_and(|group| group.members.len() > 1)
+            {
                 session.output.note("other members of the group have all partitions");
             }
             return Ok(());

@@ -88,7 +88,9 @@ pub(crate) fn run(arguments: &Arguments, session: &Session) -> Result<(), Failur
 pub(crate) fn finish(result: Result<(), Failure>, show: &mut Show<'_>) -> Result<(), Failure> {
     match result {
         // Without records there is no output to complete.
-        Err(failure) if show.written() == 0 && !matches!(failure, Failure::Interrupted | Failure::Signalled(_)) => Err(failure),
+        Err(failure) if show.written() == 0 && !matches!(failure, Failure::Interrupted | Failure::Signalled(_)) => {
+            Err(failure)
+        }
         result => {
             let ended = show.end();
             result.and(ended)
@@ -117,7 +119,8 @@ async fn consume(arguments: &Arguments, session: &Session, show: &mut Show<'_>) 
     Ok(())
 }
 
-/// Returns a hint for arguments that clap refuses: `-f` is the format in `consume`, as in kcat, and `--follow` in `tail`.
+/// Returns a hint for arguments that clap refuses: `-f` is the format in `consume`, as in kcat, and `--follow` in
+/// `tail`.
 pub(crate) fn tip(words: &[&str], kind: clap::error::ErrorKind) -> Option<&'static str> {
     use clap::error::ErrorKind::{InvalidValue, MissingRequiredArgument, UnknownArgument};
     let has = |word: &str| words.contains(&word);
@@ -135,7 +138,12 @@ pub(crate) fn tip(words: &[&str], kind: clap::error::ErrorKind) -> Option<&'stat
 }
 
 /// Writes the reader's records, `limit` at most. Flushes the output before it waits.
-pub(crate) async fn copy(reader: &mut Reader, session: &Session, show: &mut Show<'_>, limit: Option<u64>) -> Result<(), Failure> {
+pub(crate) async fn copy(
+    reader: &mut Reader,
+    session: &Session,
+    show: &mut Show<'_>,
+    limit: Option<u64>,
+) -> Result<(), Failure> {
     let is_complete = |show: &Show<'_>| limit.is_some_and(|limit| show.written() >= limit);
     let mut is_retrying = false;
     while !is_complete(show) {

@@ -9,8 +9,12 @@ use crate::terminal::screen::visible;
 /// What to do after a 401. `source` is the flag or variable that has the credential, if one has it.
 pub(crate) fn unauthenticated(problem: &Problem, source: Option<&str>) -> String {
     match (problem.extras.get("reason").and_then(Value::as_str), source) {
-        (_, Some(source)) => format!("the credential comes from {source}; without it, commands use the one of `tidegate login`"),
-        (Some("missing"), None) => "log in with `tidegate login`, or give a token: --token or TIDEGATE_TOKEN".to_owned(),
+        (_, Some(source)) => {
+            format!("the credential comes from {source}; without it, commands use the one of `tidegate login`")
+        }
+        (Some("missing"), None) => {
+            "log in with `tidegate login`, or give a token: --token or TIDEGATE_TOKEN".to_owned()
+        }
         (_, None) => "log in again with `tidegate login`".to_owned(),
     }
 }
@@ -28,7 +32,11 @@ pub(crate) fn forbidden(problem: &Problem, caller: Option<&Caller>) -> String {
     };
     let check = [&caller.principal, operation, &resource].map(quoted).join(" ");
     let check = format!("an administrator can see why with `tidegate acl check {check}`");
-    if caller.scope.is_some() { format!("`tidegate whoami` shows the scope of your token; if that allows it, {check}") } else { check }
+    if caller.scope.is_some() {
+        format!("`tidegate whoami` shows the scope of your token; if that allows it, {check}")
+    } else {
+        check
+    }
 }
 
 /// The text as one word of a shell.
@@ -44,6 +52,9 @@ mod tests {
     /// A name from the node stays one word if the advice is pasted into a shell.
     #[test]
     fn names_are_quoted() {
-        assert_eq!(["User:sso/a@b.c", "User:CN=a b", "x'; y"].map(quoted), ["User:sso/a@b.c", "'User:CN=a b'", r"'x'\''; y'"]);
+        assert_eq!(
+            ["User:sso/a@b.c", "User:CN=a b", "x'; y"].map(quoted),
+            ["User:sso/a@b.c", "'User:CN=a b'", r"'x'\''; y'"]
+        );
     }
 }

@@ -45,7 +45,11 @@ impl From<Error> for Failure {
 
 impl From<std::io::Error> for Failure {
     fn from(error: std::io::Error) -> Self {
-        if error.kind() == std::io::ErrorKind::BrokenPipe { Self::OutputClosed } else { Self::Local(format!("cannot write: {error}")) }
+        if error.kind() == std::io::ErrorKind::BrokenPipe {
+            Self::OutputClosed
+        } else {
+            Self::Local(format!("cannot write: {error}"))
+        }
     }
 }
 
@@ -63,7 +67,11 @@ pub fn is_foreign(error: &Error) -> bool {
         Error::Problem(problem) => problem.code == FOREIGN,
         // The HTTP library's message for a response in another protocol.
         Error::Broken(reason) => reason.contains("invalid HTTP"),
-        Error::Address { .. } | Error::Input(_) | Error::Connect { .. } | Error::Certificate { .. } | Error::Timeout(_) => false,
+        Error::Address { .. }
+        | Error::Input(_)
+        | Error::Connect { .. }
+        | Error::Certificate { .. }
+        | Error::Timeout(_) => false,
     }
 }
 
@@ -101,7 +109,9 @@ impl Failure {
         match self {
             Self::Client(cause) => Some(format!("{error} {}", client_sentence(cause))),
             Self::Advised(cause, advice) => Some(format!("{error} {}\n  {advice}", client_sentence(cause))),
-            Self::Local(reason) | Self::Usage(reason) | Self::NotFound(reason) | Self::TooLate(reason) => Some(format!("{error} {reason}")),
+            Self::Local(reason) | Self::Usage(reason) | Self::NotFound(reason) | Self::TooLate(reason) => {
+                Some(format!("{error} {reason}"))
+            }
             Self::Unconfirmed(reason) => Some(reason.clone()),
             Self::CheckFailed | Self::Interrupted | Self::Signalled(_) | Self::OutputClosed => None,
         }
@@ -145,7 +155,8 @@ fn client_sentence(error: &Error) -> String {
 /// The topic and partition in the problem's fields, if its detail does not name them.
 fn about(error: &Error) -> String {
     let Some(problem) = error.problem() else { return String::new() };
-    let topic = problem.extras.get("topic").and_then(Value::as_str).filter(|topic| !problem.detail.contains(topic)).map(safe);
+    let topic =
+        problem.extras.get("topic").and_then(Value::as_str).filter(|topic| !problem.detail.contains(topic)).map(safe);
     let partition = problem.extras.get("partition").and_then(Value::as_u64);
     match (topic, partition) {
         (Some(topic), Some(partition)) => format!(": {topic}, partition {partition}"),
@@ -222,7 +233,12 @@ mod tests {
             "errors":[{"pointer":"/partitions","code":"range","detail":"at least 1"}],"did_you_mean":"x"}"#;
         let failure = Failure::Client(Error::Problem(Box::new(serde_json::from_str(json).unwrap())));
         let text = failure.sentence("error:").unwrap();
-        assert!(text.contains("/partitions: at least 1") && text.contains("did you mean 'x'?") && text.contains("request id r7"), "{text}");
+        assert!(
+            text.contains("/partitions: at least 1")
+                && text.contains("did you mean 'x'?")
+                && text.contains("request id r7"),
+            "{text}"
+        );
         assert!(text.contains("orders, partition 3"), "{text}");
         assert_eq!(failure.problem().unwrap()["errors"][0]["code"], "range");
     }

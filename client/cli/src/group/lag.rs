@@ -63,7 +63,12 @@ impl Lag {
     fn text(&self) -> String {
         let topics = self.topics.iter().map(|(topic, lag)| format!("{topic} {lag}")).collect::<Vec<_>>().join(", ");
         let unknown = unavailable_note(self.unavailable_partitions);
-        format!("{} behind ({topics}){unknown}, {}, {}", records(self.lag_records), self.state, things(self.member_count as u64, "member"))
+        format!(
+            "{} behind ({topics}){unknown}, {}, {}",
+            records(self.lag_records),
+            self.state,
+            things(self.member_count as u64, "member")
+        )
     }
 }
 

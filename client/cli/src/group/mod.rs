@@ -7,7 +7,9 @@ use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
-use tidegate_client::{Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, OffsetQuery};
+use tidegate_client::{
+    Client, GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary, OffsetQuery,
+};
 use tidegate_types::Clock;
 use tidegate_types::time::SystemClock;
 
@@ -44,7 +46,9 @@ pub(crate) enum GroupCommand {
         group: String,
     },
     /// Delete a group without members, or a group's offsets in one topic
-    #[command(after_help = "Examples:\n  tidegate group delete billing\n  tidegate group delete billing --topic refunds")]
+    #[command(
+        after_help = "Examples:\n  tidegate group delete billing\n  tidegate group delete billing --topic refunds"
+    )]
     Delete {
         /// The group's name
         group: String,
@@ -67,7 +71,8 @@ pub(crate) struct SeekArguments {
     /// Move by this number of offsets in each partition; back if it is negative
     #[arg(long, value_name = "N", allow_negative_numbers = true, conflicts_with = "to")]
     by: Option<i64>,
-    /// Go on at the offsets in this file, with lines of topic,partition,offset as `group export` writes them. `-` is standard input
+    /// Go on at the offsets in this file, with lines of topic,partition,offset as `group export` writes them. `-` is
+    /// standard input
     #[arg(long, value_name = "PATH", conflicts_with_all = ["to", "by", "topics"])]
     file: Option<PathBuf>,
     /// Make the change
@@ -124,7 +129,11 @@ fn list(groups: &[GroupSummary], output: &Output) -> Result<(), Failure> {
         |group| group.group_id.clone(),
         |look| {
             let row = |group: &GroupSummary| {
-                vec![group.group_id.as_str().into(), group.state.as_str().into(), Field::count(group.member_count as u64)]
+                vec![
+                    group.group_id.as_str().into(),
+                    group.state.as_str().into(),
+                    Field::count(group.member_count as u64),
+                ]
             };
             styled_table(look, &["GROUP", "STATE", "MEMBERS"], groups.iter().map(row))
         },
@@ -146,11 +155,18 @@ fn text(look: Look, group: &GroupDescription) -> String {
             at.member_id.as_deref().unwrap_or("-").into(),
         ]
     };
-    let table = styled_table(look, &["TOPIC", "PARTITION", "NEXT", "END", "LAG", "MEMBER"], group.partitions.iter().map(row));
+    let table =
+        styled_table(look, &["TOPIC", "PARTITION", "NEXT", "END", "LAG", "MEMBER"], group.partitions.iter().map(row));
     let unknown = lag::unavailable_note(lag::unavailable(group));
     let count = things(group.members.len() as u64, "member");
-    let members = if group.members.is_empty() { String::new() } else { format!("{}\n\n", members(look, &group.members)) };
-    format!("group {}: {}, {count}, {} behind{unknown}\n\n{members}{table}", group.group_id, group.state, records(group.lag_records))
+    let members =
+        if group.members.is_empty() { String::new() } else { format!("{}\n\n", members(look, &group.members)) };
+    format!(
+        "group {}: {}, {count}, {} behind{unknown}\n\n{members}{table}",
+        group.group_id,
+        group.state,
+        records(group.lag_records)
+    )
 }
 
 /// The table of the members. That of the partitions names only those that have some.
@@ -158,7 +174,12 @@ fn members(look: Look, members: &[GroupMember]) -> String {
     let row = |member: &GroupMember| {
         let instance = member.instance_id.as_deref().unwrap_or("-");
         let client = Some(member.client_id.as_str()).filter(|client| !client.is_empty()).unwrap_or("-");
-        vec![member.member_id.as_str().into(), client.into(), instance.into(), Field::count(member.assignment.len() as u64)]
+        vec![
+            member.member_id.as_str().into(),
+            client.into(),
+            instance.into(),
+            Field::count(member.assignment.len() as u64),
+        ]
     };
     styled_table(look, &["MEMBER", "CLIENT", "INSTANCE", "PARTITIONS"], members.iter().map(row)).trim_end().to_owned()
 }
@@ -200,7 +221,9 @@ impl SeekArguments {
             Some(PositionArgument::Start) => GroupReset::Earliest,
             Some(PositionArgument::Offset(offset)) => GroupReset::Offset(offset),
             Some(PositionArgument::BeforeEnd(records)) => GroupReset::Tail(records),
-            Some(place) => place.time(SystemClock::new().wall().millis()).map_or(GroupReset::Latest, GroupReset::Timestamp),
+            Some(place) => {
+                place.time(SystemClock::new().wall().millis()).map_or(GroupReset::Latest, GroupReset::Timestamp)
+            }
         }
     }
 }
@@ -216,7 +239,8 @@ async fn plan_file(client: &Client, group: &str, path: &Path) -> Result<Vec<Grou
     for offsets_file::FileOffset { topic, partition, offset } in offsets_file::read(path)? {
         let ends = client.offsets(&topic, partition, Some(OffsetQuery::Latest)).await?;
         let next_offset = offset.min(ends.latest_offset).max(ends.earliest_offset);
-        let expected_next_offset = known.iter().find(|at| at.topic == topic && at.partition == partition).and_then(|at| at.next_offset);
+        let expected_next_offset =
+            known.iter().find(|at| at.topic == topic && at.partition == partition).and_then(|at| at.next_offset);
         plan.push(GroupOffset { topic, partition, next_offset, expected_next_offset });
     }
     Ok(plan)

@@ -1,5 +1,5 @@
-//! Offsets of a group as lines of `topic,partition,offset`. `kafka-consumer-groups.sh --reset-offsets` reads and writes the same lines
-//! (`--from-file`, `--export`).
+//! Offsets of a group as lines of `topic,partition,offset`. `kafka-consumer-groups.sh --reset-offsets` reads and writes
+//! the same lines (`--from-file`, `--export`).
 
 use std::io::Read as _;
 use std::path::Path;
@@ -41,7 +41,8 @@ pub(super) fn read(path: &Path) -> Result<Vec<FileOffset>, Failure> {
     if text.len() as u64 > BYTES_MAX {
         return Err(Failure::Usage(format!("'{}' is longer than {BYTES_MAX} bytes", path.display())));
     }
-    parse(&text).map_err(|line| Failure::Usage(format!("'{}', line {line}: expected topic,partition,offset", path.display())))
+    parse(&text)
+        .map_err(|line| Failure::Usage(format!("'{}', line {line}: expected topic,partition,offset", path.display())))
 }
 
 /// # Errors
@@ -57,7 +58,11 @@ fn parse_line(line: &str) -> Option<FileOffset> {
     let partition = fields.next()?;
     let offset = fields.next()?;
     let is_complete = !topic.is_empty() && fields.next().is_none();
-    is_complete.then_some(FileOffset { topic: topic.to_owned(), partition: partition.parse().ok()?, offset: offset.parse().ok()? })
+    is_complete.then_some(FileOffset {
+        topic: topic.to_owned(),
+        partition: partition.parse().ok()?,
+        offset: offset.parse().ok()?,
+    })
 }
 
 #[cfg(test)]

@@ -56,7 +56,9 @@ pub(crate) enum PartitionCommand {
     },
     /// Move replicas to other nodes
     #[command(subcommand)]
-    #[command(after_help = "Examples:\n  tidegate partition move plan -o json > plan.json\n  tidegate partition move apply plan.json")]
+    #[command(
+        after_help = "Examples:\n  tidegate partition move plan -o json > plan.json\n  tidegate partition move apply plan.json"
+    )]
     Move(MoveCommand),
 }
 
@@ -117,19 +119,34 @@ pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), F
                 let mut listed = partitions(&client, topics).await?;
                 let is_shown = |topic: &str| !topics.is_empty() || node.is_some() || !topic.starts_with("__");
                 listed.retain(|it| is_shown(&it.topic) && node.is_none_or(|node| it.of.replicas.contains(&node)));
-                output.list(&listed, |it| format!("{}-{}", it.topic, it.of.partition), |look| partitions_table(look, &listed))
+                output.list(
+                    &listed,
+                    |it| format!("{}-{}", it.topic, it.of.partition),
+                    |look| partitions_table(look, &listed),
+                )
             }
             PartitionCommand::Elect { topic, partition, unclean } => {
                 let results = client.elect_leaders(topic.as_deref().zip(*partition), *unclean).await?;
-                let rows = results
-                    .iter()
-                    .map(|it| vec![it.topic.as_str().into(), Field::number(it.partition), it.result.as_str().into(), ids(&it.leader)]);
+                let rows = results.iter().map(|it| {
+                    vec![
+                        it.topic.as_str().into(),
+                        Field::number(it.partition),
+                        it.result.as_str().into(),
+                        ids(&it.leader),
+                    ]
+                });
                 let table = |look| styled_table(look, &["TOPIC", "PARTITION", "RESULT", "LEADER"], rows);
                 output.list(&results, |it| format!("{}-{}", it.topic, it.partition), table)
             }
-            PartitionCommand::Transfer { topic, partition, node } => transfer(&client, topic, *partition, *node, output).await,
-            PartitionCommand::Move(MoveCommand::Plan { topics, nodes, raise }) => show_plan(&client, topics, nodes, *raise, output).await,
-            PartitionCommand::Move(MoveCommand::Apply { file, throttle, wait }) => apply(&client, file, *throttle, *wait, session).await,
+            PartitionCommand::Transfer { topic, partition, node } => {
+                transfer(&client, topic, *partition, *node, output).await
+            }
+            PartitionCommand::Move(MoveCommand::Plan { topics, nodes, raise }) => {
+                show_plan(&client, topics, nodes, *raise, output).await
+            }
+            PartitionCommand::Move(MoveCommand::Apply { file, throttle, wait }) => {
+                apply(&client, file, *throttle, *wait, session).await
+            }
             PartitionCommand::Move(MoveCommand::Status) => show_moves(&client.reassignments().await?, output),
             PartitionCommand::Move(MoveCommand::Cancel { id }) => {
                 client.cancel_reassignment(*id).await?;
@@ -147,50 +164,91 @@ async fn partitions(client: &Client, topics: &[String]) -> Result<Vec<Listed>, F
     }
     let mut listed = Vec::new();
     for topic in topics {
-        listed.extend(client.describe_topic(&topic).await?.partitions.into_iter().map(|of| Listed { topic: topic.clone(), of }));
+        listed.extend(
+            client.describe_topic(&topic).await?.partitions.into_iter().map(|of| Listed { topic: topic.clone(), of }),
+        );
     }
     Ok(listed)
 }
 
 async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, output: &Output) -> Result<(), Failure> {
     let described = client.describe_topic(topic).await?.partitions.into_iter().find(|it| it.partition == partition);
-    let Some(PartitionDescription { mut replicas, in_sync_replicas, .. }) = described.filter(|it| it.in_sync_replicas.contains(&node))
+    let Some(PartitionDescription { mut replicas, in_sync_replicas, .. }) =
+        described.filter(|it| it.in_sync_replicas.contains(&node))
     else {
         return Err(Failure::Local(format!("node {node} has no in-sync replica of {topic}-{partition}")));
     };
     // The new order of the replicas is a move, which ends only when all of them are in sync.
     if let Some(behind) = replicas.iter().find(|replica| !in_sync_replicas.contains(replica)) {
-        return Err(Failure::Local(format!("the replica on node {behind} is not in sync; wait for it, or drain the leader's node")));
+        return Err(Failure::Local(format!(
+            "the replica on node {behind} is not in sync; wait for it, or drain the leader's node"
+        )));
     }
     replicas.sort_by_key(|replica| *replica != node);
     let partitions = vec![PlannedMove { topic: topic.to_owned(), partition, replicas }];
     client.reassign(&MovePlan { partitions, throttle_bytes_per_second: None }).await?;
-    match client.elect_leaders(Some((topic, partition)), false).await?.pop().filter(|election| election.leader == Some(node)) {
-        Some(election) => output.named(&node.to_string(), &election, |_| format!("node {node} leads {topic}-{partition}")),
-        None => Err(Failure::Local(format!("node {node} cannot lead {topic}-{partition} yet: it is drained, or a replica is not in sync"))),
+    match client
+        .elect_leaders(Some((topic, partition)), false)
+        .await?
+        .pop()
+        .filter(|election| election.leader == Some(node))
+    {
+        Some(election) => {
+            output.named(&node.to_string(), &election, |_| format!("node {node} leads {topic}-{partition}"))
+        }
+        None => Err(Failure::Local(format!(
+            "node {node} cannot lead {topic}-{partition} yet: it is drained, or a replica is not in sync"
+        ))),
     }
 }
 
-async fn show_plan(client: &Client, topics: &[String], nodes: &[u64], raise: Option<u8>, output: &Output) -> Result<(), Failure> {
-    let is_chosen = |node: &NodeDescription| if nodes.is_empty() { node.state == "online" } else { nodes.contains(&node.node_id) };
+async fn show_plan(
+    client: &Client,
+    topics: &[String],
+    nodes: &[u64],
+    raise: Option<u8>,
+    output: &Output,
+) -> Result<(), Failure> {
+    let is_chosen =
+        |node: &NodeDescription| if nodes.is_empty() { node.state == "online" } else { nodes.contains(&node.node_id) };
     let brokers = client.list_nodes().await?.into_iter().filter(|node| node.roles.iter().any(|role| role == "broker"));
     let racks: plan::Racks = brokers.filter(is_chosen).map(|node| (node.node_id, node.rack)).collect();
     if let Some(unknown) = nodes.iter().find(|node| !racks.contains_key(node)) {
         return Err(Failure::Local(format!("there is no broker {unknown}")));
     }
     let listed = partitions(client, topics).await?;
-    let planned = plan::plan(&Vec::from_iter(listed.iter().map(|it| it.of.replicas.clone())), &racks, raise.unwrap_or(0).into());
-    let planned = planned.ok_or_else(|| Failure::Local(format!("a partition needs more nodes than {}", racks.len())))?;
-    let moves: Vec<_> = listed.iter().zip(planned).filter(|(it, replicas)| it.of.replicas != *replicas).collect();
     let planned =
-        |(it, to): &(&Listed, Vec<u64>)| PlannedMove { topic: it.topic.clone(), partition: it.of.partition, replicas: to.clone() };
-    let rows = moves.iter().map(|(it, to)| vec![it.topic.as_str().into(), Field::number(it.of.partition), ids(&it.of.replicas), ids(to)]);
-    output.result(&MovePlan { partitions: moves.iter().map(planned).collect(), throttle_bytes_per_second: None }, |look| {
-        if moves.is_empty() { "nothing to move".to_owned() } else { styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows) }
-    })
+        plan::plan(&Vec::from_iter(listed.iter().map(|it| it.of.replicas.clone())), &racks, raise.unwrap_or(0).into());
+    let planned =
+        planned.ok_or_else(|| Failure::Local(format!("a partition needs more nodes than {}", racks.len())))?;
+    let moves: Vec<_> = listed.iter().zip(planned).filter(|(it, replicas)| it.of.replicas != *replicas).collect();
+    let planned = |(it, to): &(&Listed, Vec<u64>)| PlannedMove {
+        topic: it.topic.clone(),
+        partition: it.of.partition,
+        replicas: to.clone(),
+    };
+    let rows = moves
+        .iter()
+        .map(|(it, to)| vec![it.topic.as_str().into(), Field::number(it.of.partition), ids(&it.of.replicas), ids(to)]);
+    output.result(
+        &MovePlan { partitions: moves.iter().map(planned).collect(), throttle_bytes_per_second: None },
+        |look| {
+            if moves.is_empty() {
+                "nothing to move".to_owned()
+            } else {
+                styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows)
+            }
+        },
+    )
 }
 
-async fn apply(client: &Client, file: &Path, throttle: Option<u64>, waits: bool, session: &Session) -> Result<(), Failure> {
+async fn apply(
+    client: &Client,
+    file: &Path,
+    throttle: Option<u64>,
+    waits: bool,
+    session: &Session,
+) -> Result<(), Failure> {
     let refuse = |error: &dyn std::fmt::Display| Failure::Local(format!("{}: {error}", file.display()));
     let text = std::fs::read(file).map_err(|error| refuse(&error))?;
     let mut plan: MovePlan = serde_json::from_slice(&text).map_err(|error| refuse(&error))?;
@@ -216,17 +274,29 @@ async fn apply(client: &Client, file: &Path, throttle: Option<u64>, waits: bool,
 
 fn show_moves(moves: &[Reassignment], output: &Output) -> Result<(), Failure> {
     let row = |it: &Reassignment| {
-        let waiting: std::collections::BTreeSet<_> = it.moving.iter().flat_map(|partition| &partition.waiting_for).collect();
+        let waiting: std::collections::BTreeSet<_> =
+            it.moving.iter().flat_map(|partition| &partition.waiting_for).collect();
         let counts = [Field::number(it.partition_count), Field::number(it.moving.len())];
-        [Field::number(it.reassignment_id), it.state.as_str().into()].into_iter().chain(counts).chain([ids(waiting)]).collect()
+        [Field::number(it.reassignment_id), it.state.as_str().into()]
+            .into_iter()
+            .chain(counts)
+            .chain([ids(waiting)])
+            .collect()
     };
-    let table = |look| styled_table(look, &["ID", "STATE", "PARTITIONS", "MOVING", "WAITS FOR NODES"], moves.iter().map(row));
+    let table =
+        |look| styled_table(look, &["ID", "STATE", "PARTITIONS", "MOVING", "WAITS FOR NODES"], moves.iter().map(row));
     output.list(moves, |it| it.reassignment_id.to_string(), table)
 }
 
 fn partitions_table(look: Look, listed: &[Listed]) -> String {
     let row = |Listed { topic, of }: &Listed| {
-        vec![topic.as_str().into(), Field::number(of.partition), ids(&of.leader), ids(&of.replicas), ids(&of.in_sync_replicas)]
+        vec![
+            topic.as_str().into(),
+            Field::number(of.partition),
+            ids(&of.leader),
+            ids(&of.replicas),
+            ids(&of.in_sync_replicas),
+        ]
     };
     styled_table(look, &["TOPIC", "PARTITION", "LEADER", "REPLICAS", "IN SYNC"], listed.iter().map(row))
 }

@@ -187,9 +187,14 @@ impl Arguments {
     /// # Errors
     /// [`Failure::Usage`] if they contradict each other.
     pub(super) fn plan(&self) -> Result<Plan, Failure> {
-        let mapping =
-            ColumnMapping { key: self.key_field.clone(), headers: self.header_fields.clone(), timestamp: self.timestamp_field.clone() };
-        let has_fields = matches!(self.input, InputName::Csv | InputName::JsonValues) && self.format.is_none() && self.key_sep.is_none();
+        let mapping = ColumnMapping {
+            key: self.key_field.clone(),
+            headers: self.header_fields.clone(),
+            timestamp: self.timestamp_field.clone(),
+        };
+        let has_fields = matches!(self.input, InputName::Csv | InputName::JsonValues)
+            && self.format.is_none()
+            && self.key_sep.is_none();
         if !mapping.is_empty() && !has_fields {
             return usage("--key-field, --header-field and --timestamp-field need --input csv or json-values");
         }

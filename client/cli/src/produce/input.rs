@@ -16,7 +16,11 @@ pub(super) enum Input {
 
 impl Input {
     /// Opens the input from line `from_line` on. Returns its length in bytes, too, if that is known.
-    pub(super) fn open(mut plan: Plan, from_line: u64, topic: &TopicDescription) -> Result<(Self, Option<u64>), Failure> {
+    pub(super) fn open(
+        mut plan: Plan,
+        from_line: u64,
+        topic: &TopicDescription,
+    ) -> Result<(Self, Option<u64>), Failure> {
         if let Some(record) = plan.only.take() {
             return Ok((Self::Only(Some(Box::new(record))), Some(0)));
         }
@@ -30,7 +34,9 @@ impl Input {
     pub(super) async fn next(&mut self) -> Option<Result<Chunk, InputError>> {
         match self {
             Self::Chunks(chunks) => chunks.recv().await,
-            Self::Only(record) => record.take().map(|record| Ok(Chunk { records: vec![(1, *record)], bytes: 0, line_feeds: 1 })),
+            Self::Only(record) => {
+                record.take().map(|record| Ok(Chunk { records: vec![(1, *record)], bytes: 0, line_feeds: 1 }))
+            }
         }
     }
 }

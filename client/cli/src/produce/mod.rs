@@ -1,4 +1,5 @@
-//! `produce`: sends lines, JSON, CSV or a whole file as records, and reports exactly which records were written, even after a failure.
+//! `produce`: sends lines, JSON, CSV or a whole file as records, and reports exactly which records were written, even
+//! after a failure.
 //!
 //! ```text
 //!   input ──(a thread, at most four chunks ahead)──> transfer ──> the client's producer ──> each partition's leader
@@ -79,6 +80,14 @@ async fn produce(
     let mut transfer = Transfer::new(session, sender, progress, positions);
     let end = transfer.run(input, signals).await;
     let (deliveries, failed) = transfer.into_result();
-    Report { session, topic: &topic.name, from_line: arguments.from_line, can_resume, deliveries, failed, elapsed: started.elapsed() }
-        .finish(end)
+    Report {
+        session,
+        topic: &topic.name,
+        from_line: arguments.from_line,
+        can_resume,
+        deliveries,
+        failed,
+        elapsed: started.elapsed(),
+    }
+    .finish(end)
 }

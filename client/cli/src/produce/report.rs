@@ -120,12 +120,15 @@ impl Report<'_> {
                 self.side_effects().as_str().clone_into(&mut refusal.side_effects);
                 Failure::Advised(Error::Problem(Box::new(refusal)), self.account())
             }
-            (_, Some(Error::Input(_)) | None) if !matches!(failed, ProducerError::Expired { .. } | ProducerError::BufferFull(_)) => {
+            (_, Some(Error::Input(_)) | None)
+                if !matches!(failed, ProducerError::Expired { .. } | ProducerError::BufferFull(_)) =>
+            {
                 self.local(&format!("line {line}: {failed}"))
             }
-            (_, Some(error)) => {
-                Failure::Advised(error.clone(), format!("line {line} has the first record that was not written; {}", self.account()))
-            }
+            (_, Some(error)) => Failure::Advised(
+                error.clone(),
+                format!("line {line} has the first record that was not written; {}", self.account()),
+            ),
             (_, None) => Failure::TooLate(format!("line {line}: {failed}\n  {}", self.account())),
         }
     }
@@ -139,7 +142,8 @@ fn is_refusal(problem: &Problem) -> bool {
 /// Names the refused record by its line instead of its index in the batch.
 fn refusal(problem: &Problem, line: u64) -> Problem {
     let mut own = problem.clone();
-    let reason = own.extras.remove("errors").and_then(|errors| Some(errors.get(0)?.get("detail")?.as_str()?.to_owned()));
+    let reason =
+        own.extras.remove("errors").and_then(|errors| Some(errors.get(0)?.get("detail")?.as_str()?.to_owned()));
     own.detail = format!("line {line}: {}", reason.unwrap_or_else(|| own.detail.clone()));
     own.extras.insert("line".to_owned(), Value::from(line));
     own

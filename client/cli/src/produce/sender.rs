@@ -1,7 +1,8 @@
-//! The client's producer, configured so that the report can be exact: no duplicates, and no record of a partition after a failed one.
+//! The client's producer, configured so that the report can be exact: no duplicates, and no record of a partition after
+//! a failed one.
 //!
-//! With `--acks all` batches have sequences, so a batch without an answer can be sent again. Otherwise it is not repeated. Each partition
-//! has one request in flight; nothing is written behind a batch whose outcome is unknown.
+//! With `--acks all` batches have sequences, so a batch without an answer can be sent again. Otherwise it is not
+//! repeated. Each partition has one request in flight; nothing is written behind a batch whose outcome is unknown.
 
 use std::time::Duration;
 
@@ -55,7 +56,13 @@ impl Sender {
             builder.build()?
         };
         let partition_count = u32::try_from(topic.partitions.len()).unwrap_or(u32::MAX).max(1);
-        Ok(Self { producer, topic: topic.name.clone(), partition_count, try_for: arguments.try_for, runtime: Some(runtime) })
+        Ok(Self {
+            producer,
+            topic: topic.name.clone(),
+            partition_count,
+            try_for: arguments.try_for,
+            runtime: Some(runtime),
+        })
     }
 
     /// Stops the producer at once. All its deliveries end.

@@ -1,6 +1,8 @@
-//! Sends the input's records and processes their deliveries in line order, until the input ends, a record fails or a signal arrives.
+//! Sends the input's records and processes their deliveries in line order, until the input ends, a record fails or a
+//! signal arrives.
 //!
-//! Records that the producer has taken are always sent, and their deliveries counted. After a signal this takes at most [`STOP_TIMEOUT`].
+//! Records that the producer has taken are always sent, and their deliveries counted. After a signal this takes at most
+//! [`STOP_TIMEOUT`].
 
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -25,7 +27,8 @@ use crate::session::Session;
 use crate::signals::Signals;
 use crate::syntax::time::took;
 
-/// No more input is read while so many deliveries are pending. One slow delivery holds up those behind it, which may be complete.
+/// No more input is read while so many deliveries are pending. One slow delivery holds up those behind it, which may be
+/// complete.
 const PENDING_MAX: usize = 200_000;
 /// The time for acknowledgements after a signal.
 const STOP_TIMEOUT: Duration = Duration::from_secs(10);
@@ -213,7 +216,11 @@ impl<'s> Transfer<'s> {
             }
             End::Complete if self.failed.is_some() => End::Failed,
             // A failed record comes before the line that cannot be read.
-            End::BadInput(_) if self.failed.as_ref().is_some_and(|error| !matches!(error, ProducerError::Closed { .. })) => End::Failed,
+            End::BadInput(_)
+                if self.failed.as_ref().is_some_and(|error| !matches!(error, ProducerError::Closed { .. })) =>
+            {
+                End::Failed
+            }
             End::Complete => self.output_error.take().map_or(End::Complete, End::OutputFailed),
             End::Failed | End::BadInput(_) | End::Stopped(_) | End::OutputFailed(_) => end,
         }

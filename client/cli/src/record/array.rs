@@ -75,8 +75,8 @@ impl<R: BufRead> Elements<R> {
         Self { is_many: true, ..Self::new(input, element_bytes_max) }
     }
 
-    /// Reads the next element into `element`, which is emptied first. Returns the line at which it begins, or `None` after the last. The
-    /// caller checks that it is valid JSON.
+    /// Reads the next element into `element`, which is emptied first. Returns the line at which it begins, or `None`
+    /// after the last. The caller checks that it is valid JSON.
     pub(crate) fn next(&mut self, element: &mut Vec<u8>) -> Result<Option<u64>, InputError> {
         element.clear();
         loop {
@@ -84,7 +84,9 @@ impl<R: BufRead> Elements<R> {
                 return match self.expected {
                     Expected::Nothing => Ok(None),
                     Expected::Begin if self.is_many => Ok(None),
-                    Expected::Begin => Err(self.refuse("it is empty; a JSON array is expected, such as [{\"value\":1}]")),
+                    Expected::Begin => {
+                        Err(self.refuse("it is empty; a JSON array is expected, such as [{\"value\":1}]"))
+                    }
                     Expected::FirstOrEnd | Expected::Element => Err(self.refuse("it ends in the middle of the array")),
                 };
             };
@@ -107,7 +109,9 @@ impl<R: BufRead> Elements<R> {
                     self.take();
                     self.expected = self.after_array();
                 }
-                (Expected::FirstOrEnd | Expected::Element, b',' | b']') => return Err(self.refuse("an element is missing here")),
+                (Expected::FirstOrEnd | Expected::Element, b',' | b']') => {
+                    return Err(self.refuse("an element is missing here"));
+                }
                 (Expected::FirstOrEnd | Expected::Element, _) => {
                     let line = self.line;
                     self.element(element, false)?;
@@ -138,7 +142,8 @@ impl<R: BufRead> Elements<R> {
         if self.is_many { Expected::Begin } else { Expected::Nothing }
     }
 
-    /// Reads an element, and consumes the comma or bracket behind it. A value that `is_alone` ends with its last byte, or before a space.
+    /// Reads an element, and consumes the comma or bracket behind it. A value that `is_alone` ends with its last byte,
+    /// or before a space.
     fn element(&mut self, element: &mut Vec<u8>, is_alone: bool) -> Result<(), InputError> {
         let line = self.line;
         let mut nesting = Nesting::default();
@@ -146,12 +151,17 @@ impl<R: BufRead> Elements<R> {
             let buffer = fill(&mut self.input, self.line)?;
             if buffer.is_empty() {
                 let is_whole = is_alone && nesting.is_outside();
-                return if is_whole { Ok(()) } else { Err(InputError::new(line, "it ends in the middle of this element")) };
+                return if is_whole {
+                    Ok(())
+                } else {
+                    Err(InputError::new(line, "it ends in the middle of this element"))
+                };
             }
             // The end of the element, and the byte that ends it.
             let mut end = None;
             for (at, byte) in buffer.iter().enumerate() {
-                let is_end = if is_alone { matches!(byte, b' ' | b'\t' | b'\r' | b'\n') } else { matches!(byte, b',' | b']') };
+                let is_end =
+                    if is_alone { matches!(byte, b' ' | b'\t' | b'\r' | b'\n') } else { matches!(byte, b',' | b']') };
                 // JSON has no line feed in a text, so the line was cut off there. The next one is not affected.
                 let is_cut = is_alone && *byte == b'\n' && nesting.within != Within::Words;
                 if is_cut || is_end && nesting.is_outside() {

@@ -1,4 +1,5 @@
-//! Counts the results of deliveries: written, failed and uncertain records, and the line up to which all records were written.
+//! Counts the results of deliveries: written, failed and uncertain records, and the line up to which all records were
+//! written.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -68,7 +69,8 @@ pub(crate) struct DeliveryReport {
 }
 
 impl DeliveryReport {
-    /// Notes that `line` has, or may have, a record that is not written. Records before it on the same line do not complete the line.
+    /// Notes that `line` has, or may have, a record that is not written. Records before it on the same line do not
+    /// complete the line.
     pub(crate) fn breaks(&mut self, line: u64) {
         if self.unbroken_to_line == Some(line) {
             self.partial_line = Some(line);
@@ -137,8 +139,12 @@ impl DeliveryReport {
     /// The summary for people: `12,345 records in 0.8 s; partition 0: 3,080, 1: 9,265`.
     pub(crate) fn sentence(&self, elapsed: Duration) -> String {
         let mut text = format!("{} in {}", records(self.acknowledged), took(elapsed));
-        let parts: Vec<_> =
-            self.partitions.values().take(PARTITIONS_LISTED).map(|p| format!("{}: {}", p.partition, count(p.records))).collect();
+        let parts: Vec<_> = self
+            .partitions
+            .values()
+            .take(PARTITIONS_LISTED)
+            .map(|p| format!("{}: {}", p.partition, count(p.records)))
+            .collect();
         if !parts.is_empty() {
             text.push_str(if self.partitions.len() == 1 { "; partition " } else { "; partitions " });
             text.push_str(&parts.join(", "));
@@ -177,14 +183,17 @@ impl DeliveryReport {
         }
     }
 
-    /// The flag that continues behind the written records, and which records it would send again. `None` if it would begin at the start.
+    /// The flag that continues behind the written records, and which records it would send again. `None` if it would
+    /// begin at the start.
     pub(crate) fn resume(&self) -> Option<String> {
         let flag = format!("--from-line {}", self.unbroken_to_line?.saturating_add(1));
         Some(match (self.written_after_failure > 0 || self.partial_line.is_some(), self.uncertain > 0) {
             (false, false) => format!("continue with {flag}"),
             (false, true) => format!("{flag} continues, and sends again records that may be written"),
             (true, false) => format!("{flag} continues, and sends again records that were written from that line on"),
-            (true, true) => format!("{flag} continues, and sends again records that were or may be written from that line on"),
+            (true, true) => {
+                format!("{flag} continues, and sends again records that were or may be written from that line on")
+            }
         })
     }
 }
@@ -210,13 +219,23 @@ mod tests {
         }
         assert_eq!(report.sentence(Duration::from_millis(840)), "1,500 records in 840 ms; partitions 0: 1,000, 1: 500");
         let json = serde_json::to_value(report.summary("t", Duration::from_millis(840))).unwrap();
-        assert_eq!(json["partitions"][1], serde_json::json!({"partition": 1, "records": 500, "first_offset": 13, "last_offset": 1510}));
-        assert_eq!((&json["records"], &json["unbroken_to_line"], &json["elapsed_ms"]), (&1_500.into(), &1_500.into(), &840.into()));
+        assert_eq!(
+            json["partitions"][1],
+            serde_json::json!({"partition": 1, "records": 500, "first_offset": 13, "last_offset": 1510})
+        );
+        assert_eq!(
+            (&json["records"], &json["unbroken_to_line"], &json["elapsed_ms"]),
+            (&1_500.into(), &1_500.into(), &840.into())
+        );
 
         let mut unacknowledged = DeliveryReport::default();
         unacknowledged.acknowledged(1, &Position { offset: None, ..at(4, 0) });
         assert_eq!(unacknowledged.sentence(Duration::ZERO), "1 record in 0 ms; partition 4: 1");
-        assert!(serde_json::to_value(unacknowledged.summary("t", Duration::ZERO)).unwrap()["partitions"][0].get("first_offset").is_none());
+        assert!(
+            serde_json::to_value(unacknowledged.summary("t", Duration::ZERO)).unwrap()["partitions"][0]
+                .get("first_offset")
+                .is_none()
+        );
     }
 
     /// After a failure the counts are exact: written without a gap, written behind it, uncertain, failed.
@@ -230,7 +249,10 @@ mod tests {
         assert_eq!(report.account(), "3 records are written: all up to line 5");
         assert_eq!(report.resume().as_deref(), Some("continue with --from-line 6"));
         report.failed(6, SideEffects::Possible);
-        assert_eq!(report.resume().as_deref(), Some("--from-line 6 continues, and sends again records that may be written"));
+        assert_eq!(
+            report.resume().as_deref(),
+            Some("--from-line 6 continues, and sends again records that may be written")
+        );
         report.acknowledged(7, &at(1, 7));
         report.failed(8, SideEffects::None);
         assert_eq!(
@@ -239,7 +261,10 @@ mod tests {
         );
         assert_eq!(report.first_failed_line(), Some(6));
         let json = serde_json::to_value(report.summary("t", Duration::ZERO)).unwrap();
-        assert_eq!((&json["uncertain_records"], &json["failed_records"], &json["unbroken_to_line"]), (&1.into(), &1.into(), &5.into()));
+        assert_eq!(
+            (&json["uncertain_records"], &json["failed_records"], &json["unbroken_to_line"]),
+            (&1.into(), &1.into(), &5.into())
+        );
     }
 
     /// A line of several records counts as written only if all of them are.
@@ -257,7 +282,10 @@ mod tests {
         let mut later = written(&[1, 1, 4]);
         later.failed(4, SideEffects::None);
         later.acknowledged(4, &at(1, 0));
-        assert_eq!(later.account(), "4 records are written: all up to line 3, some of line 4, and 1 after it; 1 record is not written");
+        assert_eq!(
+            later.account(),
+            "4 records are written: all up to line 3, some of line 4, and 1 after it; 1 record is not written"
+        );
         let resume = "--from-line 4 continues, and sends again records that were written from that line on";
         assert_eq!(later.resume().as_deref(), Some(resume));
         let mut whole = written(&[1, 1]);

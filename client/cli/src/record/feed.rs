@@ -65,7 +65,13 @@ impl Source {
 }
 
 /// Starts to read from line `from_line` on. The thread ends after the receiver is dropped.
-pub(crate) fn start(source: Source, form: InputFormat, additions: Additions, bound: Bound, from_line: u64) -> std::io::Result<Chunks> {
+pub(crate) fn start(
+    source: Source,
+    form: InputFormat,
+    additions: Additions,
+    bound: Bound,
+    from_line: u64,
+) -> std::io::Result<Chunks> {
     let (sender, chunks) = mpsc::channel(CHUNKS_WAITING);
     let work = move || match source {
         Source::Stdin => feed(std::io::stdin().lock(), &form, &additions, bound, from_line, &sender),
@@ -80,10 +86,11 @@ type Sender = mpsc::Sender<Result<Chunk, InputError>>;
 fn feed(input: impl Read, form: &InputFormat, additions: &Additions, bound: Bound, from_line: u64, sender: &Sender) {
     let chunk = Rc::new(RefCell::new(Chunk::default()));
     let ahead = SendBeforeRead { input, has_ended: false, chunk: Rc::clone(&chunk), sender };
-    let outcome = input::read(BufReader::with_capacity(CHUNK_BYTES, ahead), form, additions, bound, from_line, |numbered| {
-        chunk.borrow_mut().records.push(numbered);
-        if sender.is_closed() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-    });
+    let outcome =
+        input::read(BufReader::with_capacity(CHUNK_BYTES, ahead), form, additions, bound, from_line, |numbered| {
+            chunk.borrow_mut().records.push(numbered);
+            if sender.is_closed() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
     // If the receiver was dropped, the error is not needed.
     let _ = send_chunk(&chunk, sender);
     if let Err(error) = outcome {
@@ -102,7 +109,8 @@ fn send_chunk(chunk: &RefCell<Chunk>, sender: &Sender) -> Result<(), std::io::Er
 /// Sends the gathered records before each read, and reports the end of the input only once.
 struct SendBeforeRead<'s, R> {
     input: R,
-    /// Whether the input has reported its end. A terminal must not be read again after Ctrl-D: the read would wait for the next line.
+    /// Whether the input has reported its end. A terminal must not be read again after Ctrl-D: the read would wait for
+    /// the next line.
     has_ended: bool,
     chunk: Rc<RefCell<Chunk>>,
     sender: &'s Sender,
@@ -135,7 +143,9 @@ mod tests {
 
     fn lines(input: impl Read + Send + 'static) -> Chunks {
         let (sender, chunks) = mpsc::channel(CHUNKS_WAITING);
-        std::thread::spawn(move || feed(input, &InputFormat::Lines, &Additions::default(), Bound::of_batches(1 << 20), 1, &sender));
+        std::thread::spawn(move || {
+            feed(input, &InputFormat::Lines, &Additions::default(), Bound::of_batches(1 << 20), 1, &sender)
+        });
         chunks
     }
 
@@ -183,7 +193,8 @@ mod tests {
             let input = Typed([typed, vec![b"", b"rm -r *\n", b""]].concat());
             feed(input, &form, &Additions::default(), Bound::of_batches(100), 1, &sender);
             drop(sender);
-            let records: Vec<_> = std::iter::from_fn(|| chunks.blocking_recv()).flat_map(|chunk| chunk.unwrap().records).collect();
+            let records: Vec<_> =
+                std::iter::from_fn(|| chunks.blocking_recv()).flat_map(|chunk| chunk.unwrap().records).collect();
             assert_eq!(records.len(), 1, "{form:?}: {records:?}");
         }
     }
@@ -216,7 +227,14 @@ mod tests {
     fn errors_come_last() {
         let (sender, mut chunks) = mpsc::channel(CHUNKS_WAITING);
         std::thread::spawn(move || {
-            feed(&b"{\"text\":\"a\"}\n{}\n"[..], &InputFormat::Objects, &Additions::default(), Bound::of_batches(100), 1, &sender)
+            feed(
+                &b"{\"text\":\"a\"}\n{}\n"[..],
+                &InputFormat::Objects,
+                &Additions::default(),
+                Bound::of_batches(100),
+                1,
+                &sender,
+            )
         });
         assert_eq!(chunks.blocking_recv().unwrap().unwrap().records.len(), 1);
         assert_eq!(chunks.blocking_recv().unwrap().unwrap_err().line, 2);

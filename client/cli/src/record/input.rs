@@ -1,7 +1,7 @@
 //! Parses the input's records in each format, and adds what the flags say.
 //!
-//! A line ends with LF or CR LF, and neither is part of a value. To keep every byte, use [`InputFormat::Raw`], record objects, or a
-//! template whose records do not end with a line feed.
+//! A line ends with LF or CR LF, and neither is part of a value. To keep every byte, use [`InputFormat::Raw`], record
+//! objects, or a template whose records do not end with a line feed.
 
 use std::io::BufRead;
 use std::ops::ControlFlow;
@@ -143,7 +143,9 @@ fn read_records(
         if line < from_line { ControlFlow::Continue(()) } else { take((line, additions.apply(record))) }
     };
     match form {
-        InputFormat::Lines => each_line(input, bound.plain, from_line, |line, piece| Ok(take(line, NewRecord::new(plain_value(piece))))),
+        InputFormat::Lines => {
+            each_line(input, bound.plain, from_line, |line, piece| Ok(take(line, NewRecord::new(plain_value(piece)))))
+        }
         InputFormat::Objects => each_line(input, bound.escaped, from_line, |line, piece| {
             let at_line = |reason| InputError::new(line, reason);
             if piece.trim_ascii().is_empty() {
@@ -226,7 +228,10 @@ mod tests {
         let objects = "{\"text\":\"a\"}\n\n {\"text\":\"b\",\"partition\":1,\"offset\":7}\n";
         let b = NewRecord { partition: Some(1), ..text("b") };
         assert_eq!(plain(objects, &InputFormat::Objects), [(1, text("a")), (3, b.clone())]);
-        assert_eq!(plain("[{\"text\":\"a\"},\n{\"text\":\"b\",\"partition\":1}]\n", &InputFormat::Array), [(1, text("a")), (2, b)]);
+        assert_eq!(
+            plain("[{\"text\":\"a\"},\n{\"text\":\"b\",\"partition\":1}]\n", &InputFormat::Array),
+            [(1, text("a")), (2, b)]
+        );
         assert_eq!(plain("a\nb\n", &InputFormat::Raw), [(1, text("a\nb\n"))]);
         assert_eq!(plain("", &InputFormat::Raw), [(1, text(""))]);
         let mapping = ColumnMapping { key: Some("k".to_owned()), ..ColumnMapping::default() };
@@ -256,12 +261,16 @@ mod tests {
             let found = records(&input.replace('\n', "\r\n"), &form, &tombstones).unwrap();
             assert_eq!(found, records(input, &form, &tombstones).unwrap(), "{form:?}");
         }
-        let found = records("k1:v\r\nk2:\r\n", &InputFormat::Template(Scan::separated_by(":").unwrap()), &tombstones).unwrap();
+        let found =
+            records("k1:v\r\nk2:\r\n", &InputFormat::Template(Scan::separated_by(":").unwrap()), &tombstones).unwrap();
         assert_eq!(found[1], (2, NewRecord::new(Value::Tombstone).key("k2")));
         let text = NewRecord::text;
         assert_eq!(plain("a\r\n", &InputFormat::Raw), [(1, text("a\r\n"))]);
         assert_eq!(plain("a\r\n\0", &template(r"%v\0")), [(1, text("a\r\n"))]);
-        assert_eq!(plain("a\r\r\nb\rc\nd\r", &InputFormat::Lines), [(1, text("a\r")), (2, text("b\rc")), (3, text("d\r"))]);
+        assert_eq!(
+            plain("a\r\r\nb\rc\nd\r", &InputFormat::Lines),
+            [(1, text("a\r")), (2, text("b\rc")), (3, text("d\r"))]
+        );
     }
 
     /// The flags add to records, and do not replace their own fields.
@@ -274,12 +283,16 @@ mod tests {
             repartition: false,
             tombstones: true,
         };
-        let input = "{\"key\":\"own\",\"text\":\"\",\"headers\":[{\"name\":\"h\"}],\"partition\":1}\n{\"text\":\"b\"}\n";
+        let input =
+            "{\"key\":\"own\",\"text\":\"\",\"headers\":[{\"name\":\"h\"}],\"partition\":1}\n{\"text\":\"b\"}\n";
         let found = records(input, &InputFormat::Objects, &additions).unwrap();
-        let keys: Vec<_> =
-            found.iter().map(|(_, r)| (r.key.clone().unwrap(), r.headers.len(), r.partition, r.value == Value::Tombstone)).collect();
+        let keys: Vec<_> = found
+            .iter()
+            .map(|(_, r)| (r.key.clone().unwrap(), r.headers.len(), r.partition, r.value == Value::Tombstone))
+            .collect();
         assert_eq!(keys, [("own".into(), 2, Some(2), true), ("k".into(), 1, Some(2), false)]);
-        let found = records(input, &InputFormat::Objects, &Additions { repartition: true, ..Additions::default() }).unwrap();
+        let found =
+            records(input, &InputFormat::Objects, &Additions { repartition: true, ..Additions::default() }).unwrap();
         assert_eq!(found[0].1.partition, None);
     }
 
@@ -298,7 +311,10 @@ mod tests {
         };
         assert_eq!(plain("\u{feff}\"k\"\nx\n", &csv)[0].1.key.as_deref(), Some(&b"x"[..]));
         assert_eq!(plain("\u{feff}a\n", &InputFormat::Lines), [(1, text("a"))]);
-        assert_eq!(plain("\u{feff}k:a\n", &InputFormat::Template(Scan::separated_by(":").unwrap())), [(1, text("a").key("k"))]);
+        assert_eq!(
+            plain("\u{feff}k:a\n", &InputFormat::Template(Scan::separated_by(":").unwrap())),
+            [(1, text("a").key("k"))]
+        );
         assert_eq!(plain("\u{feff}", &InputFormat::Raw), [(1, text("\u{feff}"))]);
     }
 
@@ -322,10 +338,17 @@ mod tests {
             let all = plain(input, &form);
             for from_line in 0..7 {
                 let mut found = Vec::new();
-                let taken = read(input.as_bytes(), &form, &Additions::default(), Bound::of_batches(100), from_line, |numbered| {
-                    found.push(numbered);
-                    ControlFlow::Continue(())
-                });
+                let taken = read(
+                    input.as_bytes(),
+                    &form,
+                    &Additions::default(),
+                    Bound::of_batches(100),
+                    from_line,
+                    |numbered| {
+                        found.push(numbered);
+                        ControlFlow::Continue(())
+                    },
+                );
                 taken.unwrap();
                 let wanted: Vec<_> = all.iter().filter(|(line, _)| *line >= from_line).cloned().collect();
                 assert_eq!(found, wanted, "{form:?} from {from_line}");
@@ -340,10 +363,11 @@ mod tests {
         .unwrap();
         let csv = InputFormat::Csv { mapping: ColumnMapping::default(), delimiter: None, infer: false };
         for from_line in [2, 3] {
-            let taken = read(&b"a,b\n1\n2,2\n"[..], &csv, &Additions::default(), Bound::of_batches(100), from_line, |_| {
-                count += 1;
-                ControlFlow::Continue(())
-            });
+            let taken =
+                read(&b"a,b\n1\n2,2\n"[..], &csv, &Additions::default(), Bound::of_batches(100), from_line, |_| {
+                    count += 1;
+                    ControlFlow::Continue(())
+                });
             assert_eq!(taken.is_ok(), from_line == 3);
         }
         assert_eq!(count, 2);
@@ -353,11 +377,17 @@ mod tests {
     #[test]
     fn errors_have_lines() {
         let mut seen = 0;
-        let error =
-            read(&b"{\"text\":\"a\"}\n{\"text\":1}\n"[..], &InputFormat::Objects, &Additions::default(), Bound::of_batches(100), 1, |_| {
+        let error = read(
+            &b"{\"text\":\"a\"}\n{\"text\":1}\n"[..],
+            &InputFormat::Objects,
+            &Additions::default(),
+            Bound::of_batches(100),
+            1,
+            |_| {
                 seen += 1;
                 ControlFlow::Continue(())
-            });
+            },
+        );
         assert_eq!((error.unwrap_err().line, seen), (2, 1));
         let long = format!("a\n{}\n", "x".repeat(101));
         assert_eq!(records(&long, &InputFormat::Lines, &Additions::default()).unwrap_err().line, 2);

@@ -48,7 +48,8 @@ fn text_or_bytes(bytes: &[u8]) -> Value {
     }
 }
 
-/// Returns the value for plain input: JSON for an object or array, otherwise text or bytes. The value has exactly these bytes.
+/// Returns the value for plain input: JSON for an object or array, otherwise text or bytes. The value has exactly these
+/// bytes.
 ///
 /// Numbers, strings, `true`, `false` and `null` stay text, because `007` or `null` on a line is rarely meant as JSON.
 fn plain_value(bytes: &[u8]) -> Value {
@@ -73,7 +74,10 @@ pub(crate) fn parse_records(text: &str) -> Result<u64, String> {
 /// # Errors
 /// As [`parse_records`].
 pub(crate) fn parse_some_records(text: &str) -> Result<u64, String> {
-    parse_records(text).ok().filter(|records| *records > 0).ok_or_else(|| "expected a number of records, at least 1".to_owned())
+    parse_records(text)
+        .ok()
+        .filter(|records| *records > 0)
+        .ok_or_else(|| "expected a number of records, at least 1".to_owned())
 }
 
 /// Parses a partition's index.

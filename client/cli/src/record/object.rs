@@ -1,7 +1,8 @@
-//! A record as a JSON object on one line, in the API's format. `consume -o ndjson` writes it, `produce --input ndjson` reads it.
+//! A record as a JSON object on one line, in the API's format. `consume -o ndjson` writes it, `produce --input ndjson`
+//! reads it.
 //!
-//! Reading a written object returns the same record. A JSON value with line breaks is written with spaces instead, and its exact bytes are
-//! added as `value_base64`.
+//! Reading a written object returns the same record. A JSON value with line breaks is written with spaces instead, and
+//! its exact bytes are added as `value_base64`.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -43,7 +44,8 @@ impl Serialize for Object<'_> {
         }
         match &record.value {
             Value::Json(json) if json.get().contains(['\n', '\r']) => {
-                let line = RawValue::from_string(one_line(json.get())).map_err(<S::Error as serde::ser::Error>::custom)?;
+                let line =
+                    RawValue::from_string(one_line(json.get())).map_err(<S::Error as serde::ser::Error>::custom)?;
                 map.serialize_entry("value", &line)?;
                 map.serialize_entry("value_base64", &BASE64.encode(json.get()))?;
             }
@@ -72,7 +74,12 @@ impl Serialize for Headers<'_> {
 }
 
 /// Writes bytes as text if they are UTF-8, otherwise as base64 under another name.
-fn serialize_bytes<M: SerializeMap>(map: &mut M, bytes: &[u8], text: &'static str, base64: &'static str) -> Result<(), M::Error> {
+fn serialize_bytes<M: SerializeMap>(
+    map: &mut M,
+    bytes: &[u8],
+    text: &'static str,
+    base64: &'static str,
+) -> Result<(), M::Error> {
     match std::str::from_utf8(bytes) {
         Ok(utf8) => map.serialize_entry(text, utf8),
         Err(_) => map.serialize_entry(base64, &BASE64.encode(bytes)),
@@ -162,7 +169,9 @@ pub(crate) fn checked_timestamp(millis: i64) -> Result<i64, String> {
 pub(crate) fn reason(error: &serde_json::Error) -> String {
     let text = error.to_string();
     match text.rsplit_once(" at line ") {
-        Some((reason, _)) if error.line() > 1 => format!("{reason} (its line {}, column {})", error.line(), error.column()),
+        Some((reason, _)) if error.line() > 1 => {
+            format!("{reason} (its line {}, column {})", error.line(), error.column())
+        }
         Some((reason, _)) => format!("{reason} (column {})", error.column()),
         None => text,
     }
@@ -280,7 +289,10 @@ mod tests {
         );
         record.value = json("{}");
         record.headers.clear();
-        assert_eq!(to_line(&record).unwrap(), r#"{"partition":3,"offset":2,"timestamp":1763709600000,"key":"k\u0000\n","value":{}}"#);
+        assert_eq!(
+            to_line(&record).unwrap(),
+            r#"{"partition":3,"offset":2,"timestamp":1763709600000,"key":"k\u0000\n","value":{}}"#
+        );
     }
 
     /// Contradictory, missing and unknown fields are errors.

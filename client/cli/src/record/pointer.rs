@@ -4,11 +4,14 @@ use serde_json::value::RawValue;
 
 use super::object::Fields;
 
-/// Returns the content of a field, or `None` if there is no such field. A `name` that begins with `/` is a JSON pointer.
+/// Returns the content of a field, or `None` if there is no such field. A `name` that begins with `/` is a JSON
+/// pointer.
 pub(super) fn find<'j>(json: &'j RawValue, name: &str) -> Option<&'j RawValue> {
     match name.strip_prefix('/') {
         None => field(json, name),
-        Some(path) => path.split('/').try_fold(json, |json, token| field(json, &token.replace("~1", "/").replace("~0", "~"))),
+        Some(path) => {
+            path.split('/').try_fold(json, |json, token| field(json, &token.replace("~1", "/").replace("~0", "~")))
+        }
     }
 }
 
@@ -31,7 +34,8 @@ mod tests {
     #[test]
     fn names_and_pointers() {
         let json: Box<RawValue> =
-            serde_json::from_str(r#"{"user":{"id":7,"id":8},"a/b":{"~1":[1,[2, 3]]},"":{"":4},"a":null,"01":5}"#).unwrap();
+            serde_json::from_str(r#"{"user":{"id":7,"id":8},"a/b":{"~1":[1,[2, 3]]},"":{"":4},"a":null,"01":5}"#)
+                .unwrap();
         for (name, wanted) in [
             ("/user/id", Some("8")),
             ("/a~1b/~01/1/0", Some("2")),

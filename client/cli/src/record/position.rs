@@ -81,7 +81,9 @@ impl FromStr for PositionArgument {
         }
         if let Some(time) = text.strip_prefix('@') {
             // `@1h` means the same as `1h`. For other text the error about times is more useful.
-            return parse_time(time).map(Self::Time).or_else(|reason| parse_ago(time).map(Self::Ago).map_err(|_| reason));
+            return parse_time(time)
+                .map(Self::Time)
+                .or_else(|reason| parse_ago(time).map(Self::Ago).map_err(|_| reason));
         }
         if let Some(records) = text.strip_prefix('-') {
             let is_number = !records.is_empty() && records.bytes().all(|b| b.is_ascii_digit());
@@ -108,11 +110,16 @@ impl FromStr for PositionArgument {
     }
 }
 
-const WANTED: &str = "wanted: start, end, an offset (12345), records before the end (-100), a time (@2026-11-21T07:00) or an age (1h)";
+const WANTED: &str =
+    "wanted: start, end, an offset (12345), records before the end (-100), a time (@2026-11-21T07:00) or an age (1h)";
 
 fn parse_number(digits: &str) -> Result<u64, String> {
     let largest = Offset::MAX.get();
-    digits.parse().ok().filter(|n| *n <= largest).ok_or_else(|| format!("{digits} is beyond the largest offset, {largest}"))
+    digits
+        .parse()
+        .ok()
+        .filter(|n| *n <= largest)
+        .ok_or_else(|| format!("{digits} is beyond the largest offset, {largest}"))
 }
 
 fn looks_like_a_time(text: &str) -> bool {

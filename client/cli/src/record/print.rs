@@ -24,8 +24,8 @@ struct Columns {
 }
 
 impl Columns {
-    /// From all columns to the fewest. The time is left out first, because it is the widest. Then long keys are shortened, and then the
-    /// columns are left out that can also be filters (`--partition`, `--key`).
+    /// From all columns to the fewest. The time is left out first, because it is the widest. Then long keys are
+    /// shortened, and then the columns are left out that can also be filters (`--partition`, `--key`).
     const ALL: [Self; 5] = [
         Self { time: true, partition: true, key: 20 },
         Self { time: false, partition: true, key: 20 },
@@ -107,7 +107,9 @@ impl<'t> Printer<'t> {
                 for piece in template.pieces() {
                     match piece {
                         Piece::Literal(bytes) => line.extend_from_slice(bytes),
-                        Piece::Field { field, shape, .. } => put(line, self.topic, record, *field, *shape, self.is_terminal)?,
+                        Piece::Field { field, shape, .. } => {
+                            put(line, self.topic, record, *field, *shape, self.is_terminal)?
+                        }
                     }
                 }
             }
@@ -153,12 +155,21 @@ impl<'t> Printer<'t> {
             (RecordFormat::Array, 0) => out.write_all(b"[]\n"),
             (RecordFormat::Array, _) => out.write_all(b"\n]\n"),
             (RecordFormat::Yaml, 0) => out.write_all(b"[]\n"),
-            (RecordFormat::Template(_) | RecordFormat::Lines | RecordFormat::Yaml | RecordFormat::Rows { .. }, _) => Ok(()),
+            (RecordFormat::Template(_) | RecordFormat::Lines | RecordFormat::Yaml | RecordFormat::Rows { .. }, _) => {
+                Ok(())
+            }
         }
     }
 }
 
-fn put(line: &mut Vec<u8>, topic: &str, record: &Record, field: Field, shape: Shape, is_terminal: bool) -> std::io::Result<()> {
+fn put(
+    line: &mut Vec<u8>,
+    topic: &str,
+    record: &Record,
+    field: Field,
+    shape: Shape,
+    is_terminal: bool,
+) -> std::io::Result<()> {
     let length = |bytes: Option<&[u8]>| bytes.map_or_else(|| "-1".to_owned(), |b| b.len().to_string());
     match field {
         Field::Topic => line.extend_from_slice(topic.as_bytes()),
@@ -189,7 +200,8 @@ fn put(line: &mut Vec<u8>, topic: &str, record: &Record, field: Field, shape: Sh
 fn put_bytes(line: &mut Vec<u8>, bytes: &[u8], shape: Shape, is_terminal: bool) {
     match shape {
         Shape::Base64 => line.extend_from_slice(BASE64.encode(bytes).as_bytes()),
-        Shape::Hex => line.extend(bytes.iter().flat_map(|b| [b >> 4, b & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)])),
+        Shape::Hex => line
+            .extend(bytes.iter().flat_map(|b| [b >> 4, b & 15]).map(|digit| b"0123456789abcdef"[usize::from(digit)])),
         Shape::Plain | Shape::Json | Shape::Rfc3339 if is_terminal => line.extend_from_slice(visible(bytes).as_bytes()),
         Shape::Plain | Shape::Json | Shape::Rfc3339 => line.extend_from_slice(bytes),
     }
@@ -247,10 +259,13 @@ fn put_row(line: &mut Vec<u8>, record: &Record, width: Option<usize>) -> std::io
     let value = match &record.value {
         Value::Tombstone => "(tombstone)".to_owned(),
         Value::Json(json) => visible_json(&object::one_line(json.get())).replace('\t', " "),
-        Value::Bytes(bytes) if std::str::from_utf8(bytes).is_err() => format!("base64 {}", BASE64.encode(&bytes[..bytes.len().min(4096)])),
+        Value::Bytes(bytes) if std::str::from_utf8(bytes).is_err() => {
+            format!("base64 {}", BASE64.encode(&bytes[..bytes.len().min(4096)]))
+        }
         Value::Text(_) | Value::Bytes(_) => visible(record.value.as_bytes().unwrap_or_default()),
     };
-    let mut row = columns.put(&shown(record.timestamp), &record.partition.to_string(), &record.offset.to_string(), &key) + &value;
+    let mut row =
+        columns.put(&shown(record.timestamp), &record.partition.to_string(), &record.offset.to_string(), &key) + &value;
     if width.is_none() && !record.headers.is_empty() {
         row.push_str("   ");
         row.push_str(&visible(&plain_headers(&record.headers)));
@@ -267,7 +282,8 @@ mod tests {
     use super::*;
 
     fn record(value: Value) -> Record {
-        let header = |name: &str, value: Option<&'static str>| Header { name: name.to_owned(), value: value.map(Into::into) };
+        let header =
+            |name: &str, value: Option<&'static str>| Header { name: name.to_owned(), value: value.map(Into::into) };
         Record {
             partition: 1,
             offset: 42,
@@ -307,7 +323,10 @@ mod tests {
             br#"1763709600123 2025-11-21T07:20:00.123Z 3 3 a=1,b [{"name":"a","value":"1"},{"name":"b"}]"#
         );
         assert_eq!(by("%k{hex} %k{base64} %k{json} %v{hex}", false, text()), br#"6b1bff axv/ "axv/" 76c29b"#);
-        assert_eq!(by("%v{json} %V", false, record(json("{\n1e400}".replace("{\n", "[\n").replace('}', "]").as_str()))), b"[ 1e400] 8");
+        assert_eq!(
+            by("%v{json} %V", false, record(json("{\n1e400}".replace("{\n", "[\n").replace('}', "]").as_str()))),
+            b"[ 1e400] 8"
+        );
         let mut nothing = record(Value::Tombstone);
         nothing.key = None;
         assert_eq!(by("[%k][%v] %K %V %k{json} %v{json}", false, nothing), b"[][] -1 -1 null null");
@@ -335,15 +354,26 @@ mod tests {
     /// YAML keeps all digits.
     #[test]
     fn yaml() {
-        let text = String::from_utf8(printed(RecordFormat::Yaml, false, &[record(json("{\t\"n\":1234567890123456789012345}"))])).unwrap();
+        let text = String::from_utf8(printed(
+            RecordFormat::Yaml,
+            false,
+            &[record(json("{\t\"n\":1234567890123456789012345}"))],
+        ))
+        .unwrap();
         assert!(text.starts_with("- partition: 1\n  offset: 42\n  timestamp: 1763709600123\n  key_base64: \"axv/\"\n  value: { \"n\":1234567890123456789012345}\n  headers: ["), "{text}");
     }
 
     /// A row takes one line, fits the width, and has no control characters.
     #[test]
     fn rows() {
-        let rows =
-            |width| String::from_utf8(printed(RecordFormat::Rows { width }, true, &[record(Value::Text("a\nb\x1b".repeat(50)))])).unwrap();
+        let rows = |width| {
+            String::from_utf8(printed(
+                RecordFormat::Rows { width },
+                true,
+                &[record(Value::Text("a\nb\x1b".repeat(50)))],
+            ))
+            .unwrap()
+        };
         let narrow = rows(Some(90));
         assert_eq!(narrow.lines().map(|l| l.chars().count()).collect::<Vec<_>>(), [52, 90], "{narrow}");
         assert!(narrow.ends_with("…\n") && !narrow.contains('\x1b'), "{narrow}");
@@ -354,7 +384,9 @@ mod tests {
     #[test]
     fn narrow_terminals() {
         let head = |width| {
-            let text = String::from_utf8(printed(RecordFormat::Rows { width }, true, &[record(Value::Text("v".repeat(500)))])).unwrap();
+            let text =
+                String::from_utf8(printed(RecordFormat::Rows { width }, true, &[record(Value::Text("v".repeat(500)))]))
+                    .unwrap();
             let value = text.lines().nth(1).unwrap().chars().filter(|c| matches!(c, 'v' | '…')).count();
             (text.lines().next().unwrap().split_whitespace().collect::<Vec<_>>().join(" "), value)
         };

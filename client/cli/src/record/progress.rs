@@ -26,7 +26,8 @@ impl Progress {
             Some(length) => (Some(length), "{wide_bar} {percent:>3} %  {binary_bytes_per_sec}  {msg}"),
             None => (None, "{spinner} {binary_bytes}  {binary_bytes_per_sec}  {msg}"),
         };
-        let bar = ProgressBar::with_draw_target(length, ProgressDrawTarget::term_like_with_hz(Box::new(Narrow), REDRAWS));
+        let bar =
+            ProgressBar::with_draw_target(length, ProgressDrawTarget::term_like_with_hz(Box::new(Narrow), REDRAWS));
         if let Ok(style) = ProgressStyle::with_template(template) {
             bar.set_style(style);
         }
@@ -58,8 +59,8 @@ impl Progress {
     }
 }
 
-/// Standard error with a smaller width. The terminal writes `^C` behind the bar; without free columns it would wrap to the next line, and
-/// the bar would not be removed completely.
+/// Standard error with a smaller width. The terminal writes `^C` behind the bar; without free columns it would wrap to
+/// the next line, and the bar would not be removed completely.
 #[derive(Debug)]
 struct Narrow;
 

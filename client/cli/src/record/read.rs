@@ -1,14 +1,16 @@
 //! Reads records of several partitions with the client's consumer, and filters them.
 //!
-//! Without `--follow`, partitions are read one after the other, so the output is always the same. With it, records come as they arrive, and
-//! the reader waits for a server that does not answer.
+//! Without `--follow`, partitions are read one after the other, so the output is always the same. With it, records come
+//! as they arrive, and the reader waits for a server that does not answer.
 
 use std::collections::HashMap;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::stream::{StreamExt, TryStreamExt, iter};
-use tidegate_client::{Client, ConsumedBatch, Consumer, Error, OffsetQuery, Record, StartPosition, TopicDescription, Until};
+use tidegate_client::{
+    Client, ConsumedBatch, Consumer, Error, OffsetQuery, Record, StartPosition, TopicDescription, Until,
+};
 
 use super::span::{Known, Range, Span};
 use crate::failure::Failure;
@@ -76,7 +78,12 @@ impl Reader {
     ///
     /// # Errors
     /// Those of the first requests.
-    pub(crate) async fn open(client: &Client, topic: &str, spans: &[Span], options: ReadOptions) -> Result<Self, Error> {
+    pub(crate) async fn open(
+        client: &Client,
+        topic: &str,
+        spans: &[Span],
+        options: ReadOptions,
+    ) -> Result<Self, Error> {
         let is_few = options.limit.is_some_and(|limit| limit <= FEW);
         let mut builder = client
             .consumer()
@@ -160,19 +167,28 @@ pub(crate) fn require_partitions(topic: &TopicDescription, partitions: &[u32]) -
 /// Returns the offsets of the selected partitions, or of all.
 ///
 /// # Errors
-/// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader; errors of the requests.
-pub(crate) async fn known(client: &Client, topic: &TopicDescription, partitions: &[u32], output: &Output) -> Result<Vec<Known>, Failure> {
+/// [`Failure::NotFound`] for a missing partition, [`Failure::TooLate`] for one without a leader; errors of the
+/// requests.
+pub(crate) async fn known(
+    client: &Client,
+    topic: &TopicDescription,
+    partitions: &[u32],
+    output: &Output,
+) -> Result<Vec<Known>, Failure> {
     require_partitions(topic, partitions)?;
 
     let mut known = Vec::new();
     for described in topic.partitions.iter().filter(|p| partitions.is_empty() || partitions.contains(&p.partition)) {
         let partition = described.partition;
-        let offline = || Failure::TooLate(format!("partition {partition} has no leader now, so its offsets are not known"));
+        let offline =
+            || Failure::TooLate(format!("partition {partition} has no leader now, so its offsets are not known"));
         let earliest = described.earliest_offset.ok_or_else(offline)?;
         let latest = if let Some(latest) = described.latest_offset {
             latest
         } else {
-            output.note(&format!("partition {partition} has too few replicas: its last records may be missing until they return"));
+            output.note(&format!(
+                "partition {partition} has too few replicas: its last records may be missing until they return"
+            ));
             client.offsets(&topic.name, partition, None).await?.latest_offset
         };
         known.push(Known { partition, earliest, latest });
@@ -183,8 +199,15 @@ pub(crate) async fn known(client: &Client, topic: &TopicDescription, partitions:
 /// Returns the range of each partition. Looks up the offsets of times.
 ///
 /// # Errors
-/// [`Failure::Usage`] if the range ends before it begins, [`Failure::Local`] if no partition has records in it; errors of the requests.
-pub(crate) async fn spans(client: &Client, topic: &str, known: &[Known], range: &Range, now: i64) -> Result<Vec<Span>, Failure> {
+/// [`Failure::Usage`] if the range ends before it begins, [`Failure::Local`] if no partition has records in it; errors
+/// of the requests.
+pub(crate) async fn spans(
+    client: &Client,
+    topic: &str,
+    known: &[Known],
+    range: &Range,
+    now: i64,
+) -> Result<Vec<Span>, Failure> {
     range.check(now).map_err(Failure::Usage)?;
     let one = |known: Known| async move {
         let mut found = HashMap::new();
@@ -197,11 +220,14 @@ pub(crate) async fn spans(client: &Client, topic: &str, known: &[Known], range: 
     };
     let spans: Vec<Span> = iter(known.iter().copied()).map(one).buffered(CONCURRENT_REQUESTS).try_collect().await?;
     if !range.follow && !spans.is_empty() && spans.iter().zip(known).all(|(span, known)| span.next > known.latest) {
-        let ends: Vec<_> = known.iter().take(8).map(|k| format!("partition {} ends at {}", k.partition, k.latest)).collect();
+        let ends: Vec<_> =
+            known.iter().take(8).map(|k| format!("partition {} ends at {}", k.partition, k.latest)).collect();
         return Err(Failure::Local(format!("--from {} is beyond the end: {}", range.from, ends.join(", "))));
     }
-    if let Some((span, end)) =
-        spans.iter().find_map(|span| Some((span, span.end.filter(|end| *end < span.next)?))).filter(|_| range.is_backwards(&spans))
+    if let Some((span, end)) = spans
+        .iter()
+        .find_map(|span| Some((span, span.end.filter(|end| *end < span.next)?)))
+        .filter(|_| range.is_backwards(&spans))
     {
         let until = range.until.unwrap_or(range.from);
         let from = range.from;

@@ -1,4 +1,5 @@
-//! Converts CSV rows to records with a JSON object each. Fields of rows and of JSON objects can become key, headers and timestamp.
+//! Converts CSV rows to records with a JSON object each. Fields of rows and of JSON objects can become key, headers and
+//! timestamp.
 
 use std::collections::HashMap;
 use std::io::{BufRead, Chain, Cursor};
@@ -45,7 +46,13 @@ impl ColumnMapping {
         if let Some(name) = &self.timestamp
             && let Some(text) = find(name)?.filter(|text| !text.is_empty())
         {
-            let wrong = |error| format!("the field '{}' has '{}': {error}", visible(name.as_bytes()), cut(&visible(text.as_bytes()), 40));
+            let wrong = |error| {
+                format!(
+                    "the field '{}' has '{}': {error}",
+                    visible(name.as_bytes()),
+                    cut(&visible(text.as_bytes()), 40)
+                )
+            };
             record.timestamp = Some(parse_event_time(&text).map_err(wrong)?.millis());
         }
         Ok(record)
@@ -67,23 +74,29 @@ fn plain(name: &str, content: &RawValue) -> Result<Option<String>, String> {
     let text = content.get();
     match text.as_bytes().first() {
         Some(b'"') => serde_json::from_str(text).map(Some).map_err(|error| object::reason(&error)),
-        Some(b'{' | b'[') => Err(format!("the field '{}' is an object or array, not a text or number", visible(name.as_bytes()))),
+        Some(b'{' | b'[') => {
+            Err(format!("the field '{}' is an object or array, not a text or number", visible(name.as_bytes())))
+        }
         _ if text == "null" => Ok(None),
         _ => Ok(Some(text.to_owned())),
     }
 }
 
-/// Returns the delimiter of a header row: a comma, a semicolon or a tab, as spreadsheets write them. A row with two of them is refused,
-/// because a wrong guess would store wrong fields.
+/// Returns the delimiter of a header row: a comma, a semicolon or a tab, as spreadsheets write them. A row with two of
+/// them is refused, because a wrong guess would store wrong fields.
 fn delimiter_of(head: &[u8]) -> Result<u8, InputError> {
     let outside_quotes = head.split(|byte| *byte == b'"').step_by(2).flatten();
-    let has = outside_quotes
-        .fold([false; 3], |[comma, semicolon, tab], byte| [comma || *byte == b',', semicolon || *byte == b';', tab || *byte == b'\t']);
+    let has = outside_quotes.fold([false; 3], |[comma, semicolon, tab], byte| {
+        [comma || *byte == b',', semicolon || *byte == b';', tab || *byte == b'\t']
+    });
     match has {
         [_, false, false] => Ok(b','),
         [false, true, false] => Ok(b';'),
         [false, false, true] => Ok(b'\t'),
-        _ => Err(InputError::new(1, "the header row has several of comma, semicolon and tab: name the separator with --delimiter")),
+        _ => Err(InputError::new(
+            1,
+            "the header row has several of comma, semicolon and tab: name the separator with --delimiter",
+        )),
     }
 }
 
@@ -99,9 +112,11 @@ pub(crate) struct Rows<R> {
 }
 
 impl<R: BufRead> Rows<R> {
-    /// Reads the header line of `input`. With `infer`, numbers, `true` and `false` become JSON values; otherwise every field is a string.
+    /// Reads the header line of `input`. With `infer`, numbers, `true` and `false` become JSON values; otherwise every
+    /// field is a string.
     ///
-    /// Spreadsheets write empty fields behind the last column. Columns without a name at the end of the header line are not read.
+    /// Spreadsheets write empty fields behind the last column. Columns without a name at the end of the header line are
+    /// not read.
     pub(crate) fn new(
         input: R,
         delimiter: Option<u8>,
@@ -135,7 +150,8 @@ impl<R: BufRead> Rows<R> {
         }
         for wanted in mapping.key.iter().chain(&mapping.headers).chain(&mapping.timestamp) {
             if !indexes.contains_key(wanted) {
-                let mut known: Vec<_> = head.iter().take(COLUMNS_LISTED).map(|known| visible(known.as_bytes())).collect();
+                let mut known: Vec<_> =
+                    head.iter().take(COLUMNS_LISTED).map(|known| visible(known.as_bytes())).collect();
                 if head.len() > COLUMNS_LISTED {
                     known.push(format!("{} more", head.len() - COLUMNS_LISTED));
                 }
@@ -148,7 +164,11 @@ impl<R: BufRead> Rows<R> {
     }
 
     /// Returns the next row that begins at `from_line` or later, and its line; `None` after the last.
-    pub(crate) fn next(&mut self, mapping: &ColumnMapping, from_line: u64) -> Result<Option<(u64, NewRecord)>, InputError> {
+    pub(crate) fn next(
+        &mut self,
+        mapping: &ColumnMapping,
+        from_line: u64,
+    ) -> Result<Option<(u64, NewRecord)>, InputError> {
         let line = loop {
             self.reader.get_mut().begin_row();
             let before = self.reader.position().line();
@@ -175,12 +195,21 @@ impl<R: BufRead> Rows<R> {
         let columns = self.columns.len();
         if length < columns || self.row.iter().skip(columns).any(|field| !field.is_empty()) {
             let fields = if length == 1 { "field" } else { "fields" };
-            return Err(InputError::new(line, format!("this row has {length} {fields}, but the header row has {columns}")));
+            return Err(InputError::new(
+                line,
+                format!("this row has {length} {fields}, but the header row has {columns}"),
+            ));
         }
-        let json = RawValue::from_string(self.object()).map_err(|error| InputError::new(line, object::reason(&error)))?;
+        let json =
+            RawValue::from_string(self.object()).map_err(|error| InputError::new(line, object::reason(&error)))?;
         let field = |name: &str| {
             // CSV cannot tell an empty field from a missing one.
-            Ok(self.indexes.get(name).and_then(|place| self.row.get(*place)).filter(|text| !text.is_empty()).map(str::to_owned))
+            Ok(self
+                .indexes
+                .get(name)
+                .and_then(|place| self.row.get(*place))
+                .filter(|text| !text.is_empty())
+                .map(str::to_owned))
         };
         let record = mapping.record(Value::Json(json), field).map_err(|reason| InputError::new(line, reason))?;
         Ok(Some((line, record)))
@@ -274,12 +303,21 @@ mod tests {
         let record = from_json(json, &mapping("id", "unit", "at")).unwrap();
         assert_eq!(record.key.as_deref(), Some(&b"1234567890123456789012345"[..]));
         assert_eq!((record.timestamp, record.value.as_bytes()), (Some(5000), Some(&json[..])));
-        for (json, key) in
-            [(r#"{"id":null}"#, None), ("{}", None), ("7", None), (r#"{"id":true}"#, Some("true")), (r#"{"id":""}"#, Some(""))]
-        {
-            assert_eq!(from_json(json.as_bytes(), &mapping("id", "", "")).unwrap().key.as_deref(), key.map(str::as_bytes), "{json}");
+        for (json, key) in [
+            (r#"{"id":null}"#, None),
+            ("{}", None),
+            ("7", None),
+            (r#"{"id":true}"#, Some("true")),
+            (r#"{"id":""}"#, Some("")),
+        ] {
+            assert_eq!(
+                from_json(json.as_bytes(), &mapping("id", "", "")).unwrap().key.as_deref(),
+                key.map(str::as_bytes),
+                "{json}"
+            );
         }
-        let nested = from_json(br#"{"user":{"id":"a"},"log":{"s":1766473200.5}}"#, &mapping("/user/id", "", "/log/s")).unwrap();
+        let nested =
+            from_json(br#"{"user":{"id":"a"},"log":{"s":1766473200.5}}"#, &mapping("/user/id", "", "/log/s")).unwrap();
         assert_eq!((nested.key.as_deref(), nested.timestamp), (Some(&b"a"[..]), Some(1_766_473_200_500)));
         for (json, help) in [(r#"{"id":[]}"#, "not a text or number"), ("{", "EOF")] {
             let error = from_json(json.as_bytes(), &mapping("id", "", "")).unwrap_err();
@@ -291,7 +329,9 @@ mod tests {
     /// Spreadsheets end lines with delimiters, and use other delimiters in some countries.
     #[test]
     fn spreadsheets() {
-        for input in ["a,b,\n1,2,\n", "a,b\n1,2,,\n", "a,b,,\n1,2\n", "a;b;\r\n1;2;\r\n", "a\tb\n1\t2", "\"a\";b\n1;2\n"] {
+        for input in
+            ["a,b,\n1,2,\n", "a,b\n1,2,,\n", "a,b,,\n1,2\n", "a;b;\r\n1;2;\r\n", "a\tb\n1\t2", "\"a\";b\n1;2\n"]
+        {
             let found = rows(input, false, &ColumnMapping::default()).unwrap();
             assert_eq!((found.len(), value(&found[0].1)), (1, r#"{"a":"1","b":"2"}"#), "{input}");
         }
@@ -304,9 +344,13 @@ mod tests {
     /// Quotes are valid at the end of the input, doubled, and within a field.
     #[test]
     fn valid_quotes() {
-        for (input, wanted) in
-            [("a\n\"x\"", "x"), ("a\n\"x\"\"\"", "x\""), ("a\nx\"y\n", "x\"y"), ("a\n\"x\"y\n", "xy"), ("a\n\"x\n\"\n", "x\n")]
-        {
+        for (input, wanted) in [
+            ("a\n\"x\"", "x"),
+            ("a\n\"x\"\"\"", "x\""),
+            ("a\nx\"y\n", "x\"y"),
+            ("a\n\"x\"y\n", "xy"),
+            ("a\n\"x\n\"\n", "x\n"),
+        ] {
             let found = rows(input, false, &ColumnMapping::default()).unwrap();
             assert_eq!(value(&found[0].1), serde_json::json!({ "a": wanted }).to_string(), "{input}");
         }
@@ -319,7 +363,9 @@ mod tests {
         let row = ",".repeat(100_000);
         let input = format!("{head}last\n{row}x\n");
         // A busy machine does not change the thread's processor time.
-        let used = || std::time::Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)).unwrap();
+        let used = || {
+            std::time::Duration::try_from(rustix::time::clock_gettime(rustix::time::ClockId::ThreadCPUTime)).unwrap()
+        };
         let before = used();
         let mapping = mapping("last", "", "");
         let mut rows = Rows::new(input.as_bytes(), None, false, &mapping, 1 << 20).unwrap();
@@ -353,6 +399,9 @@ mod tests {
             assert!(error.line == line && error.reason.contains(help), "{input:.20}: {error:?}");
         }
         let mut not_utf8 = Rows::new(&b"a,b\nx,\xff\n"[..], None, false, &ColumnMapping::default(), 100).unwrap();
-        assert_eq!(not_utf8.next(&ColumnMapping::default(), 1).unwrap_err(), InputError::new(2, "the field 2 is not UTF-8"));
+        assert_eq!(
+            not_utf8.next(&ColumnMapping::default(), 1).unwrap_err(),
+            InputError::new(2, "the field 2 is not UTF-8")
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! Reads records with a [`Template`]: `%k\t%v\n` is a key, a tab, a value and a line feed.
 //!
-//! The text between two fields ends the first one at its first occurrence. The text behind the last field ends the record. A record with
-//! missing fields is an error; its last field does not continue in the next record.
+//! The text between two fields ends the first one at its first occurrence. The text behind the last field ends the
+//! record. A record with missing fields is an error; its last field does not continue in the next record.
 
 use std::io::BufRead;
 
@@ -54,7 +54,10 @@ impl Scan {
                     return Err(format!("in the format, character {at}: two fields need a separator between them"));
                 }
                 (Piece::Field { field, shape, at }, _) => {
-                    if !matches!(field, Field::Key | Field::Value | Field::Headers | Field::Timestamp | Field::Partition) {
+                    if !matches!(
+                        field,
+                        Field::Key | Field::Value | Field::Headers | Field::Timestamp | Field::Partition
+                    ) {
                         return Err(format!(
                             "in the format, character {at}: input has %k key, %v value, %h headers, %T timestamp and %p partition only"
                         ));
@@ -68,7 +71,9 @@ impl Scan {
         }
         match parts.last() {
             None => Err("the format has no field; input has at least %k or %v".to_owned()),
-            Some(last) if last.after.is_empty() => Err("the format must end with the separator of records: add \\n".to_owned()),
+            Some(last) if last.after.is_empty() => {
+                Err("the format must end with the separator of records: add \\n".to_owned())
+            }
             Some(_) if !parts.iter().any(|part| matches!(part.field, Field::Key | Field::Value)) => {
                 Err("the format has neither %k nor %v".to_owned())
             }
@@ -82,7 +87,11 @@ impl Scan {
     }
 
     /// Returns the next record; `None` at the end. `piece` is a reusable buffer.
-    pub(crate) fn next(&self, input: &mut Splitter<impl BufRead>, piece: &mut Vec<u8>) -> Result<Option<NewRecord>, InputError> {
+    pub(crate) fn next(
+        &self,
+        input: &mut Splitter<impl BufRead>,
+        piece: &mut Vec<u8>,
+    ) -> Result<Option<NewRecord>, InputError> {
         let line = input.line();
         let refuse = |reason: String| InputError::new(line, reason);
         if !self.before.is_empty() {
@@ -114,7 +123,11 @@ impl Scan {
                 // The last line of a file often has no line feed.
                 Ended::Delimiter | Ended::InputEnd if is_last || ended == Ended::Delimiter => {}
                 Ended::Delimiter | Ended::Other | Ended::InputEnd => {
-                    return Err(refuse(format!("'{}' is missing after the {}", visible(&part.after), name(part.field))));
+                    return Err(refuse(format!(
+                        "'{}' is missing after the {}",
+                        visible(&part.after),
+                        name(part.field)
+                    )));
                 }
             }
             if ended == Ended::Delimiter && part.after.starts_with(b"\n") {
@@ -151,10 +164,14 @@ fn set(record: &mut NewRecord, part: &Part, piece: &[u8]) -> Result<(), String> 
         (Field::Headers, _) => record.headers = plain_headers(text()?),
         (Field::Timestamp, Shape::Rfc3339) => record.timestamp = Some(parse_time(text()?)?),
         (Field::Timestamp, _) => {
-            let millis = text()?.parse().map_err(|_| format!("'{}' is not a number of milliseconds since 1970", visible(piece)))?;
+            let millis = text()?
+                .parse()
+                .map_err(|_| format!("'{}' is not a number of milliseconds since 1970", visible(piece)))?;
             record.timestamp = Some(object::checked_timestamp(millis)?);
         }
-        (Field::Partition, _) => record.partition = Some(text()?.parse().map_err(|_| format!("'{}' is not a partition", visible(piece)))?),
+        (Field::Partition, _) => {
+            record.partition = Some(text()?.parse().map_err(|_| format!("'{}' is not a partition", visible(piece)))?)
+        }
         (Field::Topic | Field::Offset | Field::KeyLength | Field::ValueLength, _) => {}
     }
     Ok(())
@@ -166,7 +183,8 @@ fn decode(piece: &[u8], shape: Shape) -> Result<Vec<u8>, String> {
         Shape::Hex => {
             let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
             let (pairs, rest) = piece.as_chunks::<2>();
-            let bytes: Option<Vec<u8>> = pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect();
+            let bytes: Option<Vec<u8>> =
+                pairs.iter().map(|[high, low]| Some(digit(*high)? << 4 | digit(*low)?)).collect();
             bytes.filter(|_| rest.is_empty()).ok_or_else(|| "it must be pairs of hexadecimal digits".to_owned())
         }
         Shape::Plain | Shape::Json | Shape::Rfc3339 => Ok(piece.to_vec()),
@@ -205,15 +223,22 @@ mod tests {
     fn fields() {
         let plain = NewRecord::text("v:1").key("k").timestamp(7);
         assert_eq!(read(r"%T %k:%v\n", "7 k:v:1\n7 k:v:1").unwrap(), [plain.clone(), plain]);
-        assert_eq!(read(r"%k\n%v\n", "a\nb\nc\nd\n").unwrap(), [NewRecord::text("b").key("a"), NewRecord::text("d").key("c")]);
+        assert_eq!(
+            read(r"%k\n%v\n", "a\nb\nc\nd\n").unwrap(),
+            [NewRecord::text("b").key("a"), NewRecord::text("d").key("c")]
+        );
         assert_eq!(read(r"<%v>", "<a\nb><c>").unwrap(), [NewRecord::text("a\nb"), NewRecord::text("c")]);
         assert_eq!(read(r"%v\0", "a\n\0\0").unwrap(), [NewRecord::text("a\n"), NewRecord::text("")]);
         let mut wanted = NewRecord::bytes(vec![0xff, 0]).key(vec![0xfe]).header("a", "1");
         wanted.headers.push(Header { name: "b".to_owned(), value: None });
         wanted.partition = Some(2);
         assert_eq!(read(r"%p %k{hex} %h %v{base64}\n", "2 fe a=1,b /wA=\n").unwrap(), [wanted]);
-        let json = read(r"%k{json} %h{json} %T{rfc3339} %v{json}\n", "null [] 1970-01-01T00:00:01Z { \"a\":1e400 }\n").unwrap();
-        assert_eq!((json[0].key.clone(), json[0].timestamp, json[0].value.as_bytes()), (None, Some(1000), Some(&b"{ \"a\":1e400 }"[..])));
+        let json = read(r"%k{json} %h{json} %T{rfc3339} %v{json}\n", "null [] 1970-01-01T00:00:01Z { \"a\":1e400 }\n")
+            .unwrap();
+        assert_eq!(
+            (json[0].key.clone(), json[0].timestamp, json[0].value.as_bytes()),
+            (None, Some(1000), Some(&b"{ \"a\":1e400 }"[..]))
+        );
     }
 
     /// The error for an incomplete record has its line.

@@ -1,5 +1,5 @@
-//! Writes records to standard output in the format that the flags choose. The output is buffered, and flushed before the command waits for
-//! more records.
+//! Writes records to standard output in the format that the flags choose. The output is buffered, and flushed before
+//! the command waits for more records.
 
 use std::io::{BufWriter, IsTerminal, StdoutLock, Write};
 
@@ -13,7 +13,8 @@ use crate::terminal::output::{Format, Output};
 /// The size of the output buffer.
 const BUFFER_BYTES: usize = 64 << 10;
 
-/// Chooses the output format: a template, the value of `--output`, table rows on a terminal, or otherwise one value on each line.
+/// Chooses the output format: a template, the value of `--output`, table rows on a terminal, or otherwise one value on
+/// each line.
 ///
 /// # Errors
 /// [`Failure::Usage`] for `--output name`, which records do not have.

@@ -55,7 +55,9 @@ impl Range {
             PositionArgument::End => latest,
             PositionArgument::Offset(offset) => offset,
             PositionArgument::BeforeEnd(records) => latest.saturating_sub(records).max(earliest),
-            PositionArgument::Time(_) | PositionArgument::Ago(_) => point.time(now).and_then(&offset_at).unwrap_or(latest),
+            PositionArgument::Time(_) | PositionArgument::Ago(_) => {
+                point.time(now).and_then(&offset_at).unwrap_or(latest)
+            }
         };
         let next = place(self.from);
         if next < earliest {
@@ -64,7 +66,8 @@ impl Range {
             ));
         }
         // If the time is in the future, the records' timestamps show when it is reached.
-        let end_time = self.until.and_then(|until| until.time(now)).filter(|time| self.follow && offset_at(*time).is_none());
+        let end_time =
+            self.until.and_then(|until| until.time(now)).filter(|time| self.follow && offset_at(*time).is_none());
         let end = match self.until {
             Some(_) if end_time.is_some() => None,
             Some(until) if self.follow => Some(place(until)),
@@ -85,12 +88,18 @@ impl Range {
             (PositionArgument::BeforeEnd(from), PositionArgument::BeforeEnd(until)) => until > from,
             _ => from.time(now).zip(until.time(now)).is_some_and(|(from, until)| until < from),
         };
-        if is_backwards { Err(format!("--until {until} is before --from {from}, so there is nothing to read")) } else { Ok(()) }
+        if is_backwards {
+            Err(format!("--until {until} is before --from {from}, so there is nothing to read"))
+        } else {
+            Ok(())
+        }
     }
 
     /// Whether the range ends before it begins in every partition.
     pub(crate) fn is_backwards(&self, spans: &[Span]) -> bool {
-        self.until.is_some() && !spans.is_empty() && spans.iter().all(|span| span.end.is_some_and(|end| end < span.next))
+        self.until.is_some()
+            && !spans.is_empty()
+            && spans.iter().all(|span| span.end.is_some_and(|end| end < span.next))
     }
 
     /// The times whose offsets have to be looked up.
@@ -116,9 +125,17 @@ mod tests {
     /// Each notation leads to its offset.
     #[test]
     fn positions() {
-        for (from, next) in
-            [("start", 10), ("end", 100), ("42", 42), ("-5", 95), ("-1000", 10), ("@50", 50), ("@0", 10), ("@100", 100), ("30ms", 60)]
-        {
+        for (from, next) in [
+            ("start", 10),
+            ("end", 100),
+            ("42", 42),
+            ("-5", 95),
+            ("-1000", 10),
+            ("@50", 50),
+            ("@0", 10),
+            ("@100", 100),
+            ("30ms", 60),
+        ] {
             assert_eq!(span(from, None, false), Ok((next, Some(100), None)), "{from}");
             assert_eq!(span(from, None, true), Ok((next, None, None)), "{from}");
         }
@@ -128,7 +145,11 @@ mod tests {
     /// A range that ends before it begins is found. An empty range is valid.
     #[test]
     fn backwards() {
-        let range = |from: &str, until: &str| Range { from: from.parse().unwrap(), until: Some(until.parse().unwrap()), follow: false };
+        let range = |from: &str, until: &str| Range {
+            from: from.parse().unwrap(),
+            until: Some(until.parse().unwrap()),
+            follow: false,
+        };
         for (from, until) in [("50", "20"), ("-5", "-10"), ("@50", "@20"), ("10ms", "30ms"), ("@80", "30ms")] {
             let reason = range(from, until).check(90).unwrap_err();
             assert!(reason.contains(&format!("--until {} is before", range(from, until).until.unwrap())), "{reason}");

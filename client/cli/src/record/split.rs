@@ -48,8 +48,14 @@ impl<R: BufRead> Splitter<R> {
         self.line_feeds + 1
     }
 
-    /// Reads into `piece`, which is emptied first, up to the first `delimiter` or `other`. The piece does not include it.
-    pub(crate) fn piece(&mut self, delimiter: &[u8], other: Option<&[u8]>, piece: &mut Vec<u8>) -> Result<Ended, InputError> {
+    /// Reads into `piece`, which is emptied first, up to the first `delimiter` or `other`. The piece does not include
+    /// it.
+    pub(crate) fn piece(
+        &mut self,
+        delimiter: &[u8],
+        other: Option<&[u8]>,
+        piece: &mut Vec<u8>,
+    ) -> Result<Ended, InputError> {
         let line = self.line();
         piece.clear();
         let (Some(last), other_last) = (delimiter.last().copied(), other.and_then(<[u8]>::last).copied()) else {
@@ -115,7 +121,9 @@ impl<R: BufRead> Splitter<R> {
 
 /// The message for a piece that is too long.
 pub(crate) fn too_long(bytes_max: usize) -> String {
-    format!("it is longer than {bytes_max} bytes, the most that a record of this topic may have (its config max.message.bytes)")
+    format!(
+        "it is longer than {bytes_max} bytes, the most that a record of this topic may have (its config max.message.bytes)"
+    )
 }
 
 /// Returns buffered bytes, or waits for some; empty at the end.
@@ -166,7 +174,8 @@ pub(crate) fn each_line(
 /// The whole input again, after its beginning was read.
 type Rewound<R> = Chain<Cursor<Vec<u8>>, R>;
 
-/// Returns the first line that is not blank, with its line feed and the lines before it, and the whole input. A longer line is cut off.
+/// Returns the first line that is not blank, with its line feed and the lines before it, and the whole input. A longer
+/// line is cut off.
 pub(crate) fn first_line<R: BufRead>(mut input: R, bytes_max: usize) -> Result<(Vec<u8>, Rewound<R>), InputError> {
     let mut line = Vec::new();
     while line.len() <= bytes_max && (!line.ends_with(b"\n") || line.trim_ascii().is_empty()) {
@@ -189,7 +198,12 @@ mod tests {
 
     use super::*;
 
-    fn pieces(input: &[u8], buffer: usize, delimiter: &[u8], bytes_max: usize) -> Result<Vec<(u64, Vec<u8>, Ended)>, InputError> {
+    fn pieces(
+        input: &[u8],
+        buffer: usize,
+        delimiter: &[u8],
+        bytes_max: usize,
+    ) -> Result<Vec<(u64, Vec<u8>, Ended)>, InputError> {
         let mut splitter = Splitter::new(BufReader::with_capacity(buffer, input), bytes_max);
         let mut pieces = Vec::new();
         let mut piece = Vec::new();
@@ -212,7 +226,10 @@ mod tests {
             assert_eq!(error.line, 2, "{error:?}");
             assert_eq!(pieces(b"123\n12345", buffer, b"\n", 4).unwrap_err().line, 2);
         }
-        assert!(Splitter::new(&b"12345"[..], 4).piece(b"", None, &mut Vec::new()).is_err(), "the whole input is a piece, too");
+        assert!(
+            Splitter::new(&b"12345"[..], 4).piece(b"", None, &mut Vec::new()).is_err(),
+            "the whole input is a piece, too"
+        );
     }
 
     /// A line without an end does not fill the memory.
@@ -229,7 +246,10 @@ mod tests {
     fn first_delimiter() {
         let mut splitter = Splitter::new(&b"a\nb::c\nd"[..], 100);
         let mut piece = Vec::new();
-        assert_eq!((splitter.piece(b"::", Some(b"\n"), &mut piece).unwrap(), piece.as_slice()), (Ended::Other, &b"a"[..]));
+        assert_eq!(
+            (splitter.piece(b"::", Some(b"\n"), &mut piece).unwrap(), piece.as_slice()),
+            (Ended::Other, &b"a"[..])
+        );
         assert_eq!(
             (splitter.line(), splitter.piece(b"::", Some(b"\n"), &mut piece).unwrap(), piece.as_slice()),
             (2, Ended::Delimiter, &b"b"[..])
@@ -250,7 +270,9 @@ mod tests {
                 Err(std::io::Error::other("the cable is out"))
             }
         }
-        let error = Splitter::new(BufReader::new((&b"a\nb"[..]).chain(Broken)), 100).piece(b"!", None, &mut Vec::new()).unwrap_err();
+        let error = Splitter::new(BufReader::new((&b"a\nb"[..]).chain(Broken)), 100)
+            .piece(b"!", None, &mut Vec::new())
+            .unwrap_err();
         assert!(error.reason.contains("the cable is out"), "{error:?}");
     }
 

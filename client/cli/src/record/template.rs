@@ -115,7 +115,11 @@ impl FromStr for Template {
                 other => parser.literal(other.encode_utf8(&mut [0; 4]).as_bytes()),
             }
         }
-        if parser.pieces.is_empty() { Err("the format is empty".to_owned()) } else { Ok(Self { pieces: parser.pieces }) }
+        if parser.pieces.is_empty() {
+            Err("the format is empty".to_owned())
+        } else {
+            Ok(Self { pieces: parser.pieces })
+        }
     }
 }
 
@@ -196,7 +200,9 @@ impl Parser<'_> {
             Some('\\') => b'\\',
             Some('x') => {
                 let digits: Option<String> = self.characters.get(self.at..self.at + 2).map(|two| two.iter().collect());
-                let byte = digits.filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit())).and_then(|d| u8::from_str_radix(&d, 16).ok());
+                let byte = digits
+                    .filter(|d| d.bytes().all(|b| b.is_ascii_hexdigit()))
+                    .and_then(|d| u8::from_str_radix(&d, 16).ok());
                 self.at += 2;
                 byte.ok_or_else(|| self.refuse(place, "'\\x' is followed by two hexadecimal digits, as in \\x1f"))?
             }
@@ -238,7 +244,11 @@ mod tests {
                 literal(b"\n\x1f\0%{}\\"),
             ]
         );
-        assert_eq!("%s".parse::<Template>().unwrap().pieces(), "%v".parse::<Template>().unwrap().pieces(), "kcat's letter");
+        assert_eq!(
+            "%s".parse::<Template>().unwrap().pieces(),
+            "%v".parse::<Template>().unwrap().pieces(),
+            "kcat's letter"
+        );
     }
 
     /// Errors have a position and say what is valid.

@@ -1,4 +1,5 @@
-//! The encoding of text: skips a byte order mark, and converts UTF-16, in which some programs on Windows write, to UTF-8.
+//! The encoding of text: skips a byte order mark, and converts UTF-16, in which some programs on Windows write, to
+//! UTF-8.
 
 use std::io::{BufRead, BufReader, Chain, Error, ErrorKind, Read};
 
@@ -20,7 +21,8 @@ pub(super) enum Text<R> {
 /// Reads the byte order mark, if there is one.
 pub(super) fn text_of<R: BufRead>(mut input: R) -> Result<Text<R>, InputError> {
     let first = fill(&mut input, 1)?.first().copied();
-    let mark = [UTF_8, UTF_16_LE, UTF_16_BE].into_iter().find(|mark| mark.first().copied() == first).unwrap_or_default();
+    let mark =
+        [UTF_8, UTF_16_LE, UTF_16_BE].into_iter().find(|mark| mark.first().copied() == first).unwrap_or_default();
     let mut seen = 0;
     // Reads one byte at a time, because a buffer can end within the mark.
     while seen < mark.len() && fill(&mut input, 1)?.first() == mark.get(seen) {
@@ -61,8 +63,13 @@ impl<R: BufRead> Utf16<R> {
         }
         self.incomplete.extend_from_slice(buffer);
         self.input.consume(length);
-        let unit =
-            |pair: &[u8]| if self.is_big_endian { u16::from_be_bytes([pair[0], pair[1]]) } else { u16::from_le_bytes([pair[0], pair[1]]) };
+        let unit = |pair: &[u8]| {
+            if self.is_big_endian {
+                u16::from_be_bytes([pair[0], pair[1]])
+            } else {
+                u16::from_le_bytes([pair[0], pair[1]])
+            }
+        };
         let mut units: Vec<u16> = self.incomplete.chunks_exact(2).map(unit).collect();
         // The second half of the last character may still come.
         units.pop_if(|last| (0xd800..0xdc00).contains(last));

@@ -11,7 +11,8 @@ use super::array::Elements;
 use super::object::reason;
 use super::split::InputError;
 
-/// Calls `each` for each value that begins at `from_line` or later, with its line. The callee checks that the value is valid JSON.
+/// Calls `each` for each value that begins at `from_line` or later, with its line. The callee checks that the value is
+/// valid JSON.
 pub(super) fn each_value(
     input: impl BufRead,
     value_bytes_max: usize,
@@ -28,8 +29,8 @@ pub(super) fn each_value(
     Ok(())
 }
 
-/// Returns the mistake in a value whose end was not found, or `error` if its beginning is valid. A value that was cut off seems to extend
-/// over all lines behind it.
+/// Returns the mistake in a value whose end was not found, or `error` if its beginning is valid. A value that was cut
+/// off seems to extend over all lines behind it.
 fn cause(beginning: &[u8], error: InputError) -> InputError {
     match serde_json::from_slice::<IgnoredAny>(beginning) {
         Err(mistake) if !mistake.is_eof() => InputError::new(error.line, reason(&mistake)),
@@ -64,8 +65,14 @@ mod tests {
             ("[1, \"]\",\n{\"a\":[]}]\n", &[(1, "1"), (1, "\"]\""), (2, "{\"a\":[]}")]),
             ("[1]\n[]\n[2]", &[(1, "1"), (3, "2")]),
             ("{}\n{\n\"a\":1\n}\n", &[(1, "{}"), (2, "{\n\"a\":1\n}")]),
-            ("0\n[10000000,20000000,30000000,40000000]", &[(1, "0"), (2, "10000000"), (2, "20000000"), (2, "30000000"), (2, "40000000")]),
-            ("\n{\n\"a\":1\n}\n{\n} 1 \"x y\"true\n", &[(2, "{\n\"a\":1\n}"), (5, "{\n}"), (6, "1"), (6, "\"x y\""), (6, "true")]),
+            (
+                "0\n[10000000,20000000,30000000,40000000]",
+                &[(1, "0"), (2, "10000000"), (2, "20000000"), (2, "30000000"), (2, "40000000")],
+            ),
+            (
+                "\n{\n\"a\":1\n}\n{\n} 1 \"x y\"true\n",
+                &[(2, "{\n\"a\":1\n}"), (5, "{\n}"), (6, "1"), (6, "\"x y\""), (6, "true")],
+            ),
             (
                 "{\"a\":1}{\"a\":2}{\"a\":3}{\"a\":4}{\"a\":5}",
                 &[(1, "{\"a\":1}"), (1, "{\"a\":2}"), (1, "{\"a\":3}"), (1, "{\"a\":4}"), (1, "{\"a\":5}")],

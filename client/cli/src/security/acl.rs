@@ -13,7 +13,9 @@ use crate::terminal::output::{CellColor, Field, Look, paint, styled_table};
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum AclCommand {
     /// List ACLs
-    #[command(after_help = "Examples:\n  tidegate acl list\n  tidegate acl list --principal User:anna --resource topic:orders")]
+    #[command(
+        after_help = "Examples:\n  tidegate acl list\n  tidegate acl list --principal User:anna --resource topic:orders"
+    )]
     List(ListArguments),
     /// Allow or deny operations. A denial wins over everything that allows
     #[command(
@@ -145,14 +147,22 @@ impl GrantArguments {
         let topic = pattern(&self.topic, &self.topic_prefix);
         let group = pattern(&self.group, &self.group_prefix);
         let (needed, rule) = match self.template {
-            AclTemplate::Producer | AclTemplate::BrowserTail => ((true, false), "needs --topic or --topic-prefix, and takes no group"),
+            AclTemplate::Producer | AclTemplate::BrowserTail => {
+                ((true, false), "needs --topic or --topic-prefix, and takes no group")
+            }
             AclTemplate::Consumer => ((true, true), "needs --topic or --topic-prefix, and --group or --group-prefix"),
             AclTemplate::Operator => ((false, false), "takes no topic and no group"),
         };
         if (topic.is_some(), group.is_some()) != needed {
             return Err(Failure::Usage(format!("this template {rule}")));
         }
-        Ok(vec![Grant { template: self.template, principal: self.principal.clone(), topic, group, host: self.host.clone() }])
+        Ok(vec![Grant {
+            template: self.template,
+            principal: self.principal.clone(),
+            topic,
+            group,
+            host: self.host.clone(),
+        }])
     }
 }
 
@@ -179,8 +189,16 @@ async fn list(arguments: &ListArguments, session: &Session) -> Result<(), Failur
     };
     let mut acls = session.read_client()?.list_acls(&filter).await?;
     acls.retain(|acl| resource.is_none_or(|resource| resource.pattern == acl.pattern_type));
-    let name =
-        |acl: &Acl| format!("{} {} {} {} {}", safe(&acl.principal), acl.permission, acl.operation, resource_text(acl), safe(&acl.host));
+    let name = |acl: &Acl| {
+        format!(
+            "{} {} {} {} {}",
+            safe(&acl.principal),
+            acl.permission,
+            acl.operation,
+            resource_text(acl),
+            safe(&acl.host)
+        )
+    };
     session.output.list(&acls, name, |look| table(look, &acls))
 }
 
@@ -204,7 +222,11 @@ async fn check(arguments: &CheckArguments, session: &Session) -> Result<(), Fail
     }
     let question = AclQuestion {
         principal: arguments.principal.clone(),
-        groups: arguments.member_of.iter().map(|group| format!("Group:{}", group.strip_prefix("Group:").unwrap_or(group))).collect(),
+        groups: arguments
+            .member_of
+            .iter()
+            .map(|group| format!("Group:{}", group.strip_prefix("Group:").unwrap_or(group)))
+            .collect(),
         host: arguments.host.clone(),
         operation: arguments.operation,
         resource_type: arguments.resource.kind,
@@ -212,8 +234,11 @@ async fn check(arguments: &CheckArguments, session: &Session) -> Result<(), Fail
     };
     let decision = session.read_client()?.check_acl(&question).await?;
     session.output.result(&decision, |look| {
-        let verdict =
-            if decision.allowed { paint(look.colour, CellColor::Good, "allowed") } else { paint(look.colour, CellColor::Bad, "denied") };
+        let verdict = if decision.allowed {
+            paint(look.colour, CellColor::Good, "allowed")
+        } else {
+            paint(look.colour, CellColor::Bad, "denied")
+        };
         let acls = if decision.acls.is_empty() { String::new() } else { table(look, &decision.acls) };
         format!("{verdict}: {}\n\n{acls}", safe(&decision.detail))
     })?;
@@ -224,7 +249,13 @@ pub(super) fn table(look: Look, acls: &[Acl]) -> String {
     let row = |acl: &Acl| {
         let colour = if acl.permission == Permission::Deny { CellColor::Bad } else { CellColor::Plain };
         let permission = Field::new(colour, acl.permission.to_string());
-        vec![safe(&acl.principal).into(), permission, acl.operation.to_string().into(), resource_text(acl).into(), safe(&acl.host).into()]
+        vec![
+            safe(&acl.principal).into(),
+            permission,
+            acl.operation.to_string().into(),
+            resource_text(acl).into(),
+            safe(&acl.host).into(),
+        ]
     };
     styled_table(look, &["PRINCIPAL", "PERMISSION", "OPERATION", "RESOURCE", "HOST"], acls.iter().map(row))
 }

@@ -50,8 +50,12 @@ async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Fai
     let output = &session.output;
     let (server, access) = session.destination()?;
     // An address without a scheme means `http://`, so the secret would cross the network unencrypted.
-    if !server.url.contains("://") && !["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| server.url.starts_with(host)) {
-        return Err(Failure::Usage("a login needs an address with https://, or with http:// for a network that you trust".to_owned()));
+    if !server.url.contains("://")
+        && !["localhost:", "127.0.0.1:", "[::1]:"].iter().any(|host| server.url.starts_with(host))
+    {
+        return Err(Failure::Usage(
+            "a login needs an address with https://, or with http:// for a network that you trust".to_owned(),
+        ));
     }
     let secret = match (&arguments.user, session.flags().token()) {
         (Some(_), Some(_)) => return Err(Failure::Usage("--user and --token cannot be used together".to_owned())),
@@ -66,7 +70,10 @@ async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Fai
     let client = session.client_with(&server.url, &access)?;
     let caller = session.watched(client.whoami()).await?;
     if caller.method == "none" {
-        return output.change(&json!({"principal": caller.principal}), &format!("{} needs no login; nothing was stored", server.url));
+        return output.change(
+            &json!({"principal": caller.principal}),
+            &format!("{} needs no login; nothing was stored", server.url),
+        );
     }
     let (login, expires_at) = if arguments.user.is_some() {
         let expires_in_ms = Some(arguments.expires.unwrap_or(LIFETIME_DEFAULT_MS));
@@ -84,7 +91,10 @@ async fn store_login(arguments: &Arguments, session: &Session) -> Result<(), Fai
     if let Some(end) = expires_at {
         result["expires_at"] = end.into();
     }
-    output.change(&result, &format!("logged in as {} in context {name}; the login {}", safe(&caller.principal), end_text(expires_at)))?;
+    output.change(
+        &result,
+        &format!("logged in as {} in context {name}; the login {}", safe(&caller.principal), end_text(expires_at)),
+    )?;
     if session.has_token_variable() {
         output.note("TIDEGATE_TOKEN is set, and commands use it instead of the login");
     }
@@ -102,17 +112,24 @@ pub(crate) fn logout(session: &Session) -> Result<(), Failure> {
         // The token leaves the file even if no node answers.
         contexts.write()?;
         let Some(id) = minted_id else {
-            let message = format!("logged out of context {name}; the token stays valid, because `login` has not created it");
+            let message =
+                format!("logged out of context {name}; the token stays valid, because `login` has not created it");
             return session.output.change(&json!({"context": name, "revoked": false}), &message);
         };
         match session.watched(session.client_with(&server.url, &access.with_token(&token))?.revoke_token(&id)).await {
             // A token that is refused has ended already.
-            Err(error) if error.problem().is_none_or(|problem| problem.known_code() != Some(ErrorCode::Unauthenticated)) => {
-                Err(Failure::Advised(error, format!("the login is removed, but its token is not revoked: `tidegate token revoke {id}`")))
+            Err(error)
+                if error.problem().is_none_or(|problem| problem.known_code() != Some(ErrorCode::Unauthenticated)) =>
+            {
+                Err(Failure::Advised(
+                    error,
+                    format!("the login is removed, but its token is not revoked: `tidegate token revoke {id}`"),
+                ))
             }
-            _ => session
-                .output
-                .change(&json!({"context": name, "revoked": true}), &format!("logged out of context {name}; the token is revoked")),
+            _ => session.output.change(
+                &json!({"context": name, "revoked": true}),
+                &format!("logged out of context {name}; the token is revoked"),
+            ),
         }
     })
 }
@@ -131,7 +148,10 @@ fn caller_text(caller: &Caller) -> String {
         (method, None) => safe(method),
     };
     let lines = [
-        ("principal", Some(format!("{}{}", safe(&caller.principal), if caller.super_user { " (super user)" } else { "" }))),
+        (
+            "principal",
+            Some(format!("{}{}", safe(&caller.principal), if caller.super_user { " (super user)" } else { "" })),
+        ),
         ("groups", (!caller.groups.is_empty()).then(|| listed(&caller.groups))),
         ("credential", Some(credential)),
         ("scope", caller.scope.as_ref().map(scope_text)),

@@ -18,7 +18,9 @@ pub(crate) enum ProducerCommand {
         principal: Option<String>,
     },
     /// Unbind names of a user. A running producer has to bind its name again
-    #[command(after_help = "Examples:\n  tidegate producer unbind User:shop till-7\n  tidegate producer unbind User:shop --all")]
+    #[command(
+        after_help = "Examples:\n  tidegate producer unbind User:shop till-7\n  tidegate producer unbind User:shop --all"
+    )]
     Unbind {
         /// The user; User:ANONYMOUS for names that were bound without accounts
         #[arg(value_parser = principal)]
@@ -56,6 +58,8 @@ pub(crate) fn run(command: &ProducerCommand, session: &Session) -> Result<(), Fa
 }
 
 fn table(look: Look, names: &[ProducerName]) -> String {
-    let row = |it: &ProducerName| vec![safe(&it.principal).into(), safe(&it.name).into(), Field::number(it.epoch.to_string())];
+    let row = |it: &ProducerName| {
+        vec![safe(&it.principal).into(), safe(&it.name).into(), Field::number(it.epoch.to_string())]
+    };
     styled_table(look, &["PRINCIPAL", "NAME", "EPOCH"], names.iter().map(row))
 }

@@ -59,7 +59,8 @@ impl RateArguments {
     /// `None` if no flag is given.
     pub(super) fn rate(&self) -> Option<Rate> {
         let Self { requests_per_second, bytes_in_per_second, bytes_out_per_second, in_flight } = *self;
-        Some(Rate { requests_per_second, bytes_in_per_second, bytes_out_per_second, in_flight }).filter(|rate| *rate != Rate::default())
+        Some(Rate { requests_per_second, bytes_in_per_second, bytes_out_per_second, in_flight })
+            .filter(|rate| *rate != Rate::default())
     }
 }
 
@@ -77,8 +78,10 @@ pub(crate) fn run(command: &QuotaCommand, session: &Session) -> Result<(), Failu
             }
             QuotaCommand::Set { principal, rate } => {
                 let none = || Failure::Usage("a quota needs a limit, such as --requests-per-second 100".to_owned());
-                let quota =
-                    session.client()?.set_quota(&Quota { principal: principal.clone(), rate: rate.rate().ok_or_else(none)? }).await?;
+                let quota = session
+                    .client()?
+                    .set_quota(&Quota { principal: principal.clone(), rate: rate.rate().ok_or_else(none)? })
+                    .await?;
                 output.named(principal, &quota, |look| table(look, std::slice::from_ref(&quota)))
             }
             QuotaCommand::Remove { principal } => {
@@ -106,6 +109,8 @@ fn table(look: Look, quotas: &[Quota]) -> String {
 }
 
 fn usage_table(look: Look, usage: &[Usage]) -> String {
-    let row = |it: &Usage| vec![safe(&it.principal).into(), safe(&it.pool).into(), Field::count(it.used), Field::count(it.limit)];
+    let row = |it: &Usage| {
+        vec![safe(&it.principal).into(), safe(&it.pool).into(), Field::count(it.used), Field::count(it.limit)]
+    };
     styled_table(look, &["PRINCIPAL", "POOL", "USED", "LIMIT"], usage.iter().map(row))
 }

@@ -75,16 +75,27 @@ pub(crate) struct TokenArguments {
 impl TokenArguments {
     pub(super) fn settings(&self) -> Result<NewToken, Failure> {
         let patterns = |names: &[String], prefixes: &[String]| {
-            names.iter().cloned().map(NamePattern::Name).chain(prefixes.iter().cloned().map(NamePattern::Prefix)).collect::<Vec<_>>()
+            names
+                .iter()
+                .cloned()
+                .map(NamePattern::Name)
+                .chain(prefixes.iter().cloned().map(NamePattern::Prefix))
+                .collect::<Vec<_>>()
         };
         let topics = patterns(&self.topics, &self.topic_prefixes);
         let groups = patterns(&self.groups, &self.group_prefixes);
         let scope = match (self.actions.is_empty(), topics.is_empty() && groups.is_empty() && !self.cluster) {
             (true, true) => None,
             (false, false) => Some(Scope { actions: self.actions.clone(), topics, groups, cluster: self.cluster }),
-            (true, false) => return Err(Failure::Usage("topics, groups and --cluster need --action, such as --action read".to_owned())),
+            (true, false) => {
+                return Err(Failure::Usage(
+                    "topics, groups and --cluster need --action, such as --action read".to_owned(),
+                ));
+            }
             (false, true) => {
-                return Err(Failure::Usage("--action needs --topic, --topic-prefix, --group, --group-prefix or --cluster".to_owned()));
+                return Err(Failure::Usage(
+                    "--action needs --topic, --topic-prefix, --group, --group-prefix or --cluster".to_owned(),
+                ));
             }
         };
         let can_mint = self.can_mint.then_some(true);
@@ -96,7 +107,9 @@ pub(crate) fn run(command: &TokenCommand, session: &Session) -> Result<(), Failu
     let output = &session.output;
     session.block_on(session.watched(async {
         match command {
-            TokenCommand::Create(arguments) => show_created(&session.client()?.create_token(&arguments.settings()?).await?, output),
+            TokenCommand::Create(arguments) => {
+                show_created(&session.client()?.create_token(&arguments.settings()?).await?, output)
+            }
             TokenCommand::List { principal } => {
                 let mut tokens = session.read_client()?.list_tokens(principal.as_deref()).await?;
                 tokens.sort_by_key(|token| token.created_at);

@@ -16,7 +16,9 @@ use crate::terminal::output::{Field, Look, styled_table};
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum UserCommand {
     /// Create a user. It may do nothing until an ACL allows it
-    #[command(after_help = "Examples:\n  tidegate user create billing\n  tidegate user create anna --with-password --group ops")]
+    #[command(
+        after_help = "Examples:\n  tidegate user create billing\n  tidegate user create anna --with-password --group ops"
+    )]
     Create {
         /// The user's name: 1 to 64 letters, digits, '.', '_', '@' and '-'
         user: String,
@@ -89,7 +91,9 @@ pub(crate) fn run(command: &UserCommand, session: &Session) -> Result<(), Failur
                     Err(error) => return Err(error.into()),
                 }
                 let password = if *with_password { Some(prompt::new_password().await?) } else { None };
-                let (created, _) = session.watched(client.put_user(user, &UserChange { password, groups: Some(groups.clone()) })).await?;
+                let (created, _) = session
+                    .watched(client.put_user(user, &UserChange { password, groups: Some(groups.clone()) }))
+                    .await?;
                 output.change(&created, &format!("user {user} is created"))
             }
             UserCommand::List => {
@@ -108,12 +112,16 @@ pub(crate) fn run(command: &UserCommand, session: &Session) -> Result<(), Failur
                 // A change of an unknown user would create it.
                 session.watched(client.describe_user(user)).await?;
                 let change = UserChange { password: Some(prompt::new_password().await?), groups: None };
-                output.change(&session.watched(client.put_user(user, &change)).await?.0, &format!("the password of {user} is set"))
+                output.change(
+                    &session.watched(client.put_user(user, &change)).await?.0,
+                    &format!("the password of {user} is set"),
+                )
             }
             UserCommand::Groups { user, groups, .. } => {
                 session.watched(client.describe_user(user)).await?;
-                let (changed, _) =
-                    session.watched(client.put_user(user, &UserChange { password: None, groups: Some(groups.clone()) })).await?;
+                let (changed, _) = session
+                    .watched(client.put_user(user, &UserChange { password: None, groups: Some(groups.clone()) }))
+                    .await?;
                 output.change(&changed, &format!("groups of {user}: {}", listed(&changed.groups)))
             }
             UserCommand::Key { user, settings } => {
@@ -122,7 +130,9 @@ pub(crate) fn run(command: &UserCommand, session: &Session) -> Result<(), Failur
             UserCommand::Delete { user, yes } => {
                 let found = session.watched(client.describe_user(user)).await?;
                 if !yes {
-                    let plan = format!("user {user} would be deleted with its tokens, API keys, ACLs and quota; confirm with --yes");
+                    let plan = format!(
+                        "user {user} would be deleted with its tokens, API keys, ACLs and quota; confirm with --yes"
+                    );
                     return Err(Failure::Unconfirmed(plan));
                 }
                 session.watched(client.delete_user(user)).await?;
@@ -144,7 +154,8 @@ struct Details {
 impl Details {
     async fn of(client: &Client, name: &str) -> Result<Self, Failure> {
         let user = client.describe_user(name).await?;
-        let acls = client.list_acls(&AclFilter { principal: Some(user.principal.clone()), ..AclFilter::default() }).await?;
+        let acls =
+            client.list_acls(&AclFilter { principal: Some(user.principal.clone()), ..AclFilter::default() }).await?;
         let mut tokens = client.list_tokens(Some(&user.principal)).await?;
         tokens.sort_by_key(|token| token.created_at);
         Ok(Self { user, acls, tokens })

@@ -23,8 +23,10 @@ pub(super) fn api_name<T: DeserializeOwned>(text: &str) -> Option<T> {
 }
 
 pub(super) fn operation(text: &str) -> Result<Operation, String> {
-    api_name(text)
-        .ok_or_else(|| "an operation is read, write, create, delete, alter, describe, describe_configs, alter_configs or all".to_owned())
+    api_name(text).ok_or_else(|| {
+        "an operation is read, write, create, delete, alter, describe, describe_configs, alter_configs or all"
+            .to_owned()
+    })
 }
 
 /// The resources of an ACL.
@@ -71,7 +73,11 @@ pub(super) fn scope_text(scope: &Scope) -> String {
         NamePattern::Name(name) => format!("{kind}:{}", safe(name)),
         NamePattern::Prefix(prefix) => format!("{kind}:{}*", safe(prefix)),
     };
-    let named = scope.topics.iter().map(|topic| text("topic", topic)).chain(scope.groups.iter().map(|group| text("group", group)));
+    let named = scope
+        .topics
+        .iter()
+        .map(|topic| text("topic", topic))
+        .chain(scope.groups.iter().map(|group| text("group", group)));
     let resources = named.chain(scope.cluster.then(|| "cluster".to_owned()));
     format!("{} on {}", listed(scope.actions.iter().map(Operation::to_string)), listed(resources))
 }
@@ -94,8 +100,13 @@ pub(super) fn end_text(expires_at: Option<i64>) -> String {
 
 /// Parses a lifetime, which can be in days. Returns milliseconds.
 pub(super) fn lifetime(text: &str) -> Result<u64, String> {
-    let days = text.strip_suffix('d').and_then(|days| days.parse::<u32>().ok()).map(|days| Duration::from_secs(u64::from(days) * 86_400));
-    let millis = days.or_else(|| parse_positive_duration(text).ok()).and_then(|lifetime| u64::try_from(lifetime.as_millis()).ok());
+    let days = text
+        .strip_suffix('d')
+        .and_then(|days| days.parse::<u32>().ok())
+        .map(|days| Duration::from_secs(u64::from(days) * 86_400));
+    let millis = days
+        .or_else(|| parse_positive_duration(text).ok())
+        .and_then(|lifetime| u64::try_from(lifetime.as_millis()).ok());
     millis.filter(|millis| *millis > 0).ok_or_else(|| "it must be a duration such as 10m, 12h or 30d".to_owned())
 }
 
@@ -122,7 +133,10 @@ mod tests {
     /// A wrong kind of principal does not become part of a user's name.
     #[test]
     fn principals() {
-        assert_eq!((principal("anna").unwrap(), principal("Group:a:b").unwrap()), ("User:anna".to_owned(), "Group:a:b".to_owned()));
+        assert_eq!(
+            (principal("anna").unwrap(), principal("Group:a:b").unwrap()),
+            ("User:anna".to_owned(), "Group:a:b".to_owned())
+        );
         assert!(["", "User:", "user:anna", "Role:x"].iter().all(|wrong| principal(wrong).is_err()));
     }
 

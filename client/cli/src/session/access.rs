@@ -51,7 +51,8 @@ impl Access {
             }
             access = access.with_token(&read_token(text)?);
             // A pipe can be read only once.
-            access.token_file = text.strip_prefix('@').filter(|path| *path != "-").map(PathBuf::from).filter(|path| path.is_file());
+            access.token_file =
+                text.strip_prefix('@').filter(|path| *path != "-").map(PathBuf::from).filter(|path| path.is_file());
         }
         // A context keeps the path, and commands run in other directories.
         access.ca = ca.map(std::path::absolute).transpose().map_err(|error| format!("--ca: {error}"))?;
@@ -63,7 +64,8 @@ impl Access {
         if cert.is_none() && key.is_some() {
             return Err("--cert-key needs --cert".to_owned());
         }
-        let absolute = |path: Option<&Path>| path.map(std::path::absolute).transpose().map_err(|error| format!("--cert: {error}"));
+        let absolute =
+            |path: Option<&Path>| path.map(std::path::absolute).transpose().map_err(|error| format!("--cert: {error}"));
         Ok(Self { cert: absolute(cert)?, cert_key: absolute(key)?, ..self })
     }
 
@@ -123,7 +125,8 @@ impl Access {
         self.headers.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
     }
 
-    /// Gives headers and certificates to a client. It reads a token's file again if the token is refused, or ends on a socket.
+    /// Gives headers and certificates to a client. It reads a token's file again if the token is refused, or ends on a
+    /// socket.
     ///
     /// # Errors
     /// If a file with certificates cannot be read.
@@ -143,7 +146,10 @@ impl Access {
             let argument = format!("@{}", path.display());
             builder = builder.token_source(TokenSource::new(move || {
                 // If the file has no token now, the node's refusal of the first one is the error.
-                std::future::ready(Ok(Token { secret: read_token(&argument).unwrap_or_else(|_| first.clone()), expires_in: None }))
+                std::future::ready(Ok(Token {
+                    secret: read_token(&argument).unwrap_or_else(|_| first.clone()),
+                    expires_in: None,
+                }))
             }));
         }
         Ok(builder)
@@ -165,8 +171,8 @@ fn read_token(text: &str) -> Result<Secret, String> {
     Ok(token.as_str().into())
 }
 
-/// Returns the text itself, or the lines of the file that it names as `@FILE`. Of standard input (`@-`) only the first line is read:
-/// records can follow.
+/// Returns the text itself, or the lines of the file that it names as `@FILE`. Of standard input (`@-`) only the first
+/// line is read: records can follow.
 fn lines(text: &str, flag: &str) -> Result<Vec<String>, String> {
     let Some(path) = text.strip_prefix('@') else { return Ok(vec![text.to_owned()]) };
     let refuse = |error: std::io::Error| format!("{flag}: cannot read '{path}': {error}");
@@ -211,7 +217,11 @@ mod tests {
         assert_eq!(access(&[&file("A: 1\r\n\nB: 2")], None).unwrap().header_names(), "a, b");
         let from_file = access(&[], Some(&file("abc\n"))).unwrap();
         assert_eq!((from_file.token(), from_file.token_file.is_some()), (Some("abc".into()), true));
-        assert_eq!(from_file.and(&access(&[], Some("other")).unwrap()).token_file, None, "the file's token must not replace a later one");
+        assert_eq!(
+            from_file.and(&access(&[], Some("other")).unwrap()).token_file,
+            None,
+            "the file's token must not replace a later one"
+        );
         assert!(access(&[], Some(&file("a\nb\n"))).is_err() && access(&[], Some(&file(""))).is_err());
     }
 

@@ -1,5 +1,5 @@
-//! The file that gives names to servers: `tidegate/contexts.toml` in `$XDG_CONFIG_HOME`, or in `~/.config` if that variable is not set.
-//! Only its owner may read it.
+//! The file that gives names to servers: `tidegate/contexts.toml` in `$XDG_CONFIG_HOME`, or in `~/.config` if that
+//! variable is not set. Only its owner may read it.
 //!
 //! ```toml
 //! current = "staging"
@@ -154,13 +154,15 @@ impl Contexts {
 
     /// Replaces the file. After a crash, either the old or the new content is there.
     pub(crate) fn write(&self) -> Result<(), Failure> {
-        let path =
-            path().ok_or_else(|| Failure::Local("there is no place for contexts: neither XDG_CONFIG_HOME nor HOME is set".to_owned()))?;
+        let path = path().ok_or_else(|| {
+            Failure::Local("there is no place for contexts: neither XDG_CONFIG_HOME nor HOME is set".to_owned())
+        })?;
         let text = toml::to_string(self).map_err(|error| failed(&path, error))?;
         write_file(&path, &text).map_err(|error| failed(&path, error))
     }
 
-    /// One context as JSON: `name`, `server` and `current`, and if it has them, `ca`, `cert`, `logged_in` and the names of its `headers`.
+    /// One context as JSON: `name`, `server` and `current`, and if it has them, `ca`, `cert`, `logged_in` and the names
+    /// of its `headers`.
     pub(crate) fn entry(&self, name: &str) -> Value {
         let context = self.contexts.get(name);
         let mut entry = json!({"name": name, "server": context.map(|c| &c.server), "current": self.current.as_deref() == Some(name)});
@@ -202,7 +204,8 @@ impl Contexts {
         Ok(())
     }
 
-    /// Adds a context or replaces it: a new server must not get the headers of the old one. The first context becomes the current one.
+    /// Adds a context or replaces it: a new server must not get the headers of the old one. The first context becomes
+    /// the current one.
     pub(crate) fn insert(&mut self, name: &str, Destination { server, access }: Destination) {
         self.contexts.insert(name.to_owned(), Context::new(server, access, None));
         if self.contexts.len() == 1 {
@@ -212,8 +215,12 @@ impl Contexts {
 
     /// The name of a context with the URL `server`: the current one, else one with a login, else any.
     pub(crate) fn name_of(&self, server: &str) -> Option<&str> {
-        let matching = self.contexts.iter().filter(|(_, context)| context.server.trim_end_matches('/') == server.trim_end_matches('/'));
-        let best = matching.min_by_key(|(name, context)| (self.current.as_ref() != Some(name), context.login.is_none()));
+        let matching = self
+            .contexts
+            .iter()
+            .filter(|(_, context)| context.server.trim_end_matches('/') == server.trim_end_matches('/'));
+        let best =
+            matching.min_by_key(|(name, context)| (self.current.as_ref() != Some(name), context.login.is_none()));
         best.map(|(name, _)| name.as_str())
     }
 
@@ -226,7 +233,8 @@ impl Contexts {
     /// Adds a context that is named after the host of `server`. Returns its name.
     pub(crate) fn add_for(&mut self, server: &str) -> String {
         let after_scheme = server.split_once("://").map_or(server, |(_, after)| after);
-        let host: String = after_scheme.chars().take_while(|c| c.is_ascii_alphanumeric() || ".-_".contains(*c)).take(56).collect();
+        let host: String =
+            after_scheme.chars().take_while(|c| c.is_ascii_alphanumeric() || ".-_".contains(*c)).take(56).collect();
         let host = if host.is_empty() { "server" } else { &host };
         let mut names = std::iter::once(host.to_owned()).chain((2_u32..).map(|number| format!("{host}-{number}")));
         let name = names.find(|name| !self.contexts.contains_key(name)).unwrap_or_default();
@@ -306,10 +314,13 @@ mod tests {
     fn mistakes_do_not_show_secrets() {
         let reason = |text: &str| Contexts::parse(text.as_bytes()).err().unwrap_or_default();
         let head = "[contexts.a]\nserver = \"x\"\n";
-        for headers in ["\"Bearer SECRET, expected \"", "{ authorization = [\"SECRET\"] }", "{ authorization = 5732 }"] {
+        for headers in ["\"Bearer SECRET, expected \"", "{ authorization = [\"SECRET\"] }", "{ authorization = 5732 }"]
+        {
             let reason = reason(&format!("{head}headers = {headers}\n"));
             assert!(
-                reason.contains("line 3: invalid type, expected a ") && !reason.contains("SECRET") && !reason.contains("5732"),
+                reason.contains("line 3: invalid type, expected a ")
+                    && !reason.contains("SECRET")
+                    && !reason.contains("5732"),
                 "{reason}"
             );
         }

@@ -1,4 +1,5 @@
-//! What a command works with: the server it calls, the time limit of a call, the output, and a runtime that Ctrl-C ends.
+//! What a command works with: the server it calls, the time limit of a call, the output, and a runtime that Ctrl-C
+//! ends.
 
 pub(crate) mod access;
 pub(crate) mod contexts;
@@ -66,13 +67,16 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    /// Whether a flag names another server than the environment does. Then the environment's token and certificates are not meant for it.
+    /// Whether a flag names another server than the environment does. Then the environment's token and certificates are
+    /// not meant for it.
     pub(crate) fn is_foreign_to_environment(&self) -> bool {
         let server = variable("TIDEGATE_SERVER");
         let context = variable("TIDEGATE_CONTEXT");
         match self {
             Self::Server(named) if named.is_flag() => server.or(context).is_some_and(|own| own != named.value),
-            Self::Context(named) if named.is_flag() => server.is_some() || context.is_some_and(|own| own != named.value),
+            Self::Context(named) if named.is_flag() => {
+                server.is_some() || context.is_some_and(|own| own != named.value)
+            }
             Self::Server(_) | Self::Context(_) | Self::Default => false,
         }
     }
@@ -125,17 +129,21 @@ impl Session {
         self.destination().map(|(server, _)| server)
     }
 
-    /// The server to call, and what requests to it carry. Flags win over variables, and variables over a context that no flag names.
+    /// The server to call, and what requests to it carry. Flags win over variables, and variables over a context that
+    /// no flag names.
     ///
     /// A server that is named by its URL gets the login of a context with the same URL.
     pub(crate) fn destination(&self) -> Result<(Server, Access), Failure> {
         let GivenAccess { flags, variables } = &self.given;
         // A command with a URL works without the file of contexts, so an invalid file is no error here.
-        let login = |url: &str| Contexts::read().ok().and_then(|contexts| contexts.login_for(url)).unwrap_or_default().and(variables);
+        let login = |url: &str| {
+            Contexts::read().ok().and_then(|contexts| contexts.login_for(url)).unwrap_or_default().and(variables)
+        };
         let (url, origin, access) = match &self.target {
             Target::Server(named) => (named.value.clone(), named.source.to_owned(), login(&named.value)),
             Target::Context(named) => {
-                let Destination { server, access } = Contexts::read()?.destination(&named.value, &format!(" ({})", named.source))?;
+                let Destination { server, access } =
+                    Contexts::read()?.destination(&named.value, &format!(" ({})", named.source))?;
                 let access = if named.is_flag() { variables.clone().and(&access) } else { access.and(variables) };
                 (server, format!("context {}, named by {}", named.value, named.source), access)
             }
@@ -177,7 +185,8 @@ impl Session {
         let words: Vec<&str> = words.iter().filter_map(|word| word.to_str()).collect();
         let value = |flag: &str| {
             let after = words.windows(2).filter(|pair| pair[0] == flag).map(|pair| pair[1].to_owned());
-            let attached = words.iter().filter_map(|word| word.strip_prefix(flag)?.strip_prefix('=').map(str::to_owned));
+            let attached =
+                words.iter().filter_map(|word| word.strip_prefix(flag)?.strip_prefix('=').map(str::to_owned));
             after.chain(attached).next()
         };
         let target = if let Some(url) = value("--server") {
@@ -187,13 +196,16 @@ impl Session {
         } else if let Some(url) = variable("TIDEGATE_SERVER") {
             Target::Server(Named::by("TIDEGATE_SERVER", url))
         } else {
-            variable("TIDEGATE_CONTEXT").map_or(Target::Default, |name| Target::Context(Named::by("TIDEGATE_CONTEXT", name)))
+            variable("TIDEGATE_CONTEXT")
+                .map_or(Target::Default, |name| Target::Context(Named::by("TIDEGATE_CONTEXT", name)))
         };
         let access = |[token, ca, cert, key]: [Option<String>; 4]| {
             // Standard input belongs to the shell.
             let token = token.filter(|token| token != "@-");
             let [ca, cert, key] = [&ca, &cert, &key].map(|path| path.as_deref().map(Path::new));
-            Access::new(&[], token.as_deref(), ca).and_then(|access| access.with_certificate(cert, key)).unwrap_or_default()
+            Access::new(&[], token.as_deref(), ca)
+                .and_then(|access| access.with_certificate(cert, key))
+                .unwrap_or_default()
         };
         let own = |name: &str| variable(name).filter(|_| !target.is_foreign_to_environment());
         let given = GivenAccess {
@@ -257,7 +269,8 @@ impl Session {
     pub fn block_on<T>(&self, work: impl Future<Output = Result<T, Failure>>) -> Result<T, Failure> {
         self.block_on_to_end(async {
             tokio::select! {
-                // The first poll installs the handler. Without it, Ctrl-C at a prompt would leave the terminal without echo.
+                // The first poll installs the handler. Without it, Ctrl-C at a prompt would leave the terminal without
+                // echo.
                 biased;
                 _ = tokio::signal::ctrl_c() => Err(Failure::Interrupted),
                 result = work => result,
@@ -286,10 +299,12 @@ impl Session {
                 let advice = format!("{advice}\n  {}", self.advice_on_refusal(&problem).await);
                 return Failure::Advised(Error::Problem(problem), advice);
             }
-            Failure::Advised(error @ Error::Problem(_), advice) => match self.with_nearest_topic(Failure::Client(error)).await {
-                Failure::Client(error) => return Failure::Advised(error, advice),
-                other => return other,
-            },
+            Failure::Advised(error @ Error::Problem(_), advice) => {
+                match self.with_nearest_topic(Failure::Client(error)).await {
+                    Failure::Client(error) => return Failure::Advised(error, advice),
+                    other => return other,
+                }
+            }
             other => other,
         };
         let (Failure::Client(error), Ok(server)) = (&failure, self.server()) else { return failure };

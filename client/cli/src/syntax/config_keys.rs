@@ -58,7 +58,10 @@ pub(crate) fn complete_topic_key(current: &OsStr) -> Vec<CompletionCandidate> {
 pub(crate) fn complete_topic_setting(current: &OsStr) -> Vec<CompletionCandidate> {
     let key = current.to_str().and_then(|text| text.split_once('=')).map(|(key, _)| key);
     match key.and_then(topic_config::definition) {
-        Some(definition) => candidates(accepted_words(definition.kind).iter().map(|word| format!("{}={word}", definition.name)), current),
+        Some(definition) => candidates(
+            accepted_words(definition.kind).iter().map(|word| format!("{}={word}", definition.name)),
+            current,
+        ),
         None => candidates(topic_config::DEFINITIONS.iter().map(|d| format!("{}=", d.name)), current),
     }
 }

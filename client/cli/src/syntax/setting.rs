@@ -17,7 +17,8 @@ pub(crate) fn value(name: &str, given: Option<&Value>, source: Option<&str>) -> 
         Some(Value::String(text)) => text.clone(),
         Some(other) => other.to_string(),
     };
-    let more: Vec<String> = amount::readable(name, &text).into_iter().chain(source.filter(|s| *s != "topic").map(str::to_owned)).collect();
+    let more: Vec<String> =
+        amount::readable(name, &text).into_iter().chain(source.filter(|s| *s != "topic").map(str::to_owned)).collect();
     if more.is_empty() { text } else { format!("{text} ({})", more.join(", ")) }
 }
 

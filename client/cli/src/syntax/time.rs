@@ -46,14 +46,18 @@ fn parse_written(text: &str) -> Result<Timestamp, String> {
     let pieces = Pieces::parse(text).map_err(|_| no_time())?;
     let civil = DateTime::from_parts(pieces.date(), pieces.time().unwrap_or(Time::midnight()));
     match (pieces.time_zone_annotation().is_some(), pieces.offset().is_some()) {
-        (false, _) if text.contains('[') => Err(format!("'{text}': brackets can only contain a time zone, such as [Europe/Berlin]")),
+        (false, _) if text.contains('[') => {
+            Err(format!("'{text}': brackets can only contain a time zone, such as [Europe/Berlin]"))
+        }
         (false, false) => civil.to_zoned(TimeZone::UTC).map(|zoned| zoned.timestamp()).map_err(|_| no_time()),
         (false, true) => text.parse().map_err(|_| no_time()),
         (true, _) => {
-            let unknown = |_| format!("'{text}': this machine knows no such time zone; give it as +01:00, or the time in UTC");
+            let unknown =
+                |_| format!("'{text}': this machine knows no such time zone; give it as +01:00, or the time in UTC");
             let zone = pieces.to_time_zone().map_err(unknown)?.ok_or_else(no_time)?;
             if pieces.offset().is_some() {
-                let disagrees = |_| format!("'{text}': the offset before the brackets is not that of the zone at this time");
+                let disagrees =
+                    |_| format!("'{text}': the offset before the brackets is not that of the zone at this time");
                 return DateTimeParser::new().parse_zoned(text).map(|zoned| zoned.timestamp()).map_err(disagrees);
             }
             in_zone(text, civil, &zone)
@@ -64,8 +68,12 @@ fn parse_written(text: &str) -> Result<Timestamp, String> {
 fn in_zone(text: &str, civil: DateTime, zone: &TimeZone) -> Result<Timestamp, String> {
     let ambiguous = zone.to_ambiguous_timestamp(civil);
     match ambiguous.offset() {
-        AmbiguousOffset::Unambiguous { .. } => ambiguous.unambiguous().map_err(|_| format!("'{text}' is not a time; {WANTED}")),
-        AmbiguousOffset::Gap { .. } => Err(format!("'{text}' does not exist in that time zone, because clocks go forward then")),
+        AmbiguousOffset::Unambiguous { .. } => {
+            ambiguous.unambiguous().map_err(|_| format!("'{text}' is not a time; {WANTED}"))
+        }
+        AmbiguousOffset::Gap { .. } => {
+            Err(format!("'{text}' does not exist in that time zone, because clocks go forward then"))
+        }
         AmbiguousOffset::Fold { before, after } => Err(format!(
             "'{text}' exists twice in that time zone, because clocks go back then; write {before} or {after} before the brackets"
         )),
@@ -73,8 +81,11 @@ fn in_zone(text: &str, civil: DateTime, zone: &TimeZone) -> Result<Timestamp, St
 }
 
 fn parse_millis(text: &str) -> Result<i64, String> {
-    let millis: i64 =
-        text.parse().ok().filter(|n| (0..=Offset::MAX.to_i64()).contains(n)).ok_or_else(|| format!("{text} is out of range; {WANTED}"))?;
+    let millis: i64 = text
+        .parse()
+        .ok()
+        .filter(|n| (0..=Offset::MAX.to_i64()).contains(n))
+        .ok_or_else(|| format!("{text} is out of range; {WANTED}"))?;
     if text.len() == 10 && millis < MILLIS_PLAUSIBLE {
         return Err(format!("{text} looks like seconds, but milliseconds are expected: did you mean {text}000?"));
     }
@@ -96,7 +107,8 @@ pub(crate) fn parse_positive_duration(text: &str) -> Result<Duration, String> {
 /// # Errors
 /// A sentence with examples.
 pub(crate) fn parse_duration(text: &str) -> Result<Duration, String> {
-    let duration: SignedDuration = text.parse().map_err(|_| format!("'{text}' is not a duration, such as 5ms, 2s or 1m30s"))?;
+    let duration: SignedDuration =
+        text.parse().map_err(|_| format!("'{text}' is not a duration, such as 5ms, 2s or 1m30s"))?;
     duration.try_into().map_err(|_| format!("'{text}' is negative"))
 }
 
@@ -185,6 +197,9 @@ mod tests {
     #[test]
     fn elapsed_times() {
         let of = |millis| took(Duration::from_millis(millis));
-        assert_eq!((of(0), of(47), of(1_449), of(3_600_000)), ("0 ms".into(), "47 ms".into(), "1.4 s".into(), "3,600 s".into()));
+        assert_eq!(
+            (of(0), of(47), of(1_449), of(3_600_000)),
+            ("0 ms".into(), "47 ms".into(), "1.4 s".into(), "3,600 s".into())
+        );
     }
 }

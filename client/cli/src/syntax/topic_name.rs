@@ -32,8 +32,13 @@ pub(crate) fn complete(current: &OsStr) -> Vec<CompletionCandidate> {
     let Some(prefix) = current.to_str() else { return Vec::new() };
     let words: Vec<OsString> = std::env::args_os().skip_while(|word| word != "--").skip(1).collect();
     let index = std::env::var("_CLAP_COMPLETE_INDEX").ok().and_then(|index| index.parse().ok()).unwrap_or(words.len());
-    let others: Vec<&OsStr> =
-        words.iter().enumerate().skip(WORDS_BEFORE).filter(|(at, _)| *at != index).map(|(_, word)| word.as_os_str()).collect();
+    let others: Vec<&OsStr> = words
+        .iter()
+        .enumerate()
+        .skip(WORDS_BEFORE)
+        .filter(|(at, _)| *at != index)
+        .map(|(_, word)| word.as_os_str())
+        .collect();
     let session = Session::of_words(&words, TIMEOUT);
     let topics = session.client().and_then(|client| session.block_on(async { Ok(client.list_topics(prefix).await?) }));
     let names = topics.unwrap_or_default().into_iter().map(|topic| topic.name);

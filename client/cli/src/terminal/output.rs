@@ -1,4 +1,5 @@
-//! Results on standard output: tables for people, JSON or YAML with the API's field names for programs. Messages go to standard error.
+//! Results on standard output: tables for people, JSON or YAML with the API's field names for programs. Messages go to
+//! standard error.
 //!
 //! | format | one result | a list |
 //! |---|---|---|
@@ -81,7 +82,11 @@ impl Output {
     pub fn look(&self) -> Look {
         let stdout = std::io::stdout();
         let is_terminal = stdout.is_terminal();
-        let width = if is_terminal { rustix::termios::tcgetwinsize(&stdout).ok().map(|size| size.ws_col).filter(|w| *w > 0) } else { None };
+        let width = if is_terminal {
+            rustix::termios::tcgetwinsize(&stdout).ok().map(|size| size.ws_col).filter(|w| *w > 0)
+        } else {
+            None
+        };
         Look { wide: self.format == Format::Wide, colour: self.colour && is_terminal, width }
     }
 
@@ -113,11 +118,18 @@ impl Output {
     ///
     /// # Errors
     /// As [`Output::result`].
-    pub fn list<T: Serialize>(&self, items: &[T], name: impl Fn(&T) -> String, text: impl FnOnce(Look) -> String) -> Result<(), Failure> {
+    pub fn list<T: Serialize>(
+        &self,
+        items: &[T],
+        name: impl Fn(&T) -> String,
+        text: impl FnOnce(Look) -> String,
+    ) -> Result<(), Failure> {
         match self.format {
             Format::Name => self.lines(items.iter().map(name)),
             Format::Ndjson => {
-                let lines = items.iter().map(|item| serde_json::to_string(item).map_err(|error| Failure::Local(error.to_string())));
+                let lines = items
+                    .iter()
+                    .map(|item| serde_json::to_string(item).map_err(|error| Failure::Local(error.to_string())));
                 self.lines(lines.collect::<Result<Vec<_>, _>>()?)
             }
             Format::Table | Format::Wide => self.text(&text(self.look())),

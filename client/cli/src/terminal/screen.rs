@@ -1,7 +1,7 @@
 //! Escapes control characters, so that a record cannot move the cursor, set the terminal's title or reverse text.
 //!
-//! Escaped are control characters, invalid UTF-8, and invisible characters that change the direction of text. They are written as `\n`,
-//! `\x1b` or `\u{9b}`.
+//! Escaped are control characters, invalid UTF-8, and invisible characters that change the direction of text. They are
+//! written as `\n`, `\x1b` or `\u{9b}`.
 
 use std::fmt::Write as _;
 
@@ -21,7 +21,9 @@ pub fn visible(bytes: &[u8]) -> String {
                 '\n' => out.push_str("\\n"),
                 '\t' => out.push_str("\\t"),
                 '\r' => out.push_str("\\r"),
-                '\0'..='\x7f' if character.is_control() => push_hex(&mut out, u8::try_from(character).unwrap_or_default()),
+                '\0'..='\x7f' if character.is_control() => {
+                    push_hex(&mut out, u8::try_from(character).unwrap_or_default())
+                }
                 _ if is_unsafe(character) => out.extend(character.escape_unicode()),
                 _ => out.push(character),
             }

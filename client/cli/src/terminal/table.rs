@@ -146,7 +146,10 @@ mod tests {
     /// Columns are aligned, and lines have no trailing spaces.
     #[test]
     fn plain_table() {
-        let text = table(&["NAME", "N"], [vec!["a-long-name".to_owned(), "1".to_owned()], vec!["b".to_owned(), String::new()]]);
+        let text = table(
+            &["NAME", "N"],
+            [vec!["a-long-name".to_owned(), "1".to_owned()], vec!["b".to_owned(), String::new()]],
+        );
         assert_eq!(text, "NAME          N\na-long-name   1\nb");
     }
 
@@ -168,7 +171,10 @@ mod tests {
         let look = Look { wide: false, colour: false, width: Some(40) };
         let row = ["segment.bytes", "Size at which a new segment is begun."].map(Field::from).to_vec();
         let text = styled_table(look, &["KEY", "MEANING"], [row]);
-        assert_eq!(text, "KEY             MEANING\nsegment.bytes   Size at which a new\n                segment is begun.");
+        assert_eq!(
+            text,
+            "KEY             MEANING\nsegment.bytes   Size at which a new\n                segment is begun."
+        );
     }
 
     /// Colours are used only if they are enabled.

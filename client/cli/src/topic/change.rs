@@ -1,4 +1,5 @@
-//! The commands that change topics. Each shows its plan first, and stops there if records can be deleted and `--yes` is missing.
+//! The commands that change topics. Each shows its plan first, and stops there if records can be deleted and `--yes` is
+//! missing.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +41,11 @@ impl CreateArguments {
     }
 
     pub(super) fn wanted(&self) -> NewTopic {
-        NewTopic { partitions: self.partitions, replication_factor: self.replication_factor, config: self.config.iter().cloned().collect() }
+        NewTopic {
+            partitions: self.partitions,
+            replication_factor: self.replication_factor,
+            config: self.config.iter().cloned().collect(),
+        }
     }
 }
 
@@ -137,7 +142,10 @@ impl PartitionsAddArguments {
         let now = u32::try_from(live.partitions.len()).unwrap_or(u32::MAX);
         let total = self.to.unwrap_or_else(|| now.saturating_add(self.count.unwrap_or_default()));
         if total < now {
-            return Err(Failure::Usage(format!("topic {} has {now} partitions; their number can only be increased", live.name)));
+            return Err(Failure::Usage(format!(
+                "topic {} has {now} partitions; their number can only be increased",
+                live.name
+            )));
         }
         Ok(total)
     }
@@ -181,7 +189,11 @@ pub(super) fn caution<'k>(keys: impl Iterator<Item = &'k str>, output: &Output) 
 pub(super) fn show(plans: &[Plan], output: &Output) -> Result<(), Failure> {
     match plans {
         [plan] => output.named(&plan.topic, plan, |look| plan.text(look)),
-        _ => output.list(plans, |p| p.topic.clone(), |look| plans.iter().map(|p| p.text(look)).collect::<Vec<_>>().join("\n\n")),
+        _ => output.list(
+            plans,
+            |p| p.topic.clone(),
+            |look| plans.iter().map(|p| p.text(look)).collect::<Vec<_>>().join("\n\n"),
+        ),
     }
 }
 
@@ -191,9 +203,9 @@ pub(super) async fn delete(client: &Client, arguments: &DeleteArguments, output:
     for name in &arguments.topics {
         let several = arguments.topics.len() > 1;
         let topic = client.describe_topic(name).await;
-        plans.push(plan::delete(
-            &topic.map_err(|error| if several { Failure::Advised(error, NOTHING_DELETED.to_owned()) } else { error.into() })?,
-        ));
+        plans.push(plan::delete(&topic.map_err(|error| {
+            if several { Failure::Advised(error, NOTHING_DELETED.to_owned()) } else { error.into() }
+        })?));
     }
     if !arguments.yes {
         show(&plans, output)?;
@@ -216,7 +228,9 @@ pub(super) async fn delete(client: &Client, arguments: &DeleteArguments, output:
 async fn apply(client: &Client, plan: Plan, change: &TopicChange, yes: bool, output: &Output) -> Result<(), Failure> {
     if plan.destroys() && !yes {
         show(&[plan], output)?;
-        return Err(Failure::Unconfirmed("nothing was changed, because records can be lost; confirm with --yes".to_owned()));
+        return Err(Failure::Unconfirmed(
+            "nothing was changed, because records can be lost; confirm with --yes".to_owned(),
+        ));
     }
     // The request is sent even without a difference, because the server validates keys and values.
     let set = change.config.iter().filter_map(|(key, value)| Some((key.clone(), value.clone()?))).collect();
@@ -226,7 +240,10 @@ async fn apply(client: &Client, plan: Plan, change: &TopicChange, yes: bool, out
 }
 
 /// Returns the cluster's defaults by the topics' keys. They are only needed if a config is reset.
-pub(super) async fn defaults(client: &Client, wanted: &BTreeMap<String, Option<String>>) -> Result<BTreeMap<String, String>, Error> {
+pub(super) async fn defaults(
+    client: &Client,
+    wanted: &BTreeMap<String, Option<String>>,
+) -> Result<BTreeMap<String, String>, Error> {
     if wanted.values().all(Option::is_some) {
         return Ok(BTreeMap::new());
     }
@@ -236,7 +253,11 @@ pub(super) async fn defaults(client: &Client, wanted: &BTreeMap<String, Option<S
         Err(Error::Problem(problem)) if problem.code == UNKNOWN_CALL => return Ok(BTreeMap::new()),
         Err(error) => return Err(error),
     };
-    let set = configs.into_iter().filter(|(_, entry)| entry.source == "cluster").map(|(name, entry)| (name, entry.value)).collect();
+    let set = configs
+        .into_iter()
+        .filter(|(_, entry)| entry.source == "cluster")
+        .map(|(name, entry)| (name, entry.value))
+        .collect();
     Ok(cluster_config::topic_defaults(&set))
 }
 
@@ -254,15 +275,27 @@ async fn configure(
     Ok(())
 }
 
-pub(super) async fn config_set(client: &Client, arguments: &ConfigSetArguments, output: &Output) -> Result<(), Failure> {
+pub(super) async fn config_set(
+    client: &Client,
+    arguments: &ConfigSetArguments,
+    output: &Output,
+) -> Result<(), Failure> {
     configure(client, arguments.topic(), arguments.wanted(), arguments.yes, output).await
 }
 
-pub(super) async fn config_unset(client: &Client, arguments: &ConfigUnsetArguments, output: &Output) -> Result<(), Failure> {
+pub(super) async fn config_unset(
+    client: &Client,
+    arguments: &ConfigUnsetArguments,
+    output: &Output,
+) -> Result<(), Failure> {
     configure(client, arguments.topic(), arguments.wanted(), arguments.yes, output).await
 }
 
-pub(super) async fn partitions_add(client: &Client, arguments: &PartitionsAddArguments, output: &Output) -> Result<(), Failure> {
+pub(super) async fn partitions_add(
+    client: &Client,
+    arguments: &PartitionsAddArguments,
+    output: &Output,
+) -> Result<(), Failure> {
     let live = client.describe_topic(arguments.topic()).await?;
     let total = arguments.total(&live)?;
     let plan = plan::partitions(&live, total);

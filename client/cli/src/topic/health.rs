@@ -50,7 +50,8 @@ fn partition_problems(topic: &TopicDescription) -> Vec<TopicProblem> {
     let mut found = Vec::new();
     for partition in &topic.partitions {
         let faults = topic.health.faults.iter().filter(|fault| fault.partition == Some(partition.partition));
-        let reported: Vec<_> = faults.map(|fault| new(partition, &fault.code, format!("{}; {}", fault.detail, fault.advice))).collect();
+        let reported: Vec<_> =
+            faults.map(|fault| new(partition, &fault.code, format!("{}; {}", fault.detail, fault.advice))).collect();
         if reported.is_empty() {
             found.extend(visible_problem(topic, partition).map(|(problem, detail)| new(partition, problem, detail)));
         }
@@ -83,7 +84,10 @@ fn visible_problem(topic: &TopicDescription, partition: &PartitionDescription) -
     } else if partition.earliest_offset.is_none() {
         Some(("not-open", "its leader could not open it: see the node's log".to_owned()))
     } else if in_sync < wanted {
-        Some(("below-minimum", format!("{in_sync} of {wanted} in-sync replicas that acks=all needs: such writes are refused")))
+        Some((
+            "below-minimum",
+            format!("{in_sync} of {wanted} in-sync replicas that acks=all needs: such writes are refused"),
+        ))
     } else if in_sync < partition.replicas.len() {
         Some(("under-replicated", format!("{in_sync} of {} replicas are in sync", partition.replicas.len())))
     } else {
@@ -101,7 +105,8 @@ pub(super) async fn health(client: &Client, arguments: &HealthArguments, output:
         }
         topics
     };
-    let problems: Vec<TopicProblem> = node_problems(&topics).into_iter().chain(topics.iter().flat_map(partition_problems)).collect();
+    let problems: Vec<TopicProblem> =
+        node_problems(&topics).into_iter().chain(topics.iter().flat_map(partition_problems)).collect();
     let checked: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     output.list(&problems, TopicProblem::name, |look| health_text(look, &problems, checked, topics.len()))?;
     if problems.is_empty() { Ok(()) } else { Err(Failure::CheckFailed) }
@@ -154,7 +159,8 @@ mod tests {
             size_bytes: None,
             state: "online".to_owned(),
         };
-        let found = |minimum: &str, p: PartitionDescription| visible_problem(&topic(minimum), &p).map(|(problem, _)| problem);
+        let found =
+            |minimum: &str, p: PartitionDescription| visible_problem(&topic(minimum), &p).map(|(problem, _)| problem);
         assert_eq!(found("2", partition(Some(1), &[1, 2, 3], Some(0))), None);
         assert_eq!(found("2", partition(Some(1), &[1, 2], Some(0))), Some("under-replicated"));
         assert_eq!(found("2", partition(Some(1), &[1], Some(0))), Some("below-minimum"));

@@ -3,7 +3,9 @@
 use clap_complete::ArgValueCompleter;
 use futures_util::stream::{StreamExt, TryStreamExt, iter};
 use indicatif::{HumanBytes, HumanCount};
-use tidegate_client::{Client, ConfigEntry, Error, OffsetQuery, Offsets, PartitionDescription, TopicDescription, TopicSummary};
+use tidegate_client::{
+    Client, ConfigEntry, Error, OffsetQuery, Offsets, PartitionDescription, TopicDescription, TopicSummary,
+};
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, amount};
 
@@ -26,7 +28,9 @@ pub(crate) struct ListArguments {
 }
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  tidegate topic describe orders\n  tidegate topic describe orders --config -o json")]
+#[command(
+    after_help = "Examples:\n  tidegate topic describe orders\n  tidegate topic describe orders --config -o json"
+)]
 pub(crate) struct DescribeArguments {
     /// The topics' names
     #[arg(value_name = "TOPIC", required = true, value_parser = topic_name::parse, add = ArgValueCompleter::new(topic_name::complete))]
@@ -49,13 +53,16 @@ pub(crate) struct OffsetsArguments {
     /// Only this partition; can be repeated
     #[arg(short, long, value_name = "N")]
     partition: Vec<u32>,
-    /// Also show the offset at this place: earliest, latest, max_timestamp, or a time (@2026-11-21T07:00, @MILLISECONDS, 1h)
+    /// Also show the offset at this place: earliest, latest, max_timestamp, or a time (@2026-11-21T07:00,
+    /// @MILLISECONDS, 1h)
     #[arg(long, value_name = "PLACE", value_parser = at)]
     at: Option<OffsetQuery>,
 }
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  tidegate topic config get orders\n  tidegate topic config get orders retention.ms -o json")]
+#[command(
+    after_help = "Examples:\n  tidegate topic config get orders\n  tidegate topic config get orders retention.ms -o json"
+)]
 pub(crate) struct ConfigGetArguments {
     #[command(flatten)]
     name: TopicName,
@@ -70,10 +77,15 @@ fn at(text: &str) -> Result<OffsetQuery, String> {
         "latest" | "end" => Ok(OffsetQuery::Latest),
         "max_timestamp" | "max-timestamp" => Ok(OffsetQuery::MaxTimestamp),
         text => {
-            let wanted = || "earliest, latest, max_timestamp, a time (@2026-11-21T07:00) or an age (1h) is expected".to_owned();
+            let wanted =
+                || "earliest, latest, max_timestamp, a time (@2026-11-21T07:00) or an age (1h) is expected".to_owned();
             match text.parse::<PositionArgument>() {
-                Ok(position) => position.time(SystemClock::new().wall().millis()).map(OffsetQuery::Timestamp).ok_or_else(wanted),
-                Err(reason) => Err(if text.starts_with(|c: char| c == '@' || c.is_ascii_digit()) { reason } else { wanted() }),
+                Ok(position) => {
+                    position.time(SystemClock::new().wall().millis()).map(OffsetQuery::Timestamp).ok_or_else(wanted)
+                }
+                Err(reason) => {
+                    Err(if text.starts_with(|c: char| c == '@' || c.is_ascii_digit()) { reason } else { wanted() })
+                }
             }
         }
     }
@@ -82,7 +94,8 @@ fn at(text: &str) -> Result<OffsetQuery, String> {
 /// Returns the topics whose names match, by name. Internal topics match only patterns that begin with `__`.
 async fn matching(client: &Client, pattern: Option<&str>) -> Result<Vec<TopicSummary>, Failure> {
     let text = pattern.unwrap_or("*");
-    let pattern = glob::Pattern::new(text).map_err(|error| Failure::Usage(format!("'{text}' is not a valid pattern: {error}")))?;
+    let pattern = glob::Pattern::new(text)
+        .map_err(|error| Failure::Usage(format!("'{text}' is not a valid pattern: {error}")))?;
     let beginning = text.split(['*', '?', '[']).next().unwrap_or_default();
     let mut topics = client.list_topics(beginning).await?;
     topics.retain(|topic| pattern.matches(&topic.name) && (!topic.internal || text.starts_with("__")));
@@ -92,11 +105,17 @@ async fn matching(client: &Client, pattern: Option<&str>) -> Result<Vec<TopicSum
 pub(super) async fn list(client: &Client, arguments: &ListArguments, output: &Output) -> Result<(), Failure> {
     let topics = matching(client, arguments.pattern.as_deref()).await?;
     if topics.is_empty() {
-        let which = arguments.pattern.as_ref().map_or_else(|| "there are no topics".to_owned(), |p| format!("no topic matches '{p}'"));
+        let which = arguments
+            .pattern
+            .as_ref()
+            .map_or_else(|| "there are no topics".to_owned(), |p| format!("no topic matches '{p}'"));
         output.note(&which);
     }
-    let descriptions =
-        if output.look().wide { describe_all(client, topics.iter().map(|t| t.name.clone()).collect()).await? } else { Vec::new() };
+    let descriptions = if output.look().wide {
+        describe_all(client, topics.iter().map(|t| t.name.clone()).collect()).await?
+    } else {
+        Vec::new()
+    };
     output.list(&topics, |topic| topic.name.clone(), |look| list_text(look, &topics, &descriptions))
 }
 
@@ -118,8 +137,11 @@ fn list_text(look: Look, topics: &[TopicSummary], descriptions: &[TopicDescripti
     }
     let head = ["NAME", "PARTITIONS", "REPLICAS", "RECORDS", "SIZE", "INTERNAL", "ID"];
     let row = |topic: &TopicSummary| {
-        let mut row: Vec<Field> =
-            vec![topic.name.as_str().into(), Field::count(topic.partition_count.into()), Field::count(topic.replication_factor.into())];
+        let mut row: Vec<Field> = vec![
+            topic.name.as_str().into(),
+            Field::count(topic.partition_count.into()),
+            Field::count(topic.replication_factor.into()),
+        ];
         if look.wide {
             let description = descriptions.iter().find(|d| d.name == topic.name);
             let or_dash = |text: Option<String>| Field::from(text.unwrap_or_else(|| "-".to_owned()));
@@ -158,7 +180,8 @@ pub(super) async fn describe(client: &Client, arguments: &DescribeArguments, out
             Err(error) => return Err(error.into()),
         }
     }
-    let text = |look: Look| topics.iter().map(|topic| describe_text(look, topic, arguments)).collect::<Vec<_>>().join("\n\n");
+    let text =
+        |look: Look| topics.iter().map(|topic| describe_text(look, topic, arguments)).collect::<Vec<_>>().join("\n\n");
     match topics.as_slice() {
         [] => {}
         [topic] if arguments.topics.len() == 1 => output.named(&topic.name, topic, text)?,
@@ -184,14 +207,20 @@ fn describe_text(look: Look, topic: &TopicDescription, arguments: &DescribeArgum
         parts.push("closed until `tidegate backup restore` has finished".to_owned());
     }
     if !topic.health.faults.is_empty() {
-        let of = |partition: Option<u32>| partition.map_or_else(String::new, |partition| format!(" partition {partition}"));
-        let lines = topic.health.faults.iter().map(|fault| format!("\n  {}{}: {}", fault.code, of(fault.partition), fault.detail));
+        let of =
+            |partition: Option<u32>| partition.map_or_else(String::new, |partition| format!(" partition {partition}"));
+        let lines = topic
+            .health
+            .faults
+            .iter()
+            .map(|fault| format!("\n  {}{}: {}", fault.code, of(fault.partition), fault.detail));
         parts.push(format!("not healthy:{}", lines.collect::<String>()));
     }
     if everything || arguments.partitions {
         parts.push(partitions_text(look, &topic.partitions));
     }
-    let shown: Vec<_> = topic.config.iter().filter(|(_, entry)| arguments.config || entry.source != "default").collect();
+    let shown: Vec<_> =
+        topic.config.iter().filter(|(_, entry)| arguments.config || entry.source != "default").collect();
     if (everything || arguments.config) && !shown.is_empty() {
         parts.push(configs_text(look, shown.iter().map(|(key, entry)| (key.as_str(), *entry))));
     }
@@ -216,7 +245,11 @@ pub(crate) fn configs_text<'a>(look: Look, configs: impl Iterator<Item = (&'a st
         }
         row
     };
-    styled_table(look, if look.wide { &["CONFIG", "VALUE", "SOURCE", "MEANING"] } else { &["CONFIG", "VALUE", "SOURCE"] }, configs.map(row))
+    styled_table(
+        look,
+        if look.wide { &["CONFIG", "VALUE", "SOURCE", "MEANING"] } else { &["CONFIG", "VALUE", "SOURCE"] },
+        configs.map(row),
+    )
 }
 
 pub(super) fn number<N: ToString>(n: Option<N>) -> Field {
@@ -236,7 +269,11 @@ fn partitions_text(look: Look, partitions: &[PartitionDescription]) -> String {
         let mut row = vec![Field::number(p.partition), leader, ids(&p.replicas).into(), in_sync];
         row.extend([number(p.earliest_offset), number(p.latest_offset), number(p.size_bytes.map(size))]);
         if look.wide {
-            row.push(number(p.latest_offset.zip(p.earliest_offset).map(|(latest, earliest)| HumanCount(latest.saturating_sub(earliest)))));
+            row.push(number(
+                p.latest_offset
+                    .zip(p.earliest_offset)
+                    .map(|(latest, earliest)| HumanCount(latest.saturating_sub(earliest))),
+            ));
             row.push(Field::number(p.leader_epoch));
         }
         row
@@ -277,7 +314,11 @@ pub(super) async fn offsets(client: &Client, arguments: &OffsetsArguments, outpu
     )
 }
 
-pub(super) async fn config_get(client: &Client, arguments: &ConfigGetArguments, output: &Output) -> Result<(), Failure> {
+pub(super) async fn config_get(
+    client: &Client,
+    arguments: &ConfigGetArguments,
+    output: &Output,
+) -> Result<(), Failure> {
     let mut topic = client.describe_topic(&arguments.name.topic).await?;
     for key in &arguments.keys {
         if !topic.config.contains_key(key) {
@@ -290,7 +331,8 @@ pub(super) async fn config_get(client: &Client, arguments: &ConfigGetArguments, 
     if output.format() == Format::Name {
         return output.text(&topic.config.keys().cloned().collect::<Vec<_>>().join("\n"));
     }
-    output.result(&topic.config, |look| configs_text(look, topic.config.iter().map(|(key, entry)| (key.as_str(), entry))))
+    output
+        .result(&topic.config, |look| configs_text(look, topic.config.iter().map(|(key, entry)| (key.as_str(), entry))))
 }
 
 #[cfg(test)]

@@ -1,6 +1,7 @@
 //! `topic …`: creates, shows, changes and deletes topics.
 //!
-//! A change that can delete records needs `--yes`; otherwise its plan is shown. `topic plan` shows the plan of any change.
+//! A change that can delete records needs `--yes`; otherwise its plan is shown. `topic plan` shows the plan of any
+//! change.
 
 mod change;
 mod health;
@@ -30,7 +31,9 @@ pub(crate) enum TopicCommand {
     Health(health::HealthArguments),
     /// Show and change a topic's configs
     #[command(subcommand)]
-    #[command(after_help = "Examples:\n  tidegate topic config get orders\n  tidegate topic config set orders compression.type=zstd")]
+    #[command(
+        after_help = "Examples:\n  tidegate topic config get orders\n  tidegate topic config set orders compression.type=zstd"
+    )]
     Config(ConfigCommand),
     /// Change a topic's number of partitions
     #[command(subcommand)]
@@ -74,8 +77,12 @@ pub(crate) fn run(command: &TopicCommand, session: &Session) -> Result<(), Failu
             TopicCommand::Health(arguments) => health::health(client, arguments, output).await,
             TopicCommand::Config(ConfigCommand::Get(arguments)) => list::config_get(client, arguments, output).await,
             TopicCommand::Config(ConfigCommand::Set(arguments)) => change::config_set(client, arguments, output).await,
-            TopicCommand::Config(ConfigCommand::Unset(arguments)) => change::config_unset(client, arguments, output).await,
-            TopicCommand::Partitions(PartitionsCommand::Add(arguments)) => change::partitions_add(client, arguments, output).await,
+            TopicCommand::Config(ConfigCommand::Unset(arguments)) => {
+                change::config_unset(client, arguments, output).await
+            }
+            TopicCommand::Partitions(PartitionsCommand::Add(arguments)) => {
+                change::partitions_add(client, arguments, output).await
+            }
             TopicCommand::Offsets(arguments) => list::offsets(client, arguments, output).await,
             TopicCommand::Trim(arguments) => trim::trim(client, arguments, output).await,
             TopicCommand::Plan(arguments) => plan_command::run(client, arguments, output).await,

@@ -1,4 +1,5 @@
-//! Plans of changes: each difference with the old and the new value, and the records that it can delete. Sends no requests.
+//! Plans of changes: each difference with the old and the new value, and the records that it can delete. Sends no
+//! requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -54,7 +55,12 @@ impl Change {
 
 impl Plan {
     fn of(topic: &str, action: &'static str, changes: Vec<Change>) -> Self {
-        Self { topic: topic.to_owned(), action: if changes.is_empty() { "none" } else { action }, changes, applied: false }
+        Self {
+            topic: topic.to_owned(),
+            action: if changes.is_empty() { "none" } else { action },
+            changes,
+            applied: false,
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -68,7 +74,9 @@ impl Plan {
 
     /// The keys of the configs that the change sets.
     pub(super) fn set_keys(&self) -> impl Iterator<Item = &str> {
-        let is_set = |change: &&Change| change.after.is_some() && change.after_source.as_deref().is_none_or(|source| source == "topic");
+        let is_set = |change: &&Change| {
+            change.after.is_some() && change.after_source.as_deref().is_none_or(|source| source == "topic")
+        };
         self.changes.iter().filter(is_set).filter_map(|change| change.pointer.strip_prefix("/config/"))
     }
 
@@ -115,8 +123,16 @@ pub(super) fn create(name: &str, wanted: &NewTopic, live: Option<&TopicDescripti
         }
     };
     let default = || live.is_none().then(|| json!("the cluster's default"));
-    compare("/partitions", wanted.partitions.map(Value::from).or_else(default), live.map(|t| t.partitions.len().into()));
-    compare("/replication_factor", wanted.replication_factor.map(Value::from).or_else(default), live.map(|t| t.replication_factor.into()));
+    compare(
+        "/partitions",
+        wanted.partitions.map(Value::from).or_else(default),
+        live.map(|t| t.partitions.len().into()),
+    );
+    compare(
+        "/replication_factor",
+        wanted.replication_factor.map(Value::from).or_else(default),
+        live.map(|t| t.replication_factor.into()),
+    );
     for (key, value) in &wanted.config {
         let actual = live.and_then(|t| t.config.get(key)).map(|entry| entry.value.clone().into());
         compare(&format!("/config/{key}"), Some(value.clone().into()), actual);
@@ -125,7 +141,11 @@ pub(super) fn create(name: &str, wanted: &NewTopic, live: Option<&TopicDescripti
 }
 
 /// The plan of a change of configs. `None` resets a config. `defaults` are the values that the cluster has set.
-pub(super) fn config(live: &TopicDescription, defaults: &BTreeMap<String, String>, wanted: &BTreeMap<String, Option<String>>) -> Plan {
+pub(super) fn config(
+    live: &TopicDescription,
+    defaults: &BTreeMap<String, String>,
+    wanted: &BTreeMap<String, Option<String>>,
+) -> Plan {
     config_where(topic_config::acts, live, defaults, wanted)
 }
 
@@ -147,7 +167,8 @@ fn config_where(
             continue;
         }
         let pointer = format!("/config/{key}");
-        let mut change = Change::new(&pointer, before.map(|entry| entry.value.clone().into()), after.clone().map(Value::from));
+        let mut change =
+            Change::new(&pointer, before.map(|entry| entry.value.clone().into()), after.clone().map(Value::from));
         change.before_source = before.map(|entry| entry.source.clone());
         let after_source = match value {
             Some(_) => "topic",
@@ -165,7 +186,8 @@ fn config_where(
 pub(crate) fn cluster(live: &BTreeMap<String, ConfigEntry>, wanted: &BTreeMap<String, Option<String>>) -> Plan {
     let given = wanted.iter().filter_map(|(name, value)| cluster_config::resolve(name, value.as_deref()?).ok());
     let set = cluster_config::settle(given);
-    let named: BTreeSet<_> = wanted.keys().filter_map(|name| cluster_config::definition(name)).map(|definition| definition.name).collect();
+    let named: BTreeSet<_> =
+        wanted.keys().filter_map(|name| cluster_config::definition(name)).map(|definition| definition.name).collect();
     let mut changes = Vec::new();
     for definition in cluster_config::DEFINITIONS.iter().filter(|definition| named.contains(definition.name)) {
         let before = live.get(definition.name);
@@ -176,11 +198,13 @@ pub(crate) fn cluster(live: &BTreeMap<String, ConfigEntry>, wanted: &BTreeMap<St
             continue;
         }
         let pointer = format!("/config/{}", definition.name);
-        let mut change = Change::new(&pointer, before.map(|entry| entry.value.clone().into()), Some(after.clone().into()));
+        let mut change =
+            Change::new(&pointer, before.map(|entry| entry.value.clone().into()), Some(after.clone().into()));
         change.before_source = before.map(|entry| entry.source.clone());
         change.after_source = Some(after_source.to_owned());
-        change.destroys =
-            before.zip(definition.topic_config).and_then(|(before, key)| loss(&topic_config::acts, key, &before.value, &after));
+        change.destroys = before
+            .zip(definition.topic_config)
+            .and_then(|(before, key)| loss(&topic_config::acts, key, &before.value, &after));
         changes.push(change);
     }
     Plan::of("", "change", changes)
@@ -223,7 +247,8 @@ fn default_of(topic: &TopicDescription, key: &str) -> Option<String> {
         return Some((topic.replication_factor / 2 + 1).to_string());
     }
     // A config that is not set has its default value.
-    let unset = topic.config.get(key).filter(|entry: &&ConfigEntry| entry.source != "topic").map(|entry| entry.value.clone());
+    let unset =
+        topic.config.get(key).filter(|entry: &&ConfigEntry| entry.source != "topic").map(|entry| entry.value.clone());
     unset.or_else(|| topic_config::definition(key).map(|definition| definition.default.to_owned()))
 }
 
@@ -239,12 +264,16 @@ fn loss(acts: &impl Fn(&str) -> bool, key: &str, before: &str, after: &str) -> O
     match key {
         _ if !acts(key) => None,
         "retention.ms" if shrinks() => Some(format!("records written more than {} ago", amount::millis(bound(after)?))),
-        "retention.bytes" if shrinks() => Some(format!("records beyond {} in each partition", amount::bytes(bound(after)?))),
+        "retention.bytes" if shrinks() => {
+            Some(format!("records beyond {} in each partition", amount::bytes(bound(after)?)))
+        }
         // A policy only matters if the version implements it.
         "cleanup.policy" if turns_on("compact") && acts("min.cleanable.dirty.ratio") => {
             Some("all but the latest record of each key".to_owned())
         }
-        "cleanup.policy" if turns_on("delete") && acts("retention.ms") => Some("records beyond the retention".to_owned()),
+        "cleanup.policy" if turns_on("delete") && acts("retention.ms") => {
+            Some("records beyond the retention".to_owned())
+        }
         _ => None,
     }
 }
@@ -312,7 +341,10 @@ mod tests {
             let plan = config_where(|_| true, &topic(now), &NONE, &set(&[then]));
             assert!(!plan.is_empty(), "{then:?}");
             assert_eq!(plan.destroys(), destroys, "{now:?} {then:?}");
-            assert!(!config_where(|_| false, &topic(now), &NONE, &set(&[then])).destroys(), "what does not act costs nothing: {then:?}");
+            assert!(
+                !config_where(|_| false, &topic(now), &NONE, &set(&[then])).destroys(),
+                "what does not act costs nothing: {then:?}"
+            );
         }
     }
 
@@ -337,15 +369,21 @@ mod tests {
     #[test]
     fn cluster_defaults() {
         let hour = BTreeMap::from([("retention.ms".to_owned(), "3600000".to_owned())]);
-        let plan = config_where(|_| true, &topic(&[("retention.ms", "604800000")]), &hour, &set(&[("retention.ms", None)]));
+        let plan =
+            config_where(|_| true, &topic(&[("retention.ms", "604800000")]), &hour, &set(&[("retention.ms", None)]));
         assert!(plan.destroys() && plan.changes[0].after_source.as_deref() == Some("cluster"), "{plan:?}");
         let live = |value: &str, source: &str| {
-            BTreeMap::from([("log.retention.ms".to_owned(), ConfigEntry { value: value.to_owned(), source: source.to_owned() })])
+            BTreeMap::from([(
+                "log.retention.ms".to_owned(),
+                ConfigEntry { value: value.to_owned(), source: source.to_owned() },
+            )])
         };
         let hours = cluster(&live("604800000", "default"), &set(&[("log.retention.hours", Some("24"))]));
         let text = hours.text(Look { wide: false, colour: false, width: None });
         assert!(
-            hours.destroys() && text.contains("cluster would be changed:") && text.contains("records written more than 1 day ago"),
+            hours.destroys()
+                && text.contains("cluster would be changed:")
+                && text.contains("records written more than 1 day ago"),
             "{text}"
         );
         assert!(cluster(&live("86400000", "cluster"), &set(&[("log.retention.hours", Some("24"))])).is_empty());
@@ -365,8 +403,11 @@ mod tests {
         assert!(partitions(&live, 1).is_empty() && !partitions(&live, 2).is_empty());
         assert!(delete(&live).destroys());
         assert_eq!(records(&live), 7);
-        let wanted =
-            NewTopic { partitions: Some(1), replication_factor: None, config: BTreeMap::from([("segment.ms".into(), "6".into())]) };
+        let wanted = NewTopic {
+            partitions: Some(1),
+            replication_factor: None,
+            config: BTreeMap::from([("segment.ms".into(), "6".into())]),
+        };
         let plan = create("t", &wanted, Some(&live));
         assert_eq!(plan.changes, [Change::new("/config/segment.ms", Some(json!("5")), Some(json!("6")))]);
         assert_eq!(create("t", &NewTopic::default(), None).action, "create");

@@ -6,7 +6,8 @@ use tidegate_client::{Client, Error, NewTopic, TopicDescription};
 use tidegate_types::{limits, topic_config};
 
 use super::change::{
-    ConfigSetArguments, ConfigUnsetArguments, CreateArguments, DeleteArguments, PartitionsAddArguments, caution, defaults, show,
+    ConfigSetArguments, ConfigUnsetArguments, CreateArguments, DeleteArguments, PartitionsAddArguments, caution,
+    defaults, show,
 };
 use super::plan;
 use crate::failure::Failure;
@@ -64,14 +65,21 @@ pub(super) async fn run(client: &Client, arguments: &PlanArguments, output: &Out
     let plans = match &arguments.command {
         PlannedCommand::Create(create) => {
             let wanted = create.wanted();
-            check_configs(None, &wanted.config.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect())?;
+            check_configs(
+                None,
+                &wanted.config.iter().map(|(key, value)| (key.clone(), Some(value.clone()))).collect(),
+            )?;
             let live = find(client, create.topic()).await?;
             let nodes = if live.is_none() { Some(client.list_nodes().await?.len()) } else { None };
             check_settings(&wanted, live.as_ref(), nodes)?;
             vec![plan::create(create.topic(), &wanted, live.as_ref())]
         }
-        PlannedCommand::Config(PlannedConfigCommand::Set(set)) => vec![config(client, set.topic(), &set.wanted()).await?],
-        PlannedCommand::Config(PlannedConfigCommand::Unset(unset)) => vec![config(client, unset.topic(), &unset.wanted()).await?],
+        PlannedCommand::Config(PlannedConfigCommand::Set(set)) => {
+            vec![config(client, set.topic(), &set.wanted()).await?]
+        }
+        PlannedCommand::Config(PlannedConfigCommand::Unset(unset)) => {
+            vec![config(client, unset.topic(), &unset.wanted()).await?]
+        }
         PlannedCommand::Partitions(PlannedPartitionsCommand::Add(add)) => {
             let live = client.describe_topic(add.topic()).await?;
             let total = add.total(&live)?;
@@ -99,7 +107,11 @@ async fn find(client: &Client, topic: &str) -> Result<Option<TopicDescription>, 
     }
 }
 
-async fn config(client: &Client, topic: &str, wanted: &BTreeMap<String, Option<String>>) -> Result<plan::Plan, Failure> {
+async fn config(
+    client: &Client,
+    topic: &str,
+    wanted: &BTreeMap<String, Option<String>>,
+) -> Result<plan::Plan, Failure> {
     let live = client.describe_topic(topic).await?;
     check_configs(Some(&live), wanted)?;
     Ok(plan::config(&live, &defaults(client, wanted).await?, wanted))
@@ -113,14 +125,20 @@ fn check_settings(wanted: &NewTopic, live: Option<&TopicDescription>, nodes: Opt
     if let (Some(live), Some(partitions)) = (live, wanted.partitions) {
         let now = live.partitions.len();
         if usize::try_from(partitions).is_ok_and(|wanted| wanted < now) {
-            return Err(Failure::Local(format!("topic {} has {now} partitions; their number can only be increased", live.name)));
+            return Err(Failure::Local(format!(
+                "topic {} has {now} partitions; their number can only be increased",
+                live.name
+            )));
         }
     }
     match (wanted.replication_factor, live, nodes) {
         (Some(0), _, _) => Err(Failure::Local("a partition has at least 1 replica, not 0".to_owned())),
         (Some(replicas), Some(live), _) if replicas != live.replication_factor => {
             let now = live.replication_factor;
-            Err(Failure::Local(format!("topic {} has {now} of each partition's replicas; their number cannot be changed", live.name)))
+            Err(Failure::Local(format!(
+                "topic {} has {now} of each partition's replicas; their number cannot be changed",
+                live.name
+            )))
         }
         (Some(replicas), None, Some(nodes)) if usize::from(replicas) > nodes => {
             Err(Failure::Local(format!("{replicas} replicas need as many nodes, and there {}", are(nodes))))
@@ -152,7 +170,9 @@ fn check_configs(live: Option<&TopicDescription>, wanted: &BTreeMap<String, Opti
             return Err(config_keys::unknown_key(key, known.into_iter()));
         }
         if let (Some(value), Some(_)) = (value, topic_config::definition(key)) {
-            let hint = config_keys::nearest_value(key, value).map(|near| format!("; did you mean '{near}'?")).unwrap_or_default();
+            let hint = config_keys::nearest_value(key, value)
+                .map(|near| format!("; did you mean '{near}'?"))
+                .unwrap_or_default();
             topic_config::check(key, value).map_err(|error| Failure::Local(format!("{error}{hint}")))?;
         }
     }
@@ -193,7 +213,12 @@ mod tests {
             (wanted(Some(1), None), Some(live(3)), false),
             (wanted(None, Some(2)), Some(live(3)), false),
         ] {
-            assert_eq!(check_settings(&wanted, live.as_ref(), Some(1)).is_ok(), is_possible, "{wanted:?} {}", live.is_some());
+            assert_eq!(
+                check_settings(&wanted, live.as_ref(), Some(1)).is_ok(),
+                is_possible,
+                "{wanted:?} {}",
+                live.is_some()
+            );
         }
         assert!(check_partitions(u32::MAX).is_err());
     }

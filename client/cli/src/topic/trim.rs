@@ -44,7 +44,9 @@ impl FromStr for Before {
         match text.parse::<PositionArgument>() {
             Ok(PositionArgument::Offset(offset)) => Ok(Self::Offset(offset)),
             Ok(position) => position.time(SystemClock::new().wall().millis()).map(Self::Time).ok_or_else(wanted),
-            Err(reason) => Err(if text.starts_with(|c: char| c == '@' || c.is_ascii_digit()) { reason } else { wanted() }),
+            Err(reason) => {
+                Err(if text.starts_with(|c: char| c == '@' || c.is_ascii_digit()) { reason } else { wanted() })
+            }
         }
     }
 }
@@ -68,7 +70,11 @@ pub(super) async fn trim(client: &Client, arguments: &TrimArguments, output: &Ou
     let has_effect = plan.iter().any(|one| one.records > 0);
     if !arguments.yes || !has_effect {
         show(&topic.name, &plan, output)?;
-        return if has_effect { Err(Failure::Unconfirmed("nothing was deleted; confirm with --yes".to_owned())) } else { Ok(()) };
+        return if has_effect {
+            Err(Failure::Unconfirmed("nothing was deleted; confirm with --yes".to_owned()))
+        } else {
+            Ok(())
+        };
     }
     for index in 0..plan.len() {
         if plan[index].records == 0 {
@@ -172,7 +178,17 @@ mod tests {
         assert!(matches!("@1h".parse(), Ok(Before::Time(_))));
         assert!(matches!("1h".parse(), Ok(Before::Time(_))));
         assert_eq!("@2026-11-21T08:00[Europe/Berlin]".parse(), "@2026-11-21T07:00".parse::<Before>());
-        for wrong in ["", "-1", "2026-11-21", "9007199254740993", "@", "end", "start", "@1700000000", "@2026-11-21[Nowhere/Land]"] {
+        for wrong in [
+            "",
+            "-1",
+            "2026-11-21",
+            "9007199254740993",
+            "@",
+            "end",
+            "start",
+            "@1700000000",
+            "@2026-11-21[Nowhere/Land]",
+        ] {
             assert!(wrong.parse::<Before>().is_err(), "{wrong}");
         }
     }

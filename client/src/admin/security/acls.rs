@@ -218,7 +218,8 @@ impl Client {
     pub async fn list_acls(&self, filter: &AclFilter) -> Result<Vec<Acl>, Error> {
         self.pages(|| {
             let call = Call::new(Method::GET, ["security", "acls"]).query("limit", &PAGE_ITEMS);
-            let call = call.query_if("principal", filter.principal.as_ref()).query_if("resource_type", filter.resource_type);
+            let call =
+                call.query_if("principal", filter.principal.as_ref()).query_if("resource_type", filter.resource_type);
             call.query_if("name", filter.name.as_ref())
         })
         .await

@@ -1,7 +1,8 @@
-//! Calls about callers and their rights. Times are milliseconds since 1970. A principal is `User:NAME`, `Group:NAME` or `User:*`.
+//! Calls about callers and their rights. Times are milliseconds since 1970. A principal is `User:NAME`, `Group:NAME` or
+//! `User:*`.
 //!
-//! Every call can fail with a problem `unauthenticated` or `forbidden`. Reading users, ACLs and quotas needs `describe` on the cluster.
-//! Changing them needs `alter` on the cluster and a credential without a scope.
+//! Every call can fail with a problem `unauthenticated` or `forbidden`. Reading users, ACLs and quotas needs `describe`
+//! on the cluster. Changing them needs `alter` on the cluster and a credential without a scope.
 
 mod acls;
 mod quotas;
@@ -10,8 +11,8 @@ mod usage;
 mod users;
 
 pub use acls::{
-    Acl, AclChange, AclChanged, AclDecision, AclFilter, AclQuestion, AclTemplate, Grant, NamePattern, Operation, PatternType, Permission,
-    ResourceType,
+    Acl, AclChange, AclChanged, AclDecision, AclFilter, AclQuestion, AclTemplate, Grant, NamePattern, Operation,
+    PatternType, Permission, ResourceType,
 };
 pub use quotas::{Quota, Rate};
 pub use tokens::{BrowserSession, Caller, CreatedToken, NewToken, Scope, Ticket, TokenInfo};

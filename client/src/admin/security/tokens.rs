@@ -56,8 +56,8 @@ pub struct NewToken {
     /// A name for people.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// The lifetime. A token has 10 minutes by default, at most 30 days, and ends with the caller's credential. By default a key
-    /// has no end.
+    /// The lifetime. A token has 10 minutes by default, at most 30 days, and ends with the caller's credential. By
+    /// default a key has no end.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub expires_in_ms: Option<u64>,
     /// The scope. A token has the caller's by default.
@@ -141,7 +141,8 @@ impl Client {
     /// Creates a token of the caller's principal.
     ///
     /// # Errors
-    /// A problem `forbidden` if the token could do more than the caller, or if the caller may not create tokens; else as any call.
+    /// A problem `forbidden` if the token could do more than the caller, or if the caller may not create tokens; else
+    /// as any call.
     pub async fn create_token(&self, token: &NewToken) -> Result<CreatedToken, Error> {
         self.send(&Call::new(Method::POST, ["security", "tokens"]).json(token)?).await?.json()
     }
@@ -154,12 +155,16 @@ impl Client {
         self.send(&Call::new(Method::POST, ["security", "users", user, "keys"]).json(key)?).await?.json()
     }
 
-    /// Returns the caller's tokens and keys; an administrator gets those of all principals. `principal` selects those of one.
+    /// Returns the caller's tokens and keys; an administrator gets those of all principals. `principal` selects those
+    /// of one.
     ///
     /// # Errors
     /// Errors of any call.
     pub async fn list_tokens(&self, principal: Option<&str>) -> Result<Vec<TokenInfo>, Error> {
-        self.pages(|| Call::new(Method::GET, ["security", "tokens"]).query("limit", &PAGE_ITEMS).query_if("principal", principal)).await
+        self.pages(|| {
+            Call::new(Method::GET, ["security", "tokens"]).query("limit", &PAGE_ITEMS).query_if("principal", principal)
+        })
+        .await
     }
 
     /// Revokes a token or key, and all tokens that it has created.
@@ -182,12 +187,15 @@ impl Client {
         self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path}))?).await?.json()
     }
 
-    /// Creates a ticket for a path below `/v1/topics/` that is valid as long as the client's token. An `EventSource` reconnects with it.
+    /// Creates a ticket for a path below `/v1/topics/` that is valid as long as the client's token. An `EventSource`
+    /// reconnects with it.
     ///
     /// # Errors
     /// A problem `validation-failed`, also if the client's credential never ends; else as any call.
     pub async fn create_reusable_ticket(&self, path: &str) -> Result<Ticket, Error> {
-        self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path, "reusable": true}))?).await?.json()
+        self.send(&Call::new(Method::POST, ["security", "tickets"]).json(&json!({"path": path, "reusable": true}))?)
+            .await?
+            .json()
     }
 
     /// Creates a session of the caller's principal, which lasts up to 12 hours.

@@ -32,12 +32,16 @@ pub struct ProducerName {
 }
 
 impl Client {
-    /// Returns what all users hold, or one: the 1,000 items that are nearest to their limit. Memory is that of the node that answers.
+    /// Returns what all users hold, or one: the 1,000 items that are nearest to their limit. Memory is that of the node
+    /// that answers.
     ///
     /// # Errors
     /// Errors of any call.
     pub async fn list_usage(&self, principal: Option<&str>) -> Result<Vec<Usage>, Error> {
-        self.pages(|| Call::new(Method::GET, ["security", "usage"]).query("limit", &PAGE_ITEMS).query_if("principal", principal)).await
+        self.pages(|| {
+            Call::new(Method::GET, ["security", "usage"]).query("limit", &PAGE_ITEMS).query_if("principal", principal)
+        })
+        .await
     }
 
     /// Returns the bound producer names of all users, or of one.
@@ -45,7 +49,12 @@ impl Client {
     /// # Errors
     /// Errors of any call.
     pub async fn list_producer_names(&self, principal: Option<&str>) -> Result<Vec<ProducerName>, Error> {
-        self.pages(|| Call::new(Method::GET, ["security", "producers"]).query("limit", &PAGE_ITEMS).query_if("principal", principal)).await
+        self.pages(|| {
+            Call::new(Method::GET, ["security", "producers"])
+                .query("limit", &PAGE_ITEMS)
+                .query_if("principal", principal)
+        })
+        .await
     }
 
     /// Unbinds one producer name of a user or, with `None`, all of them. A name that is not bound is no error.
@@ -53,7 +62,8 @@ impl Client {
     /// # Errors
     /// A problem `cluster-change-refused` for all names before cluster version 6; else as any call.
     pub async fn unbind_producer_names(&self, principal: &str, name: Option<&str>) -> Result<(), Error> {
-        let call = Call::new(Method::DELETE, ["security", "producers"]).query("principal", principal).query_if("name", name);
+        let call =
+            Call::new(Method::DELETE, ["security", "producers"]).query("principal", principal).query_if("name", name);
         self.send(&call).await.map(drop)
     }
 }

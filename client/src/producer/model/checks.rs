@@ -25,14 +25,19 @@ impl World<'_> {
         let mut is_held_up = vec![false; self.partitions.len()];
         for (value, sent) in (0..).zip(&mut self.deliveries) {
             let partition = &self.partitions[sent.partition];
-            let found: Vec<u64> = (0..).zip(&partition.log).filter(|(_, other)| **other == value).map(|(at, _)| at).collect();
+            let found: Vec<u64> =
+                (0..).zip(&partition.log).filter(|(_, other)| **other == value).map(|(at, _)| at).collect();
             assert!(found.len() <= 1, "{value} was written {} times", found.len());
             match result_of(&mut sent.delivery).expect("every record has a result") {
                 Ok(position) => {
                     self.counts.acknowledged += 1;
                     let is_at = |at: &u64| [*at, RecordPosition::NO_OFFSET].contains(&position.offset);
                     let was_there = partition.lost.iter().any(|(other, at)| *other == value && is_at(at));
-                    assert!(was_there || found.iter().any(is_at), "{value} is at {found:?}, not at {}", position.offset);
+                    assert!(
+                        was_there || found.iter().any(is_at),
+                        "{value} is at {found:?}, not at {}",
+                        position.offset
+                    );
                     acknowledged[sent.partition].extend(found);
                 }
                 Err(error) => {
@@ -45,9 +50,13 @@ impl World<'_> {
                         self.counts.certainly_failed += 1;
                     }
                     let had_time = self.config.delivery_timeout >= LONG_TIMEOUT && !is_held_up[sent.partition];
-                    assert!(!had_time || !matches!(error, ProducerError::Expired { .. }), "{value} expired without a reason: {error}");
+                    assert!(
+                        !had_time || !matches!(error, ProducerError::Expired { .. }),
+                        "{value} expired without a reason: {error}"
+                    );
                     let code = error.cause().and_then(Error::problem).map(|problem| problem.code.as_str());
-                    is_held_up[sent.partition] |= is_uncertain && !matches!(code, Some("record-rejected" | "record-too-large"));
+                    is_held_up[sent.partition] |=
+                        is_uncertain && !matches!(code, Some("record-rejected" | "record-too-large"));
                 }
             }
         }

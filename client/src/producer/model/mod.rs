@@ -1,5 +1,6 @@
-//! Random histories of an idempotent producer: a network that loses, delays and repeats requests, and partitions that follow the protocol.
-//! Every acknowledged record is written once and in order, no record is written twice, and results are true.
+//! Random histories of an idempotent producer: a network that loses, delays and repeats requests, and partitions that
+//! follow the protocol. Every acknowledged record is written once and in order, no record is written twice, and results
+//! are true.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::future::Future;
@@ -111,7 +112,9 @@ fn broken() -> Error {
 }
 
 fn problem(code: &str, status: u16) -> Error {
-    Error::Problem(Box::new(serde_json::from_value::<Problem>(json!({"code": code, "status": status, "side_effects": "none"})).unwrap()))
+    Error::Problem(Box::new(
+        serde_json::from_value::<Problem>(json!({"code": code, "status": status, "side_effects": "none"})).unwrap(),
+    ))
 }
 
 impl<'c> World<'c> {
@@ -122,7 +125,8 @@ impl<'c> World<'c> {
             batch_bytes: rng.usize(100..260),
             linger: millis(5),
             delivery_timeout: if is_long { LONG_TIMEOUT } else { millis(rng.u64(1_500..6_000)) },
-            // A request with a shorter time limit than a partition holds early ones never gets the answer `sequence-gap`.
+            // A request with a shorter time limit than a partition holds early ones never gets the answer
+            // `sequence-gap`.
             request_timeout: millis(rng.u64(if is_long { 1_200..2_500 } else { 300..2_500 })),
             retry_backoff: millis(10),
             retry_backoff_max: millis(rng.u64(10..400)),
@@ -177,7 +181,12 @@ impl<'c> World<'c> {
         let key = self.accumulator.key_of(&self.topic, partition);
         match self.accumulator.append(|| now, key, &record, 1, bytes, 1 << 20) {
             Ok(appended) => {
-                self.deliveries.push(Sent { partition: partition as usize, at: now, delivery: appended.delivery, is_failed: false });
+                self.deliveries.push(Sent {
+                    partition: partition as usize,
+                    at: now,
+                    delivery: appended.delivery,
+                    is_failed: false,
+                });
             }
             Err(error) => assert!(matches!(error, ProducerError::Stopped { .. }), "{error}"),
         }
@@ -189,7 +198,9 @@ impl<'c> World<'c> {
         self.poll();
         loop {
             let event = self.events.first_key_value().map(|((at, _), _)| *at);
-            let Some(next) = event.into_iter().chain(self.accumulator.next_wake()).min().filter(|at| *at <= end) else { break };
+            let Some(next) = event.into_iter().chain(self.accumulator.next_wake()).min().filter(|at| *at <= end) else {
+                break;
+            };
             self.now = self.now.max(next);
             while let Some(entry) = self.events.first_entry().filter(|entry| entry.key().0 <= self.now) {
                 let event = entry.remove();
@@ -271,7 +282,9 @@ impl<'c> World<'c> {
             self.pass(Duration::from_secs(20));
         }
         for sent in self.deliveries.iter_mut().rev().take(PARTITIONS as usize) {
-            result_of(&mut sent.delivery).expect("all records have a result").expect("records are written without faults");
+            result_of(&mut sent.delivery)
+                .expect("all records have a result")
+                .expect("records are written without faults");
         }
     }
 }
@@ -284,12 +297,14 @@ fn result_of(delivery: &mut Delivery) -> Option<Result<RecordPosition, ProducerE
     }
 }
 
-/// Acknowledged records are written once and in order, and results are true, whatever the network, the servers and the clock do.
+/// Acknowledged records are written once and in order, and results are true, whatever the network, the servers and the
+/// clock do.
 #[test]
 fn once_and_in_order() {
     const HISTORIES: u64 = 15_000;
     let mut counts = Counts::default();
-    let first = std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| fastrand::u64(..1 << 60));
+    let first =
+        std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or_else(|| fastrand::u64(..1 << 60));
     println!("SEED={first}");
     for seed in first..first + HISTORIES {
         let run = std::panic::AssertUnwindSafe(|| {
@@ -305,9 +320,13 @@ fn once_and_in_order() {
         }
     }
     println!("{counts:?}");
-    let Counts { acknowledged, certainly_failed, doubtful, doubtful_but_there, gaps, duplicates, old_duplicates, .. } = counts;
+    let Counts {
+        acknowledged, certainly_failed, doubtful, doubtful_but_there, gaps, duplicates, old_duplicates, ..
+    } = counts;
     let Counts { fenced, refused, too_large, raised, ids, ghosts, unknown_ids, lost_ends, .. } = counts;
     let happened = [acknowledged, certainly_failed, doubtful, doubtful_but_there, gaps, duplicates, old_duplicates];
-    let happened = [&happened[..], &[fenced, refused, too_large, raised, ids.unsigned_abs(), ghosts, unknown_ids, lost_ends]].concat();
+    let happened =
+        [&happened[..], &[fenced, refused, too_large, raised, ids.unsigned_abs(), ghosts, unknown_ids, lost_ends]]
+            .concat();
     assert!(happened.iter().all(|count| *count > 100), "an event hardly ever happened: {happened:?}");
 }

@@ -13,24 +13,35 @@ impl World<'_> {
         stored.verify().unwrap();
         let stamp = stored.header.producer().expect("every batch has a stamp");
         let value = |text: &[u8]| String::from_utf8_lossy(text).parse::<u64>().unwrap();
-        let values: Vec<u64> = stored.records().unwrap().iter().map(|record| value(record.unwrap().value.unwrap())).collect();
+        let values: Vec<u64> =
+            stored.records().unwrap().iter().map(|record| value(record.unwrap().value.unwrap())).collect();
         let partition = partition as usize;
         for (place, value) in (0..).zip(&values) {
             let number = (partition, stamp.advanced_by(place));
-            assert_eq!(*self.stamped.entry(number).or_insert(*value), *value, "two records with one sequence: {number:?}");
+            assert_eq!(
+                *self.stamped.entry(number).or_insert(*value),
+                *value,
+                "two records with one sequence: {number:?}"
+            );
         }
         let before = self.bytes.entry((partition, stamp, values.len())).or_insert_with(|| bytes.to_vec());
         assert_eq!(before, &bytes, "all attempts have the same bytes");
         self.is_an_id_used_up |= stamp.epoch == i16::MAX;
         self.counts.raised += u64::from(stamp.epoch > 1 && stamp.sequence == 0);
 
-        let others = || self.in_flight.values().filter(|other| other.partition as usize == partition).map(|other| other.batch.position());
+        let others = || {
+            self.in_flight
+                .values()
+                .filter(|other| other.partition as usize == partition)
+                .map(|other| other.batch.position())
+        };
         let is_oldest = others().all(|place| place > batch.position());
         assert!(is_oldest || !self.too_early.contains(&(partition, stamp)), "an early batch waits for those before it");
         assert!(others().count() < self.config.max_in_flight, "too many requests for a partition");
         let request = self.next_request;
         self.next_request += 1;
-        self.in_flight.insert(request, Sending { partition: u32::try_from(partition).unwrap(), timeout, batch, key, topic });
+        self.in_flight
+            .insert(request, Sending { partition: u32::try_from(partition).unwrap(), timeout, batch, key, topic });
         let responds = |result| Event::Responds(request, result);
         self.later(timeout, responds(BatchResult::Retry(Arc::new(Error::Timeout(timeout)), SideEffects::Possible)));
         let out = millis(self.rng.u64(..40));
@@ -45,7 +56,9 @@ impl World<'_> {
         let lost = || BatchResult::Retry(Arc::new(broken()), SideEffects::Possible);
         match self.rng.u8(..16) {
             // Nothing was sent.
-            0 => self.later(soon, responds(BatchResult::Retry(Arc::new(problem("overloaded", 503)), SideEffects::None))),
+            0 => {
+                self.later(soon, responds(BatchResult::Retry(Arc::new(problem("overloaded", 503)), SideEffects::None)))
+            }
             1 => self.later(soon, responds(BatchResult::Retry(Arc::new(problem("draining", 503)), SideEffects::None))),
             2 => self.later(soon, responds(lost())),
             // The request is lost, and the producer waits.
@@ -68,7 +81,8 @@ impl World<'_> {
             }
             13 => self.later(out, Event::Arrives(Message { response_delay: Some(late), ..message })),
             14 => self.later(out, Event::Arrives(Message { is_garbled: true, ..message })),
-            _ => self.later(soon, responds(BatchResult::Failed(Arc::new(problem("storage-full", 503)), SideEffects::None))),
+            _ => self
+                .later(soon, responds(BatchResult::Failed(Arc::new(problem("storage-full", 503)), SideEffects::None))),
         }
     }
 
@@ -80,7 +94,10 @@ impl World<'_> {
                     let bytes = batch.body.len();
                     if matches!(outcome, BatchResult::Fenced(_)) {
                         let id = batch.stamp.map(|stamp| stamp.id);
-                        assert!(id.is_some_and(|id| self.fenced_ids.contains(&id)), "fenced by the producer's own epoch");
+                        assert!(
+                            id.is_some_and(|id| self.fenced_ids.contains(&id)),
+                            "fenced by the producer's own epoch"
+                        );
                     }
                     if matches!(outcome, BatchResult::Gap(..)) {
                         self.too_early.extend(batch.stamp.map(|stamp| (partition as usize, stamp)));
@@ -196,9 +213,12 @@ impl World<'_> {
         let place = self.rng.usize(..self.partitions.len());
         let lost = self.rng.usize(1..6);
         self.partitions[place].lose_end(self.now, lost);
-        (0..self.partitions.len()).filter(|other| *other != place).for_each(|other| self.partitions[other].held.clear());
+        (0..self.partitions.len())
+            .filter(|other| *other != place)
+            .for_each(|other| self.partitions[other].held.clear());
         self.events.retain(|_, event| !matches!(event, Event::Arrives(_)));
-        let mut requests: Vec<(u64, u32)> = self.in_flight.iter().map(|(request, sending)| (*request, sending.partition)).collect();
+        let mut requests: Vec<(u64, u32)> =
+            self.in_flight.iter().map(|(request, sending)| (*request, sending.partition)).collect();
         requests.sort_unstable();
         self.counts.lost_ends += u64::from(requests.iter().any(|(_, partition)| *partition as usize == place));
         for (request, _) in requests {

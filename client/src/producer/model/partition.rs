@@ -110,7 +110,10 @@ impl Partition {
                 {
                     return too_early(known.next);
                 }
-                let same = known.last.iter().find(|(sequence, count, _)| (*sequence, *count) == (stamp.sequence, values.len()));
+                let same = known
+                    .last
+                    .iter()
+                    .find(|(sequence, count, _)| (*sequence, *count) == (stamp.sequence, values.len()));
                 return Some(Response::Duplicate(same.map(|(_, _, offset)| *offset)));
             }
             _ => {}
@@ -135,8 +138,8 @@ impl Partition {
         self.batches.push((stamp, records, base));
     }
 
-    /// Loses its last batches, and rebuilds the producers from the others. Each producer keeps its first batch: without it, any batch in
-    /// flight could start the producer again.
+    /// Loses its last batches, and rebuilds the producers from the others. Each producer keeps its first batch: without
+    /// it, any batch in flight could start the producer again.
     pub(super) fn lose_end(&mut self, now: Duration, batches: usize) {
         let firsts = self.producers.keys().filter_map(|id| self.batches.iter().position(|(stamp, ..)| stamp.id == *id));
         let kept = self.batches.len().saturating_sub(batches).max(firsts.max().map_or(0, |first| first + 1));
@@ -153,8 +156,8 @@ impl Partition {
         self.producers.retain(|_, known| known.active + FORGOTTEN_AFTER > now);
     }
 
-    /// Holds a request until the earlier ones arrive. Returns the request that is answered for it: an older copy, or the one with the
-    /// highest sequence if the producer has too many.
+    /// Holds a request until the earlier ones arrive. Returns the request that is answered for it: an older copy, or
+    /// the one with the highest sequence if the producer has too many.
     pub(super) fn hold(&mut self, now: Duration, message: Message) -> Option<(Message, Response)> {
         let stamp = message.stamp;
         let expected = self.producers.get(&stamp.id).map_or(0, |known| known.next);
@@ -174,7 +177,8 @@ impl Partition {
         let due = self.held.iter().position(|(until, _)| *until <= now)?;
         let ProducerStamp { id, epoch, .. } = self.held[due].1.stamp;
         let same = (0..).zip(&self.held).filter(|(_, (_, other))| (other.stamp.id, other.stamp.epoch) == (id, epoch));
-        let first = same.min_by_key(|(_, (_, other))| other.stamp.sequence).filter(|_| !self.producers.contains_key(&id));
+        let first =
+            same.min_by_key(|(_, (_, other))| other.stamp.sequence).filter(|_| !self.producers.contains_key(&id));
         Some(self.held.remove(first.map_or(due, |(at, _)| at)).1)
     }
 }

@@ -9,7 +9,8 @@ const KEYS: u64 = 7;
 
 /// A topic with small segments that is compacted whenever it has uncompacted records.
 async fn compacted(node: &Node, name: &str) -> Arc<Topic> {
-    let config = [("cleanup.policy", "compact,delete"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0")];
+    let config =
+        [("cleanup.policy", "compact,delete"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0")];
     node.topic(name, &config).await
 }
 
@@ -67,8 +68,8 @@ async fn size(node: &Node, name: &str) -> u64 {
     node.gateway.describe_topic(name).now_or_never().unwrap().unwrap().partitions[0].size_bytes.unwrap()
 }
 
-/// A log is compacted while clients append and fetch. A reader from the start sees rising offsets and the last value of every key. After
-/// a power cut the log has the same records.
+/// A log is compacted while clients append and fetch. A reader from the start sees rising offsets and the last value of
+/// every key. After a power cut the log has the same records.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_log_is_compacted_while_it_is_used() {
     const RECORDS: u64 = 1_500;
@@ -127,7 +128,8 @@ async fn a_log_is_compacted_while_it_is_used() {
     node.stop().await;
 }
 
-/// A damaged log is not compacted any more, which is reported as a fault. It can still be read and written, and other logs are compacted.
+/// A damaged log is not compacted any more, which is reported as a fault. It can still be read and written, and other
+/// logs are compacted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_log_is_not_compacted() {
     let node = Node::start(Faulty::new()).await;
@@ -143,8 +145,12 @@ async fn a_damaged_log_is_not_compacted() {
         node.broker.compact_all().await;
         let health = node.broker.health();
         let found = &health.faults[0];
-        let said =
-            (found.kind, found.partition.as_ref().unwrap().to_string(), found.detail.contains("corrupt at byte"), health.fault_count);
+        let said = (
+            found.kind,
+            found.partition.as_ref().unwrap().to_string(),
+            found.detail.contains("corrupt at byte"),
+            health.fault_count,
+        );
         assert_eq!(said, (FaultKind::CompactionFailed, "bad-0".to_owned(), true, 1), "{health:?}");
     }
     assert_eq!(size(&node, "bad").await, before);
@@ -164,7 +170,8 @@ async fn until(node: &Node, steps: u64, round: &tokio::task::JoinHandle<()>) {
     }
 }
 
-/// A topic can be deleted and created again during a compaction, and the node can stop. No file of the compaction is left.
+/// A topic can be deleted and created again during a compaction, and the node can stop. No file of the compaction is
+/// left.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compaction_ends_with_its_topic() {
     let node = Arc::new(Node::start(Faulty::new()).await);
@@ -187,14 +194,19 @@ async fn a_compaction_ends_with_its_topic() {
         fill(&node, &again, 0..3).await;
         round.await.unwrap();
         assert_eq!(numbers(&node, &again).await, [0, 1, 2]);
-        let names: Vec<_> = node.disk.list(Path::new("/data/t-0")).unwrap().into_iter().map(|entry| entry.name).collect();
+        let names: Vec<_> =
+            node.disk.list(Path::new("/data/t-0")).unwrap().into_iter().map(|entry| entry.name).collect();
         assert!(names.iter().all(|name| !name.contains(".log.")), "{names:?}");
         node.gateway.delete_topic("t").await.unwrap();
         node.disk.set_plan(FaultPlan::default());
     }
     let topic = compacted(&node, "t").await;
     fill(&node, &topic, 0..250).await;
-    node.disk.set_plan(FaultPlan { sync_delay: Duration::from_millis(5), write_delay: Duration::from_millis(5), ..FaultPlan::default() });
+    node.disk.set_plan(FaultPlan {
+        sync_delay: Duration::from_millis(5),
+        write_delay: Duration::from_millis(5),
+        ..FaultPlan::default()
+    });
     let round = start(&node);
     until(&node, 12, &round).await;
     node.broker.stop().await;

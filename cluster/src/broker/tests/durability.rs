@@ -38,12 +38,17 @@ async fn replicated_durability_does_not_sync() {
     node.stop().await;
 }
 
-/// Every append is answered while the topic's durability changes all the time, and no recovery point passes an unsynced record.
+/// Every append is answered while the topic's durability changes all the time, and no recovery point passes an unsynced
+/// record.
 #[tokio::test(flavor = "multi_thread")]
 async fn durability_can_change_at_any_time() {
     let node = Arc::new(Node::start(Faulty::new()).await);
     let topic = node.topic("t", &[("durability", "replicated")]).await;
-    node.disk.set_plan(FaultPlan { write_delay: Duration::from_millis(1), sync_delay: Duration::from_millis(1), ..FaultPlan::default() });
+    node.disk.set_plan(FaultPlan {
+        write_delay: Duration::from_millis(1),
+        sync_delay: Duration::from_millis(1),
+        ..FaultPlan::default()
+    });
     let toggling = {
         let node = Arc::clone(&node);
         tokio::spawn(async move {
@@ -118,7 +123,8 @@ async fn records_are_synced_after_flush_ms() {
     node.stop().await;
 }
 
-/// A next coordinator would give the member only its session timeout for these records, and then pass them to another member.
+/// A next coordinator would give the member only its session timeout for these records, and then pass them to another
+/// member.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_idle_member_gets_records_only_after_a_sync() {
     let node = Node::start(Faulty::new()).await;
@@ -126,8 +132,10 @@ async fn an_idle_member_gets_records_only_after_a_sync() {
     node.produce(&topic, &["v"]).await.unwrap();
     let group = GroupId::new("g").unwrap();
     let member = MemberId::new("m").unwrap();
-    let joined = node.gateway.join_group(&group, &member, subscription(0), GroupStart::Earliest, None, false).await.unwrap();
-    let cursor = node.gateway.heartbeat(&group, &member, &joined.cursor(), false, Duration::ZERO).await.unwrap().cursor();
+    let joined =
+        node.gateway.join_group(&group, &member, subscription(0), GroupStart::Earliest, None, false).await.unwrap();
+    let cursor =
+        node.gateway.heartbeat(&group, &member, &joined.cursor(), false, Duration::ZERO).await.unwrap().cursor();
 
     node.disk.set_plan(FaultPlan { sync_delay: Duration::MAX, ..FaultPlan::default() });
     let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait: LONG, max_offsets: None };

@@ -5,36 +5,55 @@ use crate::faults::{Availability, FaultKind};
 
 /// The kind and partition of each fault, the worst first.
 fn found(node: &Node) -> Vec<(FaultKind, Option<String>)> {
-    node.broker.health().faults.iter().map(|fault| (fault.kind, fault.partition.as_ref().map(ToString::to_string))).collect()
+    node.broker
+        .health()
+        .faults
+        .iter()
+        .map(|fault| (fault.kind, fault.partition.as_ref().map(ToString::to_string)))
+        .collect()
 }
 
 /// Whether each partition of the topic can be used.
 fn availability(node: &Node, topic: &str) -> Vec<Availability> {
-    node.gateway.describe_topic(topic).now_or_never().unwrap().unwrap().partitions.iter().map(|partition| partition.availability).collect()
+    node.gateway
+        .describe_topic(topic)
+        .now_or_never()
+        .unwrap()
+        .unwrap()
+        .partitions
+        .iter()
+        .map(|partition| partition.availability)
+        .collect()
 }
 
-/// When a client gets the error of a failed write, the node's health already has the cause with the path. Other topics are not affected.
-/// When the topic is deleted, the fault disappears.
+/// When a client gets the error of a failed write, the node's health already has the cause with the path. Other topics
+/// are not affected. When the topic is deleted, the fault disappears.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_sync_is_reported() {
     let node = Node::start(Faulty::new()).await;
     let bad = node.topic("bad", &[]).await;
     let good = node.topic("good", &[]).await;
     assert!(node.broker.health().is_healthy());
-    node.disk.set_plan(FaultPlan { fail_at: Some((node.disk.steps() + 1, std::io::ErrorKind::Other)), ..FaultPlan::default() });
+    node.disk.set_plan(FaultPlan {
+        fail_at: Some((node.disk.steps() + 1, std::io::ErrorKind::Other)),
+        ..FaultPlan::default()
+    });
     assert_eq!(node.produce(&bad, &["lost"]).await.unwrap_err().code(), ErrorCode::WriteTimeout);
     assert_eq!(found(&node), [(FaultKind::PartitionReadOnly, Some("bad-0".to_owned()))]);
     let detail = &node.gateway.describe_cluster().health.faults[0].detail;
     assert!(detail.contains("sync /data/bad-0/00000000000000000000.log"), "{detail}");
-    assert_eq!((availability(&node, "bad"), availability(&node, "good")), (vec![Availability::ReadOnly], vec![Availability::Online]));
+    assert_eq!(
+        (availability(&node, "bad"), availability(&node, "good")),
+        (vec![Availability::ReadOnly], vec![Availability::Online])
+    );
     assert!(node.broker.topic_health(&good).is_healthy() && !node.broker.topic_health(&bad).is_healthy());
     node.gateway.delete_topic("bad").await.unwrap();
     assert!(node.broker.health().is_healthy());
     node.stop().await;
 }
 
-/// A partition that cannot be opened at the start is offline; the others are not. When its files are repaired, it is opened without a
-/// restart.
+/// A partition that cannot be opened at the start is offline; the others are not. When its files are repaired, it is
+/// opened without a restart.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_log_is_reported() {
     let node = Node::start(Faulty::new()).await;
@@ -47,10 +66,17 @@ async fn a_damaged_log_is_reported() {
     node.disk.rename(metadata, aside).unwrap();
     let node = node.crash(Crash::KeepAll).await;
     assert_eq!(found(&node), [(FaultKind::PartitionOffline, Some("bad-0".to_owned()))]);
-    assert_eq!((availability(&node, "bad"), availability(&node, "good")), (vec![Availability::Offline], vec![Availability::Online]));
+    assert_eq!(
+        (availability(&node, "bad"), availability(&node, "good")),
+        (vec![Availability::Offline], vec![Availability::Online])
+    );
     assert_eq!(node.gateway.describe_cluster().offline_partitions, 1);
     node.broker.inner.partitions.reopen_failed().await;
-    assert_eq!((found(&node).len(), node.produce(&topics[0], &["no"]).await.is_err()), (1, true), "nothing has changed");
+    assert_eq!(
+        (found(&node).len(), node.produce(&topics[0], &["no"]).await.is_err()),
+        (1, true),
+        "nothing has changed"
+    );
     node.disk.rename(aside, metadata).unwrap();
     node.broker.inner.partitions.reopen_failed().await;
     assert!(node.broker.health().is_healthy());
@@ -59,8 +85,8 @@ async fn a_damaged_log_is_reported() {
     node.stop().await;
 }
 
-/// After a disk error a partition accepts records again as soon as the disk works, not before. No acknowledged record is lost, even if
-/// the power is cut later.
+/// After a disk error a partition accepts records again as soon as the disk works, not before. No acknowledged record
+/// is lost, even if the power is cut later.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_partition_recovers_without_a_restart() {
     let soon = |config: &mut BrokerConfig| config.mending_backoff = Duration::from_millis(60);
@@ -101,14 +127,18 @@ async fn a_full_disk_is_reported() {
     node.broker.inner.partitions.check_disk().await;
     assert_eq!(found(&node), [(FaultKind::DiskFull, None)]);
     assert_eq!(node.produce(&topic, &["no"]).await.unwrap_err().code(), ErrorCode::StorageFull);
-    assert_eq!((node.broker.topic_health(&topic).fault_count, availability(&node, "t")), (1, vec![Availability::Online]));
+    assert_eq!(
+        (node.broker.topic_health(&topic).fault_count, availability(&node, "t")),
+        (1, vec![Availability::Online])
+    );
     node.disk.set_plan(FaultPlan::default());
     node.broker.inner.partitions.check_disk().await;
     assert!(node.broker.health().is_healthy());
     node.stop().await;
 }
 
-/// With `durability=replicated`, a record is read before its sync. That sync fails, and another record takes the offset.
+/// With `durability=replicated`, a record is read before its sync. That sync fails, and another record takes the
+/// offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_that_a_failed_sync_loses_end_the_epoch() {
     let soon = |config: &mut BrokerConfig| config.mending_backoff = Duration::from_millis(60);

@@ -12,7 +12,12 @@ async fn start() -> (Node, Arc<Topic>) {
         config.mending_backoff = Duration::from_millis(30);
     })
     .await;
-    let new = NewTopic { name: TopicName::new("t").unwrap(), partitions: Some(PARTITIONS), replication_factor: None, config: [].into() };
+    let new = NewTopic {
+        name: TopicName::new("t").unwrap(),
+        partitions: Some(PARTITIONS),
+        replication_factor: None,
+        config: [].into(),
+    };
     let topic = node.gateway.create_topic(new).await.unwrap();
     node.until_journal_accepts().await;
     (node, topic)
@@ -24,11 +29,15 @@ impl Node {
     }
 
     fn send_to_all(&self, topic: &Topic, value: &str) -> Vec<Sent> {
-        (0..PARTITIONS).map(|n| self.append(topic, PartitionIndex::new(n), &[text(value)], Acks::All).unwrap()).collect()
+        (0..PARTITIONS)
+            .map(|n| self.append(topic, PartitionIndex::new(n), &[text(value)], Acks::All).unwrap())
+            .collect()
     }
 
     fn ends(&self, topic: &Topic) -> Vec<u64> {
-        (0..PARTITIONS).map(|n| self.broker.partition(topic, PartitionIndex::new(n)).unwrap().marks().log_end.get()).collect()
+        (0..PARTITIONS)
+            .map(|n| self.broker.partition(topic, PartitionIndex::new(n)).unwrap().marks().log_end.get())
+            .collect()
     }
 
     fn fail_next_sync(&self) {
@@ -53,7 +62,8 @@ async fn acknowledged(sent: Vec<Sent>) {
     }
 }
 
-/// Appends to many partitions share syncs, while the node reuses the journal's files many times. A power cut loses none of them.
+/// Appends to many partitions share syncs, while the node reuses the journal's files many times. A power cut loses none
+/// of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn partitions_share_the_syncs_of_the_journal() {
     let (node, topic) = start().await;
@@ -97,8 +107,8 @@ async fn a_deleted_topic_leaves_nothing_in_the_journal() {
     node.stop().await;
 }
 
-/// Large appends are written while the sync of the first one is stalled. None is acknowledged or readable before its own sync, and if
-/// the sync fails, all have an unknown outcome.
+/// Large appends are written while the sync of the first one is stalled. None is acknowledged or readable before its
+/// own sync, and if the sync fails, all have an unknown outcome.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_appends_are_written_during_a_sync() {
     for fails in [false, true] {

@@ -20,7 +20,10 @@ use crate::metadata::image::ClusterSecret;
 use crate::metadata::quorum::{Bootstrap, RaftConfig, RaftQuorum, RaftSnapshotPolicy, RaftTimeouts};
 use crate::peer::NoPeers;
 use crate::subscription::{FetchLimits, Fetched, OffsetQuery, OffsetReset, StartPosition};
-use crate::{Acks, AppendReceipt, BrokerConfig, EnsureOutcome, FetchRequest, Gateway, NewTopic, Principal, ProduceError, TopicChange};
+use crate::{
+    Acks, AppendReceipt, BrokerConfig, EnsureOutcome, FetchRequest, Gateway, NewTopic, Principal, ProduceError,
+    TopicChange,
+};
 
 mod compact;
 mod durability;
@@ -124,7 +127,12 @@ impl Node {
     }
 
     /// Starts with the clocks of an earlier node.
-    async fn start_by(clock: Arc<TestClock>, disk: Faulty, metadata: tempfile::TempDir, change: impl FnOnce(&mut BrokerConfig)) -> Self {
+    async fn start_by(
+        clock: Arc<TestClock>,
+        disk: Faulty,
+        metadata: tempfile::TempDir,
+        change: impl FnOnce(&mut BrokerConfig),
+    ) -> Self {
         let (mut parts, quorum) = Self::parts(&clock, &disk, metadata.path()).await;
         change(&mut parts.config);
         let broker = Broker::start(parts).await.unwrap();
@@ -137,9 +145,14 @@ impl Node {
         let node_id = NodeId::new(1);
         let store = Store::open(io, Path::new("/data"), node_id, Uuid::from_u128(1)).unwrap();
         let kv = KvStore::open(metadata, node_id, Uuid::from_u128(2)).unwrap();
-        let first_start = Bootstrap::Found { cluster_id: ClusterId::new(Uuid::from_u128(3)), secret: ClusterSecret::new([1; 32]) };
-        let raft =
-            RaftConfig { peer_address: None, first_start, timings: RaftTimeouts::default(), compaction: RaftSnapshotPolicy::default() };
+        let first_start =
+            Bootstrap::Found { cluster_id: ClusterId::new(Uuid::from_u128(3)), secret: ClusterSecret::new([1; 32]) };
+        let raft = RaftConfig {
+            peer_address: None,
+            first_start,
+            timings: RaftTimeouts::default(),
+            compaction: RaftSnapshotPolicy::default(),
+        };
         let quorum = Arc::new(RaftQuorum::start(raft, Arc::new(kv), Arc::new(NoPeers)).await.unwrap());
         let parts = BrokerParts {
             config: config(),
@@ -177,7 +190,12 @@ impl Node {
         self.send(topic, values, Acks::All)?.wait(LONG).await
     }
 
-    async fn fetch(&self, topic: &Arc<Topic>, position: StartPosition, max_wait: Duration) -> Result<(Vec<String>, Fetched), Error> {
+    async fn fetch(
+        &self,
+        topic: &Arc<Topic>,
+        position: StartPosition,
+        max_wait: Duration,
+    ) -> Result<(Vec<String>, Fetched), Error> {
         let limits = FetchLimits { max_bytes: 1 << 20, min_bytes: 1, max_wait, max_offsets: None };
         let request = FetchRequest { position, reset: OffsetReset::Error, limits };
         let fetched = self.gateway.fetch(topic, PartitionIndex::new(0), request).await?;
@@ -274,7 +292,10 @@ async fn a_slow_disk_refuses_the_excess_and_keeps_the_rest() {
     let topic = node.topic("t", &[]).await;
     node.disk.set_plan(FaultPlan { sync_delay: Duration::from_millis(100), ..FaultPlan::default() });
     let tickets: Vec<_> = (0..1_000).map(|n| node.send(&topic, &[&n.to_string()], Acks::All)).collect();
-    let refused = tickets.iter().filter(|ticket| ticket.as_ref().is_err_and(|error| error.code() == ErrorCode::Overloaded)).count();
+    let refused = tickets
+        .iter()
+        .filter(|ticket| ticket.as_ref().is_err_and(|error| error.code() == ErrorCode::Overloaded))
+        .count();
     assert_eq!(refused, 900);
     let mut kept = Vec::new();
     for (n, ticket) in tickets.into_iter().enumerate() {
@@ -283,7 +304,13 @@ async fn a_slow_disk_refuses_the_excess_and_keeps_the_rest() {
         }
     }
     let node = node.crash(Crash::LoseAll).await;
-    let read = node.read_all(&topic).await.into_iter().enumerate().map(|(offset, value)| (offset as u64, value)).collect::<Vec<_>>();
+    let read = node
+        .read_all(&topic)
+        .await
+        .into_iter()
+        .enumerate()
+        .map(|(offset, value)| (offset as u64, value))
+        .collect::<Vec<_>>();
     assert_eq!(read, kept);
     node.produce(&topic, &["and on"]).await.unwrap();
     node.stop().await;
@@ -359,14 +386,17 @@ async fn a_stop_answers_all_calls() {
     assert_eq!(node.send(&topic, &["late"], Acks::All).unwrap_err().code(), ErrorCode::Draining);
 }
 
-/// After a failed sync only records that were acknowledged before are readable. The append that the sync concerned gets an unknown
-/// outcome, not a refusal.
+/// After a failed sync only records that were acknowledged before are readable. The append that the sync concerned gets
+/// an unknown outcome, not a refusal.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_sync_stops_the_partition_and_not_its_readers() {
     let node = Node::start(Faulty::new()).await;
     let topic = node.topic("t", &[]).await;
     node.produce(&topic, &["kept"]).await.unwrap();
-    node.disk.set_plan(FaultPlan { fail_at: Some((node.disk.steps() + 1, std::io::ErrorKind::Other)), ..FaultPlan::default() });
+    node.disk.set_plan(FaultPlan {
+        fail_at: Some((node.disk.steps() + 1, std::io::ErrorKind::Other)),
+        ..FaultPlan::default()
+    });
     for (value, code) in [("lost", ErrorCode::WriteTimeout), ("later", ErrorCode::StorageFailed)] {
         assert_eq!(node.produce(&topic, &[value]).await.unwrap_err().code(), code);
     }

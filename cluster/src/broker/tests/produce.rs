@@ -20,7 +20,14 @@ impl Sent {
 
 /// A record without a key.
 pub(super) fn text(value: &str) -> NewRecord<'_> {
-    NewRecord { partition: None, key: None, encoding: Encoding::Text, value: Some(value.as_bytes()), headers: &[], timestamp: None }
+    NewRecord {
+        partition: None,
+        key: None,
+        encoding: Encoding::Text,
+        value: Some(value.as_bytes()),
+        headers: &[],
+        timestamp: None,
+    }
 }
 
 impl Node {
@@ -55,11 +62,15 @@ fn rules(error: &ProduceError) -> Vec<(usize, RecordRule)> {
     errors.listed.iter().map(|error| (error.index, error.rule)).collect()
 }
 
-/// One bad record in one of three partitions is enough: nothing is written to any of them. The errors name all bad records.
+/// One bad record in one of three partitions is enough: nothing is written to any of them. The errors name all bad
+/// records.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bad_record_writes_nothing_anywhere() {
     let node = Node::start(Faulty::new()).await;
-    let config = BTreeMap::from([("cleanup.policy".to_owned(), "compact".to_owned()), ("max.message.bytes".to_owned(), "1024".to_owned())]);
+    let config = BTreeMap::from([
+        ("cleanup.policy".to_owned(), "compact".to_owned()),
+        ("max.message.bytes".to_owned(), "1024".to_owned()),
+    ]);
     let new = NewTopic { name: TopicName::new("t").unwrap(), partitions: Some(3), replication_factor: None, config };
     let topic = node.gateway.create_topic(new).await.unwrap();
     let to = |partition| NewRecord { partition: Some(PartitionIndex::new(partition)), key: Some(b"k"), ..text("v") };
@@ -75,10 +86,17 @@ async fn a_bad_record_writes_nothing_anywhere() {
     assert!(matches!(together, ProduceError::TooLarge { index: None, limit: 1024, .. }), "{together:?}");
     assert!(matches!(produce(&[to(0), to(3)]).unwrap_err(), ProduceError::PartitionNotFound { index: 1, .. }));
     for partition in 0..3 {
-        assert_eq!(node.gateway.offsets(&topic, PartitionIndex::new(partition), None).await.unwrap().latest, Offset::ZERO);
+        assert_eq!(
+            node.gateway.offsets(&topic, PartitionIndex::new(partition), None).await.unwrap().latest,
+            Offset::ZERO
+        );
     }
     let response = produce(&[to(2), to(0), to(2)]).unwrap().wait(LONG).await.unwrap();
-    let written: Vec<_> = response.partitions.iter().map(|part| (part.partition.get(), part.receipt.unwrap().last_offset.get())).collect();
+    let written: Vec<_> = response
+        .partitions
+        .iter()
+        .map(|part| (part.partition.get(), part.receipt.unwrap().last_offset.get()))
+        .collect();
     assert_eq!(written, [(2, 1), (0, 0)]);
     assert_eq!(response.records.iter().map(|record| record.part).collect::<Vec<_>>(), [0, 1, 0]);
     node.stop().await;
@@ -103,14 +121,17 @@ async fn retries_are_found_before_rules_apply() {
         (again.base_offset, again.last_offset, again.origin),
         (first.base_offset, first.last_offset, crate::DuplicateStatus::Replayed)
     );
-    assert_eq!(rules(&send("b", &["1", "2"]).await.unwrap_err()), [(0, RecordRule::KeyRequired), (1, RecordRule::KeyRequired)]);
+    assert_eq!(
+        rules(&send("b", &["1", "2"]).await.unwrap_err()),
+        [(0, RecordRule::KeyRequired), (1, RecordRule::KeyRequired)]
+    );
     assert_eq!(send("a", &["1", "3"]).await.unwrap_err().code(), ErrorCode::IdempotencyKeyReused);
     assert_eq!(node.read_all(&topic).await, ["1", "2"]);
     node.stop().await;
 }
 
-/// A retry also finds a first copy that is still on its way to the disk, if the topic gets a rule in between that the request breaks. The
-/// retry is acknowledged together with the copy, and nothing is written twice.
+/// A retry also finds a first copy that is still on its way to the disk, if the topic gets a rule in between that the
+/// request breaks. The retry is acknowledged together with the copy, and nothing is written twice.
 #[tokio::test(flavor = "multi_thread")]
 async fn retries_find_copies_that_are_being_written() {
     let node = Node::start(Faulty::new()).await;
@@ -131,8 +152,9 @@ async fn retries_find_copies_that_are_being_written() {
     node.stop().await;
 }
 
-/// If the sync of a write fails, its records are not acknowledged, even if the topic acknowledges records before they are synced. If a
-/// topic acknowledges only synced records, a retry is not acknowledged either, whatever its `acks` are.
+/// If the sync of a write fails, its records are not acknowledged, even if the topic acknowledges records before they
+/// are synced. If a topic acknowledges only synced records, a retry is not acknowledged either, whatever its `acks`
+/// are.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_sync_acknowledges_nothing() {
     let node = Node::start(Faulty::new()).await;
@@ -140,7 +162,9 @@ async fn a_failed_sync_acknowledges_nothing() {
     let synced = node.topic("s", &[]).await;
     let send = async |topic, acks| {
         let identity = RequestIdentity::Key("k".to_owned());
-        submit(&node.gateway, topic, ProduceOptions { identity, acks, ..ProduceOptions::default() }, &[text("v")])?.wait(LONG).await
+        submit(&node.gateway, topic, ProduceOptions { identity, acks, ..ProduceOptions::default() }, &[text("v")])?
+            .wait(LONG)
+            .await
     };
     let failure = Failure { on: Some(Operation::Sync), skip: 0, times: u64::MAX, kind: std::io::ErrorKind::Other };
     node.disk.set_plan(FaultPlan { seed: 1, failures: vec![failure], ..FaultPlan::default() });
@@ -151,7 +175,8 @@ async fn a_failed_sync_acknowledges_nothing() {
     node.stop().await;
 }
 
-/// The encoded records of a request that may be divided have a limit, because each can repeat headers that the request has once.
+/// The encoded records of a request that may be divided have a limit, because each can repeat headers that the request
+/// has once.
 #[tokio::test(flavor = "multi_thread")]
 async fn divided_requests_have_bounded_memory() {
     let limits = Limits { partition_in_flight_bytes: 10_000, ..Limits::default() };
@@ -159,13 +184,16 @@ async fn divided_requests_have_bounded_memory() {
     let topic = node.topic("t", &[]).await;
     let headers = [Header { name: "kept", value: Some(&[7; 1_000]) }];
     let options = ProduceOptions { divisible_records: Some(100), ..ProduceOptions::default() };
-    let produce = |count| submit(&node.gateway, &topic, options.clone(), &vec![NewRecord { headers: &headers, ..text("v") }; count]);
+    let produce = |count| {
+        submit(&node.gateway, &topic, options.clone(), &vec![NewRecord { headers: &headers, ..text("v") }; count])
+    };
     assert_eq!(produce(10).unwrap_err().code(), ErrorCode::BodyTooLarge);
     produce(9).unwrap().wait(LONG).await.unwrap();
     node.stop().await;
 }
 
-/// A request that may be divided is written in order, whatever its size is. If a crash cuts its write, a retry writes the rest.
+/// A request that may be divided is written in order, whatever its size is. If a crash cuts its write, a retry writes
+/// the rest.
 #[tokio::test(flavor = "multi_thread")]
 async fn divided_requests_are_completed_after_a_crash() {
     let values: Vec<String> = (0..60).map(|n| format!("{n:0100}")).collect();
@@ -178,7 +206,8 @@ async fn divided_requests_are_completed_after_a_crash() {
         let topic = node.topic("t", &[("max.message.bytes", "1024")]).await;
         // The content fits into a batch, but not with the lengths of its fields.
         let large = "x".repeat(1024 - 61);
-        let refused = submit(&node.gateway, &topic, options(RequestIdentity::None), &[text("v"), text(&large)]).unwrap_err();
+        let refused =
+            submit(&node.gateway, &topic, options(RequestIdentity::None), &[text("v"), text(&large)]).unwrap_err();
         assert!(matches!(refused, ProduceError::TooLarge { index: Some(1), .. }), "{refused:?}");
         // The first write also creates files, and reserves space behind the records.
         node.produce(&topic, &["first"]).await.unwrap();
@@ -206,7 +235,12 @@ async fn internal_topics_belong_to_the_node() {
     let node = Node::start(Faulty::new()).await;
     let client = &node.gateway;
     let own = Gateway::new(&node.broker, Principal::NODE);
-    let new = || NewTopic { name: TopicName::new("__t").unwrap(), partitions: None, replication_factor: None, config: BTreeMap::new() };
+    let new = || NewTopic {
+        name: TopicName::new("__t").unwrap(),
+        partitions: None,
+        replication_factor: None,
+        config: BTreeMap::new(),
+    };
     assert_eq!(client.create_topic(new()).await.unwrap_err().code(), ErrorCode::ValidationFailed);
     let topic = own.create_topic(new()).await.unwrap();
     let produce = |gateway: &Gateway| submit(gateway, &topic, ProduceOptions::default(), &[text("v")]);
@@ -236,7 +270,10 @@ async fn a_batch_that_unpacks_to_too_much_stays_packed() {
     let bomb = builder.finish().recompress(Codec::Gzip, usize::MAX).unwrap().into_bytes();
     assert!(bomb.len() < 100_000);
     for _ in 0..3 {
-        let mut produce = node.gateway.produce(&topic, ProduceOptions { partition: Some(FIRST), ..ProduceOptions::default() }).unwrap();
+        let mut produce = node
+            .gateway
+            .produce(&topic, ProduceOptions { partition: Some(FIRST), ..ProduceOptions::default() })
+            .unwrap();
         produce.push_batches(&bomb, true, |_| Ok(())).unwrap();
         produce.submit().unwrap().wait(LONG).await.unwrap();
     }

@@ -7,8 +7,8 @@ use crate::error::RangeReason;
 const FIRST: PartitionIndex = PartitionIndex::new(0);
 const HOUR_MS: u64 = 3_600_000;
 
-/// Appends a record of about 300 KiB, so that three records fill a segment of 1 MiB. Its timestamp is old, because retention uses the
-/// arrival time.
+/// Appends a record of about 300 KiB, so that three records fill a segment of 1 MiB. Its timestamp is old, because
+/// retention uses the arrival time.
 async fn produce_large(node: &Node, topic: &Topic) -> u64 {
     let value = "v".repeat(300 << 10);
     let record = NewRecord { timestamp: Some(1_363_709_600_000), ..text(&value) };
@@ -47,7 +47,9 @@ async fn old_records_are_removed() {
     // The last record of the first segment arrived three hours ago, that of the second segment one hour ago.
     assert_eq!(earliest(&node, &topic).await, 3);
     match node.fetch(&topic, StartPosition::Offset(2), LONG).await {
-        Err(Error::OffsetOutOfRange { requested: 2, earliest, reason: RangeReason::Trimmed, .. }) => assert_eq!(earliest.get(), 3),
+        Err(Error::OffsetOutOfRange { requested: 2, earliest, reason: RangeReason::Trimmed, .. }) => {
+            assert_eq!(earliest.get(), 3)
+        }
         other => panic!("{other:?}"),
     }
     let node = node.crash(Crash::LoseAll).await;
@@ -57,7 +59,8 @@ async fn old_records_are_removed() {
     assert_eq!(logs(&disk), log_names(&[3, 6]));
 }
 
-/// A topic without new records becomes empty. The next record gets the next offset, and a fetch that waits for it continues to wait.
+/// A topic without new records becomes empty. The next record gets the next offset, and a fetch that waits for it
+/// continues to wait.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_topic_with_only_old_records_becomes_empty() {
     let node = Node::start(Faulty::new()).await;
@@ -78,7 +81,10 @@ async fn a_topic_with_only_old_records_becomes_empty() {
     });
     node.broker.inner.partitions.apply_retention().await;
     let described = node.gateway.describe_topic("t").now_or_never().unwrap().unwrap().partitions[0];
-    assert_eq!((described.earliest.unwrap().get(), described.latest.unwrap().get(), described.size_bytes), (4, 4, Some(0)));
+    assert_eq!(
+        (described.earliest.unwrap().get(), described.latest.unwrap().get(), described.size_bytes),
+        (4, 4, Some(0))
+    );
     assert_eq!(produce_large(&node, &topic).await, 4);
     assert_eq!(waiting.await.unwrap().unwrap().next_offset.get(), 5);
     node.broker.inner.partitions.apply_retention().await;
@@ -88,8 +94,8 @@ async fn a_topic_with_only_old_records_becomes_empty() {
     node.stop().await;
 }
 
-/// A log keeps at least `retention.bytes`, and less than one segment more. A changed config applies at once. Without `delete` nothing is
-/// removed.
+/// A log keeps at least `retention.bytes`, and less than one segment more. A changed config applies at once. Without
+/// `delete` nothing is removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn records_above_retention_bytes_are_removed() {
     let node = Node::start(Faulty::new()).await;
@@ -109,7 +115,8 @@ async fn records_above_retention_bytes_are_removed() {
     assert_eq!(earliest(&node, &topic).await, 0);
     node.gateway.alter_topic("t", set(&[("cleanup.policy", "compact,delete")])).await.unwrap();
     node.broker.inner.partitions.apply_retention().await;
-    // The segments have 3, 3, 3 and 1 records of 300 KiB. Without the second segment fewer bytes than configured would be left.
+    // The segments have 3, 3, 3 and 1 records of 300 KiB. Without the second segment fewer bytes than configured would
+    // be left.
     assert_eq!(earliest(&node, &topic).await, 3);
     assert!(size() >= 1_500_000 && size() < 1_500_000 + (1 << 20), "{}", size());
     node.gateway.alter_topic("t", set(&[("retention.bytes", "0")])).await.unwrap();
@@ -118,8 +125,8 @@ async fn records_above_retention_bytes_are_removed() {
     node.stop().await;
 }
 
-/// Files of removed segments stay for `file.delete.delay.ms`. Neither a stop nor the deletion of the topic waits for that. The next start
-/// removes them at once.
+/// Files of removed segments stay for `file.delete.delay.ms`. Neither a stop nor the deletion of the topic waits for
+/// that. The next start removes them at once.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stop_waits_for_no_delay() {
     let node = Node::start(Faulty::new()).await;
@@ -148,7 +155,8 @@ async fn a_stop_waits_for_no_delay() {
     node.stop().await;
 }
 
-/// Files are deleted when their delay ends. Files of a trim are deleted at once, and so are files above the limit of delayed deletions.
+/// Files are deleted when their delay ends. Files of a trim are deleted at once, and so are files above the limit of
+/// delayed deletions.
 #[tokio::test(flavor = "multi_thread")]
 async fn delayed_deletions_end_and_are_limited() {
     let node = Node::start(Faulty::new()).await;
@@ -182,8 +190,8 @@ async fn delayed_deletions_end_and_are_limited() {
     assert_eq!((left.len(), left[64].as_str()), (65, "00000000000000000104.log"));
 }
 
-/// A partition with a failed disk does not prevent retention of the others. Retention can run while topics are deleted and the node
-/// stops.
+/// A partition with a failed disk does not prevent retention of the others. Retention can run while topics are deleted
+/// and the node stops.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_partition_does_not_stop_retention() {
     let node = Node::start(Faulty::new()).await;
@@ -194,7 +202,10 @@ async fn a_failed_partition_does_not_stop_retention() {
     }
     node.clock.pass(2 * HOUR_MS);
     // The sync of the new log start.
-    node.disk.set_plan(FaultPlan { fail_at: Some((node.disk.steps() + 2, std::io::ErrorKind::Other)), ..FaultPlan::default() });
+    node.disk.set_plan(FaultPlan {
+        fail_at: Some((node.disk.steps() + 2, std::io::ErrorKind::Other)),
+        ..FaultPlan::default()
+    });
     assert_eq!(node.gateway.trim(&topic, FIRST, 1).await.unwrap_err().code(), ErrorCode::WriteTimeout);
     for _ in 0..2 {
         tokio::time::timeout(LONG, node.broker.inner.partitions.apply_retention()).await.unwrap();
@@ -207,7 +218,8 @@ async fn a_failed_partition_does_not_stop_retention() {
     node.quorum.shutdown().await;
 }
 
-/// If the wall clock jumps forward, young records are not deleted, neither at once nor after a restart. Old records are still deleted.
+/// If the wall clock jumps forward, young records are not deleted, neither at once nor after a restart. Old records are
+/// still deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_clock_that_jumps_deletes_nothing() {
     let node = Node::start(Faulty::new()).await;

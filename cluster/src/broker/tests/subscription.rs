@@ -13,8 +13,12 @@ fn limits(min_bytes: usize, max_wait: Duration) -> FetchLimits {
 }
 
 async fn topic_of(node: &Node, partitions: u32) -> Arc<Topic> {
-    let new =
-        NewTopic { name: TopicName::new("t").unwrap(), partitions: Some(partitions), replication_factor: None, config: BTreeMap::new() };
+    let new = NewTopic {
+        name: TopicName::new("t").unwrap(),
+        partitions: Some(partitions),
+        replication_factor: None,
+        config: BTreeMap::new(),
+    };
     node.gateway.create_topic(new).await.unwrap()
 }
 
@@ -34,8 +38,9 @@ async fn put(node: &Node, topic: &Topic, partition: u32, value: &str) {
 
 /// Partitions and values, in the order in which they were returned.
 fn contents(fetched: &[Fetched]) -> Vec<(u32, String)> {
-    let records =
-        |fetched: &Fetched| values(fetched).into_iter().map(|value| (fetched.partition.partition.get(), value)).collect::<Vec<_>>();
+    let records = |fetched: &Fetched| {
+        values(fetched).into_iter().map(|value| (fetched.partition.partition.get(), value)).collect::<Vec<_>>()
+    };
     fetched.iter().flat_map(records).collect()
 }
 
@@ -87,7 +92,8 @@ async fn partitions_are_read_together_and_in_turn() {
     node.stop().await;
 }
 
-/// Each record is returned once, in order, also if it is written between a check and the wait, or while a call is cancelled.
+/// Each record is returned once, in order, also if it is written between a check and the wait, or while a call is
+/// cancelled.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_record_is_missed() {
     const RECORDS: usize = 300;
@@ -98,7 +104,10 @@ async fn no_record_is_missed() {
     assert_eq!(reader.next(limits(1, Duration::ZERO)).await.unwrap().len(), 1);
     assert!(reader.next(limits(1, Duration::ZERO)).await.unwrap().is_empty());
     put(&node, &topic, 1, "after the check").await;
-    let fetched = tokio::time::timeout(LONG / 6, reader.next(limits(1, LONG))).await.expect("the record does not wake the reader").unwrap();
+    let fetched = tokio::time::timeout(LONG / 6, reader.next(limits(1, LONG)))
+        .await
+        .expect("the record does not wake the reader")
+        .unwrap();
     assert_eq!(contents(&fetched), [(1, "after the check".to_owned())]);
 
     let write = async {
@@ -123,7 +132,8 @@ async fn no_record_is_missed() {
     node.stop().await;
 }
 
-/// A reader that waits gets an error when its next record is trimmed, its topic is deleted, or the node stops. It can go on after a trim.
+/// A reader that waits gets an error when its next record is trimmed, its topic is deleted, or the node stops. It can
+/// go on after a trim.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_reader_hears_of_trims_deletions_and_stops() {
     let node = Node::start(Faulty::new()).await;
@@ -137,7 +147,10 @@ async fn a_waiting_reader_hears_of_trims_deletions_and_stops() {
     reader.seek(&first, Offset::new(3).unwrap());
     let (trimmed, _) = tokio::join!(biased; reader.next(more), node.gateway.trim(&topic, FIRST, 8));
     match trimmed {
-        Err(FetchError { partition, error: Error::OffsetOutOfRange { requested: 3, reason: RangeReason::Trimmed, earliest, .. } }) => {
+        Err(FetchError {
+            partition,
+            error: Error::OffsetOutOfRange { requested: 3, reason: RangeReason::Trimmed, earliest, .. },
+        }) => {
             assert_eq!(partition.as_ref(), Some(&first));
             reader.seek(&first, earliest);
         }
@@ -168,11 +181,16 @@ async fn log_end_includes_unacknowledged_records() {
     assert_eq!(node.produce(&topic, &["written"]).await.unwrap_err().code(), ErrorCode::WriteTimeout, "the sync fails");
     // The error is sent before the new end of the log is published.
     node.broker.partition(&topic, PartitionIndex::new(0)).unwrap().with_log(|_| ()).await.unwrap();
-    for (bound, expected) in
-        [(ReadBound::HighWatermark, &["synced"][..]), (ReadBound::LastStable, &["synced"]), (ReadBound::LogEnd, &["synced", "written"])]
-    {
+    for (bound, expected) in [
+        (ReadBound::HighWatermark, &["synced"][..]),
+        (ReadBound::LastStable, &["synced"]),
+        (ReadBound::LogEnd, &["synced", "written"]),
+    ] {
         let mut reader = subscribe_up_to(&node, &topic, StartPosition::Earliest, bound).await;
-        let read: Vec<_> = contents(&reader.next(limits(1, Duration::ZERO)).await.unwrap()).into_iter().map(|(_, value)| value).collect();
+        let read: Vec<_> = contents(&reader.next(limits(1, Duration::ZERO)).await.unwrap())
+            .into_iter()
+            .map(|(_, value)| value)
+            .collect();
         assert_eq!(read, expected, "{bound:?}");
     }
     node.stop().await;

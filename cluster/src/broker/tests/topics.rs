@@ -43,7 +43,12 @@ async fn a_failed_deletion_is_no_loss_of_the_next_topic() {
 async fn a_topic_that_cannot_be_opened_is_removed() {
     let node = Node::start(Faulty::new()).await;
     node.disk.set_plan(FaultPlan { capacity: Some(0), ..FaultPlan::default() });
-    let new = NewTopic { name: TopicName::new("t").unwrap(), partitions: Some(3), replication_factor: None, config: BTreeMap::new() };
+    let new = NewTopic {
+        name: TopicName::new("t").unwrap(),
+        partitions: Some(3),
+        replication_factor: None,
+        config: BTreeMap::new(),
+    };
     assert_eq!(node.gateway.create_topic(new.clone()).await.unwrap_err().code(), ErrorCode::StorageFull);
     assert_eq!(node.broker.topic("t").unwrap_err().code(), ErrorCode::TopicNotFound);
     node.disk.set_plan(FaultPlan::default());
@@ -79,18 +84,25 @@ async fn topics_are_created_altered_and_compared() {
         config: config.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect(),
     };
     let broker = &node.gateway;
-    let code = |result: Result<Arc<Topic>, Error>| result.map(|topic| topic.partition_count()).map_err(|error| error.code());
+    let code =
+        |result: Result<Arc<Topic>, Error>| result.map(|topic| topic.partition_count()).map_err(|error| error.code());
     assert_eq!(code(broker.create_topic(new("a", Some(3), &[])).await), Ok(3));
     assert_eq!(code(broker.create_topic(new("a", None, &[])).await), Err(ErrorCode::TopicAlreadyExists));
     assert_eq!(code(broker.create_topic(new("b", Some(0), &[])).await), Err(ErrorCode::ValidationFailed));
     assert_eq!(code(broker.create_topic(new("b", Some(10_001), &[])).await), Err(ErrorCode::ValidationFailed));
     assert_eq!(code(broker.create_topic(new("__b", None, &[])).await), Err(ErrorCode::ValidationFailed));
-    assert_eq!(code(broker.create_topic(new("b", None, &[("retention.hours", "1")])).await), Err(ErrorCode::UnknownConfig));
+    assert_eq!(
+        code(broker.create_topic(new("b", None, &[("retention.hours", "1")])).await),
+        Err(ErrorCode::UnknownConfig)
+    );
     assert_eq!(
         code(broker.create_topic(NewTopic { replication_factor: Some(2), ..new("b", None, &[]) }).await),
         Err(ErrorCode::ValidationFailed)
     );
-    assert!(matches!(broker.ensure_topic(new("a", Some(3), &[("durability", "fsync")])).await, Ok(EnsureOutcome::Unchanged(_))));
+    assert!(matches!(
+        broker.ensure_topic(new("a", Some(3), &[("durability", "fsync")])).await,
+        Ok(EnsureOutcome::Unchanged(_))
+    ));
     assert!(matches!(broker.ensure_topic(new("b", None, &[])).await, Ok(EnsureOutcome::Created(_))));
     match broker.ensure_topic(new("a", Some(4), &[("retention.ms", "1")])).await {
         Err(Error::TopicDiffers { differences, .. }) => {
@@ -128,8 +140,13 @@ async fn topics_are_created_altered_and_compared() {
 async fn planned_partitions_count_for_their_owner() {
     let node = Node::start(Faulty::new()).await;
     let limits = BTreeMap::from([(NodeId::new(1), 100)]);
-    let plan =
-        |user, count| node.broker.partitions().plan_partitions(&vec![vec![NodeId::new(1)]; count], &limits, Principal::user(user).as_ref());
+    let plan = |user, count| {
+        node.broker.partitions().plan_partitions(
+            &vec![vec![NodeId::new(1)]; count],
+            &limits,
+            Principal::user(user).as_ref(),
+        )
+    };
 
     let first = plan("a", 70).unwrap();
     assert_eq!(["a", "b"].map(|user| plan(user, 10).is_ok()), [false, true]);

@@ -37,12 +37,17 @@ async fn trimmed_records_are_gone() {
     let node = node.crash(Crash::LoseAll).await;
     assert_eq!(node.read_all(&topic).await, numbers(7..20));
     match node.fetch(&topic, StartPosition::Offset(6), LONG).await {
-        Err(Error::OffsetOutOfRange { requested: 6, earliest, reason: RangeReason::Trimmed, .. }) => assert_eq!(earliest.get(), 7),
+        Err(Error::OffsetOutOfRange { requested: 6, earliest, reason: RangeReason::Trimmed, .. }) => {
+            assert_eq!(earliest.get(), 7)
+        }
         other => panic!("{other:?}"),
     }
-    for (position, first) in
-        [(StartPosition::Earliest, "7"), (StartPosition::Tail(99), "7"), (StartPosition::Timestamp(0), "7"), (StartPosition::Tail(1), "19")]
-    {
+    for (position, first) in [
+        (StartPosition::Earliest, "7"),
+        (StartPosition::Tail(99), "7"),
+        (StartPosition::Timestamp(0), "7"),
+        (StartPosition::Tail(1), "19"),
+    ] {
         let (values, fetched) = node.fetch(&topic, position, Duration::ZERO).await.unwrap();
         assert_eq!((values[0].as_str(), fetched.log_start.get()), (first, 7), "{position:?}");
     }
@@ -82,7 +87,8 @@ async fn a_wrong_trim_changes_nothing() {
     node.stop().await;
 }
 
-/// If the start of a waiting fetch is trimmed, the fetch fails at once or continues at the new start, as it has asked for.
+/// If the start of a waiting fetch is trimmed, the fetch fails at once or continues at the new start, as it has asked
+/// for.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_waiting_fetch_notices_a_trim() {
     let node = Node::start(Faulty::new()).await;
@@ -96,10 +102,15 @@ async fn a_waiting_fetch_notices_a_trim() {
     let told = waiting(StartPosition::Offset(3), OffsetReset::Error);
     assert_eq!(trim(&node, &topic, 5).await.unwrap(), 5);
     match told.await {
-        Err(Error::OffsetOutOfRange { requested: 3, earliest, reason: RangeReason::Trimmed, .. }) => assert_eq!(earliest.get(), 5),
+        Err(Error::OffsetOutOfRange { requested: 3, earliest, reason: RangeReason::Trimmed, .. }) => {
+            assert_eq!(earliest.get(), 5)
+        }
         other => panic!("{other:?}"),
     }
-    let moved = [waiting(StartPosition::Earliest, OffsetReset::Error), waiting(StartPosition::Offset(6), OffsetReset::Earliest)];
+    let moved = [
+        waiting(StartPosition::Earliest, OffsetReset::Error),
+        waiting(StartPosition::Offset(6), OffsetReset::Earliest),
+    ];
     assert_eq!(trim(&node, &topic, 8).await.unwrap(), 8);
     let moved = moved.map(|mut fetch| {
         assert!((&mut fetch).now_or_never().is_none(), "it waits on, at the new start");
@@ -113,7 +124,8 @@ async fn a_waiting_fetch_notices_a_trim() {
     node.stop().await;
 }
 
-/// With `durability=replicated` unsynced records can be trimmed too. After a power cut the log does not end before its start.
+/// With `durability=replicated` unsynced records can be trimmed too. After a power cut the log does not end before its
+/// start.
 #[tokio::test(flavor = "multi_thread")]
 async fn unsynced_records_can_be_trimmed() {
     let node = Node::start(Faulty::new()).await;
@@ -130,7 +142,10 @@ async fn unsynced_records_can_be_trimmed() {
 async fn a_failed_disk_cannot_be_trimmed() {
     let node = Node::start(Faulty::new()).await;
     let topic = filled(&node, 4).await;
-    node.disk.set_plan(FaultPlan { fail_at: Some((node.disk.steps() + 2, std::io::ErrorKind::Other)), ..FaultPlan::default() });
+    node.disk.set_plan(FaultPlan {
+        fail_at: Some((node.disk.steps() + 2, std::io::ErrorKind::Other)),
+        ..FaultPlan::default()
+    });
     assert_eq!(trim(&node, &topic, 2).await.unwrap_err().code(), ErrorCode::WriteTimeout, "the next start may find it");
     assert_eq!(trim(&node, &topic, 2).await.unwrap_err().code(), ErrorCode::StorageFailed);
     assert_eq!(node.produce(&topic, &["no"]).await.unwrap_err().code(), ErrorCode::StorageFailed);
@@ -141,7 +156,8 @@ async fn a_failed_disk_cannot_be_trimmed() {
     node.stop().await;
 }
 
-/// Concurrent appends and trims of several partitions all succeed. After a clean stop no file of a trimmed segment is left.
+/// Concurrent appends and trims of several partitions all succeed. After a clean stop no file of a trimmed segment is
+/// left.
 #[tokio::test(flavor = "multi_thread")]
 async fn trims_and_appends_run_concurrently() {
     let node = Arc::new(Node::start(Faulty::new()).await);
@@ -157,7 +173,8 @@ async fn trims_and_appends_run_concurrently() {
             let value = value.clone();
             tokio::spawn(async move {
                 for n in 0..12 {
-                    let appended = node.append(&topic, partition, &[text(&value)], Acks::All).unwrap().wait(LONG).await.unwrap();
+                    let appended =
+                        node.append(&topic, partition, &[text(&value)], Acks::All).unwrap().wait(LONG).await.unwrap();
                     assert_eq!(appended.base_offset.get(), n);
                     assert_eq!(node.gateway.trim(&topic, partition, n).await.unwrap().get(), n);
                 }
@@ -168,7 +185,10 @@ async fn trims_and_appends_run_concurrently() {
         worker.await.unwrap();
     }
     let described = node.gateway.describe_topic("t").now_or_never().unwrap().unwrap().partitions;
-    assert!(described.iter().all(|p| p.earliest.unwrap().get() == 11 && p.size_bytes.unwrap() <= 3 << 20), "{described:?}");
+    assert!(
+        described.iter().all(|p| p.earliest.unwrap().get() == 11 && p.size_bytes.unwrap() <= 3 << 20),
+        "{described:?}"
+    );
     let node = Arc::into_inner(node).unwrap();
     let disk = node.disk.clone();
     node.stop().await;

@@ -11,8 +11,8 @@ use crate::metadata::command::Command;
 use crate::security::{Operation, Resource};
 
 impl Gateway {
-    /// Sets configs of the cluster, or with `None` resets them to their defaults. When this returns, the new values apply on this node,
-    /// also to existing topics.
+    /// Sets configs of the cluster, or with `None` resets them to their defaults. When this returns, the new values
+    /// apply on this node, also to existing topics.
     ///
     /// # Errors
     /// [`Error::UnknownClusterConfig`], [`Error::Invalid`], or the error of the quorum. Nothing was changed.
@@ -32,7 +32,10 @@ impl Gateway {
     ///
     /// # Errors
     /// [`Error::UnknownClusterConfig`], [`Error::Invalid`].
-    pub fn plan_cluster_config(&self, change: &BTreeMap<String, Option<String>>) -> Result<BTreeMap<String, String>, Error> {
+    pub fn plan_cluster_config(
+        &self,
+        change: &BTreeMap<String, Option<String>>,
+    ) -> Result<BTreeMap<String, String>, Error> {
         self.authorize(Operation::AlterConfigs, Resource::CLUSTER)?;
         let (set, unset) = split(change)?;
         let mut config = self.metadata().image.config.clone().unwrap_or_default();
@@ -50,7 +53,8 @@ fn split(change: &BTreeMap<String, Option<String>>) -> Result<(BTreeMap<String, 
         match value {
             Some(value) => given.push(cluster_config::resolve(name, value).map_err(|error| refused(name, error))?),
             None => {
-                let definition = cluster_config::definition(name).ok_or_else(|| Error::UnknownClusterConfig(name.clone()))?;
+                let definition =
+                    cluster_config::definition(name).ok_or_else(|| Error::UnknownClusterConfig(name.clone()))?;
                 unset.insert(definition.name.to_owned());
             }
         }

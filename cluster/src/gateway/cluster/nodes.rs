@@ -40,12 +40,22 @@ impl Gateway {
         let membership = quorum.membership();
         let hash = move || {
             let snapshot = MetadataState::snapshot_of(&published.image);
-            (published.image.secret.map(|secret| secret.hash_of_snapshot(&snapshot)).unwrap_or_default(), snapshot.len())
+            (
+                published.image.secret.map(|secret| secret.hash_of_snapshot(&snapshot)).unwrap_or_default(),
+                snapshot.len(),
+            )
         };
         let (metadata_hash, metadata_bytes) =
             tokio::task::spawn_blocking(hash).await.map_err(|error| Error::Internal(error.to_string()))?;
         let node_id = self.broker.config().node_id;
-        Ok(QuorumDescription { node_id, metrics, membership, metadata_version: published.version, metadata_hash, metadata_bytes })
+        Ok(QuorumDescription {
+            node_id,
+            metrics,
+            membership,
+            metadata_version: published.version,
+            metadata_hash,
+            metadata_bytes,
+        })
     }
 
     /// Adds, removes or replaces a node. Returns its id.
@@ -55,10 +65,15 @@ impl Gateway {
     pub async fn change_members(&self, change: &MemberChange) -> Result<NodeId, Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let advice = "this node has no peer listener; add PEER://host:port to `listeners`, and start it again";
-        self.broker.controller().ok_or_else(|| Error::ClusterChangeRefused(advice.to_owned()))?.change_members(change).await
+        self.broker
+            .controller()
+            .ok_or_else(|| Error::ClusterChangeRefused(advice.to_owned()))?
+            .change_members(change)
+            .await
     }
 
-    /// Begins or ends the draining of a node. The partitions that it leads go to other in-sync replicas, now or when there are some.
+    /// Begins or ends the draining of a node. The partitions that it leads go to other in-sync replicas, now or when
+    /// there are some.
     ///
     /// # Errors
     /// [`Error::NodeNotFound`], [`Error::ClusterChangeRefused`], or the error of the quorum.
@@ -67,7 +82,8 @@ impl Gateway {
         self.decide(Command::DrainNode { node_id, drained }).await.map(|_| ())
     }
 
-    /// Raises the cluster version to the highest that all nodes support. Programs that do not support it cannot be started afterwards.
+    /// Raises the cluster version to the highest that all nodes support. Programs that do not support it cannot be
+    /// started afterwards.
     ///
     /// # Errors
     /// [`Error::ClusterChangeRefused`] if an older program has registered meanwhile, or the error of the quorum.
@@ -81,7 +97,8 @@ impl Gateway {
         Ok(())
     }
 
-    /// Proposes an operator's command, and waits until the partitions of this node follow it. Returns the metadata version with it.
+    /// Proposes an operator's command, and waits until the partitions of this node follow it. Returns the metadata
+    /// version with it.
     pub(super) async fn decide(&self, command: Command) -> Result<u64, Error> {
         let version = self.broker.propose(command).await?.map_err(|rejection| match rejection {
             CommandRejection::UnknownNode { node_id } => Error::NodeNotFound(node_id),

@@ -67,7 +67,8 @@ pub enum ElectionOutcome {
 }
 
 impl Gateway {
-    /// Elects the leaders of these partitions, or of all. Without `partitions`, those that needed no election are left out of the result.
+    /// Elects the leaders of these partitions, or of all. Without `partitions`, those that needed no election are left
+    /// out of the result.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`Error::ClusterChangeRefused`], or the error of the quorum.
@@ -92,16 +93,23 @@ impl Gateway {
             RequestedElection::Unclean => state.leader.is_some(),
         };
         let after = self.metadata().image;
-        let asked = after.partitions().filter(|(topic, index, _)| named.as_ref().is_none_or(|named| named.contains(&(topic.id, *index))));
+        let asked = after
+            .partitions()
+            .filter(|(topic, index, _)| named.as_ref().is_none_or(|named| named.contains(&(topic.id, *index))));
         let results = asked.map(|(topic, index, state)| {
-            let had_goal = before.topic(topic.name.as_str()).and_then(|topic| topic.partition(index)).is_none_or(has_goal);
+            let had_goal =
+                before.topic(topic.name.as_str()).and_then(|topic| topic.partition(index)).is_none_or(has_goal);
             let had_goal = had_goal && !diverged.contains_key(&(topic.id, index));
             let outcome = match (had_goal, has_goal(state)) {
                 (_, false) => ElectionOutcome::NotAvailable,
                 (true, true) => ElectionOutcome::NotNeeded,
                 (false, true) => ElectionOutcome::Elected,
             };
-            PartitionElection { partition: TopicPartition { topic: topic.name.clone(), partition: index }, outcome, leader: state.leader }
+            PartitionElection {
+                partition: TopicPartition { topic: topic.name.clone(), partition: index },
+                outcome,
+                leader: state.leader,
+            }
         });
         Ok(results.filter(|result| named.is_some() || result.outcome != ElectionOutcome::NotNeeded).collect())
     }
@@ -109,7 +117,10 @@ impl Gateway {
     /// The partitions in which a follower has acknowledged records that the leader lacks, each with its leader epoch.
     fn diverged(&self, image: &MetadataImage) -> BTreeMap<PartitionId, LeaderEpoch> {
         let (faults, _) = self.broker.all_faults();
-        let names = faults.into_iter().filter(|fault| fault.kind == FaultKind::ReplicaDiverged).filter_map(|fault| fault.partition);
+        let names = faults
+            .into_iter()
+            .filter(|fault| fault.kind == FaultKind::ReplicaDiverged)
+            .filter_map(|fault| fault.partition);
         let with_epoch = |at: TopicPartition| {
             let topic = image.topic(at.topic.as_str())?;
             Some(((topic.id, at.partition), topic.partition(at.partition)?.leader_epoch))
@@ -117,21 +128,29 @@ impl Gateway {
         names.filter_map(with_epoch).collect()
     }
 
-    /// Begins to move partitions to other replicas. `throttle` limits the copying, in bytes per second and receiving node.
+    /// Begins to move partitions to other replicas. `throttle` limits the copying, in bytes per second and receiving
+    /// node.
     ///
     /// # Errors
-    /// [`Error::Invalid`], [`Error::ReassignmentInProgress`], [`Error::ClusterChangeRefused`], or the error of the quorum.
+    /// [`Error::Invalid`], [`Error::ReassignmentInProgress`], [`Error::ClusterChangeRefused`], or the error of the
+    /// quorum.
     pub async fn reassign(&self, moves: &[NewMove], throttle: Option<u64>) -> Result<ReassignmentDescription, Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         let image = self.metadata().image;
         let ids = resolve(&image, moves.iter().map(|new| &new.partition))?;
         for (place, NewMove { replicas, .. }) in moves.iter().enumerate() {
             let pointer = format!("/partitions/{place}/replicas");
-            if let Some(unknown) = replicas.iter().find(|node| !image.nodes.get(node).is_some_and(|node| node.roles().broker)) {
+            if let Some(unknown) =
+                replicas.iter().find(|node| !image.nodes.get(node).is_some_and(|node| node.roles().broker))
+            {
                 return Err(violation(&pointer, "unknown-node", format!("node {unknown} is no broker of the cluster")));
             }
             if replicas.is_empty() || BTreeSet::from_iter(replicas).len() != replicas.len() {
-                return Err(violation(&pointer, "invalid-replicas", "a partition needs at least one replica, and each on another node"));
+                return Err(violation(
+                    &pointer,
+                    "invalid-replicas",
+                    "a partition needs at least one replica, and each on another node",
+                ));
             }
         }
 
@@ -175,7 +194,10 @@ impl Gateway {
         };
         let mut all: Vec<_> = image.reassignments.iter().map(describe).collect();
         for (topic, partition, state) in image.partitions() {
-            if let Some(place) = state.moving.as_ref().and_then(|moving| all.binary_search_by_key(&moving.reassignment, |one| one.id).ok())
+            if let Some(place) = state
+                .moving
+                .as_ref()
+                .and_then(|moving| all.binary_search_by_key(&moving.reassignment, |one| one.id).ok())
             {
                 all[place].moving.push((TopicPartition { topic: topic.name.clone(), partition }, state.clone()));
             }
@@ -185,17 +207,31 @@ impl Gateway {
 }
 
 /// Checks the partitions of a request.
-fn resolve<'a>(image: &MetadataImage, names: impl ExactSizeIterator<Item = &'a PartitionName>) -> Result<Vec<PartitionId>, Error> {
+fn resolve<'a>(
+    image: &MetadataImage,
+    names: impl ExactSizeIterator<Item = &'a PartitionName>,
+) -> Result<Vec<PartitionId>, Error> {
     if !(1..=PARTITIONS_MAX).contains(&names.len()) {
-        return Err(violation("/partitions", "out-of-range", format!("a request names 1 to {PARTITIONS_MAX} partitions")));
+        return Err(violation(
+            "/partitions",
+            "out-of-range",
+            format!("a request names 1 to {PARTITIONS_MAX} partitions"),
+        ));
     }
     let mut seen = BTreeSet::new();
     let resolve = |(place, name): (usize, &PartitionName)| {
         let refuse = |field, code, detail: &str| violation(&format!("/partitions/{place}/{field}"), code, detail);
-        let topic = image.topic(&name.topic).ok_or_else(|| refuse("topic", "unknown-topic", "there is no such topic"))?;
-        topic.partition(name.partition).ok_or_else(|| refuse("partition", "unknown-partition", "the topic has no such partition"))?;
+        let topic =
+            image.topic(&name.topic).ok_or_else(|| refuse("topic", "unknown-topic", "there is no such topic"))?;
+        topic
+            .partition(name.partition)
+            .ok_or_else(|| refuse("partition", "unknown-partition", "the topic has no such partition"))?;
         let id = (topic.id, name.partition);
-        if seen.insert(id) { Ok(id) } else { Err(refuse("partition", "duplicate", "the request names this partition twice")) }
+        if seen.insert(id) {
+            Ok(id)
+        } else {
+            Err(refuse("partition", "duplicate", "the request names this partition twice"))
+        }
     };
     names.enumerate().map(resolve).collect()
 }

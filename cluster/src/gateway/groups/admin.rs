@@ -12,7 +12,8 @@ use crate::forward::Patience;
 use crate::gateway::Gateway;
 use crate::gateway::topics::violation;
 use crate::groups::{
-    CommitError, CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC, OffsetCommit,
+    CommitError, CommittedOffset, GroupCall, GroupCursor, GroupDescription, GroupReply, GroupSummary, OFFSETS_TOPIC,
+    OffsetCommit,
 };
 use crate::metadata::command::CommandRejection;
 use crate::metadata::version;
@@ -39,9 +40,11 @@ impl Gateway {
     /// The groups that the caller may describe, by name.
     ///
     /// # Errors
-    /// [`Error::LeaderUnavailable`] if a coordinator is not available, or why its partition is closed. A list is never incomplete.
+    /// [`Error::LeaderUnavailable`] if a coordinator is not available, or why its partition is closed. A list is never
+    /// incomplete.
     pub async fn list_groups(&self) -> Result<Vec<GroupSummary>, Error> {
-        let mut all: Vec<_> = self.groups_by_coordinator().await?.into_iter().flatten().filter(|it| self.sees_group(&it.group)).collect();
+        let mut all: Vec<_> =
+            self.groups_by_coordinator().await?.into_iter().flatten().filter(|it| self.sees_group(&it.group)).collect();
         if !self.sees_cluster() {
             all.iter_mut().for_each(|group| group.owner = None);
         }
@@ -53,11 +56,15 @@ impl Gateway {
     pub(crate) async fn groups_by_coordinator(&self) -> Result<Vec<Vec<GroupSummary>>, Error> {
         let mut all = Vec::new();
         let Ok(topic) = self.broker.topic(OFFSETS_TOPIC) else { return Ok(all) };
-        if let Some(error) = self.broker.partitions().first_failure(&topic).filter(|_| self.broker.leaders().is_alone()) {
+        if let Some(error) = self.broker.partitions().first_failure(&topic).filter(|_| self.broker.leaders().is_alone())
+        {
             return Err(error);
         }
         let coordinators = self.coordinators();
-        for listed in join_all(coordinators.iter().map(|coordinator| self.ask(coordinator, GroupCall::List)).collect::<Vec<_>>()).await {
+        for listed in
+            join_all(coordinators.iter().map(|coordinator| self.ask(coordinator, GroupCall::List)).collect::<Vec<_>>())
+                .await
+        {
             let GroupReply::Listed(groups) = listed? else { return Err(unexpected()) };
             all.push(groups);
         }
@@ -89,9 +96,13 @@ impl Gateway {
 
     /// How far a group is in each partition that it reads or has committed offsets for.
     pub async fn group_lag(&self, description: &GroupDescription) -> Vec<PartitionLag> {
-        let owners = description.members.iter().flat_map(|member| member.assignment.iter().map(|partition| (partition, &member.member)));
+        let owners = description
+            .members
+            .iter()
+            .flat_map(|member| member.assignment.iter().map(|partition| (partition, &member.member)));
         let owners: BTreeMap<_, _> = owners.collect();
-        let committed: BTreeMap<_, _> = description.offsets.iter().map(|(partition, offset)| (partition, offset)).collect();
+        let committed: BTreeMap<_, _> =
+            description.offsets.iter().map(|(partition, offset)| (partition, offset)).collect();
         let mut all: BTreeSet<&TopicPartition> = owners.keys().copied().collect();
         all.extend(committed.keys().copied());
         let logs = self.broker.logs().describe(all.iter().copied().cloned().collect(), Patience::None).await;
@@ -101,8 +112,9 @@ impl Gateway {
             let log = logs.get(partition).ok().filter(|log| log.known_end().is_some());
             let latest = log.map(|log| log.high_watermark);
             let committed = committed.get(partition).map(|offset| (*offset).clone());
-            let next_offset =
-                committed.as_ref().map_or(Offset::ZERO, |at| logs.resume_at(&topic.name, index, at.next_offset, at.leader_epoch));
+            let next_offset = committed
+                .as_ref()
+                .map_or(Offset::ZERO, |at| logs.resume_at(&topic.name, index, at.next_offset, at.leader_epoch));
             let records = log.map(|log| log.unread(next_offset));
             let age = match records {
                 Some(1..) => self.unread_age(&topic, index, next_offset).await,
@@ -114,16 +126,18 @@ impl Gateway {
         join_all(all.into_iter().map(lag)).await.into_iter().flatten().collect()
     }
 
-    /// The committed offsets of a group, for another place. An offset is lowered if its log has lost the records before it, because
-    /// nothing would show that without its leader epoch.
+    /// The committed offsets of a group, for another place. An offset is lowered if its log has lost the records before
+    /// it, because nothing would show that without its leader epoch.
     ///
     /// # Errors
     /// As [`Gateway::describe_group`].
     pub async fn export_offsets(&self, group: &GroupId) -> Result<Vec<(TopicPartition, CommittedOffset)>, Error> {
         let mut offsets = self.describe_group(group).await?.offsets;
-        let logs = self.broker.logs().describe(offsets.iter().map(|(at, _)| at.clone()).collect(), Patience::None).await;
+        let logs =
+            self.broker.logs().describe(offsets.iter().map(|(at, _)| at.clone()).collect(), Patience::None).await;
         for (at, committed) in &mut offsets {
-            committed.next_offset = logs.resume_at(&at.topic, at.partition, committed.next_offset, committed.leader_epoch);
+            committed.next_offset =
+                logs.resume_at(&at.topic, at.partition, committed.next_offset, committed.leader_epoch);
         }
         Ok(offsets)
     }
@@ -131,8 +145,8 @@ impl Gateway {
     /// Commits all offsets, or none: those of a member with its cursor, or of a group without members.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::Invalid`] for an offset after the end of its partition,
-    /// [`Error::Commit`], and the errors of a write.
+    /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::Invalid`] for an offset after the end of its
+    /// partition, [`Error::Commit`], and the errors of a write.
     pub async fn commit_offsets(
         &self,
         group: &GroupId,
@@ -142,14 +156,22 @@ impl Gateway {
         self.authorize_member(group, [])?;
         self.authorize_reading(commits.iter().map(|commit| commit.partition.topic.as_str()))?;
         let mut checked = Vec::with_capacity(commits.len());
-        let logs = self.broker.logs().describe(commits.iter().map(|commit| commit.partition.clone()).collect(), Patience::Wait).await;
+        let logs = self
+            .broker
+            .logs()
+            .describe(commits.iter().map(|commit| commit.partition.clone()).collect(), Patience::Wait)
+            .await;
         for (index, mut commit) in commits.into_iter().enumerate() {
             let topic = self.topic(commit.partition.topic.as_str())?;
             let open = logs.get(&commit.partition)?;
             let end = open.log_end;
-            // If the log has lost records that the member has read, the offset means those, not the ones that took their place.
-            let read = member.as_ref().and_then(|(_, cursor)| cursor.positions.get(&(topic.id, commit.partition.partition)));
-            let lost_in = read.filter(|at| open.resume_at(at.next_offset, at.leader_epoch) < at.next_offset).and_then(|at| at.leader_epoch);
+            // If the log has lost records that the member has read, the offset means those, not the ones that took
+            // their place.
+            let read =
+                member.as_ref().and_then(|(_, cursor)| cursor.positions.get(&(topic.id, commit.partition.partition)));
+            let lost_in = read
+                .filter(|at| open.resume_at(at.next_offset, at.leader_epoch) < at.next_offset)
+                .and_then(|at| at.leader_epoch);
             commit.leader_epoch = commit.leader_epoch.or(lost_in).or(Some(open.epoch));
             if commit.next_offset > end {
                 let detail = format!("{} ends at offset {end}", commit.partition);
@@ -158,9 +180,12 @@ impl Gateway {
             checked.push((topic.id, commit));
         }
         let member = member.map(|(member, cursor)| (member, cursor.presented));
-        // The groups of all users do not fit into the share of the one who restores them. Each gets an owner with its first member.
-        let is_restoring = |at: &TopicPartition| self.topic(at.topic.as_str()).is_ok_and(|topic| topic.history.is_restoring);
-        let is_restore = checked.iter().all(|(_, commit)| is_restoring(&commit.partition)) && self.authorize_administrator().is_ok();
+        // The groups of all users do not fit into the share of the one who restores them. Each gets an owner with its
+        // first member.
+        let is_restoring =
+            |at: &TopicPartition| self.topic(at.topic.as_str()).is_ok_and(|topic| topic.history.is_restoring);
+        let is_restore =
+            checked.iter().all(|(_, commit)| is_restoring(&commit.partition)) && self.authorize_administrator().is_ok();
         let caller = self.owner().filter(|_| !is_restore);
 
         let commit = GroupCall::Commit { group: group.clone(), member, commits: checked, caller };
@@ -170,13 +195,16 @@ impl Gateway {
     /// Deletes a group's offsets in a topic that none of its members reads.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Commit`], [`Error::ClusterChangeRefused`] before cluster version 6, and the errors of a write.
+    /// [`Error::TopicNotFound`], [`Error::Commit`], [`Error::ClusterChangeRefused`] before cluster version 6, and the
+    /// errors of a write.
     pub async fn delete_offsets(&self, group: &GroupId, topic: TopicName) -> Result<(), Error> {
         self.authorize(Operation::Delete, Resource::group(group.as_str()))?;
         self.authorize(Operation::Describe, Resource::topic(topic.as_str()))?;
         self.topic(topic.as_str())?;
         if self.broker.metadata().image.cluster_version < version::OWNERS {
-            return Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string()));
+            return Err(Error::ClusterChangeRefused(
+                CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string(),
+            ));
         }
         if self.broker.topic(OFFSETS_TOPIC).is_err() {
             return Err(CommitError::GroupNotFound(group.clone()).into());

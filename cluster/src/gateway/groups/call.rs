@@ -26,8 +26,8 @@ pub(super) struct DisconnectGuard<'c> {
 }
 
 impl DisconnectGuard<'_> {
-    /// Gives the member the time to process records. From `idle_at` on, the log gives it only its session timeout, so this waits until
-    /// the log allows more.
+    /// Gives the member the time to process records. From `idle_at` on, the log gives it only its session timeout, so
+    /// this waits until the log allows more.
     ///
     /// # Errors
     /// [`Error::Member`], and those of a write. The member must not get the records.

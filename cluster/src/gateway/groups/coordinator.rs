@@ -57,8 +57,11 @@ impl Gateway {
         let coordinator = coordinator.clone();
         tokio::spawn(async move {
             match call {
-                // If the coordinator has just moved, the next one must learn that the member needs more than its session timeout.
-                GroupCall::EndCall { silence: Silence::Processing, .. } => gateway.ask(&coordinator, call).await.is_ok(),
+                // If the coordinator has just moved, the next one must learn that the member needs more than its
+                // session timeout.
+                GroupCall::EndCall { silence: Silence::Processing, .. } => {
+                    gateway.ask(&coordinator, call).await.is_ok()
+                }
                 _ => gateway.ask_once(&coordinator, call).await.is_ok(),
             }
         });

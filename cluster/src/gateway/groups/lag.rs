@@ -51,7 +51,8 @@ pub struct GroupStats {
 }
 
 impl Gateway {
-    /// The lag of each group in each topic, for at most `max` of them. Coordinators and partitions that do not answer in time are left out.
+    /// The lag of each group in each topic, for at most `max` of them. Coordinators and partitions that do not answer
+    /// in time are left out.
     pub async fn group_stats(&self, max: usize) -> GroupStats {
         let deadline = Instant::now() + STATS_TIMEOUT;
         let own = self.coordinators().into_iter().filter(|coordinator| self.coordinates(coordinator));
@@ -81,7 +82,8 @@ impl Gateway {
 
         let mut wanted = BTreeSet::new();
         for (topic, offsets) in of_topics() {
-            let partitions: BTreeSet<_> = offsets.groups(topic).flat_map(|(_, all)| all).map(|(partition, _)| partition).collect();
+            let partitions: BTreeSet<_> =
+                offsets.groups(topic).flat_map(|(_, all)| all).map(|(partition, _)| partition).collect();
             wanted.extend(partitions.into_iter().map(|partition| TopicPartition { topic: topic.clone(), partition }));
         }
         let logs = self.broker.logs().describe(wanted.into_iter().collect(), Patience::None).await;
@@ -89,8 +91,9 @@ impl Gateway {
         let mut positions = BTreeMap::new();
         for (topic, offsets) in of_topics() {
             for (group, committed) in offsets.groups(topic) {
-                let resumed =
-                    committed.map(|(partition, at)| (partition, logs.resume_at(topic, partition, at.next_offset, at.leader_epoch)));
+                let resumed = committed.map(|(partition, at)| {
+                    (partition, logs.resume_at(topic, partition, at.next_offset, at.leader_epoch))
+                });
                 positions.insert((group.clone(), topic.clone()), resumed.collect());
             }
         }
@@ -99,7 +102,8 @@ impl Gateway {
 
     /// The committed offsets of a coordinator, if it answers before `deadline`.
     pub(crate) async fn ask_offsets(&self, coordinator: &PartitionRef, deadline: Instant) -> Option<OffsetsByTopic> {
-        let call = if self.broker.metadata().image.has_evidence() { GroupCall::OffsetsByTopic } else { GroupCall::Offsets };
+        let call =
+            if self.broker.metadata().image.has_evidence() { GroupCall::OffsetsByTopic } else { GroupCall::Offsets };
         match timeout_at(deadline, self.ask_once(coordinator, call)).await.ok()?.ok()? {
             GroupReply::OffsetsByTopic(offsets) => Some(offsets),
             GroupReply::Offsets(list) => Some(OffsetsByTopic::from_list(list)),
@@ -107,11 +111,18 @@ impl Gateway {
         }
     }
 
-    /// The age of the first record from `next_offset` on, by its timestamp. `None` if there is none, or it cannot be read.
-    pub(crate) async fn unread_age(&self, topic: &Arc<Topic>, partition: PartitionIndex, next_offset: Offset) -> Option<Duration> {
+    /// The age of the first record from `next_offset` on, by its timestamp. `None` if there is none, or it cannot be
+    /// read.
+    pub(crate) async fn unread_age(
+        &self,
+        topic: &Arc<Topic>,
+        partition: PartitionIndex,
+        next_offset: Offset,
+    ) -> Option<Duration> {
         let limits = FetchLimits { max_bytes: 1, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
         // Only a timestamp leaves the node, so the caller need not be allowed to read.
-        let log = self.subscribe_to(topic, partition, StartPosition::Offset(next_offset.get()), OffsetReset::Earliest).await;
+        let log =
+            self.subscribe_to(topic, partition, StartPosition::Offset(next_offset.get()), OffsetReset::Earliest).await;
         let fetched: Fetched = log.ok()?.fetch_one(limits).await.ok()?;
         let work = Work::on_batches(&fetched.batches);
         let first = move || {

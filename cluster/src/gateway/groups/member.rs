@@ -19,7 +19,8 @@ pub struct GroupMember {
     pub(crate) presented: Presented,
     /// Its partitions, and the offset of the next record in each.
     pub assignment: Vec<MemberPosition>,
-    /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does not have them.
+    /// Partitions whose acknowledged offsets were not committed, or whose seek had no effect, because the member does
+    /// not have them.
     pub rejected: Vec<TopicPartition>,
     /// The changes of its partitions that the member has to know of.
     pub gaps: Vec<Gap>,
@@ -53,7 +54,14 @@ impl GroupMember {
     /// The cursor for the member's next call.
     pub fn cursor(&self) -> GroupCursor {
         let position = |at: &MemberPosition| {
-            (at.key(), CursorPosition { next_offset: at.next_offset, leader_epoch: at.leader_epoch, tombstone_floor: at.tombstone_floor })
+            (
+                at.key(),
+                CursorPosition {
+                    next_offset: at.next_offset,
+                    leader_epoch: at.leader_epoch,
+                    tombstone_floor: at.tombstone_floor,
+                },
+            )
         };
         GroupCursor { presented: self.presented, positions: self.assignment.iter().map(position).collect() }
     }
@@ -83,7 +91,9 @@ impl GroupMember {
         let Some(at) = self.assignment.iter_mut().find(|at| at.partition == fetched.partition) else { return };
 
         let history = Arc::clone(&at.history);
-        for hole in history.holes(at.partition.partition, at.next_offset).iter().take_while(|hole| hole.start < next_offset) {
+        for hole in
+            history.holes(at.partition.partition, at.next_offset).iter().take_while(|hole| hole.start < next_offset)
+        {
             at.next_offset = at.next_offset.max(hole.start);
             self.gaps.push(at.move_to(hole.end.min(next_offset), GapReason::Retention));
         }
@@ -137,8 +147,8 @@ impl MemberPosition {
 }
 
 impl Gateway {
-    /// Determines the position in each partition of a member: where its cursor is, else what the group has committed, else the earliest
-    /// record.
+    /// Determines the position in each partition of a member: where its cursor is, else what the group has committed,
+    /// else the earliest record.
     pub(super) fn member(
         &self,
         state: MemberState,
@@ -162,7 +172,8 @@ impl Gateway {
 
             let before = known.get(&(id, index)).copied().unwrap_or(start);
             let CursorPosition { next_offset, leader_epoch, tombstone_floor } = before;
-            let mut at = MemberPosition { partition, next_offset, topic_id: id, leader_epoch, tombstone_floor, before, history };
+            let mut at =
+                MemberPosition { partition, next_offset, topic_id: id, leader_epoch, tombstone_floor, before, history };
             if let Some(log) = log {
                 at.resume(log, &mut gaps);
             }
@@ -178,8 +189,9 @@ impl Gateway {
         // Positions are in the order of their topics, so each topic is looked for once.
         let mut last: Option<&Arc<Topic>> = None;
         let name = |position: &Position| {
-            last =
-                last.filter(|topic| topic.id == position.topic).or_else(|| image.topics.values().find(|topic| topic.id == position.topic));
+            last = last
+                .filter(|topic| topic.id == position.topic)
+                .or_else(|| image.topics.values().find(|topic| topic.id == position.topic));
             Some(TopicPartition { topic: last?.name.clone(), partition: position.partition })
         };
         positions.iter().filter_map(name).collect()

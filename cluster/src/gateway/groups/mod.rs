@@ -20,7 +20,9 @@ use self::member::{GroupMember, MemberPosition};
 use super::Gateway;
 use crate::error::{Error, RangeReason};
 use crate::forward::{LogStates, PartitionRef, Patience};
-use crate::groups::{CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress};
+use crate::groups::{
+    CursorPosition, GroupCall, GroupCursor, GroupReply, GroupSubscription, MemberState, Position, Progress,
+};
 use crate::metadata::image::{MetadataImage, Topic};
 use crate::subscription::{FetchLimits, Fetched, OffsetReset, ReadBound, StartPosition, Subscription};
 
@@ -68,8 +70,8 @@ async fn read(log: &mut Subscription, limits: FetchLimits) -> Result<Vec<Fetched
 }
 
 impl Gateway {
-    /// Adds a member to a group, which need not exist. With a cursor, the member goes on with its partitions and gets another subscription.
-    /// Without one, it can take the place of an active member with the same instance id.
+    /// Adds a member to a group, which need not exist. With a cursor, the member goes on with its partitions and gets
+    /// another subscription. Without one, it can take the place of an active member with the same instance id.
     ///
     /// # Errors
     /// [`Error::Invalid`], [`Error::Member`], [`Error::LeaderUnavailable`], and the errors of a write.
@@ -104,8 +106,8 @@ impl Gateway {
         Ok(self.member(state, &known, &logs))
     }
 
-    /// Shows that a member is alive, and commits its positions if `acknowledges`. Waits until the member's partitions change, for at most
-    /// `max_wait`.
+    /// Shows that a member is alive, and commits its positions if `acknowledges`. Waits until the member's partitions
+    /// change, for at most `max_wait`.
     ///
     /// # Errors
     /// [`Error::Member`], [`Error::LeaderUnavailable`], and the errors of a write.
@@ -137,12 +139,18 @@ impl Gateway {
         self.call(group, member, cursor, poll).await
     }
 
-    /// Removes a member. Others get its partitions at once, or with `holds` after its session timeout if it does not come back. With a
-    /// cursor, its positions are committed first. Returns whether the member was there.
+    /// Removes a member. Others get its partitions at once, or with `holds` after its session timeout if it does not
+    /// come back. With a cursor, its positions are committed first. Returns whether the member was there.
     ///
     /// # Errors
     /// [`Error::LeaderUnavailable`], and the errors of a write.
-    pub async fn leave_group(&self, group: &GroupId, member: &MemberId, cursor: Option<&GroupCursor>, holds: bool) -> Result<bool, Error> {
+    pub async fn leave_group(
+        &self,
+        group: &GroupId,
+        member: &MemberId,
+        cursor: Option<&GroupCursor>,
+        holds: bool,
+    ) -> Result<bool, Error> {
         self.authorize_cursor(group, cursor)?;
         let coordinator = self.coordinator(group).await?;
         let progress = match cursor {
@@ -150,12 +158,17 @@ impl Gateway {
             None => None,
         };
         let leave = GroupCall::Leave { group: group.clone(), member: member.clone(), progress, holds };
-        if let GroupReply::Left(was_there) = self.ask(&coordinator, leave).await? { Ok(was_there) } else { Err(unexpected()) }
+        if let GroupReply::Left(was_there) = self.ask(&coordinator, leave).await? {
+            Ok(was_there)
+        } else {
+            Err(unexpected())
+        }
     }
 
     /// Checks the right to commit the positions of a cursor.
     fn authorize_cursor(&self, group: &GroupId, cursor: Option<&GroupCursor>) -> Result<(), Error> {
-        let names = cursor.filter(|_| !self.is_trusted()).map(|cursor| self.names(&positions(cursor))).unwrap_or_default();
+        let names =
+            cursor.filter(|_| !self.is_trusted()).map(|cursor| self.names(&positions(cursor))).unwrap_or_default();
         self.authorize_member(group, names.iter().map(|at| at.topic.as_str()))
     }
 
@@ -177,7 +190,8 @@ impl Gateway {
     }
 
     async fn logs_of(&self, state: &MemberState, known: &Positions) -> LogStates {
-        let owned = state.owned.iter().map(|owned| TopicPartition { topic: owned.topic.clone(), partition: owned.partition });
+        let owned =
+            state.owned.iter().map(|owned| TopicPartition { topic: owned.topic.clone(), partition: owned.partition });
         self.current_logs(owned.collect(), known).await
     }
 
@@ -193,17 +207,26 @@ impl Gateway {
     /// The positions of a cursor after the seeks of a poll.
     async fn sought(&self, cursor: &GroupCursor, poll: &GroupPoll) -> Result<Positions, Error> {
         let mut known = cursor.positions.clone();
-        let logs = self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), Patience::Wait).await;
+        let logs =
+            self.broker.logs().describe(poll.seek.iter().map(|(at, _)| at.clone()).collect(), Patience::Wait).await;
         for (at, next_offset) in &poll.seek {
             let topic = self.topic(at.topic.as_str())?;
             let log = logs.get(at)?;
             if *next_offset > log.log_end {
                 let requested = next_offset.get();
                 let reason = RangeReason::Future;
-                return Err(Error::OffsetOutOfRange { requested, earliest: log.log_start, latest: log.log_end, reason });
+                return Err(Error::OffsetOutOfRange {
+                    requested,
+                    earliest: log.log_start,
+                    latest: log.log_end,
+                    reason,
+                });
             }
             let tombstone_floor = topic.history.tombstone_floor(at.partition);
-            known.insert((topic.id, at.partition), CursorPosition { next_offset: *next_offset, leader_epoch: None, tombstone_floor });
+            known.insert(
+                (topic.id, at.partition),
+                CursorPosition { next_offset: *next_offset, leader_epoch: None, tombstone_floor },
+            );
         }
         Ok(known)
     }
@@ -231,7 +254,9 @@ impl Gateway {
             let call = GroupCall::Call { group: group.clone(), member: member.clone(), progress, wait };
             let mut state = match (self.ask_member(&coordinator, call).await, before.take()) {
                 // The positions are committed, so this call has succeeded. The next one returns the error.
-                (Err(Error::Member(_)), Some(before)) => return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new())),
+                (Err(Error::Member(_)), Some(before)) => {
+                    return Ok((GroupMember { assignment: Vec::new(), ..before }, Vec::new()));
+                }
                 (Err(_), Some(before)) => return self.confirm().await.map(|()| (before, Vec::new())),
                 (called, _) => called?,
             };
@@ -245,10 +270,12 @@ impl Gateway {
             now.rejected = self.names(&rejected);
             now.reject_foreign(poll.seek.iter().map(|(at, _)| at));
             // A client that has to give up partitions confirms that with its next call, so it gets the answer at once.
-            let has_to_confirm = now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
+            let has_to_confirm =
+                now.presented.revocation != 0 && now.presented.revocation != cursor.presented.revocation;
             let is_heartbeat = limits.max_bytes == 0;
             let has_changed = !now.assignment.iter().map(MemberPosition::key).eq(cursor.positions.keys().copied());
-            let (mut log, is_whole) = self.positions_of(&now, &logs, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
+            let (mut log, is_whole) =
+                self.positions_of(&now, &logs, |at| !is_heartbeat && !poll.paused.contains(at)).await?;
             let max_wait = match deadline.saturating_duration_since(Instant::now()) {
                 _ if has_to_confirm || has_changed || !now.gaps.is_empty() => Duration::ZERO,
                 left if is_whole || self.broker.leaders().is_alone() => left,
@@ -288,7 +315,8 @@ impl Gateway {
         let image = self.metadata().image;
         let new: Vec<_> = subscription.topics_in(&image).filter(|topic| !known.contains(&topic.id)).collect();
         let patience = if start == GroupStart::Latest { Patience::Wait } else { Patience::None };
-        let logs = self.broker.logs().describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), patience).await;
+        let logs =
+            self.broker.logs().describe(new.iter().flat_map(|topic| topic.partition_names()).collect(), patience).await;
         let mut starts = Vec::new();
         for (topic, at) in new.iter().flat_map(|topic| topic.partition_names().map(|at| (topic.id, at))) {
             let log = logs.get(&at);
@@ -302,7 +330,8 @@ impl Gateway {
         Ok(starts)
     }
 
-    /// Reads on at the positions of a member. Partitions that are not available now are left out. Also returns whether none was.
+    /// Reads on at the positions of a member. Partitions that are not available now are left out. Also returns whether
+    /// none was.
     async fn positions_of(
         &self,
         member: &GroupMember,
@@ -312,8 +341,8 @@ impl Gateway {
         let open = |position: &&MemberPosition| {
             let log = self.broker.logs().described(&position.partition, logs).ok()?;
             // The position was checked against the described log. That of another leader may have other records there.
-            let is_checked =
-                self.broker.leaders().is_alone() || logs.get(&position.partition).is_ok_and(|state| state.epoch == log.epoch());
+            let is_checked = self.broker.leaders().is_alone()
+                || logs.get(&position.partition).is_ok_and(|state| state.epoch == log.epoch());
             is_checked.then_some((log, StartPosition::Offset(position.next_offset.get())))
         };
         let positions: Vec<_> = member.assignment.iter().filter(|position| is_read(&position.partition)).collect();
@@ -325,7 +354,12 @@ impl Gateway {
         }
         let context = Arc::clone(self.broker.fetch_context());
         let is_whole = readable.len() == positions.len();
-        Ok((Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark).await?.begin_by_offsets(), is_whole))
+        Ok((
+            Subscription::new(context, readable, OffsetReset::Earliest, ReadBound::HighWatermark)
+                .await?
+                .begin_by_offsets(),
+            is_whole,
+        ))
     }
 }
 

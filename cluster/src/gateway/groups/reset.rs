@@ -37,9 +37,14 @@ impl Gateway {
     /// Plans new offsets in `topics`, or without any in the topics for which the group has offsets. Changes nothing.
     ///
     /// # Errors
-    /// [`CommitError::GroupNotFound`] without `topics`, [`Error::TopicNotFound`], [`Error::Invalid`] for too many partitions, or why a
-    /// partition is not available.
-    pub async fn plan_reset(&self, group: &GroupId, mut topics: BTreeSet<TopicName>, to: ResetTarget) -> Result<Vec<OffsetChange>, Error> {
+    /// [`CommitError::GroupNotFound`] without `topics`, [`Error::TopicNotFound`], [`Error::Invalid`] for too many
+    /// partitions, or why a partition is not available.
+    pub async fn plan_reset(
+        &self,
+        group: &GroupId,
+        mut topics: BTreeSet<TopicName>,
+        to: ResetTarget,
+    ) -> Result<Vec<OffsetChange>, Error> {
         let committed: BTreeMap<_, _> = match self.describe_group(group).await {
             // Offsets can be set before the first member joins.
             Err(Error::Commit(CommitError::GroupNotFound(_))) if !topics.is_empty() => BTreeMap::new(),
@@ -52,7 +57,11 @@ impl Gateway {
         for name in topics {
             let topic = self.topic(name.as_str())?;
             if plan.len() + topic.partitions.len() > PARTITIONS_MAX {
-                return Err(violation("/topics", "out-of-range", format!("a reset changes at most {PARTITIONS_MAX} partitions")));
+                return Err(violation(
+                    "/topics",
+                    "out-of-range",
+                    format!("a reset changes at most {PARTITIONS_MAX} partitions"),
+                ));
             }
             for open in self.broker.logs().open(&Vec::from_iter(topic.partition_names())).await {
                 let open = open?;
@@ -62,13 +71,20 @@ impl Gateway {
                 let within = |offset: u64| Offset::new(offset).unwrap_or(latest).min(latest).max(earliest);
                 let after = match to {
                     ResetTarget::At(StartPosition::Offset(offset)) => within(offset),
-                    ResetTarget::At(position) => resolve(&open, position, OffsetReset::Error, latest, self.now()).await?,
+                    ResetTarget::At(position) => {
+                        resolve(&open, position, OffsetReset::Error, latest, self.now()).await?
+                    }
                     ResetTarget::Shift(by) => {
-                        let next = before.map_or(earliest, |at| open.resume_at(at.next_offset, at.leader_epoch).max(earliest));
+                        let next =
+                            before.map_or(earliest, |at| open.resume_at(at.next_offset, at.leader_epoch).max(earliest));
                         within(next.get().saturating_add_signed(by))
                     }
                 };
-                plan.push(OffsetChange { partition: open.id().clone(), before: before.map(|at| at.next_offset), after });
+                plan.push(OffsetChange {
+                    partition: open.id().clone(),
+                    before: before.map(|at| at.next_offset),
+                    after,
+                });
             }
         }
         Ok(plan)

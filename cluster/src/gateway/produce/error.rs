@@ -117,7 +117,8 @@ impl ProduceError {
 }
 
 fn stored_detail(errors: &RecordErrors) -> String {
-    let first = errors.listed.first().map(|error| format!("record {}: {}", error.index, error.detail)).unwrap_or_default();
+    let first =
+        errors.listed.first().map(|error| format!("record {}: {}", error.index, error.detail)).unwrap_or_default();
     if errors.count > 1 { format!("{} records break rules; the first: {first}", errors.count) } else { first }
 }
 

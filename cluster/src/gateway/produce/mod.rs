@@ -1,7 +1,8 @@
-//! Producing: records are validated and encoded while a request is read, then queued in all their partitions or in none.
+//! Producing: records are validated and encoded while a request is read, then queued in all their partitions or in
+//! none.
 //!
-//! A request with an identity may be a retry, and may break a rule that was added after the first try. Such a request is not refused before
-//! its partitions have been asked for the records.
+//! A request with an identity may be a retry, and may break a rule that was added after the first try. Such a request
+//! is not refused before its partitions have been asked for the records.
 
 pub(super) mod error;
 mod key_routing;
@@ -50,7 +51,8 @@ pub struct Produce<'g> {
     stamp: Option<RequestStamp>,
     partitioner: Partitioner,
     parts: Vec<Part<'g>>,
-    /// For each partition of the topic, its place in `parts`; 0 if it has the first part or none. Empty until there is a second part.
+    /// For each partition of the topic, its place in `parts`; 0 if it has the first part or none. Empty until there is
+    /// a second part.
     places: Vec<u32>,
     /// For each record, its partition; incomplete if `is_final`.
     records: Vec<RecordPlacement>,
@@ -79,10 +81,12 @@ impl Gateway {
     /// Begins a produce to `topic`, under the topic's current configuration.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], also if another topic has taken the name; [`Error::Invalid`] for internal topics and for a producer's
-    /// epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the cluster starts for the first time.
+    /// [`Error::TopicNotFound`], also if another topic has taken the name; [`Error::Invalid`] for internal topics and
+    /// for a producer's epoch that was not assigned; [`Error::ProducerFenced`]; [`Error::LeaderUnavailable`] while the
+    /// cluster starts for the first time.
     pub fn produce(&self, topic: &Topic, mut options: ProduceOptions) -> Result<Produce<'_>, Error> {
-        let current = Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
+        let current =
+            Some(self.topic_for(Operation::Write, topic.name.as_str())?).filter(|current| current.id == topic.id);
         let topic = current.ok_or_else(|| Error::TopicNotFound(topic.name.to_string()))?;
         self.check_not_internal(&topic.name)?;
         options.routing = KeyRouting::of(&topic, &options);
@@ -90,7 +94,8 @@ impl Gateway {
         let partition_count = routed_over.unwrap_or(topic.partition_count());
         let stamp = RequestStamp::new(self, key_scope(&topic, routed_over), &options.identity, options.piece)?;
         // A retry has to go to the same partition.
-        let keyless = options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(partition_count)));
+        let keyless =
+            options.keyless_partition.or_else(|| stamp.as_ref().map(|stamp| stamp.keyless_partition(partition_count)));
         let limits = &self.broker.config().limits;
         Ok(Produce {
             gateway: self,
@@ -123,8 +128,8 @@ impl<'g> Produce<'g> {
     /// Adds a record. If it breaks a rule, [`Produce::submit`] returns the error, together with those of other records.
     ///
     /// # Errors
-    /// [`ProduceError::TooMany`], [`ProduceError::PartitionNotFound`], [`ProduceError::TooLarge`], [`ProduceError::RecordsTooLarge`]. The
-    /// rest of the request need not be read.
+    /// [`ProduceError::TooMany`], [`ProduceError::PartitionNotFound`], [`ProduceError::TooLarge`],
+    /// [`ProduceError::RecordsTooLarge`]. The rest of the request need not be read.
     pub fn push(&mut self, record: &NewRecord<'_>) -> Result<(), ProduceError> {
         let index = self.record_count;
         let limit = self.divisible_records().unwrap_or(self.rules.limits.records_per_request);
@@ -138,7 +143,8 @@ impl<'g> Produce<'g> {
                 return Ok(());
             }
         };
-        let place = self.part_of(partition, record).map_err(|error| ProduceError::PartitionNotFound { index, error })?;
+        let place =
+            self.part_of(partition, record).map_err(|error| ProduceError::PartitionNotFound { index, error })?;
         if self.divisible_records().is_some() {
             self.parts[place].make_room(record.encoded_bytes_max(), &self.rules);
         }
@@ -149,8 +155,8 @@ impl<'g> Produce<'g> {
         Ok(())
     }
 
-    /// The number of records that the request can have, if it may be divided. Records that a producer numbers take one batch, because a
-    /// partition knows a producer only by its last batches.
+    /// The number of records that the request can have, if it may be divided. Records that a producer numbers take one
+    /// batch, because a partition knows a producer only by its last batches.
     fn divisible_records(&self) -> Option<usize> {
         self.options.divisible_records.filter(|_| !matches!(self.options.identity, RequestIdentity::Sequence { .. }))
     }
@@ -229,8 +235,15 @@ impl<'g> Produce<'g> {
             slots.push((partition, slot, payload, bytes));
         }
         let acks = self.options.acks;
-        let appends = slots.into_iter().map(|(partition, slot, payload, bytes)| (partition, slot.send(payload, bytes, acks)));
-        Ok(PendingProduce { acks, state: State::Writing(appends.collect()), records: self.records, next_sequence, is_keyed })
+        let appends =
+            slots.into_iter().map(|(partition, slot, payload, bytes)| (partition, slot.send(payload, bytes, acks)));
+        Ok(PendingProduce {
+            acks,
+            state: State::Writing(appends.collect()),
+            records: self.records,
+            next_sequence,
+            is_keyed,
+        })
     }
 
     /// The stamps of the batches for one partition; none if a retry cannot be recognised.
@@ -242,8 +255,8 @@ impl<'g> Produce<'g> {
         }
         let image = self.gateway.metadata().image;
         let of_batch = |(piece, records): (u64, u32)| {
-            // If `max.message.bytes` was changed to or from less than 1 MiB, a retry has other batches. It is refused, because some of its
-            // records could be written twice.
+            // If `max.message.bytes` was changed to or from less than 1 MiB, a retry has other batches. It is refused,
+            // because some of its records could be written twice.
             let content = stamp.content_with(&records.to_be_bytes());
             Ok((stamp_of_key(&image, self.gateway.caller(), self.key_scope(), key, piece, content)?, records))
         };
@@ -255,8 +268,14 @@ impl<'g> Produce<'g> {
     }
 
     /// Asks the partitions for the records of a request that breaks a rule, if the request can be a retry.
-    fn search(self, refusal: ProduceError, stamp: Option<ProducerStamp>, stamps: Vec<BatchStamps>) -> Result<PendingProduce, ProduceError> {
-        let has_identity = stamp.is_some() || (self.batches.count > 0 && self.batches.stamps.len() == self.batches.count);
+    fn search(
+        self,
+        refusal: ProduceError,
+        stamp: Option<ProducerStamp>,
+        stamps: Vec<BatchStamps>,
+    ) -> Result<PendingProduce, ProduceError> {
+        let has_identity =
+            stamp.is_some() || (self.batches.count > 0 && self.batches.stamps.len() == self.batches.count);
         if self.is_final || !has_identity {
             return Err(refusal);
         }
@@ -264,7 +283,8 @@ impl<'g> Produce<'g> {
         let is_keyed = self.options.identity.is_key();
         let broker = &self.gateway.broker;
         let records = self.parts.iter().map(|part| part.partition).zip(stamps);
-        let stored = self.options.partition.filter(|_| self.batches.count > 0).map(|partition| (partition, self.batches.stamps));
+        let stored =
+            self.options.partition.filter(|_| self.batches.count > 0).map(|partition| (partition, self.batches.stamps));
         let mut partitions = Vec::with_capacity(self.parts.len().max(1));
         for (partition, stamps) in records.chain(stored) {
             if let Some(open) = self.gateway.led_here(&self.topic, partition)? {
@@ -280,7 +300,8 @@ impl<'g> Produce<'g> {
     fn encode(&mut self, place: usize, record: &NewRecord<'_>) -> Result<i64, ProduceError> {
         let unchecked = record.timestamp.unwrap_or_default();
         if let Some(actual) = self.rules.excess_bytes(record) {
-            let error = ProduceError::TooLarge { index: Some(self.record_count), actual, limit: self.rules.batch_bytes_max };
+            let error =
+                ProduceError::TooLarge { index: Some(self.record_count), actual, limit: self.rules.batch_bytes_max };
             if self.stamp.is_none() {
                 return Err(error);
             }
@@ -296,7 +317,8 @@ impl<'g> Produce<'g> {
         };
         let headers = record.headers.iter().copied();
         let before = self.parts[place].set.bytes();
-        if let Err(exceeded) = self.parts[place].set.push(timestamp, record.encoding, record.key, record.value, headers) {
+        if let Err(exceeded) = self.parts[place].set.push(timestamp, record.encoding, record.key, record.value, headers)
+        {
             self.note(limit_error(&exceeded));
         }
         if self.divisible_records().is_some() {
@@ -336,7 +358,8 @@ impl<'g> Produce<'g> {
         let Some((place, actual)) = sizes.enumerate().find(|(_, actual)| *actual > limit) else { return };
         if self.refusal().is_none() {
             // Of several records none is too large by itself, and they may be sent in several requests.
-            let mut of_part = self.records.iter().enumerate().filter(|(_, record)| record.part == place).map(|(index, _)| index);
+            let mut of_part =
+                self.records.iter().enumerate().filter(|(_, record)| record.part == place).map(|(index, _)| index);
             let index = of_part.next().filter(|_| of_part.next().is_none());
             self.refusal = Some(ProduceError::TooLarge { index, actual, limit });
         }
@@ -363,9 +386,14 @@ impl<'g> Produce<'g> {
         }
         let batch_bytes_max = self.divisible_records().map_or(usize::MAX, |_| self.rules.batch_bytes_max);
         if self.topic.partition(partition).is_none() {
-            return Err(Error::PartitionNotFound { topic: self.topic.name.clone(), partition, partitions: self.topic.partition_count() });
+            return Err(Error::PartitionNotFound {
+                topic: self.topic.name.clone(),
+                partition,
+                partitions: self.topic.partition_count(),
+            });
         }
-        // The records of one request seldom spread over all partitions. A record of a few bytes takes about 100 bytes in a request.
+        // The records of one request seldom spread over all partitions. A record of a few bytes takes about 100 bytes
+        // in a request.
         let share = if self.options.partition.is_some() { 1 } else { self.topic.partitions.len().clamp(1, 8) };
         let records = (self.options.request_bytes / 100 + 1).min(self.rules.limits.records_per_request);
         if self.parts.is_empty() {
@@ -376,14 +404,21 @@ impl<'g> Produce<'g> {
         }
         let bytes = self.options.request_bytes.min(batch_bytes_max) / share + 64;
         let bytes = bytes.max(record.encoded_bytes_max().min(self.rules.batch_bytes_max));
-        self.parts.push(Part::new(partition, RecordSetBuilder::with_capacity(self.rules.limits, records / share + 1, bytes)));
+        self.parts
+            .push(Part::new(partition, RecordSetBuilder::with_capacity(self.rules.limits, records / share + 1, bytes)));
         Ok(self.parts.len() - 1)
     }
 }
 
-/// Refuses a request whose `Idempotency-Key` the partition knows from another request. So nothing of it is written to other partitions.
-fn check_keys(partition: &Partition, mut stamps: impl Iterator<Item = (ProducerStamp, u32)>, now: Timestamp) -> Result<(), Error> {
-    let is_other = |(stamp, _): (ProducerStamp, u32)| stamp.is_idempotency_key() && partition.keys().is_other(stamp, now.millis());
+/// Refuses a request whose `Idempotency-Key` the partition knows from another request. So nothing of it is written to
+/// other partitions.
+fn check_keys(
+    partition: &Partition,
+    mut stamps: impl Iterator<Item = (ProducerStamp, u32)>,
+    now: Timestamp,
+) -> Result<(), Error> {
+    let is_other =
+        |(stamp, _): (ProducerStamp, u32)| stamp.is_idempotency_key() && partition.keys().is_other(stamp, now.millis());
     if stamps.any(is_other) { Err(Error::IdempotencyKeyReused) } else { Ok(()) }
 }
 

@@ -12,10 +12,11 @@ use crate::append::Acks;
 pub struct ProduceOptions {
     /// How a retry is recognised.
     pub identity: RequestIdentity,
-    /// The number of the first record, if one request is written in several pieces. Each piece has an identity of its own.
+    /// The number of the first record, if one request is written in several pieces. Each piece has an identity of its
+    /// own.
     pub piece: u64,
-    /// The number of records that the request can have, if those for one partition may take several batches. They are still written
-    /// together. `None` for [`tidegate_types::Limits::records_per_request`] and one batch.
+    /// The number of records that the request can have, if those for one partition may take several batches. They are
+    /// still written together. `None` for [`tidegate_types::Limits::records_per_request`] and one batch.
     pub divisible_records: Option<usize>,
     /// The partition of all records.
     pub partition: Option<PartitionIndex>,

@@ -25,8 +25,8 @@ impl<'l> Part<'l> {
         Self { partition, full: Vec::new(), set, records: 0, bytes_max: 0 }
     }
 
-    /// Begins another batch if a record of up to `bytes` may not fit into the last one. Encoded records have other sizes at another time,
-    /// so they do not count: a retry must have the same batches.
+    /// Begins another batch if a record of up to `bytes` may not fit into the last one. Encoded records have other
+    /// sizes at another time, so they do not count: a retry must have the same batches.
     pub(super) fn make_room(&mut self, bytes: usize, rules: &TopicRules<'l>) {
         let is_full = usize::try_from(self.records).is_ok_and(|records| records >= rules.limits.records_per_request)
             || BATCH_HEADER_BYTES + self.bytes_max + bytes > rules.batch_bytes_max.min(COALESCE_BYTES_MAX);
@@ -55,6 +55,8 @@ impl<'l> Part<'l> {
             return Payload::Records { set: self.set.finish(), producer: stamps.next() };
         }
         let sets = self.full.into_iter().map(|(set, _)| set).chain([self.set.finish()]);
-        Payload::Batches(sets.flat_map(|set| Payload::Records { set, producer: stamps.next() }.into_batches()).collect())
+        Payload::Batches(
+            sets.flat_map(|set| Payload::Records { set, producer: stamps.next() }.into_batches()).collect(),
+        )
     }
 }

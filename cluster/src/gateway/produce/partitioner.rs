@@ -22,8 +22,14 @@ impl Partitioner {
         Self { fixed, keyless, partition_count }
     }
 
-    /// The partition of a record: the request's, else the record's own, else that of its key. The topic may not have it.
-    pub(super) fn partition_of(&mut self, gateway: &Gateway, topic: &Topic, record: &NewRecord<'_>) -> Result<PartitionIndex, RecordError> {
+    /// The partition of a record: the request's, else the record's own, else that of its key. The topic may not have
+    /// it.
+    pub(super) fn partition_of(
+        &mut self,
+        gateway: &Gateway,
+        topic: &Topic,
+        record: &NewRecord<'_>,
+    ) -> Result<PartitionIndex, RecordError> {
         match (self.fixed, record.partition, record.key) {
             // A partition that the topic does not have is refused by `Produce::push`.
             (Some(fixed), Some(named), _) if named != fixed && topic.partition(named).is_some() => {

@@ -1,4 +1,5 @@
-//! A produce that has been submitted: its records are queued, or its partitions are asked whether they have them already.
+//! A produce that has been submitted: its records are queued, or its partitions are asked whether they have them
+//! already.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -58,8 +59,8 @@ impl PendingProduce {
     /// Waits for the acknowledgement, but no longer than `timeout`.
     ///
     /// # Errors
-    /// [`ProduceError::Refused`] if all partitions failed for the same reason, [`ProduceError::Partial`] if not all did, or not for the
-    /// same reason. For a request that breaks a rule and was not written before, the broken rule.
+    /// [`ProduceError::Refused`] if all partitions failed for the same reason, [`ProduceError::Partial`] if not all
+    /// did, or not for the same reason. For a request that breaks a rule and was not written before, the broken rule.
     pub async fn wait(self, timeout: Duration) -> Result<ProduceResponse, ProduceError> {
         let deadline = Instant::now() + timeout;
         let partitions = match self.state {
@@ -90,7 +91,8 @@ impl PendingProduce {
             }
         };
         let receipts = all_receipts(partitions, &self.records)?;
-        let result = |(partition, receipt)| PartitionResult { partition, receipt: Some(receipt), timestamps: BTreeMap::new() };
+        let result =
+            |(partition, receipt)| PartitionResult { partition, receipt: Some(receipt), timestamps: BTreeMap::new() };
         let partitions = receipts.into_iter().map(result).collect();
         Ok(ProduceResponse { partitions, records: self.records, next_sequence: self.next_sequence })
     }
@@ -101,8 +103,11 @@ type PartitionResults = Vec<(PartitionIndex, Result<AppendReceipt, Error>)>;
 /// Asks each partition for its copy of the records. A partition without one gives [`Error::NotWritten`].
 async fn search(broker: &Broker, partitions: Vec<(PartitionRef, BatchStamps)>, deadline: Instant) -> PartitionResults {
     let searches = partitions.into_iter().map(|(partition, stamps)| async move {
-        let found =
-            broker.leaders().call::<Option<AppendReceipt>>(&partition, PartitionCall::Lookup { of: partition.clone(), stamps }, false);
+        let found = broker.leaders().call::<Option<AppendReceipt>>(
+            &partition,
+            PartitionCall::Lookup { of: partition.clone(), stamps },
+            false,
+        );
         let found = timeout_at(deadline, found).await.unwrap_or(Err(Error::WriteTimeout));
         (partition.partition, found.and_then(|receipt| receipt.ok_or(Error::NotWritten)))
     });
@@ -110,7 +115,10 @@ async fn search(broker: &Broker, partitions: Vec<(PartitionRef, BatchStamps)>, d
 }
 
 /// The receipts, if all partitions gave one.
-fn all_receipts(results: PartitionResults, records: &[RecordPlacement]) -> Result<Vec<(PartitionIndex, AppendReceipt)>, ProduceError> {
+fn all_receipts(
+    results: PartitionResults,
+    records: &[RecordPlacement],
+) -> Result<Vec<(PartitionIndex, AppendReceipt)>, ProduceError> {
     let mut errors = results.iter().filter_map(|(_, result)| result.as_ref().err());
     let Some(first) = errors.next() else {
         return Ok(results.into_iter().filter_map(|(partition, result)| Some((partition, result.ok()?))).collect());

@@ -38,7 +38,8 @@ impl Gateway {
         Ok(ProducerIdentity { producer_id: self.broker.producer_ids().assign().await?, epoch: 0 })
     }
 
-    /// Binds a producer's name to an id, if it has none, and begins its next epoch. Writes under earlier epochs are refused from then on.
+    /// Binds a producer's name to an id, if it has none, and begins its next epoch. Writes under earlier epochs are
+    /// refused from then on.
     ///
     /// # Errors
     /// [`Error::Invalid`] if the caller has too many names; else as [`Gateway::init_producer`].
@@ -61,7 +62,12 @@ impl Gateway {
     ///
     /// # Errors
     /// [`AccessError`] without `describe` on the cluster.
-    pub fn list_producers(&self, owner: Option<&Principal>, after: &str, limit: usize) -> Result<Vec<BoundName>, Error> {
+    pub fn list_producers(
+        &self,
+        owner: Option<&Principal>,
+        after: &str,
+        limit: usize,
+    ) -> Result<Vec<BoundName>, Error> {
         self.authorize(Operation::Describe, Resource::CLUSTER)?;
         let image = self.metadata().image;
         let names = image.producers.list(owner, after).take(limit).map(|(stored, producer)| {
@@ -71,11 +77,12 @@ impl Gateway {
         Ok(names.collect())
     }
 
-    /// Removes the binding of one name of any owner or, without a name, of all its names. A name that is not bound is no error.
+    /// Removes the binding of one name of any owner or, without a name, of all its names. A name that is not bound is
+    /// no error.
     ///
     /// # Errors
-    /// [`AccessError`] unless the caller is an administrator; [`Error::ClusterChangeRefused`] for all names before cluster version 6;
-    /// [`Error::Quorum`].
+    /// [`AccessError`] unless the caller is an administrator; [`Error::ClusterChangeRefused`] for all names before
+    /// cluster version 6; [`Error::Quorum`].
     pub async fn unbind_producers(&self, owner: Principal, name: Option<&str>) -> Result<(), Error> {
         self.authorize_administrator()?;
         if let Some(name) = name {

@@ -37,7 +37,8 @@ impl RequestIdentity {
     }
 }
 
-/// The stamp of the records of a request. That of a request with a key depends on its content, which is added while the request is read.
+/// The stamp of the records of a request. That of a request with a key depends on its content, which is added while the
+/// request is read.
 #[derive(Debug)]
 pub(super) struct RequestStamp {
     stamp: ProducerStamp,
@@ -46,7 +47,12 @@ pub(super) struct RequestStamp {
 
 impl RequestStamp {
     /// The stamp of the piece `piece` of a request, without content; `None` for a request without an identity.
-    pub(super) fn new(gateway: &Gateway, scope: KeyScope, identity: &RequestIdentity, piece: u64) -> Result<Option<Self>, Error> {
+    pub(super) fn new(
+        gateway: &Gateway,
+        scope: KeyScope,
+        identity: &RequestIdentity,
+        piece: u64,
+    ) -> Result<Option<Self>, Error> {
         let image = || gateway.metadata().image;
         let (stamp, content) = match identity {
             RequestIdentity::None => return Ok(None),

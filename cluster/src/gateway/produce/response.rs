@@ -24,7 +24,8 @@ pub struct PartitionResult {
     pub partition: PartitionIndex,
     /// Its acknowledgement; `None` with [`Acks::None`](crate::Acks::None).
     pub receipt: Option<AppendReceipt>,
-    /// If an earlier request wrote the records: their timestamps in milliseconds, by offset. Records that no longer exist are missing.
+    /// If an earlier request wrote the records: their timestamps in milliseconds, by offset. Records that no longer
+    /// exist are missing.
     pub timestamps: BTreeMap<u64, i64>,
 }
 

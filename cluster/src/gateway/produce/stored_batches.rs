@@ -13,12 +13,14 @@ use crate::error::Error;
 use crate::idempotence::{check_assigned, stamp_of_key};
 
 impl Produce<'_> {
-    /// Adds stored batches, back to back, for the partition that the options name. They get new offsets and are written as they are, except
-    /// that they lose their producer ids without `keeps_producers`. `check_value` says what is wrong with a value that is marked as JSON.
+    /// Adds stored batches, back to back, for the partition that the options name. They get new offsets and are written
+    /// as they are, except that they lose their producer ids without `keeps_producers`. `check_value` says what is
+    /// wrong with a value that is marked as JSON.
     ///
     /// # Errors
-    /// [`ProduceError::TooMany`], [`ProduceError::Batch`], [`ProduceError::StoredRecords`], [`ProduceError::UnpackedTooLarge`] or
-    /// [`ProduceError::TwoIdentities`]. If a batch only breaks rules of the topic, [`Produce::submit`] returns the error.
+    /// [`ProduceError::TooMany`], [`ProduceError::Batch`], [`ProduceError::StoredRecords`],
+    /// [`ProduceError::UnpackedTooLarge`] or [`ProduceError::TwoIdentities`]. If a batch only breaks rules of the
+    /// topic, [`Produce::submit`] returns the error.
     pub fn push_batches(
         &mut self,
         batches: &Bytes,
@@ -84,7 +86,8 @@ impl Produce<'_> {
         validated.map_err(|error| refused(batch, error, errors))
     }
 
-    /// The stamp of the batch at `index` in a request with an `Idempotency-Key`. It depends on the content of all batches.
+    /// The stamp of the batch at `index` in a request with an `Idempotency-Key`. It depends on the content of all
+    /// batches.
     fn stamp_of_key(&self, index: usize, own: Option<ProducerStamp>) -> Result<Option<ProducerStamp>, ProduceError> {
         match (&self.options.identity, &self.stamp) {
             (RequestIdentity::Key(_), _) if own.is_some() => Err(ProduceError::TwoIdentities),
@@ -97,18 +100,21 @@ impl Produce<'_> {
         }
     }
 
-    /// Refuses batches with a producer id that was not assigned by `POST /v1/producers`, and several batches with a producer id: if the
-    /// second one were refused, the first one would be written.
+    /// Refuses batches with a producer id that was not assigned by `POST /v1/producers`, and several batches with a
+    /// producer id: if the second one were refused, the first one would be written.
     pub(super) fn check_batch_producers(&self) -> Result<(), Error> {
         match self.batches.stamps.iter().find(|(stamp, _)| !stamp.is_idempotency_key()) {
             None => Ok(()),
-            Some(_) if self.batches.count > 1 => Err(BatchError::Rule("a request with a producer id has one batch").into()),
+            Some(_) if self.batches.count > 1 => {
+                Err(BatchError::Rule("a request with a producer id has one batch").into())
+            }
             Some((stamp, _)) => check_assigned(&self.gateway.metadata().image, *stamp),
         }
     }
 
-    /// Adds copies of batches that another log has accepted. They are written only if the partition's log ends at `expected`, and keep
-    /// their offsets, timestamps and compression, but not their producer ids. The rules of the topic do not apply to them.
+    /// Adds copies of batches that another log has accepted. They are written only if the partition's log ends at
+    /// `expected`, and keep their offsets, timestamps and compression, but not their producer ids. The rules of the
+    /// topic do not apply to them.
     ///
     /// # Errors
     /// As [`Produce::push_batches`], and [`ProduceError::CopiesOutOfPlace`].
@@ -195,7 +201,8 @@ fn refused(batch: usize, error: BatchError, errors: RecordErrors) -> ProduceErro
     let mut known = errors.listed.into_iter().peekable();
     let mut errors = RecordErrors::default();
     for (index, reason) in refused {
-        let invalid = || RecordError { index, ..RecordError::new(RecordField::Record, RecordRule::InvalidRecord, reason) };
+        let invalid =
+            || RecordError { index, ..RecordError::new(RecordField::Record, RecordRule::InvalidRecord, reason) };
         errors.push(known.next_if(|error| error.index == index).unwrap_or_else(invalid));
     }
     ProduceError::StoredRecords { batch, errors }

@@ -33,12 +33,13 @@ pub struct NewRecord<'r> {
 impl NewRecord<'_> {
     /// Bytes of key, value and headers.
     fn content_bytes(&self) -> usize {
-        let headers: usize = self.headers.iter().map(|header| header.name.len() + header.value.map_or(0, <[u8]>::len)).sum();
+        let headers: usize =
+            self.headers.iter().map(|header| header.name.len() + header.value.map_or(0, <[u8]>::len)).sum();
         self.key.map_or(0, <[u8]>::len) + self.value.map_or(0, <[u8]>::len) + headers
     }
 
-    /// The largest number of bytes that the record adds to a batch: 36 bytes hold its length, attributes, deltas, the lengths of key and
-    /// value and the number of headers; 10 bytes hold the two lengths of a header.
+    /// The largest number of bytes that the record adds to a batch: 36 bytes hold its length, attributes, deltas, the
+    /// lengths of key and value and the number of headers; 10 bytes hold the two lengths of a header.
     pub(super) fn encoded_bytes_max(&self) -> usize {
         36 + 10 * self.headers.len() + self.content_bytes()
     }
@@ -111,7 +112,8 @@ impl RecordRule {
         }
     }
 
-    /// Whether a record that breaks the rule now may have been valid earlier: the topic's configuration or the time has changed.
+    /// Whether a record that breaks the rule now may have been valid earlier: the topic's configuration or the time has
+    /// changed.
     pub(super) const fn depends_on_topic(self) -> bool {
         matches!(self, Self::KeyRequired | Self::TimestampOutOfRange)
     }
@@ -158,7 +160,11 @@ impl RecordErrors {
 impl fmt::Display for RecordErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let first = self.listed.first().map_or("a record breaks a rule", |error| error.detail.as_ref());
-        if self.count > 1 { write!(f, "{} records break rules; the first: {first}", self.count) } else { f.write_str(first) }
+        if self.count > 1 {
+            write!(f, "{} records break rules; the first: {first}", self.count)
+        } else {
+            f.write_str(first)
+        }
     }
 }
 
@@ -196,8 +202,8 @@ impl<'l> TopicRules<'l> {
         Some(BATCH_HEADER_BYTES + record.content_bytes()).filter(|bytes| *bytes > self.batch_bytes_max)
     }
 
-    /// Checks a record and returns the timestamp that it gets. [`limit_error`] covers the sizes of key and headers, which are known when
-    /// the record has been encoded.
+    /// Checks a record and returns the timestamp that it gets. [`limit_error`] covers the sizes of key and headers,
+    /// which are known when the record has been encoded.
     pub(super) fn check(&self, has_key: bool, timestamp: Option<i64>) -> Result<Timestamp, RecordError> {
         let timestamp = timestamp.unwrap_or(self.now.millis());
         if !self.timestamps.contains(&timestamp) {
@@ -258,28 +264,38 @@ mod tests {
     const NOW: i64 = 1_000_000_000;
 
     fn check(config: &[(&str, &str)], has_key: bool, timestamp: Option<i64>) -> Result<i64, RecordRule> {
-        let overrides: BTreeMap<_, _> = config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
+        let overrides: BTreeMap<_, _> =
+            config.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect();
         let config = TopicConfig::from_overrides(&overrides).unwrap();
         let limits = Limits::default();
         let rules = TopicRules::new(&config, &limits, Timestamp::from_millis(NOW));
         rules.check(has_key, timestamp).map(Timestamp::millis).map_err(|error| error.rule)
     }
 
-    /// Timestamps lie in the topic's range and fit a number in JSON. A topic that stamps records itself accepts any such timestamp and
-    /// replaces it.
+    /// Timestamps lie in the topic's range and fit a number in JSON. A topic that stamps records itself accepts any
+    /// such timestamp and replaces it.
     #[test]
     fn timestamps_are_bounded() {
         let outside = Err(RecordRule::TimestampOutOfRange);
         let invalid = Err(RecordRule::TimestampInvalid);
         let narrow = [("message.timestamp.before.max.ms", "1"), ("message.timestamp.after.max.ms", "2")];
-        assert_eq!([-2, -1, 2, 3].map(|shift| check(&narrow, false, Some(NOW + shift))), [outside, Ok(NOW - 1), Ok(NOW + 2), outside]);
+        assert_eq!(
+            [-2, -1, 2, 3].map(|shift| check(&narrow, false, Some(NOW + shift))),
+            [outside, Ok(NOW - 1), Ok(NOW + 2), outside]
+        );
         assert_eq!(check(&narrow, false, None), Ok(NOW));
         let never = i64::MAX.to_string();
         let wide = [("message.timestamp.before.max.ms", never.as_str()), ("message.timestamp.after.max.ms", &never)];
         let own = [("message.timestamp.type", "LogAppendTime")];
         let last = (1 << 53) - 1;
-        assert_eq!([-1, 0, last, last + 1].map(|at| check(&wide, false, Some(at))), [invalid, Ok(0), Ok(last), invalid]);
-        assert_eq!([-1, 0, last, last + 1].map(|at| check(&own, false, Some(at))), [invalid, Ok(NOW), Ok(NOW), invalid]);
+        assert_eq!(
+            [-1, 0, last, last + 1].map(|at| check(&wide, false, Some(at))),
+            [invalid, Ok(0), Ok(last), invalid]
+        );
+        assert_eq!(
+            [-1, 0, last, last + 1].map(|at| check(&own, false, Some(at))),
+            [invalid, Ok(NOW), Ok(NOW), invalid]
+        );
     }
 
     /// Only compacted topics need keys.

@@ -15,13 +15,17 @@ use crate::metadata::image::Topic;
 use crate::subscription::{FetchLimits, OffsetReset, StartPosition};
 
 /// The records have been acknowledged, so there is nothing to wait for.
-const LIMITS: FetchLimits = FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
+const LIMITS: FetchLimits =
+    FetchLimits { max_bytes: 1 << 20, min_bytes: 0, max_wait: Duration::ZERO, max_offsets: None };
 
 impl Gateway {
-    /// Adds the timestamps of records that an earlier request wrote. Records that no longer exist, or cannot be read now, get none.
+    /// Adds the timestamps of records that an earlier request wrote. Records that no longer exist, or cannot be read
+    /// now, get none.
     pub async fn add_written_timestamps(&self, topic: &Topic, response: &mut ProduceResponse) {
         for PartitionResult { partition, receipt, timestamps } in &mut response.partitions {
-            let Some(receipt) = receipt.as_ref().filter(|receipt| receipt.origin == DuplicateStatus::Replayed) else { continue };
+            let Some(receipt) = receipt.as_ref().filter(|receipt| receipt.origin == DuplicateStatus::Replayed) else {
+                continue;
+            };
             // The reader is large. Without the box it would be part of the future of every produce.
             match Box::pin(read_timestamps(self, topic, *partition, receipt)).await {
                 Ok(found) => *timestamps = found,
@@ -42,7 +46,8 @@ async fn read_timestamps(
     let first = receipt.base_offset.get();
     let last = receipt.last_offset.get();
     // The first records may have been trimmed.
-    let mut reader = gateway.subscribe_to(topic, partition, StartPosition::Offset(first), OffsetReset::Earliest).await?;
+    let mut reader =
+        gateway.subscribe_to(topic, partition, StartPosition::Offset(first), OffsetReset::Earliest).await?;
     let mut found = BTreeMap::new();
     while let Some(fetched) = reader.next(LIMITS).await?.pop() {
         let work = Work::on_batches(&fetched.batches);

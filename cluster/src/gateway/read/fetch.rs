@@ -14,7 +14,8 @@ use crate::metadata::command::Command;
 use crate::metadata::image::Topic;
 use crate::security::{Operation, Resource};
 use crate::subscription::{
-    FetchError, FetchLimits, Fetched, FileRanges, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition, Subscription, answer,
+    FetchError, FetchLimits, Fetched, FileRanges, OffsetAnswer, OffsetQuery, OffsetReset, ReadBound, StartPosition,
+    Subscription, answer,
 };
 
 /// How long a read waits for the controller to confirm a leader.
@@ -34,13 +35,16 @@ pub struct FetchRequest {
 impl FetchRequest {
     /// A single batch can be read during a restore, which compares it with that of its backup.
     fn check_restored(self, topic: &Topic) -> Result<(), Error> {
-        let is_single = matches!(self.position, StartPosition::Offset(_)) && self.limits.max_bytes == 1 && self.reset == OffsetReset::Error;
+        let is_single = matches!(self.position, StartPosition::Offset(_))
+            && self.limits.max_bytes == 1
+            && self.reset == OffsetReset::Error;
         if is_single { Ok(()) } else { check_restored(topic) }
     }
 }
 
 impl Gateway {
-    /// Reads on from a position in each of the partitions. If a log does not hold the next offset, now or later, `reset` applies.
+    /// Reads on from a position in each of the partitions. If a log does not hold the next offset, now or later,
+    /// `reset` applies.
     ///
     /// # Errors
     /// [`Error::TopicNotFound`], [`Error::PartitionNotFound`], [`Error::OffsetOutOfRange`],
@@ -55,8 +59,12 @@ impl Gateway {
         Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, bound).await?)
     }
 
-    async fn open_all(&self, from: Vec<(TopicPartition, StartPosition)>) -> Result<Vec<(Log, StartPosition)>, FetchError> {
-        self.authorize_reading(from.iter().map(|(id, _)| id.topic.as_str())).map_err(|error| FetchError { partition: None, error })?;
+    async fn open_all(
+        &self,
+        from: Vec<(TopicPartition, StartPosition)>,
+    ) -> Result<Vec<(Log, StartPosition)>, FetchError> {
+        self.authorize_reading(from.iter().map(|(id, _)| id.topic.as_str()))
+            .map_err(|error| FetchError { partition: None, error })?;
         let logs = self.broker.logs().open(&Vec::from_iter(from.iter().map(|(id, _)| id.clone()))).await;
         let mut opened = Vec::with_capacity(from.len());
         for ((id, position), log) in from.into_iter().zip(logs) {
@@ -70,10 +78,13 @@ impl Gateway {
         Ok(opened)
     }
 
-    /// The log in which `position` is looked for. An offset after its end may come from a later leader that this node does not know. So the
-    /// node first makes sure that its metadata is current, and opens the log again if the leader has changed.
+    /// The log in which `position` is looked for. An offset after its end may come from a later leader that this node
+    /// does not know. So the node first makes sure that its metadata is current, and opens the log again if the leader
+    /// has changed.
     async fn confirmed(&self, log: Log, position: StartPosition) -> Result<Log, Error> {
-        if !matches!(position, StartPosition::Offset(offset) if offset > log.marks().log_end.get()) || self.broker.leaders().is_alone() {
+        if !matches!(position, StartPosition::Offset(offset) if offset > log.marks().log_end.get())
+            || self.broker.leaders().is_alone()
+        {
             return Ok(log);
         }
         let quorum = self.broker.quorum();
@@ -87,7 +98,10 @@ impl Gateway {
         if timeout(CONFIRM_TIMEOUT, barrier).await != Ok(true) {
             return Err(Error::LeaderUnavailable);
         }
-        Box::pin(self.broker.logs().open(std::slice::from_ref(log.id()))).await.pop().unwrap_or(Err(Error::LeaderUnavailable))
+        Box::pin(self.broker.logs().open(std::slice::from_ref(log.id())))
+            .await
+            .pop()
+            .unwrap_or(Err(Error::LeaderUnavailable))
     }
 
     async fn open(&self, topic: &Topic, partition: PartitionIndex) -> Result<Log, Error> {
@@ -102,8 +116,10 @@ impl Gateway {
 
     /// Whether the caller may read a partition, and it has no leader.
     pub fn is_offline(&self, at: &TopicPartition) -> bool {
-        let has_no_leader = |topic: Arc<Topic>| topic.partition(at.partition).is_some_and(|state| state.leader.is_none());
-        self.broker.topic(at.topic.as_str()).is_ok_and(has_no_leader) && self.authorize_reading([at.topic.as_str()]).is_ok()
+        let has_no_leader =
+            |topic: Arc<Topic>| topic.partition(at.partition).is_some_and(|state| state.leader.is_none());
+        self.broker.topic(at.topic.as_str()).is_ok_and(has_no_leader)
+            && self.authorize_reading([at.topic.as_str()]).is_ok()
     }
 
     /// Whether [`Gateway::fetch_files`] can read a partition now: this node leads it, or no other node can.
@@ -123,11 +139,17 @@ impl Gateway {
         Ok(Subscription::new(Arc::clone(self.broker.fetch_context()), from, reset, ReadBound::HighWatermark).await?)
     }
 
-    /// Reads stored batches below the high watermark into memory. The result has none if there are none in time, or the node is stopping.
+    /// Reads stored batches below the high watermark into memory. The result has none if there are none in time, or the
+    /// node is stopping.
     ///
     /// # Errors
     /// As [`Gateway::subscribe`], and [`Error::Overloaded`].
-    pub async fn fetch(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched, Error> {
+    pub async fn fetch(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        request: FetchRequest,
+    ) -> Result<Fetched, Error> {
         let FetchRequest { position, reset, limits } = request;
         let name = [topic.name.as_str()];
         self.authorize_reading(name)?;
@@ -138,8 +160,9 @@ impl Gateway {
         self.authorize_reading(name).and(fetched)
     }
 
-    /// Reads stored batches of several partitions, up to the high watermark, with one wait for all of them. Returns one entry for each
-    /// partition: first those that were read, then the others without batches. No partition may be given twice.
+    /// Reads stored batches of several partitions, up to the high watermark, with one wait for all of them. Returns one
+    /// entry for each partition: first those that were read, then the others without batches. No partition may be given
+    /// twice.
     ///
     /// # Errors
     /// As [`Gateway::subscribe`], with the partition, and [`Error::Overloaded`].
@@ -151,9 +174,15 @@ impl Gateway {
     ) -> Result<Vec<Fetched>, FetchError> {
         let from = self.open_all(from).await?;
         let context = Arc::clone(self.broker.fetch_context());
-        let fetched =
-            Subscription::new(context, from, reset, ReadBound::HighWatermark).await?.begin_by_offsets().fetch_each(limits).await?;
-        let allowed = self.confirm().await.and_then(|()| self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str())));
+        let fetched = Subscription::new(context, from, reset, ReadBound::HighWatermark)
+            .await?
+            .begin_by_offsets()
+            .fetch_each(limits)
+            .await?;
+        let allowed = self
+            .confirm()
+            .await
+            .and_then(|()| self.authorize_reading(fetched.iter().map(|it| it.partition.topic.as_str())));
         allowed.map_err(|error| FetchError { partition: None, error })?;
         Ok(fetched)
     }
@@ -162,7 +191,12 @@ impl Gateway {
     ///
     /// # Errors
     /// As [`Gateway::subscribe`].
-    pub async fn fetch_files(&self, topic: &Topic, partition: PartitionIndex, request: FetchRequest) -> Result<Fetched<FileRanges>, Error> {
+    pub async fn fetch_files(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        request: FetchRequest,
+    ) -> Result<Fetched<FileRanges>, Error> {
         let FetchRequest { position, reset, limits } = request;
         let name = [topic.name.as_str()];
         self.authorize_reading(name)?;
@@ -177,7 +211,12 @@ impl Gateway {
     ///
     /// # Errors
     /// As [`Gateway::subscribe`], without [`Error::OffsetOutOfRange`].
-    pub async fn offsets(&self, topic: &Topic, partition: PartitionIndex, query: Option<OffsetQuery>) -> Result<OffsetAnswer, Error> {
+    pub async fn offsets(
+        &self,
+        topic: &Topic,
+        partition: PartitionIndex,
+        query: Option<OffsetQuery>,
+    ) -> Result<OffsetAnswer, Error> {
         self.authorize(Operation::Describe, Resource::topic(topic.name.as_str()))?;
         let partition = self.open(topic, partition).await?;
         answer(&partition, query).await.map_err(|error| self.broker.fetch_context().explain(&partition, error))

@@ -26,8 +26,8 @@ impl Gateway {
         Ok(TopicCursor::resume(bytes, topic)?)
     }
 
-    /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created. The handle checks no rights:
-    /// a reader that keeps it for long uses [`Gateway::until_rights_change`].
+    /// Opens the log of a partition, wherever it is led. Waits for a partition that has just been created. The handle
+    /// checks no rights: a reader that keeps it for long uses [`Gateway::until_rights_change`].
     ///
     /// # Errors
     /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], or why the partition is closed.
@@ -89,24 +89,37 @@ impl Gateway {
         }
     }
 
-    /// The latest record of each key from `from` on: up to the high watermark, or as far as the index has room. Records without a key are
-    /// left out. `None` if records were deleted meanwhile; the caller checks its position and calls again.
+    /// The latest record of each key from `from` on: up to the high watermark, or as far as the index has room. Records
+    /// without a key are left out. `None` if records were deleted meanwhile; the caller checks its position and calls
+    /// again.
     ///
     /// # Errors
     /// As [`LogHandle::read`]; [`Error::Batch`] for a damaged batch.
-    pub async fn latest_offsets(&self, log: &LogHandle, from: Offset, with_tombstones: bool) -> Result<Option<LatestOffsets>, Error> {
+    pub async fn latest_offsets(
+        &self,
+        log: &LogHandle,
+        from: Offset,
+        with_tombstones: bool,
+    ) -> Result<Option<LatestOffsets>, Error> {
         let readable = log.readable()?;
-        let mut index =
-            self.broker.key_indexes().get(log.version(), readable.start, from, self.pool(Pool::KeyIndexes)).await?.lock_owned().await;
+        let mut index = self
+            .broker
+            .key_indexes()
+            .get(log.version(), readable.start, from, self.pool(Pool::KeyIndexes))
+            .await?
+            .lock_owned()
+            .await;
         let mut has_room = true;
         while has_room && index.end < readable.end {
             let Some((batches, next)) = log.read(index.end, INDEX_STEP_BYTES).await? else { return Ok(None) };
-            (has_room, index) = self.compute(Work::Unpacking, move || index.extend(batches, next).map(|room| (room, index))).await??;
+            (has_room, index) =
+                self.compute(Work::Unpacking, move || index.extend(batches, next).map(|room| (room, index))).await??;
         }
         if !has_room && index.end <= from {
             return Err(Error::Overloaded { what: "indexes of the latest records of keys" });
         }
         let lists = self.pool(Pool::KeyLists).clone();
-        self.compute(Work::Bytes(index.len() * 64), move || index.offsets(from, with_tombstones, &lists).map(Some)).await?
+        self.compute(Work::Bytes(index.len() * 64), move || index.offsets(from, with_tombstones, &lists).map(Some))
+            .await?
     }
 }

@@ -19,11 +19,12 @@ use crate::security::logins::{Attempt, FailedLogins, Login};
 use crate::security::password::Password;
 use crate::security::principal::Principal;
 use crate::security::{
-    AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation, QuotaKind, Resource,
-    ResourceType, Revision, Token, TokenKind, TokenSecret,
+    AccessError, AccountChange, AccountRejection, Accounts, CredentialFault, Direction, Identity, InFlight, Operation,
+    QuotaKind, Resource, ResourceType, Revision, Token, TokenKind, TokenSecret,
 };
 
-/// A token that is younger than this may come from metadata that this node does not have yet. The time includes the skew of clocks.
+/// A token that is younger than this may come from metadata that this node does not have yet. The time includes the
+/// skew of clocks.
 const NEW_TOKEN_SECONDS: u64 = 10;
 /// How long a request waits for such a token.
 const NEW_TOKEN_WAIT: Duration = Duration::from_secs(1);
@@ -58,7 +59,9 @@ impl Gateway {
     pub fn renew(&self, other: &Self) -> Result<(), Error> {
         other.check_credential()?;
         if other.caller() != self.caller() {
-            return Err(AccessError::forbidden(format!("the new credential must belong to {} too", self.caller())).into());
+            return Err(
+                AccessError::forbidden(format!("the new credential must belong to {} too", self.caller())).into()
+            );
         }
         self.caller.renew(other.identity());
         Ok(())
@@ -73,7 +76,8 @@ impl Gateway {
         Ok(Identity::of_token(&token.ok_or(CredentialFault::Invalid)?))
     }
 
-    /// Returns the identity that has made a ticket for `path`. Unless the ticket is reusable, only one use on any node succeeds.
+    /// Returns the identity that has made a ticket for `path`. Unless the ticket is reusable, only one use on any node
+    /// succeeds.
     ///
     /// # Errors
     /// [`CredentialFault`], or the error of the quorum.
@@ -81,7 +85,9 @@ impl Gateway {
         let ticket = self.find_token(secret).await.ok_or(CredentialFault::Invalid)?;
         match &ticket.kind {
             TokenKind::ReusableTicket { path: own } if own == path => return Ok(Identity::of_token(&ticket)),
-            TokenKind::Ticket { redeem_by, .. } if *redeem_by <= self.now() => return Err(CredentialFault::Expired.into()),
+            TokenKind::Ticket { redeem_by, .. } if *redeem_by <= self.now() => {
+                return Err(CredentialFault::Expired.into());
+            }
             TokenKind::Ticket { path: own, .. } if own == path => {}
             _ => return Err(CredentialFault::Invalid.into()),
         }
@@ -109,7 +115,8 @@ impl Gateway {
     /// Checks a password. An unknown user gets the same answer as a wrong password, after the same time.
     ///
     /// # Errors
-    /// [`CredentialFault::Invalid`]; [`AccessError::QuotaExceeded`] after too many failures from `host`; [`Error::Overloaded`].
+    /// [`CredentialFault::Invalid`]; [`AccessError::QuotaExceeded`] after too many failures from `host`;
+    /// [`Error::Overloaded`].
     pub async fn verify_password(&self, name: &str, text: &str, host: IpAddr) -> Result<Identity, Error> {
         let user = Principal::local_user(name).and_then(|principal| self.accounts().user(&principal).cloned());
         let password = user.as_ref().and_then(|user| user.password.clone()).unwrap_or(Password::UNKNOWN);
@@ -160,7 +167,11 @@ impl Gateway {
     }
 
     /// `trusted` is the result for a trusted caller.
-    fn standing_of<T>(&self, trusted: T, then: impl FnOnce(&mut Standing, Context<'_>) -> T) -> Result<T, CredentialFault> {
+    fn standing_of<T>(
+        &self,
+        trusted: T,
+        then: impl FnOnce(&mut Standing, Context<'_>) -> T,
+    ) -> Result<T, CredentialFault> {
         if self.is_trusted() {
             return Ok(trusted);
         }
@@ -184,7 +195,8 @@ impl Gateway {
         self.standing_of(true, |standing, _| standing.may(operation, resource)).unwrap_or(false)
     }
 
-    /// Whether the caller may know the figures of the whole cluster, which include those of all topics, groups and users.
+    /// Whether the caller may know the figures of the whole cluster, which include those of all topics, groups and
+    /// users.
     pub(crate) fn sees_cluster(&self) -> bool {
         self.may(Operation::Describe, Resource::CLUSTER)
     }
@@ -207,7 +219,12 @@ impl Gateway {
         // A name that is too long for any resource is not repeated in full.
         let name: String = resource.name.chars().take(255).collect();
         let what = Resource { name: &name, ..resource }.to_string();
-        Err(self.lacks(operation, resource.resource_type, &what, (resource.resource_type != ResourceType::Cluster).then_some(name)))
+        Err(self.lacks(
+            operation,
+            resource.resource_type,
+            &what,
+            (resource.resource_type != ResourceType::Cluster).then_some(name),
+        ))
     }
 
     fn lacks(&self, operation: Operation, resource_type: ResourceType, what: &str, name: Option<String>) -> Error {
@@ -224,11 +241,16 @@ impl Gateway {
         topics.into_iter().try_for_each(|topic| self.authorize(Operation::Read, Resource::topic(topic)))
     }
 
-    /// Checks the right to read a group and the topics of a member. The caller has not given their names, so the error has none.
+    /// Checks the right to read a group and the topics of a member. The caller has not given their names, so the error
+    /// has none.
     ///
     /// # Errors
     /// As [`Gateway::authorize`].
-    pub fn authorize_member<'t>(&self, group: &GroupId, topics: impl IntoIterator<Item = &'t str>) -> Result<(), Error> {
+    pub fn authorize_member<'t>(
+        &self,
+        group: &GroupId,
+        topics: impl IntoIterator<Item = &'t str>,
+    ) -> Result<(), Error> {
         self.authorize(Operation::Read, Resource::group(group.as_str()))?;
         if topics.into_iter().all(|topic| self.may(Operation::Read, Resource::topic(topic))) {
             return Ok(());
@@ -237,12 +259,14 @@ impl Gateway {
         Err(self.lacks(Operation::Read, ResourceType::Topic, "a topic of the member", None))
     }
 
-    /// Checks a pattern, and the right to read every topic that it can match, now or later. The coordinator matches patterns without a
-    /// caller.
+    /// Checks a pattern, and the right to read every topic that it can match, now or later. The coordinator matches
+    /// patterns without a caller.
     pub(crate) async fn authorize_pattern(&self, pattern: String) -> Result<(), Error> {
         // Compiling a pattern can take long.
-        let read =
-            move || compile(&pattern).map(|_| regex_syntax::parse(&pattern).ok().map(|it| Extractor::new().limit_total(32).extract(&it)));
+        let read = move || {
+            compile(&pattern)
+                .map(|_| regex_syntax::parse(&pattern).ok().map(|it| Extractor::new().limit_total(32).extract(&it)))
+        };
         let prefixes = self.compute(Work::Unpacking, read).await?;
         let prefixes = prefixes.map_err(|error| violation("/topic_regex", "invalid-pattern", error.to_string()))?;
         let covers = |standing: &mut Standing, _: Context<'_>| {
@@ -256,7 +280,9 @@ impl Gateway {
         };
         match self.standing_of(true, covers)? {
             true => Ok(()),
-            false => Err(self.lacks(Operation::Read, ResourceType::Topic, "all names that topic_regex can match", None)),
+            false => {
+                Err(self.lacks(Operation::Read, ResourceType::Topic, "all names that topic_regex can match", None))
+            }
         }
     }
 
@@ -283,7 +309,8 @@ impl Gateway {
 
     /// Counts bytes in the caller's quotas. Returns how long a stream has to pause.
     pub fn charge(&self, direction: Direction, bytes: u64) -> Duration {
-        self.standing_of(Duration::ZERO, |standing, context| standing.charge(context.clock, direction, bytes)).unwrap_or_default()
+        self.standing_of(Duration::ZERO, |standing, context| standing.charge(context.clock, direction, bytes))
+            .unwrap_or_default()
     }
 
     /// The time until the caller's credential expires; `None` if it does not.
@@ -297,8 +324,8 @@ impl Gateway {
         self.broker.fetch_context().metadata.borrow().image.accounts.revision.is(revision)
     }
 
-    /// The current revision of the accounts, and a future that completes soon after it changes, or when the caller's credential may have
-    /// expired.
+    /// The current revision of the accounts, and a future that completes soon after it changes, or when the caller's
+    /// credential may have expired.
     pub fn until_rights_change(&self) -> (Revision, impl Future<Output = ()> + Send + use<>) {
         let mut changes = self.broker.changes().rights.subscribe();
         let left = self.time_left();

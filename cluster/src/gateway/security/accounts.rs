@@ -1,7 +1,7 @@
 //! Reading and changing users, tokens, ACLs and quotas.
 //!
-//! A change is in the synced Raft log of a majority when its call returns. After an error of the quorum it may still be applied; a token
-//! whose secret nobody has received then stays until it expires or is revoked.
+//! A change is in the synced Raft log of a majority when its call returns. After an error of the quorum it may still be
+//! applied; a token whose secret nobody has received then stays until it expires or is revoked.
 
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -17,8 +17,9 @@ use crate::security::identity::Subject;
 use crate::security::password::Password;
 use crate::security::principal::Principal;
 use crate::security::{
-    AUDIT_TOPIC, AccessError, AccountChange, AccountRejection, Accounts, Acl, AuditKind, AuditedRequest, CredentialFault, Explanation,
-    Identity, Operation, Rate, Resource, Scope, Token, TokenId, TokenKind, TokenSecret, User,
+    AUDIT_TOPIC, AccessError, AccountChange, AccountRejection, Accounts, Acl, AuditKind, AuditedRequest,
+    CredentialFault, Explanation, Identity, Operation, Rate, Resource, Scope, Token, TokenId, TokenKind, TokenSecret,
+    User,
 };
 
 /// The time for using a ticket.
@@ -82,9 +83,20 @@ impl NewToken {
 
     /// A token that can do no more than `origin`, and ends no later. The caller has checked the scope.
     fn minted_by(self, origin: &Identity, secret: &TokenSecret, now: Timestamp) -> Token {
-        let own = Self { scope: self.scope.or_else(|| origin.scope.clone()), ..self }.key(origin.principal.clone(), secret, now);
+        let own = Self { scope: self.scope.or_else(|| origin.scope.clone()), ..self }.key(
+            origin.principal.clone(),
+            secret,
+            now,
+        );
         let expires_at = own.expires_at.into_iter().chain(origin.expires_at).min();
-        Token { kind: TokenKind::Token, groups: origin.groups.clone(), parent: origin.token, password: origin.password, expires_at, ..own }
+        Token {
+            kind: TokenKind::Token,
+            groups: origin.groups.clone(),
+            parent: origin.token,
+            password: origin.password,
+            expires_at,
+            ..own
+        }
     }
 }
 
@@ -110,7 +122,9 @@ impl Gateway {
     pub fn authorize_administrator(&self) -> Result<(), Error> {
         self.authorize(Operation::Alter, Resource::CLUSTER)?;
         match self.identity().scope {
-            Some(_) => Err(AccessError::forbidden("a token with a scope cannot change users, keys, ACLs or quotas").into()),
+            Some(_) => {
+                Err(AccessError::forbidden("a token with a scope cannot change users, keys, ACLs or quotas").into())
+            }
             None => Ok(()),
         }
     }
@@ -125,7 +139,9 @@ impl Gateway {
             AccountRejection::UserNotFound => AccessError::UserNotFound.into(),
             AccountRejection::TokenNotFound => AccessError::TokenNotFound.into(),
             AccountRejection::OriginRevoked => CredentialFault::Revoked.into(),
-            AccountRejection::UserExists | AccountRejection::TokenExists => Error::ClusterChangeRefused(rejection.to_string()),
+            AccountRejection::UserExists | AccountRejection::TokenExists => {
+                Error::ClusterChangeRefused(rejection.to_string())
+            }
             AccountRejection::ImportedBefore => violation("/export_id", "imported-before", rejection.to_string()),
             AccountRejection::ImportHasGap => violation("/first", "out-of-range", rejection.to_string()),
             AccountRejection::TooManyGenerations | AccountRejection::TooManyTokens | AccountRejection::TooMany => {
@@ -149,12 +165,19 @@ impl Gateway {
         let is_new = self.accounts().user(&principal).is_none();
         let password = match password {
             Some(text) => {
-                let hashed = self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, salt));
+                let hashed =
+                    self.broker.password_checks().hash(self.caller().clone(), move || Password::new(&text, salt));
                 Some(hashed.await.ok_or(Error::Overloaded { what: "checks of passwords" })?)
             }
             None => None,
         };
-        self.change_accounts(AccountChange::PutUser { principal: principal.clone(), groups, password, now: self.now() }).await?;
+        self.change_accounts(AccountChange::PutUser {
+            principal: principal.clone(),
+            groups,
+            password,
+            now: self.now(),
+        })
+        .await?;
         Ok((self.accounts().user(&principal).cloned().ok_or(AccessError::UserNotFound)?, is_new))
     }
 
@@ -175,16 +198,21 @@ impl Gateway {
         Ok(TokenSecret::new(self.now(), random()?))
     }
 
-    /// Makes `secret` a key of [`Principal::ADMIN`], and creates that user if it is missing. With `is_first`, nothing is changed if the
-    /// user exists. Returns whether `secret` is a key now.
+    /// Makes `secret` a key of [`Principal::ADMIN`], and creates that user if it is missing. With `is_first`, nothing
+    /// is changed if the user exists. Returns whether `secret` is a key now.
     ///
     /// # Errors
     /// [`AccessError`], [`Error::ClusterChangeRefused`] if the cluster version is too low, or the error of the quorum.
     pub async fn create_admin(&self, secret: &TokenSecret, is_first: bool) -> Result<bool, Error> {
         self.authorize_administrator()?;
-        let key = NewToken { name: Some("admin.token".to_owned()), ..NewToken::default() }.key(Principal::ADMIN, secret, self.now());
+        let key = NewToken { name: Some("admin.token".to_owned()), ..NewToken::default() }.key(
+            Principal::ADMIN,
+            secret,
+            self.now(),
+        );
 
-        // The first key of a cluster has no event. That would create the audit topic while the cluster is being founded.
+        // The first key of a cluster has no event. That would create the audit topic while the cluster is being
+        // founded.
         let is_founding = is_first && self.broker.topic(AUDIT_TOPIC).is_err();
         let id = key.id().to_string();
         let fields = serde_json::json!({"operation": "createAdmin", "outcome": "ok", "principal": self.caller(), "created_token_id": id});
@@ -210,7 +238,8 @@ impl Gateway {
     /// Mints a token with some or all of the caller's rights. It ends no later than the caller's credential.
     ///
     /// # Errors
-    /// [`AccessError`], also for a wider scope than the caller's; [`Error::Invalid`] for too many tokens; the error of the quorum.
+    /// [`AccessError`], also for a wider scope than the caller's; [`Error::Invalid`] for too many tokens; the error of
+    /// the quorum.
     pub async fn create_token(&self, new: NewToken) -> Result<(Token, TokenSecret), Error> {
         self.check_credential()?;
         let origin = self.identity();
@@ -218,8 +247,13 @@ impl Gateway {
         if !origin.can_mint {
             return Err(AccessError::forbidden("this token cannot mint tokens: it was made without can_mint").into());
         }
-        if let Some(field) = origin.scope.as_ref().zip(new.scope.as_ref()).and_then(|(own, wanted)| own.exceeded_by(wanted)) {
-            return Err(AccessError::forbidden(format!("a token mints only a subset of itself, and scope.{field} allows more")).into());
+        if let Some(field) =
+            origin.scope.as_ref().zip(new.scope.as_ref()).and_then(|(own, wanted)| own.exceeded_by(wanted))
+        {
+            return Err(AccessError::forbidden(format!(
+                "a token mints only a subset of itself, and scope.{field} allows more"
+            ))
+            .into());
         }
         self.store_token(new.minted_by(&origin, &secret, self.now()), secret).await
     }
@@ -237,18 +271,25 @@ impl Gateway {
 
         // Such a ticket is one request, and has no audit event.
         let unaudited = Self { request: None, ..self.clone() };
-        Ok((redeem_by, unaudited.store_token(Token { kind: TokenKind::Ticket { path, redeem_by }, ..token }, secret).await?.1))
+        Ok((
+            redeem_by,
+            unaudited.store_token(Token { kind: TokenKind::Ticket { path, redeem_by }, ..token }, secret).await?.1,
+        ))
     }
 
     /// Makes a ticket that stands for the caller in all requests to `path`, until the caller's credential ends.
     ///
-    /// A token that may not mint has few tickets, and its page may be loaded often. So if `presented` is its secret, it gets its earlier
-    /// ticket for the path again.
+    /// A token that may not mint has few tickets, and its page may be loaded often. So if `presented` is its secret, it
+    /// gets its earlier ticket for the path again.
     ///
     /// # Errors
-    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential without an end; [`Error::ClusterChangeRefused`] before cluster
-    /// version 6.
-    pub async fn create_reusable_ticket(&self, path: String, presented: Option<TokenSecret>) -> Result<ReusableTicket, Error> {
+    /// As [`Gateway::create_ticket`]; [`Error::Invalid`] for a credential without an end;
+    /// [`Error::ClusterChangeRefused`] before cluster version 6.
+    pub async fn create_reusable_ticket(
+        &self,
+        path: String,
+        presented: Option<TokenSecret>,
+    ) -> Result<ReusableTicket, Error> {
         self.check_credential()?;
         let origin = self.identity();
         let Some(expires_at) = origin.expires_at else {
@@ -270,7 +311,8 @@ impl Gateway {
         let new = NewToken { name: Some(path.clone()), can_mint: Some(false), lifetime, ..NewToken::default() };
         let token = new.minted_by(&origin, &secret, now);
         let expires_at = token.expires_at.unwrap_or(expires_at);
-        match self.store_token(Token { kind: TokenKind::ReusableTicket { path: path.clone() }, ..token }, secret).await {
+        match self.store_token(Token { kind: TokenKind::ReusableTicket { path: path.clone() }, ..token }, secret).await
+        {
             Ok((_, secret)) => Ok(ReusableTicket { secret, expires_at, is_new: true }),
             Err(error) => {
                 // Concurrent requests of the same token may have made the ticket.
@@ -283,7 +325,9 @@ impl Gateway {
     fn earlier_ticket(&self, parent: &TokenSecret, path: &str) -> Option<TokenSecret> {
         let accounts = self.accounts();
         let mut tickets = accounts.children(parent.id()).filter_map(|id| accounts.token(id));
-        tickets.find_map(|ticket| Some(parent.ticket_for(path, ticket.created_at)).filter(|secret| secret.hash() == ticket.hash))
+        tickets.find_map(|ticket| {
+            Some(parent.ticket_for(path, ticket.created_at)).filter(|secret| secret.hash() == ticket.hash)
+        })
     }
 
     async fn store_token(&self, token: Token, secret: TokenSecret) -> Result<(Token, TokenSecret), Error> {
@@ -291,17 +335,24 @@ impl Gateway {
         Ok((token, secret))
     }
 
-    /// Whether a token is the caller's: any of its principal, or with a scope its own token and those that this has minted.
+    /// Whether a token is the caller's: any of its principal, or with a scope its own token and those that this has
+    /// minted.
     fn owns(&self, accounts: &Accounts, identity: &Identity, token: &Token) -> bool {
         let is_descendant = || accounts.lineage(Some(token.id())).any(|it| Some(it.id()) == identity.token);
         token.principal == *self.caller() && (identity.scope.is_none() || is_descendant())
     }
 
-    /// At most `limit` keys and tokens after `after` that have not expired, by id: the caller's, or all with `describe` on the cluster.
+    /// At most `limit` keys and tokens after `after` that have not expired, by id: the caller's, or all with `describe`
+    /// on the cluster.
     ///
     /// # Errors
     /// [`AccessError::Unauthenticated`].
-    pub fn list_tokens(&self, principal: Option<&Principal>, after: Option<TokenId>, limit: usize) -> Result<Vec<Token>, Error> {
+    pub fn list_tokens(
+        &self,
+        principal: Option<&Principal>,
+        after: Option<TokenId>,
+        limit: usize,
+    ) -> Result<Vec<Token>, Error> {
         self.check_credential()?;
         let accounts = self.accounts();
         let identity = self.identity();
@@ -311,10 +362,16 @@ impl Gateway {
             return Ok(Vec::new());
         }
         let is_listed = |token: &&Token| {
-            let is_current = !matches!(token.kind, TokenKind::Ticket { .. }) && token.expires_at.is_none_or(|end| end > now);
+            let is_current =
+                !matches!(token.kind, TokenKind::Ticket { .. }) && token.expires_at.is_none_or(|end| end > now);
             is_current && (sees_all || self.owns(&accounts, &identity, token))
         };
-        Ok(accounts.tokens(if sees_all { principal } else { Some(self.caller()) }, after).filter(is_listed).take(limit).cloned().collect())
+        Ok(accounts
+            .tokens(if sees_all { principal } else { Some(self.caller()) }, after)
+            .filter(is_listed)
+            .take(limit)
+            .cloned()
+            .collect())
     }
 
     /// Revokes a token of the caller, or as an administrator any token, and all that it has minted.
@@ -331,7 +388,8 @@ impl Gateway {
         self.change_accounts(AccountChange::RevokeToken(id)).await
     }
 
-    /// Removes and adds ACLs, all or none. Returns those that were added and those that were removed, as far as this node knew the others.
+    /// Removes and adds ACLs, all or none. Returns those that were added and those that were removed, as far as this
+    /// node knew the others.
     ///
     /// # Errors
     /// [`AccessError`], [`Error::Invalid`] for too many ACLs, or the error of the quorum.
@@ -348,7 +406,8 @@ impl Gateway {
         Ok((add, remove))
     }
 
-    /// Says whether the ACLs allow an identity an operation, and why. Without a `host`, ACLs for one address do not apply.
+    /// Says whether the ACLs allow an identity an operation, and why. Without a `host`, ACLs for one address do not
+    /// apply.
     ///
     /// # Errors
     /// [`AccessError`] without `describe` on the cluster.
@@ -360,7 +419,8 @@ impl Gateway {
         resource: Resource<'_>,
     ) -> Result<Explanation, Error> {
         let accounts = self.describe_accounts()?;
-        Ok(Subject::new(who, host, &accounts, &self.broker.config().super_users).explain(&accounts, operation, resource))
+        Ok(Subject::new(who, host, &accounts, &self.broker.config().super_users)
+            .explain(&accounts, operation, resource))
     }
 
     /// Sets the quota of a user, or the default with [`Principal::ANY_USER`]. An empty rate removes it.

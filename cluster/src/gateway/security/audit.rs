@@ -1,7 +1,7 @@
 //! Writes the audit topic.
 //!
-//! An event is queued when its request has its response. A crash, or a topic that cannot be written for long, loses queued events.
-//! Changes of the accounts therefore take the way through the [outbox](super::audit_outbox).
+//! An event is queued when its request has its response. A crash, or a topic that cannot be written for long, loses
+//! queued events. Changes of the accounts therefore take the way through the [outbox](super::audit_outbox).
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -88,7 +88,9 @@ impl Gateway {
 
     async fn write_patiently(&self, kind: AuditKind, events: &[Vec<u8>]) {
         let key = Uuid::new_v4().to_string();
-        let write = async |topic: &Arc<Topic>| self.submit_events(topic, kind, events, &key)?.wait(WRITE_TIMEOUT).await.map(drop);
+        let write = async |topic: &Arc<Topic>| {
+            self.submit_events(topic, kind, events, &key)?.wait(WRITE_TIMEOUT).await.map(drop)
+        };
         for attempt in 1..=ATTEMPTS_MAX {
             let written = match self.audit_topic().await {
                 Ok(topic) => write(&topic).await.map_err(|error| error.to_string()),
@@ -96,7 +98,9 @@ impl Gateway {
             };
             match written {
                 Ok(()) => return,
-                Err(error) if attempt == ATTEMPTS_MAX => tracing::warn!(%error, events = events.len(), "audit events are dropped"),
+                Err(error) if attempt == ATTEMPTS_MAX => {
+                    tracing::warn!(%error, events = events.len(), "audit events are dropped")
+                }
                 Err(_) => sleep(RETRY_PAUSE).await,
             }
         }
@@ -104,7 +108,13 @@ impl Gateway {
     }
 
     pub(super) fn encode_event(&self, kind: AuditKind, event_id: Uuid, fields: impl Serialize) -> String {
-        let event = Event { event: kind.as_str(), event_id, time: self.now().millis(), node_id: self.broker.config().node_id, fields };
+        let event = Event {
+            event: kind.as_str(),
+            event_id,
+            time: self.now().millis(),
+            node_id: self.broker.config().node_id,
+            fields,
+        };
         serde_json::to_string(&event).unwrap_or_else(|_| "{}".to_owned())
     }
 
@@ -125,11 +135,20 @@ impl Gateway {
         let partition = Some(PartitionIndex::new(kind as u32));
         let request_bytes = events.iter().map(|event| event.as_ref().len()).sum();
         let divisible_records = Some(events.len());
-        let mut produce =
-            self.produce(topic, ProduceOptions { identity, partition, request_bytes, divisible_records, ..Default::default() })?;
+        let mut produce = self.produce(
+            topic,
+            ProduceOptions { identity, partition, request_bytes, divisible_records, ..Default::default() },
+        )?;
         for event in events {
             let value = Some(event.as_ref());
-            produce.push(&NewRecord { partition: None, key: None, encoding: Encoding::Json, value, headers: &[], timestamp: None })?;
+            produce.push(&NewRecord {
+                partition: None,
+                key: None,
+                encoding: Encoding::Json,
+                value,
+                headers: &[],
+                timestamp: None,
+            })?;
         }
         produce.submit()
     }

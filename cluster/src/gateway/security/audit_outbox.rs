@@ -4,7 +4,8 @@
 //!   AuditedAccounts ─ response ─ the leader of the event's partition appends it ─ acknowledged ─ AuditWritten
 //! ```
 //!
-//! After a crash before the last step, the next leader appends the event again. The partition recognises it by its idempotency key.
+//! After a crash before the last step, the next leader appends the event again. The partition recognises it by its
+//! idempotency key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,14 +28,15 @@ const ROUND_BYTES: usize = 4 << 20;
 const ROUND_PAUSE: Duration = Duration::from_millis(20);
 
 impl Gateway {
-    /// The caller's gateway for one request. Each change of the accounts that it makes is stored together with an audit event.
+    /// The caller's gateway for one request. Each change of the accounts that it makes is stored together with an audit
+    /// event.
     #[must_use]
     pub fn for_request(&self, request: Arc<AuditedRequest>) -> Self {
         Self { request: Some(request), ..self.clone() }
     }
 
-    /// Proposes a change with the event of the request. If the outbox is full, the change is made without it, because it may be the one
-    /// that repairs the audit topic.
+    /// Proposes a change with the event of the request. If the outbox is full, the change is made without it, because
+    /// it may be the one that repairs the audit topic.
     pub(super) async fn propose_audited(&self, change: AccountChange) -> Result<Result<u64, CommandRejection>, Error> {
         let change = Box::new(change);
         if let Some(request) = self.request.as_ref().filter(|_| self.metadata().image.has_owners()) {
@@ -75,7 +77,8 @@ impl Gateway {
     /// Any node creates the topic. Only the leader of a partition writes to it.
     fn has_outbox_work(&self, image: &MetadataImage, kind: AuditKind) -> bool {
         let partition = || image.topic(AUDIT_TOPIC)?.partition(PartitionIndex::new(kind as u32));
-        image.audit_outbox.count(kind) > 0 && partition().is_none_or(|state| state.leader == Some(self.broker.config().node_id))
+        image.audit_outbox.count(kind) > 0
+            && partition().is_none_or(|state| state.leader == Some(self.broker.config().node_id))
     }
 
     /// Creates the topic if it is missing. Otherwise writes the oldest events, and removes them from the outbox.

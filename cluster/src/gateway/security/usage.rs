@@ -28,12 +28,14 @@ impl Usage {
 }
 
 impl Gateway {
-    /// The owner of the groups and topics that the caller creates; `None` if it is trusted, and before cluster version 6.
+    /// The owner of the groups and topics that the caller creates; `None` if it is trusted, and before cluster
+    /// version 6.
     pub(crate) fn owner(&self) -> Option<Principal> {
         (!self.is_trusted() && self.metadata().image.has_owners()).then(|| self.caller().clone())
     }
 
-    /// What owners hold in the cluster and in the memory of this node. Those that are nearest to their limit come first.
+    /// What owners hold in the cluster and in the memory of this node. Those that are nearest to their limit come
+    /// first.
     ///
     /// # Errors
     /// [`Error::Access`] without `describe` on the cluster; else as [`Gateway::list_groups`].
@@ -41,8 +43,9 @@ impl Gateway {
         self.authorize(Operation::Describe, Resource::CLUSTER)?;
         let mut all = fullest(self.usage_of_groups().await?);
         all.extend(fullest(self.usage_of_replicas()));
-        let mut add =
-            |owner: &Principal, pool, used, limit| all.extend((used > 0).then(|| Usage { owner: owner.clone(), pool, used, limit }));
+        let mut add = |owner: &Principal, pool, used, limit| {
+            all.extend((used > 0).then(|| Usage { owner: owner.clone(), pool, used, limit }))
+        };
 
         let image = self.metadata().image;
         for (owner, names) in image.producers.counts() {
@@ -70,7 +73,12 @@ impl Gateway {
             groups.iter().for_each(|group| holdings.add(group.owner.as_ref(), group.bytes));
 
             for (owner, used) in holdings.owners() {
-                all.push(Usage { owner: owner.clone(), pool: "group_bytes", used, limit: holdings.limit(used, is_shared) });
+                all.push(Usage {
+                    owner: owner.clone(),
+                    pool: "group_bytes",
+                    used,
+                    limit: holdings.limit(used, is_shared),
+                });
             }
         }
         Ok(all)
@@ -83,7 +91,12 @@ impl Gateway {
         for (node, most) in self.partition_limits() {
             let counts = ReplicaCounts::on(node, &image);
             for (owner, used) in &counts.by_owner {
-                all.push(Usage { owner: owner.clone(), pool: "replicas", used: *used, limit: counts.limit(owner, most) });
+                all.push(Usage {
+                    owner: owner.clone(),
+                    pool: "replicas",
+                    used: *used,
+                    limit: counts.limit(owner, most),
+                });
             }
         }
         all

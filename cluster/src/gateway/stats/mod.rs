@@ -1,4 +1,5 @@
-//! The numbers of each topic for the metrics. They are read when `/metrics` is requested, so that a deleted topic disappears at once.
+//! The numbers of each topic for the metrics. They are read when `/metrics` is requested, so that a deleted topic
+//! disappears at once.
 
 pub(super) mod overview;
 mod sampling;
@@ -43,7 +44,8 @@ pub struct PartitionStats {
 }
 
 impl Gateway {
-    /// Every topic with an open partition on this node, the oldest first: new topics do not change the order of the others.
+    /// Every topic with an open partition on this node, the oldest first: new topics do not change the order of the
+    /// others.
     pub fn topic_stats(&self) -> Vec<TopicStats> {
         let mut open = self.broker.partitions().all_open();
         let age = |topic: &Topic| (topic.created_at, topic.id.get());

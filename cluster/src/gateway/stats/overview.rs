@@ -79,15 +79,31 @@ impl Gateway {
     pub async fn topic_overviews(&self, is_wanted: impl Fn(&TopicName) -> bool) -> Vec<TopicOverview> {
         let image = self.metadata().image;
         let readers = self.broker.rates().readers();
-        let topics: Vec<_> = image.topics.values().filter(|topic| is_wanted(&topic.name) && self.sees_topic(topic.name.as_str())).collect();
-        let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
+        let topics: Vec<_> = image
+            .topics
+            .values()
+            .filter(|topic| is_wanted(&topic.name) && self.sees_topic(topic.name.as_str()))
+            .collect();
+        let logs = self
+            .broker
+            .logs()
+            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None)
+            .await;
         let overview = |topic: &Arc<Topic>| {
             let rates = self.broker.rates().current_rates(Some(topic.id));
             let readers = self.visible_readers(&readers, topic.id);
-            let mut sums = TopicOverview { topic: Arc::clone(topic), offsets: 0, size_bytes: 0, unwritable_partitions: 0, rates, readers };
+            let mut sums = TopicOverview {
+                topic: Arc::clone(topic),
+                offsets: 0,
+                size_bytes: 0,
+                unwritable_partitions: 0,
+                rates,
+                readers,
+            };
             for index in (0..topic.partition_count()).map(PartitionIndex::new) {
                 let partition = self.describe_partition(topic, index, &logs);
-                let offsets = partition.latest.zip(partition.earliest).map_or(0, |(latest, earliest)| latest.since(earliest));
+                let offsets =
+                    partition.latest.zip(partition.earliest).map_or(0, |(latest, earliest)| latest.since(earliest));
                 sums.offsets = sums.offsets.saturating_add(offsets);
                 sums.size_bytes += partition.size_bytes.unwrap_or(0);
                 sums.unwritable_partitions += u32::from(partition.availability != Availability::Online);
@@ -99,8 +115,10 @@ impl Gateway {
 
     fn visible_readers(&self, all: &Readers, topic: TopicId) -> TopicReaders {
         let visible = all.get(&topic).into_iter().flatten().filter(|(group, _)| self.sees_group(group));
-        visible
-            .fold(TopicReaders::default(), |readers, (_, sums)| TopicReaders { groups: readers.groups + 1, lag: readers.lag.max(sums.lag) })
+        visible.fold(TopicReaders::default(), |readers, (_, sums)| TopicReaders {
+            groups: readers.groups + 1,
+            lag: readers.lag.max(sums.lag),
+        })
     }
 
     /// What the caller may know of the history of a group that has offsets in these topics.
@@ -139,7 +157,8 @@ impl Gateway {
         Ok(summaries.into_iter().map(overview).collect())
     }
 
-    /// For each group, the age of the oldest record that it has not read, by its timestamp. `None` if that cannot be read within a second.
+    /// For each group, the age of the oldest record that it has not read, by its timestamp. `None` if that cannot be
+    /// read within a second.
     pub async fn lag_ages(&self, groups: &[GroupOverview]) -> Vec<Option<Duration>> {
         let deadline = Instant::now() + STATS_TIMEOUT;
         let age = async |group: &GroupOverview| {
@@ -152,7 +171,11 @@ impl Gateway {
             }
             (group.unavailable_partitions == 0).then_some(oldest)
         };
-        join_all(groups.iter().map(|group| timeout_at(deadline, age(group)))).await.into_iter().map(|age| age.ok().flatten()).collect()
+        join_all(groups.iter().map(|group| timeout_at(deadline, age(group))))
+            .await
+            .into_iter()
+            .map(|age| age.ok().flatten())
+            .collect()
     }
 
     /// The numbers of all nodes.
@@ -172,19 +195,22 @@ impl Gateway {
         }
 
         let own = nodes.entry(self.broker.config().node_id).or_default();
-        own.size_bytes = Some(self.broker.partitions().all_open().iter().map(|(_, partition)| partition.reader().size_bytes()).sum());
+        own.size_bytes = Some(
+            self.broker.partitions().all_open().iter().map(|(_, partition)| partition.reader().size_bytes()).sum(),
+        );
         own.disk = self.broker.partitions().check_disk().await;
         nodes
     }
 
-    /// The rates of a topic or, with `None`, of this node: their mean of the last 30 s, and the samples of the last hour.
+    /// The rates of a topic or, with `None`, of this node: their mean of the last 30 s, and the samples of the last
+    /// hour.
     pub fn rate_history(&self, topic: Option<TopicId>) -> (Rates, Vec<(Timestamp, Rates)>) {
         let history = self.broker.rates();
         (history.current_rates(topic), history.rates(topic))
     }
 
-    /// The pace of a group: its mean rates of the last 30 s, the time of [`GroupOverview::stalled`], and the samples of the last hour.
-    /// Topics that the caller may not know of do not count.
+    /// The pace of a group: its mean rates of the last 30 s, the time of [`GroupOverview::stalled`], and the samples of
+    /// the last hour. Topics that the caller may not know of do not count.
     pub fn pace_history(&self, group: &GroupDescription) -> (GroupPace, Duration, Vec<(Timestamp, GroupPace)>) {
         let group = &self.view_of(&group.summary.group, group.offsets.iter().map(|(at, _)| &at.topic).collect());
         let history = self.broker.rates();

@@ -1,4 +1,5 @@
-//! Takes the samples of all rates. Each node samples all groups, and asks a coordinator for its offsets only after its log has changed.
+//! Takes the samples of all rates. Each node samples all groups, and asks a coordinator for its offsets only after its
+//! log has changed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -17,7 +18,8 @@ use crate::rates::{GroupReading, Readers, Reading, SAMPLE_INTERVAL};
 struct Known {
     /// The epoch and the high watermark of its log.
     log: Option<(LeaderEpoch, Offset)>,
-    /// Whether `offsets` has all changes of that log. A coordinator applies a change a little later, so the log must have rested.
+    /// Whether `offsets` has all changes of that log. A coordinator applies a change a little later, so the log must
+    /// have rested.
     is_current: bool,
     offsets: Option<OffsetsByTopic>,
 }
@@ -44,12 +46,14 @@ impl Gateway {
 
     async fn ask_coordinators(&self, mut before: HashMap<PartitionRef, Known>) -> HashMap<PartitionRef, Known> {
         let coordinators = self.coordinators();
-        let logs = self.broker.logs().describe(coordinators.iter().map(PartitionRef::name).collect(), Patience::None).await;
+        let logs =
+            self.broker.logs().describe(coordinators.iter().map(PartitionRef::name).collect(), Patience::None).await;
         let deadline = Instant::now() + STATS_TIMEOUT;
 
         let calls = coordinators.into_iter().map(|coordinator| {
             let known = before.remove(&coordinator).unwrap_or_default();
-            let log = logs.of(&coordinator.topic, coordinator.partition).ok().map(|log| (log.epoch, log.high_watermark));
+            let log =
+                logs.of(&coordinator.topic, coordinator.partition).ok().map(|log| (log.epoch, log.high_watermark));
             let has_rested = log.is_some() && log == known.log;
             async move {
                 if has_rested && known.is_current {
@@ -66,7 +70,11 @@ impl Gateway {
         let offsets = || known.values().filter_map(|known| known.offsets.as_ref());
         let names: BTreeSet<_> = offsets().flat_map(OffsetsByTopic::topics).collect();
         let topics: Vec<_> = names.into_iter().filter_map(|name| self.topic(name.as_str()).ok()).collect();
-        let logs = self.broker.logs().describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None).await;
+        let logs = self
+            .broker
+            .logs()
+            .describe(topics.iter().flat_map(|topic| topic.partition_names()).collect(), Patience::None)
+            .await;
 
         let mut groups = BTreeMap::<_, GroupReading>::new();
         let mut readers = Readers::new();
@@ -84,7 +92,10 @@ impl Gateway {
             }
         }
 
-        let traffic = self.topic_stats().into_iter().map(|it| (it.id, [it.records_in, it.bytes_in, it.records_out, it.bytes_out]));
+        let traffic = self
+            .topic_stats()
+            .into_iter()
+            .map(|it| (it.id, [it.records_in, it.bytes_in, it.records_out, it.bytes_out]));
         Reading {
             at: self.broker.fetch_context().clock.moment(),
             topics: traffic.collect(),

@@ -1,4 +1,5 @@
-//! Creating, changing, deleting and describing topics. Requests are validated before a command is proposed to the metadata quorum.
+//! Creating, changing, deleting and describing topics. Requests are validated before a command is proposed to the
+//! metadata quorum.
 
 pub(super) mod restore;
 mod trim;
@@ -26,8 +27,8 @@ impl Gateway {
     /// Creates a topic. When this returns, the topic accepts records.
     ///
     /// # Errors
-    /// [`Error::TopicExists`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], why a partition could not be
-    /// opened, or the error of the quorum. No topic is left behind.
+    /// [`Error::TopicExists`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], why a
+    /// partition could not be opened, or the error of the quorum. No topic is left behind.
     pub async fn create_topic(&self, new: NewTopic) -> Result<Arc<Topic>, Error> {
         self.create(new, None).await
     }
@@ -46,7 +47,9 @@ impl Gateway {
         if image.topic(new.name.as_str()).is_some() {
             return Err(Error::TopicExists(new.name));
         }
-        let assignments = Placement::new(&image, None).within(self.partition_limits()).partitions(partitions as usize, replication_factor);
+        let assignments = Placement::new(&image, None)
+            .within(self.partition_limits())
+            .partitions(partitions as usize, replication_factor);
         let owner = self.owner();
         let _planned = self.plan_replicas(&assignments, owner.as_ref())?;
         let command = Command::CreateTopic {
@@ -65,7 +68,8 @@ impl Gateway {
                 let topic = self.topic(new.name.as_str())?;
                 match self.broker.partitions().first_failure(&topic) {
                     None => Ok(topic),
-                    // A partition that cannot be opened, for want of disk space or file handles, makes the topic useless.
+                    // A partition that cannot be opened, for want of disk space or file handles, makes the topic
+                    // useless.
                     Some(error) => {
                         let _ = self.delete(&topic).await?;
                         Err(error)
@@ -98,13 +102,18 @@ impl Gateway {
             check_config(config, value)?;
         }
         let differences = differences(&new, &existing, &self.metadata().image.topic_defaults);
-        if differences.is_empty() { Ok(EnsureOutcome::Unchanged(existing)) } else { Err(Error::TopicDiffers { topic: name, differences }) }
+        if differences.is_empty() {
+            Ok(EnsureOutcome::Unchanged(existing))
+        } else {
+            Err(Error::TopicDiffers { topic: name, differences })
+        }
     }
 
     /// Changes a topic.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], or the error of the quorum.
+    /// [`Error::TopicNotFound`], [`Error::Invalid`], [`Error::UnknownConfig`], [`Error::TooManyPartitions`], or the
+    /// error of the quorum.
     pub async fn alter_topic(&self, name: &str, change: TopicChange) -> Result<Arc<Topic>, Error> {
         self.authorize_change(name, &change)?;
         let topic = self.topic(name)?;
@@ -115,7 +124,11 @@ impl Gateway {
         let added = self.assign(&topic, added);
         let _planned = self.plan_replicas(&added, topic.owner.as_ref())?;
         let added_at = (!added.is_empty() && self.metadata().image.has_evidence()).then(|| self.broker.now());
-        match self.broker.propose(Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset }).await? {
+        match self
+            .broker
+            .propose(Command::AlterTopic { id: topic.id, partition_count, added, added_at, set, unset })
+            .await?
+        {
             Ok(version) => {
                 self.broker.spread(version).await;
                 self.topic(name)
@@ -152,18 +165,26 @@ impl Gateway {
             return Vec::new();
         }
         let image = self.metadata().image;
-        Placement::new(&image, Some(topic.id)).within(self.partition_limits()).partitions(added.len(), topic.replication_factor)
+        Placement::new(&image, Some(topic.id))
+            .within(self.partition_limits())
+            .partitions(added.len(), topic.replication_factor)
     }
 
     /// The most partitions that each node can open, as far as the nodes have reported it.
     pub(super) fn partition_limits(&self) -> BTreeMap<NodeId, usize> {
         let config = self.broker.config();
-        let reported = self.broker.reports().into_iter().filter_map(|(node, report)| Some((node, report.partitions_max?)));
+        let reported =
+            self.broker.reports().into_iter().filter_map(|(node, report)| Some((node, report.partitions_max?)));
         reported.chain([(config.node_id, config.limits.partitions)]).collect()
     }
 
-    /// Checks that all nodes can open new replicas of a topic of `owner`. Keep the result until the metadata lists them.
-    pub(super) fn plan_replicas(&self, assignments: &[Vec<NodeId>], owner: Option<&Principal>) -> Result<PlannedPartitions<'_>, Error> {
+    /// Checks that all nodes can open new replicas of a topic of `owner`. Keep the result until the metadata lists
+    /// them.
+    pub(super) fn plan_replicas(
+        &self,
+        assignments: &[Vec<NodeId>],
+        owner: Option<&Principal>,
+    ) -> Result<PlannedPartitions<'_>, Error> {
         // An operator may fill the nodes, as a restore has to.
         let is_limited = self.owner().is_some() && !self.may(Operation::Alter, Resource::CLUSTER);
         let owner = is_limited.then(|| owner.cloned().unwrap_or(Principal::ANONYMOUS));
@@ -173,12 +194,18 @@ impl Gateway {
     /// Adding partitions needs `alter`. Every other change, also an empty one, needs `alter_configs`.
     fn authorize_change(&self, name: &str, change: &TopicChange) -> Result<(), Error> {
         let adds = change.partitions.is_some();
-        let needed = [adds.then_some(Operation::Alter), (!adds || !change.config.is_empty()).then_some(Operation::AlterConfigs)];
+        let needed =
+            [adds.then_some(Operation::Alter), (!adds || !change.config.is_empty()).then_some(Operation::AlterConfigs)];
         needed.into_iter().flatten().try_for_each(|operation| self.authorize(operation, Resource::topic(name)))
     }
 
     /// An internal topic, which is created if it is missing.
-    pub(super) async fn internal_topic(&self, name: &str, partitions: u32, config: &[(&str, &str)]) -> Result<Arc<Topic>, Error> {
+    pub(super) async fn internal_topic(
+        &self,
+        name: &str,
+        partitions: u32,
+        config: &[(&str, &str)],
+    ) -> Result<Arc<Topic>, Error> {
         if let Ok(topic) = self.broker.topic(name) {
             return Ok(topic);
         }
@@ -223,18 +250,32 @@ impl Gateway {
     pub async fn describe_topic(&self, name: &str) -> Result<TopicDescription, Error> {
         let topic = self.topic(name)?;
         let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::None).await;
-        let partitions = (0..topic.partition_count()).map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
+        let partitions = (0..topic.partition_count())
+            .map(|index| self.describe_partition(&topic, PartitionIndex::new(index), &logs));
         let partitions = partitions.collect();
         let health = self.broker.topic_health(&topic);
         let owner = topic.owner.clone().filter(|_| self.sees_cluster());
-        Ok(TopicDescription { topic, owner, defaults: self.metadata().image.topic_defaults.clone(), partitions, health })
+        Ok(TopicDescription {
+            topic,
+            owner,
+            defaults: self.metadata().image.topic_defaults.clone(),
+            partitions,
+            health,
+        })
     }
 
-    pub(super) fn describe_partition(&self, topic: &Topic, index: PartitionIndex, logs: &LogStates) -> PartitionDescription {
+    pub(super) fn describe_partition(
+        &self,
+        topic: &Topic,
+        index: PartitionIndex,
+        logs: &LogStates,
+    ) -> PartitionDescription {
         let log = logs.of(&topic.name, index);
         let availability = match (topic.partition(index).and_then(|state| state.leader), &log) {
             (None, _) | (_, Err(Error::OnLeader { .. })) => Availability::Offline,
-            (Some(leader), _) if self.broker.leaders().is_me(leader) => self.broker.partitions().faults().availability(topic.id, index),
+            (Some(leader), _) if self.broker.leaders().is_me(leader) => {
+                self.broker.partitions().faults().availability(topic.id, index)
+            }
             _ => Availability::Online,
         };
         let log = log.ok();
@@ -279,7 +320,9 @@ fn added_partitions(current: u32, wanted: Option<u32>) -> Result<Range<u32>, Err
 }
 
 /// The configs to set, and those to reset.
-fn split_configs(change: BTreeMap<String, Option<String>>) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
+fn split_configs(
+    change: BTreeMap<String, Option<String>>,
+) -> Result<(BTreeMap<String, String>, BTreeSet<String>), Error> {
     let mut set = BTreeMap::new();
     let mut unset = BTreeSet::new();
     for (config, value) in change {
@@ -308,7 +351,8 @@ fn check_new(new: &NewTopic, partitions: u32, replication_factor: u16, image: &M
     check_partitions(partitions)?;
     let brokers = image.brokers().count();
     if replication_factor == 0 || usize::from(replication_factor) > brokers {
-        let detail = format!("the replication factor is 1 to {brokers} (the registered nodes), not {replication_factor}");
+        let detail =
+            format!("the replication factor is 1 to {brokers} (the registered nodes), not {replication_factor}");
         return Err(violation("/replication_factor", "out-of-range", detail));
     }
     new.config.iter().try_for_each(|(name, value)| check_config(name, value))
@@ -328,7 +372,8 @@ fn differences(wanted: &NewTopic, topic: &Topic, defaults: &BTreeMap<String, Str
         compare("/replication_factor".to_owned(), replication_factor.to_string(), topic.replication_factor.to_string());
     }
     for (name, value) in &wanted.config {
-        let default = topic_config::definition(name).map(|definition| definition.default_with(topic.replication_factor));
+        let default =
+            topic_config::definition(name).map(|definition| definition.default_with(topic.replication_factor));
         let actual = topic.overrides.get(name).or_else(|| defaults.get(name)).cloned().or(default);
         // Known names have no character that a pointer escapes.
         compare(format!("/config/{name}"), value.clone(), actual.unwrap_or_default());

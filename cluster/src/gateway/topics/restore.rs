@@ -1,7 +1,7 @@
 //! Backups and restores: the history of a topic, the two ends of its restore, and the accounts.
 //!
-//! Between the two ends, the topic takes only copies of batches and has no readers. A crash there leaves it so, with the copies that were
-//! acknowledged. The restore then continues at the ends of its logs.
+//! Between the two ends, the topic takes only copies of batches and has no readers. A crash there leaves it so, with
+//! the copies that were acknowledged. The restore then continues at the ends of its logs.
 
 use std::sync::Arc;
 
@@ -65,8 +65,8 @@ impl Gateway {
         Ok(SavedHistory { logs, removed })
     }
 
-    /// Closes a topic for clients until [`Gateway::finish_restore`], and creates it if it is missing. The topic gets `saved_id` unless
-    /// another topic has that id. The call can be repeated.
+    /// Closes a topic for clients until [`Gateway::finish_restore`], and creates it if it is missing. The topic gets
+    /// `saved_id` unless another topic has that id. The call can be repeated.
     ///
     /// # Errors
     /// As [`Gateway::create_topic`]; [`Error::ClusterChangeRefused`] before cluster version 6.
@@ -88,11 +88,12 @@ impl Gateway {
         self.alter_history(&topic, HistoryChange::BeginRestore { saved_id }).await
     }
 
-    /// Opens a restored topic for clients. Cursors of the logs in `saved` are valid from now on, up to the present ends of its partitions.
-    /// Changes nothing if no restore is in progress. The topic of another user needs `delete`.
+    /// Opens a restored topic for clients. Cursors of the logs in `saved` are valid from now on, up to the present ends
+    /// of its partitions. Changes nothing if no restore is in progress. The topic of another user needs `delete`.
     ///
     /// # Errors
-    /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or the error of the quorum.
+    /// [`Error::TopicNotFound`], [`Error::Invalid`], why the end of a partition is not known, or the error of the
+    /// quorum.
     pub async fn finish_restore(&self, name: &str, mut saved: SavedHistory) -> Result<(), Error> {
         let topic = self.topic_for(Operation::Create, name)?;
         if !topic.history.is_restoring {
@@ -130,8 +131,8 @@ impl Gateway {
     /// Adds entries of a backup to the accounts. The call can be repeated.
     ///
     /// # Errors
-    /// [`Error::Access`], [`Error::Invalid`], [`Error::ClusterChangeRefused`] if another user has the name of one in the backup, or the
-    /// error of the quorum.
+    /// [`Error::Access`], [`Error::Invalid`], [`Error::ClusterChangeRefused`] if another user has the name of one in
+    /// the backup, or the error of the quorum.
     pub async fn import_accounts(&self, part: ImportPart) -> Result<(), Error> {
         self.authorize_administrator()?;
         self.check_version()?;
@@ -147,9 +148,9 @@ impl Gateway {
         let namesakes = Vec::from_iter(namesakes).join(", ");
 
         match self.change_accounts(AccountChange::Import(part)).await {
-            Err(Error::ClusterChangeRefused(_)) if !namesakes.is_empty() => {
-                Err(Error::ClusterChangeRefused(format!("other users have names that are in the backup; delete them first: {namesakes}")))
-            }
+            Err(Error::ClusterChangeRefused(_)) if !namesakes.is_empty() => Err(Error::ClusterChangeRefused(format!(
+                "other users have names that are in the backup; delete them first: {namesakes}"
+            ))),
             Err(error) => Err(error),
             Ok(()) => {
                 self.broker.spread(self.metadata().version).await;
@@ -161,7 +162,9 @@ impl Gateway {
     /// An older controller cannot read the commands of a restore, so it could not say why it refuses them.
     fn check_version(&self) -> Result<(), Error> {
         if self.metadata().image.cluster_version < version::OWNERS {
-            return Err(Error::ClusterChangeRefused(CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string()));
+            return Err(Error::ClusterChangeRefused(
+                CommandRejection::VersionTooLow { needed: version::OWNERS }.to_string(),
+            ));
         }
         Ok(())
     }
@@ -169,7 +172,8 @@ impl Gateway {
     /// The logs of all partitions, each with all acknowledged records below its high watermark.
     async fn whole_logs(&self, topic: &Topic) -> Result<Vec<LogState>, Error> {
         let logs = self.broker.logs().describe(topic.partition_names().collect(), Patience::Wait).await;
-        let whole = |at| Some(logs.get(&at)?).filter(|log| log.known_end().is_some()).cloned().ok_or(Error::LeaderUnavailable);
+        let whole =
+            |at| Some(logs.get(&at)?).filter(|log| log.known_end().is_some()).cloned().ok_or(Error::LeaderUnavailable);
         topic.partition_names().map(whole).collect()
     }
 
@@ -183,7 +187,9 @@ impl Gateway {
 
 fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
     let count = topic.partitions.len();
-    let fits = |log: &SourceLog| log.partitions.len() <= count && log.partitions.iter().all(|saved| saved.epochs.len() <= EPOCHS_MAX);
+    let fits = |log: &SourceLog| {
+        log.partitions.len() <= count && log.partitions.iter().all(|saved| saved.epochs.len() <= EPOCHS_MAX)
+    };
     if saved.logs.len() > LOGS_MAX || !saved.logs.iter().all(fits) {
         let detail = format!("a history has at most {LOGS_MAX} logs of {count} partitions with {EPOCHS_MAX} epochs");
         return Err(violation("/logs", "out-of-range", detail));
@@ -192,9 +198,11 @@ fn check_history(saved: &SavedHistory, topic: &Topic) -> Result<(), Error> {
     let mut holes = 0;
     for (partition, removed) in &saved.removed {
         holes += removed.holes.len();
-        let is_ascending = removed.holes.iter().flat_map(|hole| [hole.start, hole.end]).is_sorted_by(|one, next| one < next);
+        let is_ascending =
+            removed.holes.iter().flat_map(|hole| [hole.start, hole.end]).is_sorted_by(|one, next| one < next);
         if topic.partition(*partition).is_none() || !is_ascending || holes > HOLES_MAX {
-            let detail = format!("the topic has {count} partitions, and at most {HOLES_MAX} holes that ascend and do not touch");
+            let detail =
+                format!("the topic has {count} partitions, and at most {HOLES_MAX} holes that ascend and do not touch");
             return Err(violation("/removed", "out-of-range", detail));
         }
     }

@@ -17,14 +17,15 @@ use crate::security::Operation;
 const TIMEOUT: Duration = Duration::from_secs(30);
 
 impl Gateway {
-    /// Deletes every record before the offset `before`, which is at most the high watermark. Returns the earliest offset, which is later
-    /// than `before` if it was so already. The change is durable on all in-sync replicas when this returns.
+    /// Deletes every record before the offset `before`, which is at most the high watermark. Returns the earliest
+    /// offset, which is later than `before` if it was so already. The change is durable on all in-sync replicas when
+    /// this returns.
     ///
     /// # Errors
-    /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::Invalid`] for an internal topic and for one that is only compacted;
-    /// [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], [`Error::Draining`]; [`Error::Overloaded`] if
-    /// other trims take too long. Nothing was deleted then. After [`Error::WriteTimeout`], or an error of the disk, the records may have
-    /// been deleted.
+    /// [`Error::OffsetOutOfRange`] beyond the high watermark; [`Error::Invalid`] for an internal topic and for one that
+    /// is only compacted; [`Error::PartitionNotFound`], [`Error::LeaderUnavailable`], [`Error::Draining`];
+    /// [`Error::Overloaded`] if other trims take too long. Nothing was deleted then. After [`Error::WriteTimeout`], or
+    /// an error of the disk, the records may have been deleted.
     pub async fn trim(&self, topic: &Topic, partition: PartitionIndex, before: u64) -> Result<Offset, Error> {
         if self.is_draining() {
             return Err(Error::Draining);

@@ -2,7 +2,8 @@
 
 use super::group::{Group, Owners};
 
-/// Cuts each topic into one range for each subscriber. The first subscribers get one partition more if the topic cannot be divided evenly.
+/// Cuts each topic into one range for each subscriber. The first subscribers get one partition more if the topic cannot
+/// be divided evenly.
 pub(super) fn range(group: &Group<'_>) -> Owners {
     let cut = |partitions: usize, subscribers: &[usize]| {
         let share = partitions / subscribers.len();
@@ -13,7 +14,8 @@ pub(super) fn range(group: &Group<'_>) -> Owners {
     group.topics.iter().map(|topic| cut(topic.input.partitions as usize, &topic.subscribers)).collect()
 }
 
-/// Gives the partitions of all topics to the members in turn. A member that does not subscribe to the topic is passed over.
+/// Gives the partitions of all topics to the members in turn. A member that does not subscribe to the topic is passed
+/// over.
 pub(super) fn round_robin(group: &Group<'_>) -> Owners {
     let mut turn = 0;
     let mut deal = |partitions: u32, subscribers: &[usize]| {

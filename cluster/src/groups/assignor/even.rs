@@ -1,7 +1,7 @@
 //! The sticky assignor's numbers for a group whose members all subscribe to the same topics.
 //!
-//! The numbers of partitions of two members differ by at most one, and no assignment with this property moves fewer partitions. As far as
-//! these two rules leave a choice, each topic is spread over the members.
+//! The numbers of partitions of two members differ by at most one, and no assignment with this property moves fewer
+//! partitions. As far as these two rules leave a choice, each topic is spread over the members.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
@@ -28,7 +28,8 @@ fn owned(topics: &[TopicShares], subscriber: usize) -> usize {
     topics.iter().map(|topic| topic.shares[subscriber].count).sum()
 }
 
-/// How many partitions each subscriber gets. If they cannot be divided evenly, those who have more already keep one more.
+/// How many partitions each subscriber gets. If they cannot be divided evenly, those who have more already keep one
+/// more.
 fn quotas(topics: &[TopicShares], subscribers: usize, partitions: usize) -> Vec<usize> {
     let share = partitions / subscribers;
     let mut order: Vec<usize> = (0..subscribers).collect();
@@ -42,10 +43,16 @@ fn quotas(topics: &[TopicShares], subscribers: usize, partitions: usize) -> Vec<
 
 /// Frees partitions of a subscriber, each of the topic of which it has most above an even part.
 fn release(topics: &mut [TopicShares], sizes: &[usize], subscriber: usize, count: usize) {
-    let surplus = |topic: usize, owned: usize, subscribers: usize| (owned * subscribers).cast_signed() - sizes[topic].cast_signed();
-    let owned = topics.iter().enumerate().map(|(position, topic)| (position, topic.shares[subscriber].count, topic.shares.len()));
+    let surplus = |topic: usize, owned: usize, subscribers: usize| {
+        (owned * subscribers).cast_signed() - sizes[topic].cast_signed()
+    };
+    let owned = topics
+        .iter()
+        .enumerate()
+        .map(|(position, topic)| (position, topic.shares[subscriber].count, topic.shares.len()));
     let owned = owned.filter(|(_, count, _)| *count > 0);
-    let mut heap: BinaryHeap<_> = owned.map(|(topic, count, all)| (surplus(topic, count, all), Reverse(topic))).collect();
+    let mut heap: BinaryHeap<_> =
+        owned.map(|(topic, count, all)| (surplus(topic, count, all), Reverse(topic))).collect();
     for _ in 0..count {
         let Some((_, Reverse(position))) = heap.pop() else { return };
         let topic = &mut topics[position];
@@ -57,7 +64,8 @@ fn release(topics: &mut [TopicShares], sizes: &[usize], subscriber: usize, count
     }
 }
 
-/// Gives the free partitions of each topic to those who have the fewest of it. Large topics come last, because they can fill any gap.
+/// Gives the free partitions of each topic to those who have the fewest of it. Large topics come last, because they can
+/// fill any gap.
 fn hand_out(topics: &mut [TopicShares], sizes: &[usize], missing: &mut [usize]) {
     let mut order: Vec<usize> = (0..topics.len()).filter(|topic| topics[*topic].free > 0).collect();
     order.sort_by_key(|topic| sizes[*topic]);

@@ -1,13 +1,14 @@
 //! The sticky assignor's numbers for a group whose members subscribe to different topics.
 //!
-//! Partitions flow from topics to members. The cost of a flow is how uneven it is, and then how many partitions change their member. A flow
-//! has the lowest cost if no cycle of changes lowers it (cycle cancelling).
+//! Partitions flow from topics to members. The cost of a flow is how uneven it is, and then how many partitions change
+//! their member. A flow has the lowest cost if no cycle of changes lowers it (cycle cancelling).
 
 use super::levels;
 use super::shares::TopicShares;
 
-/// The most changes that are looked at, so that the time is bounded (some tenths of a second). Only a group with hundreds of members and
-/// hundreds of different subscriptions reaches it. Its assignment is complete, but could be more even or move fewer partitions.
+/// The most changes that are looked at, so that the time is bounded (some tenths of a second). Only a group with
+/// hundreds of members and hundreds of different subscriptions reaches it. Its assignment is complete, but could be
+/// more even or move fewer partitions.
 const STEPS_MAX: usize = 50_000_000;
 
 /// Divides all partitions. `members` is the number of members of the group.
@@ -20,10 +21,12 @@ pub(super) fn divide(topics: &mut [TopicShares], members: usize) {
     Network::new(topics, &mut loads).improve();
 }
 
-/// A node of the network: the members, then the topics, then the hub, through which members pass the number of partitions that they have.
+/// A node of the network: the members, then the topics, then the hub, through which members pass the number of
+/// partitions that they have.
 type Node = usize;
 
-/// The network of possible changes. A change from a member to a topic takes a partition, and one from a topic to a member gives one.
+/// The network of possible changes. A change from a member to a topic takes a partition, and one from a topic to a
+/// member gives one.
 struct Network<'a> {
     topics: &'a mut [TopicShares],
     loads: &'a mut [usize],

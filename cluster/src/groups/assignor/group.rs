@@ -29,7 +29,10 @@ pub(super) struct Topic<'a> {
 }
 
 impl<'a> Group<'a> {
-    pub(super) fn new(members: &BTreeMap<&'a str, MemberInput<'a>>, topics: &BTreeMap<TopicId, TopicInput<'a>>) -> Self {
+    pub(super) fn new(
+        members: &BTreeMap<&'a str, MemberInput<'a>>,
+        topics: &BTreeMap<TopicId, TopicInput<'a>>,
+    ) -> Self {
         let mut members: Vec<_> = members.iter().map(|(id, member)| (*id, *member)).collect();
         members.sort_by_key(|(id, member)| (member.instance_id.is_none(), member.instance_id, *id));
         let mut subscribers = BTreeMap::<TopicId, Vec<Member>>::new();
@@ -38,17 +41,21 @@ impl<'a> Group<'a> {
                 subscribers.entry(*topic).or_default().push(position);
             }
         }
-        let known = subscribers.into_iter().filter_map(|(id, subscribers)| Some(Topic { id, input: *topics.get(&id)?, subscribers }));
+        let known = subscribers
+            .into_iter()
+            .filter_map(|(id, subscribers)| Some(Topic { id, input: *topics.get(&id)?, subscribers }));
         let mut topics: Vec<_> = known.filter(|topic| topic.input.partitions > 0).collect();
         topics.sort_by_key(|topic| (topic.input.name, topic.id));
         Self { members, topics }
     }
 
-    /// For each topic and each of its partitions, the member that had it until now and still can have it. If several members say so, the
-    /// first one counts.
+    /// For each topic and each of its partitions, the member that had it until now and still can have it. If several
+    /// members say so, the first one counts.
     pub(super) fn previous(&self) -> Vec<Vec<Option<Member>>> {
-        let positions: BTreeMap<TopicId, usize> = self.topics.iter().enumerate().map(|(position, topic)| (topic.id, position)).collect();
-        let mut previous: Vec<_> = self.topics.iter().map(|topic| vec![None; topic.input.partitions as usize]).collect();
+        let positions: BTreeMap<TopicId, usize> =
+            self.topics.iter().enumerate().map(|(position, topic)| (topic.id, position)).collect();
+        let mut previous: Vec<_> =
+            self.topics.iter().map(|topic| vec![None; topic.input.partitions as usize]).collect();
         for (member, (_, input)) in self.members.iter().enumerate() {
             for (id, partitions) in input.current.iter().filter(|(id, _)| input.topics.contains(id)) {
                 let Some(topic) = positions.get(id).and_then(|position| previous.get_mut(*position)) else { continue };

@@ -42,9 +42,14 @@ impl Assignor {
         self == other || [self, other].iter().all(|assignor| matches!(assignor, Self::Sticky | Self::CooperativeSticky))
     }
 
-    /// The assignor of this name. `uniform`, the name of Kafka's server-side assignor, means [`Self::CooperativeSticky`].
+    /// The assignor of this name. `uniform`, the name of Kafka's server-side assignor, means
+    /// [`Self::CooperativeSticky`].
     pub fn from_name(name: &str) -> Option<Self> {
-        if name == "uniform" { Some(Self::CooperativeSticky) } else { Self::ALL.into_iter().find(|assignor| assignor.name() == name) }
+        if name == "uniform" {
+            Some(Self::CooperativeSticky)
+        } else {
+            Self::ALL.into_iter().find(|assignor| assignor.name() == name)
+        }
     }
 }
 

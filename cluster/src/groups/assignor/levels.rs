@@ -8,8 +8,8 @@ use super::shares::TopicShares;
 /// How often each topic is divided. Two or three rounds are usual, and `flow` finds what is left.
 const ROUNDS_MAX: usize = 16;
 
-/// Divides all partitions. Afterwards, moving a single partition rarely makes the division more even. `loads` has the number of partitions
-/// of each member.
+/// Divides all partitions. Afterwards, moving a single partition rarely makes the division more even. `loads` has the
+/// number of partitions of each member.
 pub(super) fn divide(topics: &mut [TopicShares], loads: &mut [usize]) {
     let mut order: Vec<usize> = (0..topics.len()).collect();
     order.sort_by_key(|topic| topics[*topic].shares.len());
@@ -39,8 +39,8 @@ impl<'a> Levels<'a> {
         levels
     }
 
-    /// Gives the free partitions to the subscribers with the fewest partitions. Then moves partitions from subscribers with many partitions
-    /// to those with at least two less. Returns whether anything changed.
+    /// Gives the free partitions to the subscribers with the fewest partitions. Then moves partitions from subscribers
+    /// with many partitions to those with at least two less. Returns whether anything changed.
     fn level(mut self) -> bool {
         let mut changed = false;
         while let Some((lowest, _, _, to)) = self.receivers.first().copied() {

@@ -23,8 +23,8 @@ pub use input::{Assignment, Assignor, MemberInput, TopicInput};
 
 /// Assigns each partition of a topic to one member that subscribes to the topic. `members` are by member id.
 ///
-/// The result has an entry for each member; it is empty if there is nothing for the member. Partitions of a topic without subscribers are
-/// not assigned.
+/// The result has an entry for each member; it is empty if there is nothing for the member. Partitions of a topic
+/// without subscribers are not assigned.
 pub fn assign<'a>(
     assignor: Assignor,
     members: &BTreeMap<&'a str, MemberInput<'a>>,

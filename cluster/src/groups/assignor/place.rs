@@ -8,15 +8,22 @@ use super::shares::Share;
 
 /// The new owner of each partition. A member keeps its lowest partitions.
 ///
-/// If racks are known, members prefer partitions with a replica in their rack, both when they keep some and when they get new ones.
-pub(super) fn place(group: &Group<'_>, topic: &Topic<'_>, previous: &[Option<Member>], shares: &[Share]) -> Vec<Member> {
+/// If racks are known, members prefer partitions with a replica in their rack, both when they keep some and when they
+/// get new ones.
+pub(super) fn place(
+    group: &Group<'_>,
+    topic: &Topic<'_>,
+    previous: &[Option<Member>],
+    shares: &[Share],
+) -> Vec<Member> {
     let mut missing = vec![0; group.members.len()];
     for share in shares {
         missing[share.member] = share.count;
     }
     let mut owners = vec![None; previous.len()];
-    let is_local =
-        |partition: usize, member: Member| group.members[member].1.rack.is_some_and(|rack| racks(topic, partition).contains(&rack));
+    let is_local = |partition: usize, member: Member| {
+        group.members[member].1.rack.is_some_and(|rack| racks(topic, partition).contains(&rack))
+    };
     let mut kept: Vec<(usize, Member)> =
         previous.iter().enumerate().filter_map(|(partition, owner)| Some((partition, (*owner)?))).collect();
     kept.sort_by_key(|(partition, owner)| !is_local(*partition, *owner));
@@ -48,7 +55,9 @@ fn place_by_rack(group: &Group<'_>, topic: &Topic<'_>, owners: &mut [Option<Memb
     }
     for (partition, owner) in owners.iter_mut().enumerate().filter(|(_, owner)| owner.is_none()) {
         let count = |rack: &str| waiting.get(rack).map_or(0, |(count, _)| *count);
-        let Some(rack) = racks(topic, partition).iter().max_by_key(|rack| (count(rack), Reverse(**rack))) else { continue };
+        let Some(rack) = racks(topic, partition).iter().max_by_key(|rack| (count(rack), Reverse(**rack))) else {
+            continue;
+        };
         let Some((count, members)) = waiting.get_mut(rack) else { continue };
         let Some(member) = members.last().copied() else { continue };
         *owner = Some(member);

@@ -1,6 +1,7 @@
 //! How many partitions of each topic each subscriber has.
 //!
-//! Partitions of one topic are interchangeable, so the sticky assignor first decides these numbers, and then which partitions they are.
+//! Partitions of one topic are interchangeable, so the sticky assignor first decides these numbers, and then which
+//! partitions they are.
 
 use super::group::Member;
 

@@ -7,7 +7,8 @@ use super::{even, flow};
 
 pub(super) fn assign(group: &Group<'_>) -> Owners {
     let previous = group.previous();
-    let mut shares: Vec<TopicShares> = group.topics.iter().zip(&previous).map(|(topic, previous)| kept(topic, previous)).collect();
+    let mut shares: Vec<TopicShares> =
+        group.topics.iter().zip(&previous).map(|(topic, previous)| kept(topic, previous)).collect();
     if group.topics.windows(2).all(|pair| pair[0].subscribers == pair[1].subscribers) {
         even::divide(&mut shares);
     } else {
@@ -19,7 +20,8 @@ pub(super) fn assign(group: &Group<'_>) -> Owners {
 
 /// The division in which each member keeps what it had.
 fn kept(topic: &Topic<'_>, previous: &[Option<Member>]) -> TopicShares {
-    let mut shares: Vec<Share> = topic.subscribers.iter().map(|member| Share { member: *member, before: 0, count: 0 }).collect();
+    let mut shares: Vec<Share> =
+        topic.subscribers.iter().map(|member| Share { member: *member, before: 0, count: 0 }).collect();
     let mut free = 0;
     for owner in previous {
         match owner.and_then(|owner| topic.subscribers.binary_search(&owner).ok()) {

@@ -1,4 +1,5 @@
-//! Keeps in the log whether a member may be processing records. The next coordinator takes the member's time limit from that.
+//! Keeps in the log whether a member may be processing records. The next coordinator takes the member's time limit from
+//! that.
 
 use std::time::Duration;
 
@@ -9,7 +10,8 @@ use crate::groups::member_state::Silence;
 use crate::groups::state::{GroupRecord, Ownership};
 use crate::metadata::version;
 
-/// A member is idle if it has got no records for this long after a call. So the polls of a busy member cause no further writes.
+/// A member is idle if it has got no records for this long after a call. So the polls of a busy member cause no further
+/// writes.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 
 impl Coordinator {
@@ -54,9 +56,12 @@ impl Coordinator {
             return;
         }
         let Some(group) = self.groups.get_mut(id) else { return };
-        let Some(ownership) = group.ownerships.get(member).filter(|ownership| ownership.is_idle != is_idle) else { return };
+        let Some(ownership) = group.ownerships.get(member).filter(|ownership| ownership.is_idle != is_idle) else {
+            return;
+        };
 
-        let record = GroupRecord::Ownership { member: member.clone(), value: Some(Ownership { is_idle, ..ownership.clone() }) };
+        let record =
+            GroupRecord::Ownership { member: member.clone(), value: Some(Ownership { is_idle, ..ownership.clone() }) };
         group.apply(&record);
         group.note_time(&record, step.wall);
         step.records.push((id.clone(), record));

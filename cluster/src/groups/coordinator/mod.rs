@@ -1,5 +1,5 @@
-//! All groups of one partition of `__consumer_offsets`, and the time limits of their members. No I/O: [`Step`] has the time and collects
-//! the records to write.
+//! All groups of one partition of `__consumer_offsets`, and the time limits of their members. No I/O: [`Step`] has the
+//! time and collects the records to write.
 
 mod idle;
 
@@ -90,7 +90,10 @@ impl Coordinator {
     }
 
     fn begin_sessions(&mut self, now: Instant) {
-        let members = self.groups.iter().flat_map(|(id, group)| group.subscriptions.iter().map(move |(member, to)| (id, member, to)));
+        let members = self
+            .groups
+            .iter()
+            .flat_map(|(id, group)| group.subscriptions.iter().map(move |(member, to)| (id, member, to)));
         let session = |(group, member, subscription): (&GroupId, &MemberId, &Subscription)| {
             let mut session = Session { is_inherited: true, ..Session::begin(now, subscription) };
             if self.may_be_processing(group, member) {
@@ -141,7 +144,8 @@ impl Coordinator {
         if step.now - check > STALL {
             for ((group, member), session) in &mut self.sessions {
                 let subscription = self.groups.get(group).and_then(|group| group.subscriptions.get(member));
-                session.deadline = session.deadline.max(step.now + subscription.map_or(Duration::ZERO, session_timeout));
+                session.deadline =
+                    session.deadline.max(step.now + subscription.map_or(Duration::ZERO, session_timeout));
             }
             self.next_check = Some(step.now + CHECK_INTERVAL);
             return;
@@ -153,7 +157,8 @@ impl Coordinator {
             self.leave(step, &group, &member);
         }
         self.note_idle_members(step);
-        let earliest = self.sessions.values().flat_map(|session| session.idle_at.into_iter().chain([session.deadline])).min();
+        let earliest =
+            self.sessions.values().flat_map(|session| session.idle_at.into_iter().chain([session.deadline])).min();
         self.next_check = earliest.map(|at| at.max(step.now + CHECK_INTERVAL));
     }
 
@@ -162,8 +167,8 @@ impl Coordinator {
         self.next_check.into_iter().chain(self.next_cleaning).min()
     }
 
-    /// Adds a member, or changes the subscription of a member that presents its state. In partitions without an offset, the group begins at
-    /// `starts`. These offsets are stored, so that nothing is skipped until the first poll.
+    /// Adds a member, or changes the subscription of a member that presents its state. In partitions without an offset,
+    /// the group begins at `starts`. These offsets are stored, so that nothing is skipped until the first poll.
     ///
     /// # Errors
     /// As [`GroupChange::join`] and [`GroupChange::resubscribe`].
@@ -220,7 +225,8 @@ impl Coordinator {
         let mut accepted = Vec::new();
         let mut rejected = Vec::new();
         for position in acknowledged {
-            let is_owned = [&before.assigned, &before.revoking].iter().any(|owned| has(owned, position.topic, position.partition));
+            let is_owned =
+                [&before.assigned, &before.revoking].iter().any(|owned| has(owned, position.topic, position.partition));
             match self.names.get(&position.topic).filter(|_| is_owned) {
                 Some(name) => accepted.push((name.clone(), *position)),
                 None => rejected.push(*position),
@@ -242,8 +248,8 @@ impl Coordinator {
         self.member_state(step.now, group, member, rejected)
     }
 
-    /// Sets how long a member may be silent after the answer to a call. Has no effect if the member has called again since: the end of an
-    /// old connection may be noticed late.
+    /// Sets how long a member may be silent after the answer to a call. Has no effect if the member has called again
+    /// since: the end of an old connection may be noticed late.
     ///
     /// # Errors
     /// [`MemberError::Unknown`] if the member has left since the call, or another client has its name.
@@ -255,8 +261,12 @@ impl Coordinator {
         call: u64,
         silence: Silence,
     ) -> Result<(), MemberError> {
-        let session = self.sessions.get(&(group.clone(), member.clone())).filter(|session| session.is_inherited || session.call >= call);
-        let session = session.filter(|_| !self.is_held(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
+        let session = self
+            .sessions
+            .get(&(group.clone(), member.clone()))
+            .filter(|session| session.is_inherited || session.call >= call);
+        let session =
+            session.filter(|_| !self.is_held(group, member)).ok_or_else(|| MemberError::Unknown(member.clone()))?;
         // A poll that began under the previous coordinator has a number of that one.
         let is_inherited_poll = session.is_inherited && silence == Silence::Processing;
         if session.call == call || is_inherited_poll {
@@ -277,7 +287,9 @@ impl Coordinator {
 
     /// Sets how long a member may be silent from now on.
     fn silence(&mut self, step: &mut Step, group: &GroupId, member: &MemberId, silence: Silence) {
-        let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else { return };
+        let Some(subscription) = self.groups.get(group).and_then(|group| group.subscriptions.get(member)) else {
+            return;
+        };
         let allowed = match silence {
             Silence::Session { wait } => session_timeout(subscription) + wait,
             Silence::Processing => millis(subscription.max_poll_interval_ms),
@@ -301,11 +313,17 @@ impl Coordinator {
         is_known
     }
 
-    /// Lets a member join although another one with its instance id is active: the other one is held, so the next join replaces it.
+    /// Lets a member join although another one with its instance id is active: the other one is held, so the next join
+    /// replaces it.
     ///
     /// # Errors
     /// [`MemberError::InconsistentAssignor`].
-    pub(crate) fn take_over(&mut self, step: &mut Step, ids: (&GroupId, &MemberId), to: &Subscription) -> Result<(), MemberError> {
+    pub(crate) fn take_over(
+        &mut self,
+        step: &mut Step,
+        ids: (&GroupId, &MemberId),
+        to: &Subscription,
+    ) -> Result<(), MemberError> {
         self.change(ids.0, step, |change| change.take_over(ids.1, to))
     }
 
@@ -324,7 +342,12 @@ impl Coordinator {
     }
 
     /// Changes a group, and wakes the members that have news of it.
-    pub(super) fn change<T>(&mut self, id: &GroupId, step: &mut Step, change: impl FnOnce(&mut GroupChange<'_>) -> T) -> T {
+    pub(super) fn change<T>(
+        &mut self,
+        id: &GroupId,
+        step: &mut Step,
+        change: impl FnOnce(&mut GroupChange<'_>) -> T,
+    ) -> T {
         let mut records = Vec::new();
         let group = self.groups.entry(id.clone()).or_default();
         let owner_before = group.principal.clone();
@@ -356,10 +379,17 @@ impl Coordinator {
         result
     }
 
-    fn member_state(&self, now: Instant, id: &GroupId, member: &MemberId, rejected: Vec<Position>) -> Result<MemberState, MemberError> {
+    fn member_state(
+        &self,
+        now: Instant,
+        id: &GroupId,
+        member: &MemberId,
+        rejected: Vec<Position>,
+    ) -> Result<MemberState, MemberError> {
         let unknown = || MemberError::Unknown(member.clone());
         let group = self.groups.get(id).ok_or_else(unknown)?;
-        let (ownership, subscription) = group.ownerships.get(member).zip(group.subscriptions.get(member)).ok_or_else(unknown)?;
+        let (ownership, subscription) =
+            group.ownerships.get(member).zip(group.subscriptions.get(member)).ok_or_else(unknown)?;
         let session = self.sessions.get(&(id.clone(), member.clone())).ok_or_else(unknown)?;
         // A deleted topic has no name any more, and nothing to read.
         let owned = partitions(&ownership.assigned).filter_map(|(id, partition)| {

@@ -1,7 +1,7 @@
 //! The records of `__consumer_offsets`, in the format of Kafka 4.4.0.
 //!
-//! A key begins with its record type, a value with its version. A null value deletes the entry. Kafka's schemas are the files
-//! `OffsetCommit*.json` and `ConsumerGroup*.json` in its module `group-coordinator`.
+//! A key begins with its record type, a value with its version. A null value deletes the entry. Kafka's schemas are the
+//! files `OffsetCommit*.json` and `ConsumerGroup*.json` in its module `group-coordinator`.
 
 mod wire;
 
@@ -38,8 +38,8 @@ const JOIN_ID_TAG: usize = 1_001;
 const IDLE_TAG: usize = 1_010;
 /// The `dropped_at` of an offset, in ms since 1970. Since cluster version 6.
 const DROPPED_AT_TAG: usize = 1_011;
-/// The awaited topics, in the epoch of the targets: for each, 0 for a name or 1 for a pattern, its text, and its time in ms since 1970.
-/// Since cluster version 6.
+/// The awaited topics, in the epoch of the targets: for each, 0 for a name or 1 for a pattern, its text, and its time
+/// in ms since 1970. Since cluster version 6.
 const AWAITED_TAG: usize = 1_012;
 /// Kafka's number of the topic's id in an offset value.
 const TOPIC_ID_TAG: usize = 0;
@@ -66,13 +66,19 @@ pub(crate) fn encode(group: &GroupId, record: &GroupRecord) -> (Vec<u8>, Option<
             key.i32(partition.get().cast_signed());
             (key.finish(), value.as_ref().map(encode_offset))
         }
-        GroupRecord::Epoch { value, owner } => (key(kind::EPOCH, None), value.map(|epoch| encode_epoch(epoch, owner.as_ref()))),
+        GroupRecord::Epoch { value, owner } => {
+            (key(kind::EPOCH, None), value.map(|epoch| encode_epoch(epoch, owner.as_ref())))
+        }
         GroupRecord::TargetEpoch { value, awaited } => {
             (key(kind::TARGET_EPOCH, None), value.map(|epoch| encode_target_epoch(epoch, awaited)))
         }
-        GroupRecord::Subscription { member, value } => (key(kind::SUBSCRIPTION, Some(member)), value.as_ref().map(encode_subscription)),
+        GroupRecord::Subscription { member, value } => {
+            (key(kind::SUBSCRIPTION, Some(member)), value.as_ref().map(encode_subscription))
+        }
         GroupRecord::Target { member, value } => (key(kind::TARGET, Some(member)), value.as_ref().map(encode_target)),
-        GroupRecord::Ownership { member, value } => (key(kind::OWNERSHIP, Some(member)), value.as_ref().map(encode_ownership)),
+        GroupRecord::Ownership { member, value } => {
+            (key(kind::OWNERSHIP, Some(member)), value.as_ref().map(encode_ownership))
+        }
     }
 }
 
@@ -83,7 +89,10 @@ pub(crate) fn encode(group: &GroupId, record: &GroupRecord) -> (Vec<u8>, Option<
 pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId, GroupRecord)>, WireError> {
     let mut key = Reader::new(key);
     let kind = key.i16()?;
-    if !matches!(kind, kind::OFFSET | kind::EPOCH | kind::SUBSCRIPTION | kind::TARGET_EPOCH | kind::TARGET | kind::OWNERSHIP) {
+    if !matches!(
+        kind,
+        kind::OFFSET | kind::EPOCH | kind::SUBSCRIPTION | kind::TARGET_EPOCH | kind::TARGET | kind::OWNERSHIP
+    ) {
         return Ok(None);
     }
     let group = GroupId::new(key.string()?).map_err(|_| WireError::OutOfRange)?;
@@ -104,14 +113,18 @@ pub(crate) fn decode(key: &[u8], value: Option<&[u8]>) -> Result<Option<(GroupId
         },
         kind::EPOCH => decode_epoch(versioned(VERSION)?)?,
         kind::TARGET_EPOCH => decode_target_epoch(versioned(VERSION)?)?,
-        kind::SUBSCRIPTION => {
-            GroupRecord::Subscription { member: member(&mut key)?, value: versioned(VERSION)?.map(decode_subscription).transpose()? }
-        }
+        kind::SUBSCRIPTION => GroupRecord::Subscription {
+            member: member(&mut key)?,
+            value: versioned(VERSION)?.map(decode_subscription).transpose()?,
+        },
         kind::TARGET => GroupRecord::Target {
             member: member(&mut key)?,
             value: versioned(VERSION)?.map(|mut value| assignment(&mut value)).transpose()?,
         },
-        _ => GroupRecord::Ownership { member: member(&mut key)?, value: versioned(VERSION)?.map(decode_ownership).transpose()? },
+        _ => GroupRecord::Ownership {
+            member: member(&mut key)?,
+            value: versioned(VERSION)?.map(decode_ownership).transpose()?,
+        },
     };
     Ok(Some((group, record)))
 }
@@ -207,7 +220,14 @@ fn decode_offset(mut value: Reader<'_>) -> Result<CommittedOffset, WireError> {
         }
         Ok(())
     })?;
-    Ok(CommittedOffset { next_offset, leader_epoch, metadata, committed_at, topic_id: topic_id.ok_or(WireError::OutOfRange)?, dropped_at })
+    Ok(CommittedOffset {
+        next_offset,
+        leader_epoch,
+        metadata,
+        committed_at,
+        topic_id: topic_id.ok_or(WireError::OutOfRange)?,
+        dropped_at,
+    })
 }
 
 fn encode_subscription(subscription: &Subscription) -> Vec<u8> {
@@ -246,7 +266,8 @@ fn decode_subscription(mut value: Reader<'_>) -> Result<Subscription, WireError>
     }
     let topic_regex = text(value.compact_string()?);
     let rebalance_timeout_ms = value.i32()?;
-    let assignor = value.compact_string()?.map_or(Some(Assignor::default()), Assignor::from_name).ok_or(WireError::OutOfRange)?;
+    let assignor =
+        value.compact_string()?.map_or(Some(Assignor::default()), Assignor::from_name).ok_or(WireError::OutOfRange)?;
     // The values of Kafka's members, which have no own ones.
     let mut session_timeout_ms = 45_000;
     let mut max_poll_interval_ms = 300_000;

@@ -21,7 +21,11 @@ fn offsets_have_kafkas_bytes() {
         dropped_at: None,
         topic_id: TopicId::new(Uuid::from_u128(0x873b_1a84_0920_4b75_9cc9_98eb_2bd4_f2a5)),
     };
-    let record = GroupRecord::Offset { topic: TopicName::new("t").unwrap(), partition: PartitionIndex::new(3), value: Some(value) };
+    let record = GroupRecord::Offset {
+        topic: TopicName::new("t").unwrap(),
+        partition: PartitionIndex::new(3),
+        value: Some(value),
+    };
     let (key, value) = encode(&group(), &record);
     assert_eq!(hex(&key), "000100016700017400000003");
     let expected = "00040000000000000002ffffffff086d79206e6f7465000001a2857e186c010010873b1a8409204b759cc998eb2bd4f2a5";
@@ -42,7 +46,10 @@ fn owners_keep_their_bytes() {
 #[test]
 fn awaited_topics_keep_their_bytes() {
     let topics = [AwaitedTopic::Name(TopicName::new("t").unwrap()), AwaitedTopic::Pattern(".".to_owned())];
-    let record = GroupRecord::TargetEpoch { value: Some(7), awaited: topics.map(|topic| (topic, Timestamp::from_millis(9))).into() };
+    let record = GroupRecord::TargetEpoch {
+        value: Some(7),
+        awaited: topics.map(|topic| (topic, Timestamp::from_millis(9))).into(),
+    };
     let (key, value) = encode(&group(), &record);
     assert_eq!(hex(value.as_ref().unwrap()), "00000000000701f4071703000274000000000000000901022e0000000000000009");
     assert_eq!(decode(&key, value.as_deref()), Ok(Some((group(), record))));

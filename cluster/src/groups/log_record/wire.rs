@@ -1,4 +1,5 @@
-//! Kafka's encoding of fields. Values of coordinator records are *flexible*: lengths are variable, and unknown tagged fields are skipped.
+//! Kafka's encoding of fields. Values of coordinator records are *flexible*: lengths are variable, and unknown tagged
+//! fields are skipped.
 
 use tidegate_types::TopicId;
 use uuid::Uuid;
@@ -139,14 +140,18 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// The number of elements of an array. Each takes at least one byte, so a wrong number is noticed before memory is reserved for it.
+    /// The number of elements of an array. Each takes at least one byte, so a wrong number is noticed before memory is
+    /// reserved for it.
     pub(super) fn array(&mut self) -> Result<usize, WireError> {
         let length = self.unsigned()?.saturating_sub(1);
         if length > self.0.len() { Err(WireError::Truncated) } else { Ok(length) }
     }
 
     /// Calls `field` with each tagged field.
-    pub(super) fn tags(&mut self, mut field: impl FnMut(usize, Reader<'a>) -> Result<(), WireError>) -> Result<(), WireError> {
+    pub(super) fn tags(
+        &mut self,
+        mut field: impl FnMut(usize, Reader<'a>) -> Result<(), WireError>,
+    ) -> Result<(), WireError> {
         for _ in 0..self.unsigned()? {
             let tag = self.unsigned()?;
             let length = self.unsigned()?;

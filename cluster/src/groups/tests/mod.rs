@@ -1,4 +1,5 @@
-//! Random histories of a group: members join, call, lose answers, repeat requests, leave and fall silent, while topics grow.
+//! Random histories of a group: members join, call, lose answers, repeat requests, leave and fall silent, while topics
+//! grow.
 
 mod owners;
 mod scenarios;
@@ -9,7 +10,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use proptest::prelude::*;
-use tidegate_types::{GroupId, LeaderEpoch, MemberId, NodeId, Offset, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName};
+use tidegate_types::{
+    GroupId, LeaderEpoch, MemberId, NodeId, Offset, PartitionIndex, Timestamp, TopicConfig, TopicId, TopicName,
+};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -197,7 +200,15 @@ impl Simulation {
                 client.presented = Some(state.presented);
                 let next = |partition: &super::OwnedPartition| {
                     let key = (partition.id, partition.partition);
-                    (key, client.held.get(&key).copied().or(partition.committed.map(|at| at.next_offset.get())).unwrap_or(0))
+                    (
+                        key,
+                        client
+                            .held
+                            .get(&key)
+                            .copied()
+                            .or(partition.committed.map(|at| at.next_offset.get()))
+                            .unwrap_or(0),
+                    )
                 };
                 client.held = state.owned.iter().map(next).collect();
             }
@@ -209,7 +220,13 @@ impl Simulation {
         let group = self.group.clone();
         let member = member(index);
         self.step(|coordinator, step| {
-            coordinator.call(step, (&group, &member), presented, (positions, &|_, _, at| at.next_offset), Duration::ZERO)
+            coordinator.call(
+                step,
+                (&group, &member),
+                presented,
+                (positions, &|_, _, at| at.next_offset),
+                Duration::ZERO,
+            )
         })
     }
 
@@ -219,7 +236,9 @@ impl Simulation {
                 let group = self.group.clone();
                 let member = member(index);
                 self.restart(index);
-                let answer = self.step(|coordinator, step| coordinator.join(step, (&group, &member), None, &subscription(index), &[]));
+                let answer = self.step(|coordinator, step| {
+                    coordinator.join(step, (&group, &member), None, &subscription(index), &[])
+                });
                 if !is_lost {
                     self.receive(index, answer);
                 }
@@ -229,7 +248,12 @@ impl Simulation {
                 let Some(presented) = client.presented else { return };
                 let position = |((topic, partition), next): (&(TopicId, PartitionIndex), &mut u64)| {
                     *next += 1;
-                    Position { topic: *topic, partition: *partition, next_offset: Offset::new(*next).unwrap(), leader_epoch: None }
+                    Position {
+                        topic: *topic,
+                        partition: *partition,
+                        next_offset: Offset::new(*next).unwrap(),
+                        leader_epoch: None,
+                    }
                 };
                 let positions: Vec<_> = client.held.iter_mut().map(position).collect();
                 client.sent.push((presented, positions.clone()));
@@ -240,7 +264,9 @@ impl Simulation {
                 }
             }
             Act::Late { member: index, age } => {
-                let Some((presented, positions)) = self.clients[index].sent.iter().rev().nth(age).cloned() else { return };
+                let Some((presented, positions)) = self.clients[index].sent.iter().rev().nth(age).cloned() else {
+                    return;
+                };
                 let group = self.coordinator.groups.get(&self.group);
                 let owned = group.and_then(|group| group.ownerships.get(&member(index))).cloned();
                 let is_current = owned.as_ref().is_some_and(|owned| owned.accepts(presented.epoch));
@@ -280,7 +306,8 @@ impl Simulation {
         let Some(group) = self.coordinator.groups.get(&self.group) else { return };
         let mut owners = BTreeMap::new();
         for (index, client) in self.clients.iter().enumerate() {
-            let ownership = group.ownerships.get(&member(index)).filter(|_| group.subscriptions.contains_key(&member(index)));
+            let ownership =
+                group.ownerships.get(&member(index)).filter(|_| group.subscriptions.contains_key(&member(index)));
             let (Some(presented), Some(ownership)) = (client.presented, ownership) else { continue };
             if !ownership.accepts(presented.epoch) {
                 continue;
@@ -317,7 +344,8 @@ impl Simulation {
         {
             return;
         }
-        let shares: Vec<usize> = self.clients.iter().filter(|client| client.presented.is_some()).map(|client| client.held.len()).collect();
+        let shares: Vec<usize> =
+            self.clients.iter().filter(|client| client.presented.is_some()).map(|client| client.held.len()).collect();
         assert_eq!(shares.iter().sum::<usize>(), self.partitions as usize, "{shares:?}");
         assert!(shares.iter().max().unwrap() - shares.iter().min().unwrap() <= 1, "{shares:?}");
     }

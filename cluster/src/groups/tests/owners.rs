@@ -33,17 +33,33 @@ fn join(user: &str, number: usize, index: usize) -> GroupCall {
 /// Commits a little less than 1 MiB.
 fn commit(user: &str, number: usize) -> GroupCall {
     let partition = TopicPartition { topic: TopicName::new("orders").unwrap(), partition: PartitionIndex::new(0) };
-    let commit = OffsetCommit { partition, next_offset: Offset::ZERO, leader_epoch: None, metadata: "m".repeat(1_046_000), expected: None };
-    GroupCall::Commit { group: group(number), member: None, commits: vec![(id(), commit)], caller: Principal::user(user) }
+    let commit = OffsetCommit {
+        partition,
+        next_offset: Offset::ZERO,
+        leader_epoch: None,
+        metadata: "m".repeat(1_046_000),
+        expected: None,
+    };
+    GroupCall::Commit {
+        group: group(number),
+        member: None,
+        commits: vec![(id(), commit)],
+        caller: Principal::user(user),
+    }
 }
 
-/// A user gets an eighth of a coordinator, and the caller of a node without accounts all of it. What exists goes on at the limit.
+/// A user gets an eighth of a coordinator, and the caller of a node without accounts all of it. What exists goes on at
+/// the limit.
 #[test]
 fn members_and_offsets_are_limited() {
     for (user, expected) in [("a", 32), ("", 256)] {
         let mut coordinator = Coordinator::default();
-        let mut fits =
-            |call| coordinator.answer(&mut step(), call).map_err(|error| assert!(matches!(error, Error::Overloaded { .. }))).is_ok();
+        let mut fits = |call| {
+            coordinator
+                .answer(&mut step(), call)
+                .map_err(|error| assert!(matches!(error, Error::Overloaded { .. })))
+                .is_ok()
+        };
         assert_eq!((0..300).filter(|number| fits(commit(user, *number))).count(), expected);
         let refused = (300..1_000).find(|number| !fits(join(user, *number, 0))).unwrap();
 

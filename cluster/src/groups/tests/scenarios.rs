@@ -55,8 +55,8 @@ impl Instances {
     }
 }
 
-/// A member that comes back with its instance id gets the partitions that it had, and nobody else's change. After its session timeout, the
-/// others get them. An active member is replaced only on request.
+/// A member that comes back with its instance id gets the partitions that it had, and nobody else's change. After its
+/// session timeout, the others get them. An active member is replaced only on request.
 #[test]
 fn instances_come_back() {
     let mut group = Instances(Simulation::new());
@@ -100,11 +100,18 @@ fn members_commit_their_partitions() {
     let mut simulation = Simulation::new();
     simulation.act(Act::Join { member: 0, is_lost: false });
     let presented = simulation.clients[0].presented.unwrap();
-    let commit = |simulation: &mut Simulation, by: Option<(MemberId, Presented)>, partition: u32, offset: u64, expected: Option<u64>| {
+    let commit = |simulation: &mut Simulation,
+                  by: Option<(MemberId, Presented)>,
+                  partition: u32,
+                  offset: u64,
+                  expected: Option<u64>| {
         let at = TopicPartition { topic: TopicName::new("orders").unwrap(), partition: PartitionIndex::new(partition) };
         let next_offset = Offset::new(offset).unwrap();
         let expected = expected.map(|offset| Offset::new(offset).unwrap());
-        let commits = [(id(), OffsetCommit { partition: at, next_offset, leader_epoch: None, metadata: String::new(), expected })];
+        let commits = [(
+            id(),
+            OffsetCommit { partition: at, next_offset, leader_epoch: None, metadata: String::new(), expected },
+        )];
         let group = simulation.group.clone();
         simulation.step(|coordinator, step| coordinator.commit_offsets(step, (&group, by.as_ref()), &commits))
     };
@@ -120,7 +127,8 @@ fn members_commit_their_partitions() {
     assert!(matches!(fenced, Err(CommitError::Member(MemberError::Fenced { .. }))));
 }
 
-/// A group is deleted when it had no members for the configured time. The time goes on over a failure of the coordinator.
+/// A group is deleted when it had no members for the configured time. The time goes on over a failure of the
+/// coordinator.
 #[test]
 fn unused_groups_expire() {
     const MINUTE: i64 = 60_000;

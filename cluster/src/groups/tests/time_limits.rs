@@ -21,13 +21,16 @@ impl Simulation {
             match event {
                 "join" => self.act(Act::Join { member: 0, is_lost: false }),
                 "call" => call = self.call(0, self.clients[0].presented.unwrap(), &[]).unwrap().call,
-                "records" => {
-                    self.step(|coordinator, step| coordinator.end_call(step, &group, &member(0), call, Silence::Processing).unwrap())
-                }
+                "records" => self.step(|coordinator, step| {
+                    coordinator.end_call(step, &group, &member(0), call, Silence::Processing).unwrap()
+                }),
                 "hold" => self.act(Act::Leave { member: 0, is_held: true }),
                 "move" => self.act(Act::Fail),
                 "old-version" => {
-                    let image = MetadataImage { cluster_version: version::EVIDENCE, ..MetadataImage::clone(&self.coordinator.image) };
+                    let image = MetadataImage {
+                        cluster_version: version::EVIDENCE,
+                        ..MetadataImage::clone(&self.coordinator.image)
+                    };
                     self.step(|coordinator, step| coordinator.refresh(Arc::new(image), step));
                 }
                 seconds => self.act(Act::Pass { seconds: seconds.parse().unwrap() }),
@@ -36,7 +39,8 @@ impl Simulation {
     }
 }
 
-/// A new coordinator waits 60 s for a member that may be processing records, and for any other only the session timeout of 45 s.
+/// A new coordinator waits 60 s for a member that may be processing records, and for any other only the session timeout
+/// of 45 s.
 #[test]
 fn a_new_coordinator_knows_the_time_limit() {
     for (events, limit) in [
@@ -71,7 +75,8 @@ fn a_poll_ends_only_for_its_member() {
         simulation.play(events);
 
         let group = simulation.group.clone();
-        let ended = simulation.step(|coordinator, step| coordinator.end_call(step, &group, &member(0), 1, Silence::Processing));
+        let ended =
+            simulation.step(|coordinator, step| coordinator.end_call(step, &group, &member(0), 1, Silence::Processing));
         assert!(ended.is_err(), "{events}");
     }
 }
@@ -90,15 +95,17 @@ fn steady_members_write_nothing() {
     }
 }
 
-/// Offsets expire five minutes after their topic was dropped, however old they are. Each letter is a minute in which the member joins
-/// anew, and either reads the topic (`r`) or does not (`-`).
+/// Offsets expire five minutes after their topic was dropped, however old they are. Each letter is a minute in which
+/// the member joins anew, and either reads the topic (`r`) or does not (`-`).
 #[test]
 fn offsets_of_a_dropped_topic_expire() {
-    for (minutes, are_kept) in [("rrrrrrrr", true), ("rrrrrrrr-----", true), ("r------", false), ("r----r-----", true)] {
+    for (minutes, are_kept) in [("rrrrrrrr", true), ("rrrrrrrr-----", true), ("r------", false), ("r----r-----", true)]
+    {
         let mut simulation = Simulation::new();
         let group = simulation.group.clone();
         let config = BTreeMap::from([("offsets.retention.minutes".to_owned(), "5".to_owned())]);
-        let image = Arc::new(MetadataImage { config: Some(config), ..MetadataImage::clone(&image(simulation.partitions)) });
+        let image =
+            Arc::new(MetadataImage { config: Some(config), ..MetadataImage::clone(&image(simulation.partitions)) });
 
         for (minute, letter) in (0..).zip(minutes.chars()) {
             let topics = if letter == 'r' { subscription(0).topics } else { BTreeSet::new() };
@@ -107,7 +114,9 @@ fn offsets_of_a_dropped_topic_expire() {
             simulation.step(|coordinator, step| {
                 step.wall = Timestamp::from_millis(minute * 60_000);
                 coordinator.refresh(Arc::clone(&image), step);
-                coordinator.join(step, (&group, &member(0)), None, &Subscription { topics, ..subscription(0) }, &[]).unwrap();
+                coordinator
+                    .join(step, (&group, &member(0)), None, &Subscription { topics, ..subscription(0) }, &[])
+                    .unwrap();
                 coordinator.expire(step);
             });
         }

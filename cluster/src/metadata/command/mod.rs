@@ -1,7 +1,8 @@
 //! The commands that change the metadata, and their results. Each entry of the metadata log has one command.
 //!
-//! The proposer chooses ids, times and random values and puts them into the command, so that all nodes that apply it have the same state.
-//! Commands are stored and sent as a version byte and JSON. Variants and fields are never renamed and never get another meaning.
+//! The proposer chooses ids, times and random values and puts them into the command, so that all nodes that apply it
+//! have the same state. Commands are stored and sent as a version byte and JSON. Variants and fields are never renamed
+//! and never get another meaning.
 
 mod result;
 
@@ -34,8 +35,8 @@ pub enum Command {
         #[serde(default = "version::first", skip_serializing_if = "version::is_first")]
         version: u8,
     },
-    /// Registers a node. Each start of the node does this. The index of the entry is the node's broker epoch. From cluster version 2 on,
-    /// a node with a `process` is fenced until [`Command::UnfenceNode`].
+    /// Registers a node. Each start of the node does this. The index of the entry is the node's broker epoch. From
+    /// cluster version 2 on, a node with a `process` is fenced until [`Command::UnfenceNode`].
     RegisterNode {
         /// The id of the node.
         node_id: NodeId,
@@ -53,8 +54,8 @@ pub enum Command {
         #[serde(default, skip_serializing_if = "Option::is_none")]
         process: Option<NodeProcess>,
     },
-    /// Begins a new leader epoch in all partitions that a node leads. In cluster version 1 each start of the node does this, because its
-    /// logs may have become shorter: an offset names one record only together with an epoch.
+    /// Begins a new leader epoch in all partitions that a node leads. In cluster version 1 each start of the node does
+    /// this, because its logs may have become shorter: an offset names one record only together with an epoch.
     RaiseLeaderEpochs {
         /// The node.
         leader: NodeId,
@@ -73,8 +74,8 @@ pub enum Command {
         assignments: Vec<Vec<NodeId>>,
         /// The number of replicas that each partition should have.
         replication_factor: u16,
-        /// The topic's own configs. The proposer has checked them. Other nodes do not check them again, because versions may accept
-        /// different values.
+        /// The topic's own configs. The proposer has checked them. Other nodes do not check them again, because
+        /// versions may accept different values.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         overrides: BTreeMap<String, String>,
         /// The topic's id in a backup. With it, the topic begins as after [`HistoryChange::BeginRestore`].
@@ -110,8 +111,8 @@ pub enum Command {
         /// The change.
         change: HistoryChange,
     },
-    /// Raises the epoch of each partition without a leader to the age of its topic in seconds. The only node of a cluster does this at
-    /// each start. So an older copy of its data directory uses no epoch a second time.
+    /// Raises the epoch of each partition without a leader to the age of its topic in seconds. The only node of a
+    /// cluster does this at each start. So an older copy of its data directory uses no epoch a second time.
     AgeLeaderEpochs {
         /// The time of the start.
         now: Timestamp,
@@ -154,7 +155,8 @@ pub enum Command {
     },
     /// Stores the first configs of a cluster.
     SeedClusterConfig {
-        /// The configs, by the names of [`cluster_config`](tidegate_types::cluster_config). The proposer has checked them.
+        /// The configs, by the names of [`cluster_config`](tidegate_types::cluster_config). The proposer has checked
+        /// them.
         #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
         config: BTreeMap<String, String>,
     },
@@ -189,7 +191,8 @@ pub enum Command {
     FenceNode {
         /// The node.
         node_id: NodeId,
-        /// The [`since`](super::node::Node::since) that the controller has seen. A delayed command does not fence a later process.
+        /// The [`since`](super::node::Node::since) that the controller has seen. A delayed command does not fence a
+        /// later process.
         since: u64,
     },
     /// Begins the controlled shutdown of a node: other replicas take over its partitions.
@@ -211,7 +214,8 @@ pub enum Command {
         /// The node.
         node_id: NodeId,
     },
-    /// Changes the in-sync replicas of partitions, on behalf of their leaders. Changes with an old partition epoch are skipped.
+    /// Changes the in-sync replicas of partitions, on behalf of their leaders. Changes with an old partition epoch are
+    /// skipped.
     AlterInSync {
         /// The changes.
         changes: Vec<InSyncChange>,
@@ -267,15 +271,16 @@ pub enum Command {
         /// The logs.
         logs: Vec<LogReport>,
     },
-    /// Gives up the damaged replicas of a node, so that it can copy them anew. Each partition begins a new epoch, unless it has another
-    /// one by now or no other replica is in sync.
+    /// Gives up the damaged replicas of a node, so that it can copy them anew. Each partition begins a new epoch,
+    /// unless it has another one by now or no other replica is in sync.
     DiscardReplicas {
         /// The node.
         node_id: NodeId,
         /// The partitions, each with its leader epoch.
         partitions: Vec<(PartitionId, LeaderEpoch)>,
     },
-    /// Elects the leaders of partitions again, uncleanly: their followers may remove acknowledged records that the leader lacks.
+    /// Elects the leaders of partitions again, uncleanly: their followers may remove acknowledged records that the
+    /// leader lacks.
     AcceptLoss {
         /// The partitions, each with the epoch of its leader.
         partitions: Vec<(PartitionId, LeaderEpoch)>,
@@ -288,7 +293,8 @@ pub enum Command {
 }
 
 impl Command {
-    /// The lowest cluster version in which the command may be written to the log. Programs of lower versions cannot read it.
+    /// The lowest cluster version in which the command may be written to the log. Programs of lower versions cannot
+    /// read it.
     pub fn cluster_version(&self) -> u8 {
         match self {
             Self::CreateTopic { saved_id: Some(_), .. } | Self::CreateTopic { owner: Some(_), .. } => OWNERS,
@@ -320,7 +326,10 @@ impl Command {
             Self::Accounts(change) if matches!(**change, AccountChange::Import(_)) => OWNERS,
             Self::Accounts(_) => ACCOUNTS,
             Self::AuditedAccounts { .. } | Self::AuditWritten { .. } => OWNERS,
-            Self::ReportLogs { .. } | Self::DiscardReplicas { .. } | Self::AcceptLoss { .. } | Self::RecoverFrom { .. } => EVIDENCE,
+            Self::ReportLogs { .. }
+            | Self::DiscardReplicas { .. }
+            | Self::AcceptLoss { .. }
+            | Self::RecoverFrom { .. } => EVIDENCE,
         }
     }
 }
@@ -342,8 +351,8 @@ pub struct InSyncChange {
     /// Followers that lag.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub leaving: Vec<NodeId>,
-    /// Followers that have caught up, each with the [`since`](super::node::Node::since) under which it has reported its log. A follower
-    /// that was fenced meanwhile does not join.
+    /// Followers that have caught up, each with the [`since`](super::node::Node::since) under which it has reported its
+    /// log. A follower that was fenced meanwhile does not join.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub joining: Vec<(NodeId, u64)>,
     /// Confirms the in-sync replicas: all have the log with which the leader began. Only cluster version 5 has this.

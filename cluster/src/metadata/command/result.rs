@@ -100,7 +100,9 @@ pub enum CommandRejection {
     #[error("there is no such reassignment")]
     ReassignmentNotFound,
     /// Only new replicas of a partition have all its records.
-    #[error("only the new replicas of {topic}-{partition} have all its records; start one of its former replicas first")]
+    #[error(
+        "only the new replicas of {topic}-{partition} have all its records; start one of its former replicas first"
+    )]
     CancelLosesRecords {
         /// The topic.
         topic: TopicName,

@@ -8,7 +8,11 @@ pub(crate) fn one_of_each() -> Vec<(Command, &'static str)> {
     let text = |name: &str, value: &str| (name.to_owned(), value.to_owned());
     vec![
         (
-            Command::InitCluster { cluster_id: ClusterId::new(Uuid::from_u128(1)), secret: ClusterSecret::new([7; 32]), version: 1 },
+            Command::InitCluster {
+                cluster_id: ClusterId::new(Uuid::from_u128(1)),
+                secret: ClusterSecret::new([7; 32]),
+                version: 1,
+            },
             r#"{"init_cluster":{"cluster_id":"00000000-0000-0000-0000-000000000001","secret":[7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7,7]}}"#,
         ),
         (
@@ -88,12 +92,16 @@ const OF_VERSION_2: [&str; 14] = [
     r#"{"cancel_reassignment":{"id":12}}"#,
 ];
 
-/// The stored form of the commands of cluster version 2 does not change, and only the first three may be written before it.
+/// The stored form of the commands of cluster version 2 does not change, and only the first three may be written before
+/// it.
 #[test]
 fn commands_of_version_2_keep_their_bytes() {
     for (place, json) in OF_VERSION_2.into_iter().enumerate() {
         let command: Command = serde_json::from_str(json).unwrap();
-        assert_eq!((serde_json::to_string(&command).unwrap().as_str(), command.cluster_version()), (json, if place < 3 { 1 } else { 2 }));
+        assert_eq!(
+            (serde_json::to_string(&command).unwrap().as_str(), command.cluster_version()),
+            (json, if place < 3 { 1 } else { 2 })
+        );
     }
 }
 
@@ -107,8 +115,8 @@ fn commands_keep_their_bytes() {
     }
 }
 
-/// Unknown fields of a newer version are ignored. An unknown command is an error, because skipping it would make the states of the
-/// nodes differ.
+/// Unknown fields of a newer version are ignored. An unknown command is an error, because skipping it would make the
+/// states of the nodes differ.
 #[test]
 fn newer_fields_are_ignored_and_newer_commands_are_not() {
     let newer = b"\x01{\"delete_topic\":{\"id\":\"00000000-0000-0000-0000-000000000002\",\"reason\":\"old\"}}";
@@ -125,12 +133,18 @@ fn outcomes_keep_their_bytes() {
         (CommandResult::Refused(CommandRejection::ClusterExists), r#"{"refused":"cluster_exists"}"#),
         (CommandResult::Refused(CommandRejection::TopicExists), r#"{"refused":"topic_exists"}"#),
         (CommandResult::Refused(CommandRejection::TopicNotFound), r#"{"refused":"topic_not_found"}"#),
-        (CommandResult::Refused(CommandRejection::PartitionsChanged { actual: 3 }), r#"{"refused":{"partitions_changed":{"actual":3}}}"#),
+        (
+            CommandResult::Refused(CommandRejection::PartitionsChanged { actual: 3 }),
+            r#"{"refused":{"partitions_changed":{"actual":3}}}"#,
+        ),
         (
             CommandResult::Refused(CommandRejection::UnknownNode { node_id: NodeId::new(4) }),
             r#"{"refused":{"unknown_node":{"node_id":4}}}"#,
         ),
-        (CommandResult::Refused(CommandRejection::ProducerIdsClaimed { next: 7 }), r#"{"refused":{"producer_ids_claimed":{"next":7}}}"#),
+        (
+            CommandResult::Refused(CommandRejection::ProducerIdsClaimed { next: 7 }),
+            r#"{"refused":{"producer_ids_claimed":{"next":7}}}"#,
+        ),
         (CommandResult::Refused(CommandRejection::ProducerChanged), r#"{"refused":"producer_changed"}"#),
         (CommandResult::Refused(CommandRejection::TooManyProducers), r#"{"refused":"too_many_producers"}"#),
         (CommandResult::Refused(CommandRejection::BadAssignment), r#"{"refused":"bad_assignment"}"#),

@@ -32,8 +32,8 @@ pub(super) struct Contacts {
     /// For each member, when this leader has sent the last call that the member has accepted.
     accepted: Mutex<BTreeMap<u64, Instant>>,
     writes: Mutex<Writes>,
-    /// Set while this node is a leader that no majority answers. It then sends nothing, so that the others elect a new leader also if
-    /// its messages still reach them.
+    /// Set while this node is a leader that no majority answers. It then sends nothing, so that the others elect a new
+    /// leader also if its messages still reach them.
     is_muted: AtomicBool,
     /// Set when a leader has other entries than those that this node has applied.
     is_forked: AtomicBool,
@@ -74,7 +74,12 @@ impl Contacts {
 
     /// The members that have accepted a call of the last `time`.
     pub(super) fn accepting(&self, time: Duration) -> BTreeSet<u64> {
-        self.accepted.lock().iter().filter(|(_, sent_at)| sent_at.elapsed() <= time).map(|(member, _)| *member).collect()
+        self.accepted
+            .lock()
+            .iter()
+            .filter(|(_, sent_at)| sent_at.elapsed() <= time)
+            .map(|(member, _)| *member)
+            .collect()
     }
 
     pub(super) fn writes(&self) -> Writes {

@@ -1,17 +1,19 @@
 //! The timers of the quorum: heartbeats, elections, and the demotion of a leader without a majority.
 //!
-//! They replace the timers of openraft 0.9.25, which has no pre-vote, draws its election timeout only once, and keeps a leader that no
-//! majority answers. Safety does not depend on them: openraft still counts the votes.
+//! They replace the timers of openraft 0.9.25, which has no pre-vote, draws its election timeout only once, and keeps a
+//! leader that no majority answers. Safety does not depend on them: openraft still counts the votes.
 //!
 //! ```text
 //!   voter    no message of the leader ──> pre-vote ── a majority agrees ──> votes are stored ──> election
 //!   leader   no answer of a majority ──> no controller, sends no entries ── a majority answers again ──> sends entries
 //! ```
 //!
-//! A voter that is cut off gets no majority in its pre-vote. Its term stays, so its return does not end the term of the leader.
+//! A voter that is cut off gets no majority in its pre-vote. Its term stays, so its return does not end the term of the
+//! leader.
 //!
-//! A voter that has restarted may be an older copy of itself. So an election that needs its vote first hears all voters, and waits some
-//! seconds for those that are still starting. If the copy is known to be old, it waits for them without a limit.
+//! A voter that has restarted may be an older copy of itself. So an election that needs its vote first hears all
+//! voters, and waits some seconds for those that are still starting. If the copy is known to be old, it waits for them
+//! without a limit.
 //!
 //! No timer waits for a disk. While the disks delay a leader's heartbeats or their answers, it sends pulses.
 
@@ -96,7 +98,8 @@ impl Elections {
         }
     }
 
-    /// Keeps this leader silent for long enough that the other voters elect one of them. If they do not, it leads again.
+    /// Keeps this leader silent for long enough that the other voters elect one of them. If they do not, it leads
+    /// again.
     pub(super) fn step_aside(&self) {
         self.aside_until.send_replace(Instant::now() + 3 * self.timings.election);
     }
@@ -115,8 +118,13 @@ impl Elections {
 
     async fn keep_time(&self) {
         let now = Instant::now();
-        let mut timers =
-            Timers { next_heartbeat: now, waits_since: now, draw: draw(), attempts: 0, trial_until: now + self.timings.demotion() };
+        let mut timers = Timers {
+            next_heartbeat: now,
+            waits_since: now,
+            draw: draw(),
+            attempts: 0,
+            trial_until: now + self.timings.demotion(),
+        };
         let mut all_changes = self.raft.metrics();
         let mut role_changes = self.raft.server_metrics();
         loop {
@@ -127,7 +135,9 @@ impl Elections {
                     Some(vote) => self.step_down(vote, &metrics).await,
                     None => Some(self.lead(&metrics, &mut timers).await),
                 },
-                ServerState::Follower | ServerState::Candidate | ServerState::Learner => self.follow(&metrics, &mut timers).await,
+                ServerState::Follower | ServerState::Candidate | ServerState::Learner => {
+                    self.follow(&metrics, &mut timers).await
+                }
                 ServerState::Shutdown => None,
             };
             let Some(wake_at) = wake_at.filter(|_| metrics.running_state.is_ok()) else { return self.finish().await };
@@ -219,12 +229,16 @@ impl Elections {
 
         // A node that has replaced another finds the other as a voter in old entries.
         let store_id = self.network.me.store_id;
-        let is_me = |id: u64| id == metrics.id && membership.get_node(&id).is_some_and(|member| member.store_id == store_id);
-        let Some(rank) = membership.voter_ids().filter(|id| Some(*id) != leader).position(is_me) else { return Some(next_look) };
+        let is_me =
+            |id: u64| id == metrics.id && membership.get_node(&id).is_some_and(|member| member.store_id == store_id);
+        let Some(rank) = membership.voter_ids().filter(|id| Some(*id) != leader).position(is_me) else {
+            return Some(next_look);
+        };
 
         let slack = self.timings.slack(contacts.writes().last, timers.attempts);
         let may_be_electing = leader.is_none() || timers.attempts > 0;
-        let wait = self.timings.election_after(rank, timers.draw) + if may_be_electing { slack } else { Duration::ZERO };
+        let wait =
+            self.timings.election_after(rank, timers.draw) + if may_be_electing { slack } else { Duration::ZERO };
         let due = heard.at.max(timers.waits_since) + wait;
         if now < due {
             return Some(due.min(next_look));
@@ -241,7 +255,8 @@ impl Elections {
     /// Holds the pre-vote.
     async fn may_campaign(&self, membership: &Membership<u64, Member>) -> bool {
         let me = self.network.me;
-        let mut replies = self.call_voters(membership, async |voter| Some(self.weigh(voter.to, self.pre_vote(&voter).await?)));
+        let mut replies =
+            self.call_voters(membership, async |voter| Some(self.weigh(voter.to, self.pre_vote(&voter).await?)));
         let mut votes = PreVotes::default();
         loop {
             // The own stamp is read after each reply, which may know a later one than this node had before the call.
@@ -267,14 +282,21 @@ impl Elections {
     }
 
     fn restarted_ms(&self) -> Option<u64> {
-        (!self.has_known_leader.load(Ordering::Relaxed)).then(|| u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX))
+        (!self.has_known_leader.load(Ordering::Relaxed))
+            .then(|| u64::try_from(self.started_at.elapsed().as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// Calls an election, unless this node has heard of another leader or candidate since `heard`. Returns whether it has.
+    /// Calls an election, unless this node has heard of another leader or candidate since `heard`. Returns whether it
+    /// has.
     ///
-    /// openraft waits only briefly for a vote, and a slow disk takes longer to store one. So the voters are first asked without openraft.
-    /// They then grant its request for the same vote without a write.
-    async fn campaign(&self, membership: &Membership<u64, Member>, heard: Heard, slack: Duration) -> Result<bool, Fatal<u64>> {
+    /// openraft waits only briefly for a vote, and a slow disk takes longer to store one. So the voters are first asked
+    /// without openraft. They then grant its request for the same vote without a write.
+    async fn campaign(
+        &self,
+        membership: &Membership<u64, Member>,
+        heard: Heard,
+        slack: Duration,
+    ) -> Result<bool, Fatal<u64>> {
         let contacts = &self.network.contacts;
         let state = self.raft.with_raft_state(|state| state.vote_ref().leader_id.term);
         // A node that waits for its own disk leaves the election to another one.
@@ -286,7 +308,10 @@ impl Elections {
         let vote = Vote::new(term? + 1, self.network.me.node_id.get());
         let last = self.last_entry();
         // Also after a refusal the election follows: it is how openraft learns of a later term.
-        self.ask_voters(membership, async |voter| network::ask_for_vote(&voter, vote, last, self.timings.vote_call + slack).await).await;
+        self.ask_voters(membership, async |voter| {
+            network::ask_for_vote(&voter, vote, last, self.timings.vote_call + slack).await
+        })
+        .await;
         if contacts.heard() != heard {
             return Ok(false);
         }
@@ -307,11 +332,20 @@ impl Elections {
         call: impl Fn(PeerClient) -> F,
     ) -> FuturesUnordered<impl Future<Output = (u64, F::Output)>> {
         let others = membership.voter_ids().filter(|id| *id != self.network.me.node_id.get());
-        others.filter_map(|id| Some(call(self.network.client(id, membership.get_node(&id)?)).map(move |result| (id, result)))).collect()
+        others
+            .filter_map(|id| {
+                Some(call(self.network.client(id, membership.get_node(&id)?)).map(move |result| (id, result)))
+            })
+            .collect()
     }
 
-    /// Asks all other voters. Returns as soon as those that agree, and this node, are a majority. Returns false if they are none.
-    async fn ask_voters<F: Future<Output = bool>>(&self, membership: &Membership<u64, Member>, agrees: impl Fn(PeerClient) -> F) -> bool {
+    /// Asks all other voters. Returns as soon as those that agree, and this node, are a majority. Returns false if they
+    /// are none.
+    async fn ask_voters<F: Future<Output = bool>>(
+        &self,
+        membership: &Membership<u64, Member>,
+        agrees: impl Fn(PeerClient) -> F,
+    ) -> bool {
         let mut replies = self.call_voters(membership, agrees);
         let mut agreeing = BTreeSet::from([self.network.me.node_id.get()]);
         while !is_majority(membership, &agreeing) {
@@ -329,7 +363,14 @@ impl Elections {
     fn weigh(&self, voter: NodeIdentity, reply: PreVoteReply) -> PreVote {
         // A node goes online only after it has applied its registration.
         let has_gone_online = |node: &&Node| node.since > node.broker_epoch && node.state == NodeState::Online;
-        let registered_at = self.published.borrow().image.nodes.get(&voter.node_id).filter(has_gone_online).map(|node| node.broker_epoch);
+        let registered_at = self
+            .published
+            .borrow()
+            .image
+            .nodes
+            .get(&voter.node_id)
+            .filter(has_gone_online)
+            .map(|node| node.broker_epoch);
 
         let last = reply.last.map(LogId::from);
         PreVote {
@@ -375,7 +416,8 @@ impl Elections {
         metrics::gauge!("tidegate_raft_term").set(metrics.current_term as f64);
         metrics::gauge!("tidegate_raft_is_leader").set(u8::from(metrics.state == ServerState::Leader));
         metrics::gauge!("tidegate_raft_applied_index").set(applied as f64);
-        metrics::gauge!("tidegate_raft_apply_lag").set(metrics.last_log_index.unwrap_or(0).saturating_sub(applied) as f64);
+        metrics::gauge!("tidegate_raft_apply_lag")
+            .set(metrics.last_log_index.unwrap_or(0).saturating_sub(applied) as f64);
         metrics::gauge!("tidegate_cluster_active_controller").set(u8::from(leader == Some(self.network.me.node_id)));
     }
 }

@@ -1,6 +1,7 @@
 //! openraft's log, stored with `storage::kv`.
 //!
-//! A write that Raft relies on is on the disk when its call returns. The blocking calls run on tokio's blocking threads.
+//! A write that Raft relies on is on the disk when its call returns. The blocking calls run on tokio's blocking
+//! threads.
 
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
@@ -8,7 +9,8 @@ use std::sync::Arc;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
 use openraft::{
-    AnyError, Entry, ErrorSubject, ErrorVerb, LogId, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote,
+    AnyError, Entry, ErrorSubject, ErrorVerb, LogId, LogState, OptionalSend, RaftLogReader, StorageError,
+    StorageIOError, Vote,
 };
 use tidegate_storage::kv::{KvStore, LogRecord};
 
@@ -16,7 +18,8 @@ use super::contacts::Contacts;
 use super::raft::{EntryRecord, LogIdRecord, TypeConfig, VoteRecord};
 use crate::metadata::codec::{self, CodecError};
 
-/// The maximum size of one read for replication, in bytes. openraft asks for up to 300 entries, and each may create a large topic.
+/// The maximum size of one read for replication, in bytes. openraft asks for up to 300 entries, and each may create a
+/// large topic.
 const READ_BYTES_MAX: usize = 1 << 20;
 
 /// An error of the storage. It stops openraft until the node restarts.
@@ -37,7 +40,10 @@ impl Failure {
 }
 
 /// Runs a blocking call on a blocking thread.
-pub(super) async fn blocking<T, E>(kv: &Arc<KvStore>, work: impl FnOnce(&KvStore) -> Result<T, E> + Send + 'static) -> Result<T, Failure>
+pub(super) async fn blocking<T, E>(
+    kv: &Arc<KvStore>,
+    work: impl FnOnce(&KvStore) -> Result<T, E> + Send + 'static,
+) -> Result<T, Failure>
 where
     T: Send + 'static,
     E: Send + 'static,
@@ -95,7 +101,11 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, end, usize::MAX).await
     }
 
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
+    async fn limited_get_log_entries(
+        &mut self,
+        start: u64,
+        end: u64,
+    ) -> Result<Vec<Entry<TypeConfig>>, StorageError<u64>> {
         self.read(start, end, READ_BYTES_MAX).await
     }
 }
@@ -125,8 +135,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         saved.map_err(|failure| failure.on(ErrorSubject::Vote, ErrorVerb::Write))
     }
 
-    /// A former leader does not continue its term, because its store may be an older copy. It would then write other entries under ids
-    /// that its followers already have.
+    /// A former leader does not continue its term, because its store may be an older copy. It would then write other
+    /// entries under ids that its followers already have.
     async fn read_vote(&mut self) -> Result<Option<Vote<u64>>, StorageError<u64>> {
         let vote = blocking(&self.kv, |kv| -> Result<_, Failure> {
             let Some(vote) = kv.vote()? else {

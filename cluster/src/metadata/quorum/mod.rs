@@ -31,12 +31,12 @@ pub use self::status::{QuorumError, QuorumMember, QuorumMembership, QuorumMetric
 
 /// The cluster's metadata: replicated, and changed by commands.
 pub trait MetadataQuorum: Send + Sync + fmt::Debug {
-    /// Carries out a command, on whichever node leads the quorum. Returns its result once [`MetadataQuorum::watch`] shows it on
-    /// this node. Dropping the future does not cancel the command.
+    /// Carries out a command, on whichever node leads the quorum. Returns its result once [`MetadataQuorum::watch`]
+    /// shows it on this node. Dropping the future does not cancel the command.
     fn propose(&self, command: Command) -> BoxFuture<'_, Result<CommandResult, QuorumError>>;
 
-    /// Waits until this node shows all changes that were answered before the call. Returns the index of the last one. It writes nothing.
-    /// Before cluster version 5, it may fail on other nodes than the leader.
+    /// Waits until this node shows all changes that were answered before the call. Returns the index of the last one.
+    /// It writes nothing. Before cluster version 5, it may fail on other nodes than the leader.
     fn barrier(&self) -> BoxFuture<'_, Result<u64, QuorumError>>;
 
     /// The metadata on this node, now and after each change.

@@ -65,11 +65,14 @@ impl PreVotes {
         self.select(|vote| vote.agrees && vote.restarted_ms.is_none() && !self.is_old(vote))
     }
 
-    /// The voters whose agreement counts when all were asked. A voter that has restarted waits for missing ones until `grace` has passed.
+    /// The voters whose agreement counts when all were asked. A voter that has restarted waits for missing ones until
+    /// `grace` has passed.
     pub(super) fn after_all_replies(&self, grace: Duration) -> BTreeSet<u64> {
         let is_any_ahead = self.0.values().flatten().any(|vote| vote.is_ahead);
         let is_any_missing = self.0.values().any(Option::is_none);
-        let has_waited = |vote: &PreVote| !self.is_old(vote) && vote.restarted_ms.is_some_and(|ms| Duration::from_millis(ms) >= grace);
+        let has_waited = |vote: &PreVote| {
+            !self.is_old(vote) && vote.restarted_ms.is_some_and(|ms| Duration::from_millis(ms) >= grace)
+        };
 
         let mut voters = self.trusted();
         voters.extend(self.select(|vote| vote.agrees && !is_any_ahead && (!is_any_missing || has_waited(vote))));
@@ -79,11 +82,16 @@ impl PreVotes {
     /// Names the older copies and the missing voters, if there are both.
     pub(super) fn why_waiting(&self) -> Option<String> {
         let old: BTreeSet<_> = self.select(|vote| self.is_old(vote)).into_iter().map(NodeId::new).collect();
-        let missing: BTreeSet<_> = self.0.iter().filter(|(_, vote)| vote.is_none()).map(|(voter, _)| NodeId::new(*voter)).collect();
+        let missing: BTreeSet<_> =
+            self.0.iter().filter(|(_, vote)| vote.is_none()).map(|(voter, _)| NodeId::new(*voter)).collect();
         if old.is_empty() || missing.is_empty() {
             return None;
         }
-        Some(format!("the metadata store of {} is an older copy, so the election waits for {}", name_nodes(&old), name_nodes(&missing)))
+        Some(format!(
+            "the metadata store of {} is an older copy, so the election waits for {}",
+            name_nodes(&old),
+            name_nodes(&missing)
+        ))
     }
 
     /// Whether the store of a voter may have forgotten entries that it has acknowledged.
@@ -111,7 +119,10 @@ mod tests {
 
     /// `counts` has the stamps that the voter knows for the stores 1 and 2.
     fn agreement(voter: u128, counts: [u64; 2]) -> PreVote {
-        let stamps = (1..).zip(counts).map(|(store, count)| (Uuid::from_u128(store), Stamp { broker_epoch: 7, count })).collect();
+        let stamps = (1..)
+            .zip(counts)
+            .map(|(store, count)| (Uuid::from_u128(store), Stamp { broker_epoch: 7, count }))
+            .collect();
         PreVote { agrees: true, store_id: Uuid::from_u128(voter), stamps, ..PreVote::default() }
     }
 

@@ -1,4 +1,5 @@
-//! Pulses keep a leader in office while the disks delay its heartbeats or their answers. A member answers them from memory.
+//! Pulses keep a leader in office while the disks delay its heartbeats or their answers. A member answers them from
+//! memory.
 
 use std::collections::BTreeSet;
 

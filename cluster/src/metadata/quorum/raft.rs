@@ -5,7 +5,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Cursor;
 
-use openraft::{CommittedLeaderId, Entry, EntryPayload, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote};
+use openraft::{
+    CommittedLeaderId, Entry, EntryPayload, LeaderId, LogId, Membership, SnapshotMeta, StoredMembership, Vote,
+};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -196,8 +198,9 @@ mod tests {
     }
 
     fn membership() -> Membership<u64, Member> {
-        let member =
-            |n: u64, address: Option<&str>| (n, Member { peer_address: address.map(str::to_owned), store_id: Uuid::from_u128(n.into()) });
+        let member = |n: u64, address: Option<&str>| {
+            (n, Member { peer_address: address.map(str::to_owned), store_id: Uuid::from_u128(n.into()) })
+        };
         Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([member(1, None), member(2, Some("h:1"))]))
     }
 
@@ -233,14 +236,24 @@ mod tests {
                 &format!(r#"{{{id},"payload":{{"command":{json}}}}}"#),
             );
         }
-        let progress = StoredRaftState { last_applied: Some(log_id(9)), membership: StoredMembership::new(Some(log_id(4)), membership()) };
+        let progress = StoredRaftState {
+            last_applied: Some(log_id(9)),
+            membership: StoredMembership::new(Some(log_id(4)), membership()),
+        };
         let applied = format!(
             r#"{{"last_applied":{{"term":2,"leader":1,"index":9}},"membership_id":{{"term":2,"leader":1,"index":4}},"membership":{MEMBERSHIP}}}"#
         );
         check(&progress, |progress| AppliedRecord::from(progress), &applied);
-        check(&StoredRaftState::default(), |progress| AppliedRecord::from(progress), r#"{"membership":{"voters":[],"nodes":{}}}"#);
-        let meta =
-            SnapshotMeta { last_log_id: progress.last_applied, last_membership: progress.membership, snapshot_id: "2-1-9".to_owned() };
+        check(
+            &StoredRaftState::default(),
+            |progress| AppliedRecord::from(progress),
+            r#"{"membership":{"voters":[],"nodes":{}}}"#,
+        );
+        let meta = SnapshotMeta {
+            last_log_id: progress.last_applied,
+            last_membership: progress.membership,
+            snapshot_id: "2-1-9".to_owned(),
+        };
         check(&meta, |meta| SnapshotRecord::from(meta), &format!(r#"{{"id":"2-1-9","applied":{applied}}}"#));
     }
 }

@@ -13,7 +13,8 @@ use crate::metadata::image::ClusterSecret;
 pub struct RaftTimeouts {
     /// The interval between two heartbeats of the leader.
     pub heartbeat: Duration,
-    /// The voter with the lowest id calls an election if it has heard nothing from the leader for this time. The others wait longer.
+    /// The voter with the lowest id calls an election if it has heard nothing from the leader for this time. The others
+    /// wait longer.
     pub election: Duration,
     /// For the answer to a request for a vote, including the connection.
     pub vote_call: Duration,
@@ -44,18 +45,20 @@ impl RaftTimeouts {
         }
     }
 
-    /// The time after the last message of the leader in which a voter refuses to vote. It ends before the first voter calls an election.
+    /// The time after the last message of the leader in which a voter refuses to vote. It ends before the first voter
+    /// calls an election.
     pub(super) fn lease(&self) -> Duration {
         self.election - self.heartbeat / 2
     }
 
-    /// How long a voter that has restarted waits for voters that do not answer, before it takes part in an election without them.
+    /// How long a voter that has restarted waits for voters that do not answer, before it takes part in an election
+    /// without them.
     pub(super) fn start_grace(&self) -> Duration {
         self.election * 8
     }
 
-    /// The time without a message of the leader after which a voter calls an election. `rank` counts the other voters with lower ids,
-    /// without the leader. `draw` is random. The ranges of two ranks do not overlap.
+    /// The time without a message of the leader after which a voter calls an election. `rank` counts the other voters
+    /// with lower ids, without the leader. `draw` is random. The ranges of two ranks do not overlap.
     pub(super) fn election_after(&self, rank: usize, draw: u8) -> Duration {
         let rank = u32::try_from(rank).unwrap_or(u32::MAX);
         self.election + 2 * self.heartbeat * rank + self.heartbeat * 3 / 2 * u32::from(draw) / u32::from(u8::MAX)
@@ -66,14 +69,15 @@ impl RaftTimeouts {
         2 * self.lease()
     }
 
-    /// The time that an election may take besides the network: each of its steps waits for a disk, which this node knows by its
-    /// `last_write`. It grows with the number of `attempts` that have elected nobody.
+    /// The time that an election may take besides the network: each of its steps waits for a disk, which this node
+    /// knows by its `last_write`. It grows with the number of `attempts` that have elected nobody.
     pub(super) fn slack(&self, last_write: Duration, attempts: u32) -> Duration {
         let backoff = self.election * ((1 << attempts.clamp(1, 4)) / 2 - 1);
         (4 * last_write + backoff).min(32 * self.election)
     }
 
-    /// The duration of one write after which the disk of a leader counts as stalled. The leader then lets the others elect one of them.
+    /// The duration of one write after which the disk of a leader counts as stalled. The leader then lets the others
+    /// elect one of them.
     pub(super) fn stall(&self, last_write: Duration) -> Duration {
         8 * self.election + self.slack(last_write, 0)
     }
@@ -81,10 +85,14 @@ impl RaftTimeouts {
     pub(super) fn validate(&self) -> Result<(), QuorumError> {
         // If a candidate began a new term before its request to a dead voter has failed, no candidate could ever win.
         if self.election < 2 * self.vote_call {
-            return Err(QuorumError::Start("the election timeout must be at least twice the timeout of a vote".to_owned()));
+            return Err(QuorumError::Start(
+                "the election timeout must be at least twice the timeout of a vote".to_owned(),
+            ));
         }
         if self.election < 4 * self.heartbeat {
-            return Err(QuorumError::Start("the election timeout must be at least four heartbeat intervals".to_owned()));
+            return Err(QuorumError::Start(
+                "the election timeout must be at least four heartbeat intervals".to_owned(),
+            ));
         }
         Ok(())
     }
@@ -140,8 +148,9 @@ impl RaftConfig {
         let heartbeat = self.timings.heartbeat;
         let config = Config {
             cluster_name: "tidegate".to_owned(),
-            // The module `elections` sends heartbeats and calls elections. openraft 0.9.25 still uses these three values: the first as the
-            // timeout of a call with entries, the second as that of a vote, the third as the lease.
+            // The module `elections` sends heartbeats and calls elections. openraft 0.9.25 still uses these three
+            // values: the first as the timeout of a call with entries, the second as that of a vote, the third as the
+            // lease.
             enable_heartbeat: false,
             enable_elect: false,
             heartbeat_interval: millis(lease - heartbeat),
@@ -150,7 +159,8 @@ impl RaftConfig {
             install_snapshot_timeout: millis(self.timings.snapshot_call),
             snapshot_policy: SnapshotPolicy::LogsSinceLast(self.compaction.snapshot_after),
             max_in_snapshot_log_to_keep: self.compaction.keep,
-            // A node that is further behind gets the snapshot, because the log may no longer have the entries that it needs.
+            // A node that is further behind gets the snapshot, because the log may no longer have the entries that it
+            // needs.
             replication_lag_threshold: self.compaction.snapshot_after.saturating_add(self.compaction.keep),
             ..Config::default()
         };
@@ -162,20 +172,22 @@ impl RaftConfig {
 mod tests {
     use super::*;
 
-    /// Candidates that began new terms before their calls to a dead voter have failed would never win. Such timeouts are refused.
+    /// Candidates that began new terms before their calls to a dead voter have failed would never win. Such timeouts
+    /// are refused.
     #[test]
     fn trap_a_vote_must_end_before_the_next_election() {
         let base = RaftTimeouts::default();
         assert_eq!(base.validate(), Ok(()));
-        for timeouts in
-            [RaftTimeouts { vote_call: base.election, ..base.clone() }, RaftTimeouts { heartbeat: base.election, ..base.clone() }]
-        {
+        for timeouts in [
+            RaftTimeouts { vote_call: base.election, ..base.clone() },
+            RaftTimeouts { heartbeat: base.election, ..base.clone() },
+        ] {
             assert!(timeouts.validate().is_err(), "{timeouts:?}");
         }
     }
 
-    /// openraft draws its election timeout once for each process, so two voters can tie again and again. Here each election has a new
-    /// draw, the ranges of two voters do not overlap, and the lease ends before all of them.
+    /// openraft draws its election timeout once for each process, so two voters can tie again and again. Here each
+    /// election has a new draw, the ranges of two voters do not overlap, and the lease ends before all of them.
     #[test]
     fn trap_election_timeouts_cannot_tie() {
         let timeouts = RaftTimeouts::default();
@@ -193,7 +205,8 @@ mod tests {
         assert_eq!([1, 1_500, 60_000].map(|write_ms| slack(write_ms, 0)), [4, 6_000, 19_200]);
     }
 
-    /// With openraft's feature `single-term-leader`, two votes of the same term cannot be compared, and a tie has no winner.
+    /// With openraft's feature `single-term-leader`, two votes of the same term cannot be compared, and a tie has no
+    /// winner.
     #[test]
     fn trap_votes_of_one_term_are_ordered() {
         assert!(openraft::Vote::new(7, 1_u64) < openraft::Vote::new(7, 2));

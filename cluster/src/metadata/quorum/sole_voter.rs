@@ -1,8 +1,8 @@
 //! Makes a stopped node the only voter of its cluster, after the majority of the voters was lost for good.
 //!
-//! The store gets a new id first. The former voters then take it for a lost one, and it takes them for lost ones, so neither can change the
-//! other's log. Two entries follow: the new members, and [`Command::RecoverFrom`]. The next start commits them. An interrupted change is
-//! made again from its beginning.
+//! The store gets a new id first. The former voters then take it for a lost one, and it takes them for lost ones, so
+//! neither can change the other's log. Two entries follow: the new members, and [`Command::RecoverFrom`]. The next
+//! start commits them. An interrupted change is made again from its beginning.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -47,12 +47,19 @@ impl Plan {
         let (state, progress) = replay(kv).map_err(refused)?;
         let node_id = kv.node_id();
         let membership = progress.membership.membership();
-        let Some(own) = membership.get_node(&node_id.get()) else { return Err(refused("the node is no member of a cluster")) };
+        let Some(own) = membership.get_node(&node_id.get()) else {
+            return Err(refused("the node is no member of a cluster"));
+        };
         if membership.voter_ids().eq([node_id.get()]) && own.store_id == kv.store_id() {
             return Err(refused("the node is the only voter already; start it"));
         }
 
-        let vote = kv.vote().map_err(refused)?.map(|vote| codec::decode::<VoteRecord>("the vote", &vote)).transpose().map_err(refused)?;
+        let vote = kv
+            .vote()
+            .map_err(refused)?
+            .map(|vote| codec::decode::<VoteRecord>("the vote", &vote))
+            .transpose()
+            .map_err(refused)?;
         let last = progress.last_applied.unwrap_or_default();
         let members: BTreeMap<_, _> = membership.nodes().map(|(id, member)| (*id, member.clone())).collect();
         let mut plan = Self {
@@ -80,7 +87,8 @@ impl Plan {
         Ok(plan)
     }
 
-    /// Changes the store, which gets `store_id`. The other members become learners with lost stores, which an operator replaces or removes.
+    /// Changes the store, which gets `store_id`. The other members become learners with lost stores, which an operator
+    /// replaces or removes.
     ///
     /// # Errors
     /// [`QuorumError::Start`] if the store cannot be written.
@@ -94,7 +102,10 @@ impl Plan {
             EntryPayload::Membership(Membership::new(vec![BTreeSet::from([me])], members)),
             EntryPayload::Normal(Command::RecoverFrom { node_id: self.node_id }),
         ];
-        let entry = |(index, payload)| Entry::<TypeConfig> { log_id: LogId::new(CommittedLeaderId::new(self.term, me), index), payload };
+        let entry = |(index, payload)| Entry::<TypeConfig> {
+            log_id: LogId::new(CommittedLeaderId::new(self.term, me), index),
+            payload,
+        };
         let entries: Vec<_> = (self.metadata_version + 1..).zip(payloads).map(entry).map(encode_entry).collect();
 
         kv.set_store_id(store_id).map_err(refused)?;
@@ -105,7 +116,8 @@ impl Plan {
 
 /// The state after all entries of the log.
 fn replay(kv: &KvStore) -> Result<(MetadataState, StoredRaftState), Failure> {
-    let applied = kv.applied()?.map(|applied| codec::decode::<AppliedRecord>("the applied position", &applied)).transpose()?;
+    let applied =
+        kv.applied()?.map(|applied| codec::decode::<AppliedRecord>("the applied position", &applied)).transpose()?;
     let mut progress = applied.map(StoredRaftState::from).unwrap_or_default();
     let mut state = MetadataState::from_records(&kv.metadata()?)?;
 
@@ -116,7 +128,9 @@ fn replay(kv: &KvStore) -> Result<(MetadataState, StoredRaftState), Failure> {
         match payload {
             EntryPayload::Blank => {}
             EntryPayload::Normal(command) => _ = state.apply(log_id.index, &command),
-            EntryPayload::Membership(membership) => progress.membership = openraft::StoredMembership::new(Some(log_id), membership),
+            EntryPayload::Membership(membership) => {
+                progress.membership = openraft::StoredMembership::new(Some(log_id), membership)
+            }
         }
     }
     Ok((state, progress))

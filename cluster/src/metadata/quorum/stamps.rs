@@ -1,7 +1,9 @@
-//! Stamps show that the store of a voter is an older copy, also if the metadata has not changed since that copy was made.
+//! Stamps show that the store of a voter is an older copy, also if the metadata has not changed since that copy was
+//! made.
 //!
-//! A running voter saves a higher stamp at each heartbeat interval, and tells it to the others only when it is on its disk. They save it
-//! with their own. So no crash leaves a store with a lower stamp than the one that another store has for it.
+//! A running voter saves a higher stamp at each heartbeat interval, and tells it to the others only when it is on its
+//! disk. They save it with their own. So no crash leaves a store with a lower stamp than the one that another store has
+//! for it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -19,7 +21,8 @@ use crate::metadata::codec;
 /// A moment in the life of a store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(crate) struct Stamp {
-    /// The registration of the process that has saved the stamp. An older copy gets a new one only when it has caught up.
+    /// The registration of the process that has saved the stamp. An older copy gets a new one only when it has caught
+    /// up.
     pub(super) broker_epoch: u64,
     /// The number of stamps that this process has saved before.
     pub(super) count: u64,
@@ -28,7 +31,8 @@ pub(crate) struct Stamp {
 /// The last known stamp of each store, by its id.
 pub(super) type Stamps = BTreeMap<Uuid, Stamp>;
 
-/// Keeps stamps from occupying a slow disk. One stalled write does not count, because a snapshot of the machine causes one.
+/// Keeps stamps from occupying a slow disk. One stalled write does not count, because a snapshot of the machine causes
+/// one.
 #[derive(Debug, Default)]
 pub(crate) struct StampPace {
     last_write: Duration,
@@ -103,7 +107,8 @@ mod tests {
     #[test]
     fn only_a_disk_that_stays_slow_gets_fewer_stamps() {
         let mut pace = StampPace::default();
-        let pause = |write_ms| pace.pause_after(Duration::from_millis(write_ms), Duration::from_millis(500)).as_millis();
+        let pause =
+            |write_ms| pace.pause_after(Duration::from_millis(write_ms), Duration::from_millis(500)).as_millis();
         assert_eq!([1, 30_000, 1, 1_000, 1_500, 1].map(pause), [500, 500, 500, 500, 20_000, 500]);
     }
 }

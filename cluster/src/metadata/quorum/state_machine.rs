@@ -1,5 +1,5 @@
-//! openraft's state machine, stored with `storage::kv`. It applies committed entries, stores the changed records, and publishes the image
-//! before the proposers get their results.
+//! openraft's state machine, stored with `storage::kv`. It applies committed entries, stores the changed records, and
+//! publishes the image before the proposers get their results.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 
 use openraft::storage::RaftStateMachine;
 use openraft::{
-    Entry, EntryPayload, ErrorSubject, ErrorVerb, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta, StorageError,
-    StoredMembership,
+    Entry, EntryPayload, ErrorSubject, ErrorVerb, LogId, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
+    StorageError, StoredMembership,
 };
 use tidegate_storage::kv::{KvStore, MetadataBatch, MetadataKey, StoredSnapshot};
 use tokio::sync::watch;
@@ -100,8 +100,13 @@ fn published(state: &MetadataState, progress: &StoredRaftState) -> VersionedImag
 }
 
 /// The changes that store the current records of these keys.
-fn batch(state: &MetadataState, progress: &StoredRaftState, keys: impl IntoIterator<Item = MetadataKey>) -> MetadataBatch {
-    let mut batch = MetadataBatch { applied: codec::encode(&AppliedRecord::from(progress)), ..MetadataBatch::default() };
+fn batch(
+    state: &MetadataState,
+    progress: &StoredRaftState,
+    keys: impl IntoIterator<Item = MetadataKey>,
+) -> MetadataBatch {
+    let mut batch =
+        MetadataBatch { applied: codec::encode(&AppliedRecord::from(progress)), ..MetadataBatch::default() };
     for key in keys {
         match state.record(&key) {
             Some(record) => batch.puts.push((key, record)),
@@ -114,7 +119,9 @@ fn batch(state: &MetadataState, progress: &StoredRaftState, keys: impl IntoItera
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId<u64>>, StoredMembership<u64, Member>), StorageError<u64>> {
+    async fn applied_state(
+        &mut self,
+    ) -> Result<(Option<LogId<u64>>, StoredMembership<u64, Member>), StorageError<u64>> {
         Ok((self.progress.last_applied, self.progress.membership.clone()))
     }
 
@@ -134,7 +141,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
-        SnapshotBuilder { kv: Arc::clone(&self.kv), image: Arc::clone(self.state.image()), progress: self.progress.clone() }
+        SnapshotBuilder {
+            kv: Arc::clone(&self.kv),
+            image: Arc::clone(self.state.image()),
+            progress: self.progress.clone(),
+        }
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<Cursor<Vec<u8>>>, StorageError<u64>> {
@@ -192,7 +203,9 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             kv.save_snapshot(&stored)?;
             Ok(stored.data)
         });
-        let data = built.await.map_err(|failure| failure.on(ErrorSubject::Snapshot(Some(meta.signature())), ErrorVerb::Write))?;
+        let data = built
+            .await
+            .map_err(|failure| failure.on(ErrorSubject::Snapshot(Some(meta.signature())), ErrorVerb::Write))?;
         Ok(Snapshot { meta, snapshot: Box::new(Cursor::new(data)) })
     }
 }
@@ -221,7 +234,9 @@ mod tests {
     impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for InTemporaryDirectories {
         async fn build(&self) -> Result<(tempfile::TempDir, LogStore, StateMachine), StorageError<u64>> {
             let directory = tempfile::tempdir().unwrap();
-            let kv = Arc::new(KvStore::open(&directory.path().join("metadata"), NodeId::new(0), Uuid::from_u128(7)).unwrap());
+            let kv = Arc::new(
+                KvStore::open(&directory.path().join("metadata"), NodeId::new(0), Uuid::from_u128(7)).unwrap(),
+            );
             let state_machine = StateMachine::load(Arc::clone(&kv)).await.unwrap();
             Ok((directory, LogStore::new(kv), state_machine))
         }

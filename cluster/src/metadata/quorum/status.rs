@@ -92,7 +92,8 @@ impl QuorumRole {
     }
 }
 
-/// The state of the quorum, as this node sees it. Indexes are those of the metadata log; `None` means that there is no such entry.
+/// The state of the quorum, as this node sees it. Indexes are those of the metadata log; `None` means that there is no
+/// such entry.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumMetrics {
     /// The role of this node.

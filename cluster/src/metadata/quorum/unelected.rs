@@ -1,5 +1,5 @@
-//! A leader that nobody has elected. On slow disks, openraft 0.9.25 was seen in the state of a leader with a vote that is not committed.
-//! It calls no election in that state, and only a higher vote makes it a follower.
+//! A leader that nobody has elected. On slow disks, openraft 0.9.25 was seen in the state of a leader with a vote that
+//! is not committed. It calls no election in that state, and only a higher vote makes it a follower.
 
 use openraft::{ServerState, Vote};
 

@@ -49,10 +49,12 @@ mod tests {
         command
     }
 
-    /// An event is stored with its change, and only then. It is in records and snapshots until it is written. Its bytes do not change.
+    /// An event is stored with its change, and only then. It is in records and snapshots until it is written. Its bytes
+    /// do not change.
     #[test]
     fn events_are_stored_until_they_are_written() {
-        let audited = |change: &str| command(&format!(r#"{{"audited_accounts":{{"change":{change},"event":{EVENT}}}}}"#));
+        let audited =
+            |change: &str| command(&format!(r#"{{"audited_accounts":{{"change":{change},"event":{EVENT}}}}}"#));
         let mut state = MetadataState::default();
         assert_eq!(state.apply(1, &audited(r#"{"delete_user":"User:a"}"#)).changed, []);
         assert_eq!(state, MetadataState::default());

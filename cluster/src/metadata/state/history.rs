@@ -14,7 +14,11 @@ use crate::metadata::image::Topic;
 const AGE_SECONDS_MAX: i32 = i32::MAX / 2;
 
 impl MetadataState {
-    pub(super) fn alter_history(&mut self, id: TopicId, change: &HistoryChange) -> Result<MetadataKey, CommandRejection> {
+    pub(super) fn alter_history(
+        &mut self,
+        id: TopicId,
+        change: &HistoryChange,
+    ) -> Result<MetadataKey, CommandRejection> {
         let mut topic = Topic::clone(self.topic(id).ok_or(CommandRejection::TopicNotFound)?);
         let history = Arc::make_mut(&mut topic.history);
 

@@ -1,5 +1,5 @@
-//! Applies commands to the metadata. The result depends only on the state and the command: no clock, no randomness, no I/O. All nodes
-//! that apply the same log therefore have the same state.
+//! Applies commands to the metadata. The result depends only on the state and the command: no clock, no randomness, no
+//! I/O. All nodes that apply the same log therefore have the same state.
 //!
 //! This is the controller's state machine. A command changes nodes, topics or configs; then the rules of
 //! [`election`](super::election) give each partition concerned its in-sync replicas and its leader.
@@ -80,7 +80,9 @@ impl MetadataState {
 
     fn try_apply(&mut self, index: u64, command: &Command, changes: &mut Changes) -> Result<(), CommandRejection> {
         match command {
-            Command::InitCluster { cluster_id, secret, version } => changes.add(self.init_cluster(*cluster_id, *secret, *version)?),
+            Command::InitCluster { cluster_id, secret, version } => {
+                changes.add(self.init_cluster(*cluster_id, *secret, *version)?)
+            }
             Command::FinalizeVersion { version } => changes.add(self.finalize_version(*version)?),
             Command::SeedClusterConfig { config } => changes.add(self.seed_cluster_config(config)?),
             Command::AlterClusterConfig { set, unset } => self.reconfigure(set, unset, changes)?,
@@ -99,14 +101,27 @@ impl MetadataState {
                 };
                 self.register_node(node, changes)?;
             }
-            Command::UnfenceNode { node_id, since, lost, failed } => self.unfence_node(index, (*node_id, *since), lost, failed, changes)?,
+            Command::UnfenceNode { node_id, since, lost, failed } => {
+                self.unfence_node(index, (*node_id, *since), lost, failed, changes)?
+            }
             Command::FenceNode { node_id, since } => self.fence_node(index, *node_id, *since, changes)?,
             Command::StopNode { node_id, broker_epoch } => self.stop_node(*node_id, *broker_epoch, changes)?,
             Command::DrainNode { node_id, drained } => self.drain_node(*node_id, *drained, changes)?,
             Command::UnregisterNode { node_id } => changes.add(self.unregister_node(*node_id)?),
             Command::RecoverFrom { node_id } => self.recover_from(index, *node_id, changes),
-            Command::RaiseLeaderEpochs { leader, above } => changes.keys.extend(self.raise_leader_epochs(*leader, *above)),
-            Command::CreateTopic { id, name, created_at, assignments, replication_factor, overrides, saved_id, owner } => {
+            Command::RaiseLeaderEpochs { leader, above } => {
+                changes.keys.extend(self.raise_leader_epochs(*leader, *above))
+            }
+            Command::CreateTopic {
+                id,
+                name,
+                created_at,
+                assignments,
+                replication_factor,
+                overrides,
+                saved_id,
+                owner,
+            } => {
                 let topic = self.new_topic(*id, name, *created_at, overrides);
                 let partitions = self.new_partitions(assignments, &topic.config)?;
                 changes.add(self.create_topic(Topic {
@@ -136,7 +151,9 @@ impl MetadataState {
             Command::Reassign { moves, throttle } => self.reassign(index, moves, *throttle, changes)?,
             Command::CancelReassignment { id } => self.cancel_reassignment(*id, changes)?,
             Command::ClaimProducerIds { first, count } => changes.add(self.claim_producer_ids(*first, *count)?),
-            Command::BindProducer { name, producer_id, epoch } => changes.add(self.bind_producer(name, *producer_id, *epoch)?),
+            Command::BindProducer { name, producer_id, epoch } => {
+                changes.add(self.bind_producer(name, *producer_id, *epoch)?)
+            }
             Command::UnbindProducers { owner } => self.unbind_producers(owner, changes),
             Command::UnbindProducer { name, retired_epoch } => self.unbind_producer(name, *retired_epoch, changes)?,
             Command::Accounts(change) => self.change_accounts(change, changes)?,
@@ -146,7 +163,12 @@ impl MetadataState {
         Ok(())
     }
 
-    fn init_cluster(&mut self, cluster_id: ClusterId, secret: ClusterSecret, version: u8) -> Result<MetadataKey, CommandRejection> {
+    fn init_cluster(
+        &mut self,
+        cluster_id: ClusterId,
+        secret: ClusterSecret,
+        version: u8,
+    ) -> Result<MetadataKey, CommandRejection> {
         if self.image.cluster_id.is_some() {
             return Err(CommandRejection::ClusterExists);
         }
@@ -185,7 +207,11 @@ impl MetadataState {
         Ok(())
     }
 
-    fn alter_cluster_config(&mut self, set: &BTreeMap<String, String>, unset: &BTreeSet<String>) -> Result<MetadataKey, CommandRejection> {
+    fn alter_cluster_config(
+        &mut self,
+        set: &BTreeMap<String, String>,
+        unset: &BTreeSet<String>,
+    ) -> Result<MetadataKey, CommandRejection> {
         if self.image.cluster_id.is_none() {
             return Err(CommandRejection::ClusterNotFound);
         }
@@ -195,7 +221,8 @@ impl MetadataState {
         Ok(MetadataKey::Cluster)
     }
 
-    /// Replaces the cluster's configs and recomputes the typed configs of all topics. Topics whose configs do not change stay shared.
+    /// Replaces the cluster's configs and recomputes the typed configs of all topics. Topics whose configs do not
+    /// change stay shared.
     fn configure(&mut self, config: Option<BTreeMap<String, String>>) {
         let image = self.image_mut();
         image.topic_defaults = config.as_ref().map(cluster_config::topic_defaults).unwrap_or_default();
@@ -226,7 +253,13 @@ impl MetadataState {
     }
 
     /// A topic without partitions.
-    fn new_topic(&self, id: TopicId, name: &TopicName, created_at: Timestamp, overrides: &BTreeMap<String, String>) -> Topic {
+    fn new_topic(
+        &self,
+        id: TopicId,
+        name: &TopicName,
+        created_at: Timestamp,
+        overrides: &BTreeMap<String, String>,
+    ) -> Topic {
         Topic {
             id,
             name: name.clone(),
@@ -303,7 +336,12 @@ impl MetadataState {
         Ok(MetadataKey::Producer(name.to_owned()))
     }
 
-    fn unbind_producer(&mut self, name: &str, retired_epoch: i64, changes: &mut Changes) -> Result<(), CommandRejection> {
+    fn unbind_producer(
+        &mut self,
+        name: &str,
+        retired_epoch: i64,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
         let image = self.image_mut();
         image.producers.unbind(name, retired_epoch, image.secret)?;
         changes.keys.extend([MetadataKey::Producer(name.to_owned()), MetadataKey::Cluster]);

@@ -13,12 +13,13 @@ use crate::metadata::evidence::{Doubt, Evidence};
 use crate::metadata::image::{Node, NodeState};
 use crate::metadata::version;
 
-/// A recovery raises each leader epoch by this much, because clients may have seen epochs that the remaining node has not.
+/// A recovery raises each leader epoch by this much, because clients may have seen epochs that the remaining node has
+/// not.
 const RECOVERY_EPOCHS: i32 = 10_000;
 
 impl MetadataState {
-    /// Registers a process of a node, and fences the previous one. The node stays eligible for its partitions unless it can have lost
-    /// acknowledged records of them.
+    /// Registers a process of a node, and fences the previous one. The node stays eligible for its partitions unless it
+    /// can have lost acknowledged records of them.
     pub(super) fn register_node(&mut self, node: Node, changes: &mut Changes) -> Result<(), CommandRejection> {
         let node_id = node.node_id;
         let version = self.image.cluster_version;
@@ -68,7 +69,8 @@ impl MetadataState {
         let lost = BTreeSet::from_iter(lost);
         let failed = BTreeSet::from_iter(failed);
         self.settle_all(changes, |rules, id, partition| {
-            let may_have_lost_power = !rules.has_evidence || partition.evidence.doubts.get(&node_id) == Some(&Doubt::Unsure);
+            let may_have_lost_power =
+                !rules.has_evidence || partition.evidence.doubts.get(&node_id) == Some(&Doubt::Unsure);
             let doubt = match rules.config.durability {
                 // Each replica may lose records in a power cut, and one of them has to lead again.
                 Durability::Replicated if lost.contains(&id) && may_have_lost_power => Doubt::Unsure,
@@ -83,7 +85,13 @@ impl MetadataState {
         Ok(())
     }
 
-    pub(super) fn fence_node(&mut self, index: u64, node_id: NodeId, since: u64, changes: &mut Changes) -> Result<(), CommandRejection> {
+    pub(super) fn fence_node(
+        &mut self,
+        index: u64,
+        node_id: NodeId,
+        since: u64,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
         let node = self.node_if(node_id, |node| node.state != NodeState::Fenced && node.since == since, changes)?;
         node.state = NodeState::Fenced;
         node.since = index;
@@ -92,14 +100,28 @@ impl MetadataState {
         Ok(())
     }
 
-    pub(super) fn stop_node(&mut self, node_id: NodeId, broker_epoch: u64, changes: &mut Changes) -> Result<(), CommandRejection> {
-        let node = self.node_if(node_id, |node| node.state != NodeState::Fenced && node.broker_epoch == broker_epoch, changes)?;
+    pub(super) fn stop_node(
+        &mut self,
+        node_id: NodeId,
+        broker_epoch: u64,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
+        let node = self.node_if(
+            node_id,
+            |node| node.state != NodeState::Fenced && node.broker_epoch == broker_epoch,
+            changes,
+        )?;
         node.state = NodeState::Stopping;
         self.settle_all(changes, |_, _, _| {});
         Ok(())
     }
 
-    pub(super) fn drain_node(&mut self, node_id: NodeId, drained: bool, changes: &mut Changes) -> Result<(), CommandRejection> {
+    pub(super) fn drain_node(
+        &mut self,
+        node_id: NodeId,
+        drained: bool,
+        changes: &mut Changes,
+    ) -> Result<(), CommandRejection> {
         self.node_if(node_id, |_| true, changes)?.is_drained = drained;
         self.settle_all(changes, |_, _, _| {});
         Ok(())

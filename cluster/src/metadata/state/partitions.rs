@@ -27,7 +27,10 @@ impl MetadataState {
             return Err(CommandRejection::BadAssignment);
         }
         let rules = self.rules(config);
-        assignments.iter().map(|replicas| self.check_replicas(replicas).map(|()| rules.new_partition(replicas))).collect()
+        assignments
+            .iter()
+            .map(|replicas| self.check_replicas(replicas).map(|()| rules.new_partition(replicas)))
+            .collect()
     }
 
     fn rules<'a>(&'a self, config: &'a TopicConfig) -> Rules<'a> {
@@ -35,7 +38,9 @@ impl MetadataState {
     }
 
     fn check_replicas(&self, replicas: &[NodeId]) -> Result<(), CommandRejection> {
-        if let Some(unknown) = replicas.iter().find(|node_id| !self.image.nodes.get(node_id).is_some_and(|node| node.roles().broker)) {
+        if let Some(unknown) =
+            replicas.iter().find(|node_id| !self.image.nodes.get(node_id).is_some_and(|node| node.roles().broker))
+        {
             return Err(CommandRejection::UnknownNode { node_id: *unknown });
         }
         if replicas.is_empty() || BTreeSet::from_iter(replicas).len() != replicas.len() {
@@ -50,10 +55,12 @@ impl MetadataState {
             self.settle_topic(id, changes, |rules, index, partition| {
                 let change = wanted.get(&index).filter(|change| change.partition_epoch == partition.partition_epoch)?;
                 let leader = partition.leader?;
-                // Also if nothing else changes: the leader waits for a new epoch, and a delayed copy of the command must have no effect.
+                // Also if nothing else changes: the leader waits for a new epoch, and a delayed copy of the command
+                // must have no effect.
                 partition.partition_epoch += 1;
                 leave_in_sync(partition, |node| node != leader && change.leaving.contains(&node));
-                for (node, _) in change.joining.iter().filter(|(node, since)| image.online_since(*node) == Some(*since)) {
+                for (node, _) in change.joining.iter().filter(|(node, since)| image.online_since(*node) == Some(*since))
+                {
                     join_in_sync(partition, *node);
                 }
                 change.floor.into_iter().for_each(|tip| rules.confirm(partition, tip));
@@ -62,7 +69,8 @@ impl MetadataState {
         }
     }
 
-    /// A leader that resigns is elected again only if no other replica is known to be complete. It then has a new epoch.
+    /// A leader that resigns is elected again only if no other replica is known to be complete. It then has a new
+    /// epoch.
     pub(super) fn resign(&mut self, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
             self.settle_topic(id, changes, |rules, index, partition| {
@@ -73,7 +81,8 @@ impl MetadataState {
         }
     }
 
-    /// Takes the reports of a node that is still online under `since`. A report is skipped if its partition has had a leader since.
+    /// Takes the reports of a node that is still online under `since`. A report is skipped if its partition has had a
+    /// leader since.
     pub(super) fn report_logs(&mut self, node_id: NodeId, since: u64, logs: &[LogReport], changes: &mut Changes) {
         if self.image.online_since(node_id) != Some(since) {
             return;
@@ -89,11 +98,17 @@ impl MetadataState {
     }
 
     /// The new epoch ends all calls of the damaged replica, so no leader counts on what it has reported before.
-    pub(super) fn discard_replicas(&mut self, node_id: NodeId, partitions: &[(PartitionId, LeaderEpoch)], changes: &mut Changes) {
+    pub(super) fn discard_replicas(
+        &mut self,
+        node_id: NodeId,
+        partitions: &[(PartitionId, LeaderEpoch)],
+        changes: &mut Changes,
+    ) {
         for (id, epochs) in by_topic(partitions.iter().copied()) {
             self.settle_topic(id, changes, |rules, index, partition| {
                 let has_other = partition.in_sync.iter().any(|node| *node != node_id);
-                let leader = partition.leader.filter(|_| has_other && epochs.get(&index) == Some(&partition.leader_epoch))?;
+                let leader =
+                    partition.leader.filter(|_| has_other && epochs.get(&index) == Some(&partition.leader_epoch))?;
 
                 rules.distrust(partition, node_id, Doubt::Lost);
                 if leader != node_id {
@@ -114,7 +129,12 @@ impl MetadataState {
         }
     }
 
-    pub(super) fn elect_leaders(&mut self, kind: RequestedElection, partitions: Option<&[PartitionId]>, changes: &mut Changes) {
+    pub(super) fn elect_leaders(
+        &mut self,
+        kind: RequestedElection,
+        partitions: Option<&[PartitionId]>,
+        changes: &mut Changes,
+    ) {
         let wanted = partitions.map(BTreeSet::from_iter);
         for id in self.topic_ids() {
             self.settle_topic(id, changes, |_, index, _| {
@@ -131,7 +151,8 @@ impl MetadataState {
         changes: &mut Changes,
     ) -> Result<(), CommandRejection> {
         for ((id, index), target) in moves {
-            let partition = self.topic(*id).and_then(|topic| topic.partition(*index)).ok_or(CommandRejection::TopicNotFound)?;
+            let partition =
+                self.topic(*id).and_then(|topic| topic.partition(*index)).ok_or(CommandRejection::TopicNotFound)?;
             if let Some(moving) = &partition.moving {
                 return Err(CommandRejection::ReassignmentInProgress { id: moving.reassignment });
             }
@@ -148,18 +169,25 @@ impl MetadataState {
                 None
             });
         }
-        let running: BTreeSet<_> = self.image.partitions().filter_map(|(.., state)| Some(state.moving.as_ref()?.reassignment)).collect();
+        let running: BTreeSet<_> =
+            self.image.partitions().filter_map(|(.., state)| Some(state.moving.as_ref()?.reassignment)).collect();
         let reassignments = &mut self.image_mut().reassignments;
         reassignments.insert(reassignment, Reassignment { partition_count, throttle, is_cancelled: false });
-        let forgotten: Vec<_> =
-            reassignments.keys().rev().filter(|id| !running.contains(id)).skip(ENDED_REASSIGNMENTS_MAX).copied().collect();
+        let forgotten: Vec<_> = reassignments
+            .keys()
+            .rev()
+            .filter(|id| !running.contains(id))
+            .skip(ENDED_REASSIGNMENTS_MAX)
+            .copied()
+            .collect();
         reassignments.retain(|id, _| !forgotten.contains(id));
         changes.add(MetadataKey::Cluster);
         Ok(())
     }
 
     pub(super) fn cancel_reassignment(&mut self, id: u64, changes: &mut Changes) -> Result<(), CommandRejection> {
-        let is_moved = |partition: &PartitionState| partition.moving.as_ref().is_some_and(|moving| moving.reassignment == id);
+        let is_moved =
+            |partition: &PartitionState| partition.moving.as_ref().is_some_and(|moving| moving.reassignment == id);
         let mut is_running = false;
         for (topic, index, partition) in self.image.partitions().filter(|(.., partition)| is_moved(partition)) {
             is_running = true;
@@ -168,7 +196,8 @@ impl MetadataState {
                 return Err(CommandRejection::CancelLosesRecords { topic: topic.name.clone(), partition: index });
             }
         }
-        self.image_mut().reassignments.get_mut(&id).ok_or(CommandRejection::ReassignmentNotFound)?.is_cancelled |= is_running;
+        self.image_mut().reassignments.get_mut(&id).ok_or(CommandRejection::ReassignmentNotFound)?.is_cancelled |=
+            is_running;
         self.settle_all(changes, |_, _, partition| {
             if let Some(moving) = partition.moving.take_if(|moving| moving.reassignment == id) {
                 set_replicas(partition, moving.origin);
@@ -179,7 +208,11 @@ impl MetadataState {
     }
 
     /// Calls `edit` for each partition of the cluster, and then applies the rules to it.
-    pub(super) fn settle_all(&mut self, changes: &mut Changes, mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState)) {
+    pub(super) fn settle_all(
+        &mut self,
+        changes: &mut Changes,
+        mut edit: impl FnMut(&Rules<'_>, PartitionId, &mut PartitionState),
+    ) {
         for id in self.topic_ids() {
             self.settle_topic(id, changes, |rules, index, partition| {
                 edit(rules, (id, index), partition);
@@ -188,8 +221,8 @@ impl MetadataState {
         }
     }
 
-    /// Calls `edit` for each partition of a topic, and then applies the rules to it, with the election that `edit` asks for. Each
-    /// partition that has changed gets a new partition epoch. Cluster version 1 has no such rules.
+    /// Calls `edit` for each partition of a topic, and then applies the rules to it, with the election that `edit` asks
+    /// for. Each partition that has changed gets a new partition epoch. Cluster version 1 has no such rules.
     pub(super) fn settle_topic(
         &mut self,
         id: TopicId,
@@ -199,10 +232,12 @@ impl MetadataState {
         let Some(before) = self.topic(id).filter(|_| self.image.cluster_version >= version::NODES) else { return };
         let rules = self.rules(&before.config);
         let mut partitions = before.partitions.clone();
-        for ((index, partition), before_edit) in (0..).map(PartitionIndex::new).zip(&mut partitions).zip(&before.partitions) {
+        for ((index, partition), before_edit) in
+            (0..).map(PartitionIndex::new).zip(&mut partitions).zip(&before.partitions)
+        {
             let requested = edit(&rules, index, partition);
-            let is_accepted_loss =
-                partition.evidence.unclean_epoch == Some(partition.leader_epoch) && partition.leader_epoch != before_edit.leader_epoch;
+            let is_accepted_loss = partition.evidence.unclean_epoch == Some(partition.leader_epoch)
+                && partition.leader_epoch != before_edit.leader_epoch;
             let kind = rules.settle(partition, requested).or(is_accepted_loss.then_some(ElectionKind::Unclean));
             if let (Some(kind), Some(leader)) = (kind, partition.leader) {
                 changes.effects.push(Effect::Elected {
@@ -241,8 +276,13 @@ impl MetadataState {
 }
 
 fn in_sync_effects(before: &[NodeId], after: &[NodeId]) -> impl Iterator<Item = Effect> {
-    let missing = |from: &[NodeId], nodes: &[NodeId]| Some(nodes.iter().filter(|node| !from.contains(node)).count()).filter(|n| *n > 0);
-    missing(after, before).map(Effect::InSyncShrunk).into_iter().chain(missing(before, after).map(Effect::InSyncExpanded))
+    let missing = |from: &[NodeId], nodes: &[NodeId]| {
+        Some(nodes.iter().filter(|node| !from.contains(node)).count()).filter(|n| *n > 0)
+    };
+    missing(after, before)
+        .map(Effect::InSyncShrunk)
+        .into_iter()
+        .chain(missing(before, after).map(Effect::InSyncExpanded))
 }
 
 /// Groups values by topic and partition. The last value of a partition wins.

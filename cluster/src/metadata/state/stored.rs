@@ -15,13 +15,17 @@ impl MetadataState {
     /// The record of `key`; `None` if there is none.
     pub fn record(&self, key: &MetadataKey) -> Option<Vec<u8>> {
         match key {
-            MetadataKey::Cluster => records::cluster_record(&self.image).map(|record| codec::encode_as(record.version, &record)),
+            MetadataKey::Cluster => {
+                records::cluster_record(&self.image).map(|record| codec::encode_as(record.version, &record))
+            }
             MetadataKey::Node(id) => self.image.nodes.get(id).map(|node| codec::encode(&NodeRecord::from(node))),
             MetadataKey::Topic(id) => self.topic(*id).map(|topic| codec::encode(&TopicRecord::from(topic.as_ref()))),
             MetadataKey::Producer(name) => {
                 self.image.producers.get(name).map(|producer| codec::encode(&ProducerRecord::of(name, producer)))
             }
-            MetadataKey::Account(key) if AuditOutbox::is_key(key) => self.image.audit_outbox.record(key).map(codec::encode),
+            MetadataKey::Account(key) if AuditOutbox::is_key(key) => {
+                self.image.audit_outbox.record(key).map(codec::encode)
+            }
             MetadataKey::Account(key) => self.image.accounts.record(key).map(|record| codec::encode(&record)),
         }
     }
@@ -61,9 +65,8 @@ impl MetadataState {
                 MetadataKey::Account(key) if AuditOutbox::is_key(key) => {
                     state.image_mut().audit_outbox.insert(codec::decode("an audit event's record", record)?);
                 }
-                MetadataKey::Account(_) => {
-                    Arc::make_mut(&mut state.image_mut().accounts).restore(codec::decode("an account's record", record)?)
-                }
+                MetadataKey::Account(_) => Arc::make_mut(&mut state.image_mut().accounts)
+                    .restore(codec::decode("an account's record", record)?),
             }
         }
         Ok(state)

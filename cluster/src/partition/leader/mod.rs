@@ -1,5 +1,5 @@
-//! The decisions of a partition's leader: what is written next, and when appends are answered. It does no I/O and has no clock. While
-//! another node leads the partition, all appends are refused.
+//! The decisions of a partition's leader: what is written next, and when appends are answered. It does no I/O and has
+//! no clock. While another node leads the partition, all appends are refused.
 //!
 //! ```text
 //!   append ──> queue ──> decide ──> WriteBatch ──> disk thread ──> high watermark ──> reply
@@ -106,8 +106,8 @@ impl Leader {
 
     /// Begins another role, or takes other in-sync replicas. An assignment of an older epoch changes nothing.
     ///
-    /// A partition that loses its leadership refuses the appends that are not written. The written ones may still be replicated: their
-    /// outcome is unknown.
+    /// A partition that loses its leadership refuses the appends that are not written. The written ones may still be
+    /// replicated: their outcome is unknown.
     pub(super) fn assign(&mut self, assignment: &Assignment) {
         let PartitionOffsets { role: before, log_end, .. } = self.offsets();
         if assignment.role == before {
@@ -126,23 +126,28 @@ impl Leader {
     /// Takes the progress of another replica, unless it comes from another epoch.
     pub(super) fn note_progress(&mut self, progress: ReplicaProgress) {
         match (self.offsets().role, progress) {
-            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, report }) if of == epoch => {
+            (RoleChange::Leading { epoch }, ReplicaProgress::Follower { epoch: of, follower, report })
+                if of == epoch =>
+            {
                 self.high_watermark.set_replica(follower, report);
             }
-            (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, log_start, high_watermark }) if of == epoch => {
+            (RoleChange::Following { epoch, .. }, ReplicaProgress::Leader { epoch: of, log_start, high_watermark })
+                if of == epoch =>
+            {
                 self.high_watermark.set_leaders(log_start, high_watermark);
             }
             _ => {}
         }
     }
 
-    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something happens before.
+    /// Decides whether followers leave or join the in-sync replicas. Also returns when to ask again, unless something
+    /// happens before.
     pub(super) fn review_in_sync(&mut self, review: Review<'_>) -> (Option<Proposal>, Option<Instant>) {
         self.high_watermark.review(review, !self.queue.is_empty())
     }
 
-    /// Decides the appends of the queue until one write is full. Appends that need no write are answered. The rest of the queue, if any,
-    /// needs another write.
+    /// Decides the appends of the queue until one write is full. Appends that need no write are answered. The rest of
+    /// the queue, if any, needs another write.
     pub(super) fn next_write(&mut self, log: &PartitionLog, context: LeaderContext<'_>) -> WriteBatch {
         self.queue.extend(self.held.take_due(context.instant));
         let role = self.offsets().role;
@@ -164,13 +169,20 @@ impl Leader {
         write
     }
 
-    fn decide(&mut self, append: Append, write: &mut WriteBatch, state: &mut PlannedState<'_>, context: LeaderContext<'_>) {
+    fn decide(
+        &mut self,
+        append: Append,
+        write: &mut WriteBatch,
+        state: &mut PlannedState<'_>,
+        context: LeaderContext<'_>,
+    ) {
         let required_offset = append.payload.as_ref().and_then(Payload::required_offset);
         if let Some(expected) = required_offset.filter(|expected| *expected != write.end()) {
             return append.reply.send(Err(Error::OffsetMismatch { expected, end: write.end() }));
         }
         let decision = decide(&append, state, context.bound_epochs);
-        let shortage = self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
+        let shortage =
+            self.high_watermark.shortage().filter(|_| append.reply.acks == Acks::All && append.payload.is_some());
         if let (Decision::Write, Some((in_sync, needed))) = (&decision, shortage) {
             return append.reply.send(Err(Error::NotEnoughReplicas { in_sync, needed }));
         }
@@ -179,11 +191,15 @@ impl Leader {
                 return append.reply.send(Err(Error::PartitionsAdded));
             }
             Decision::Write => return self.write(append, None, write, state, context),
-            Decision::Resume { first, written } => return self.write(append, Some((first, written)), write, state, context),
+            Decision::Resume { first, written } => {
+                return self.write(append, Some((first, written)), write, state, context);
+            }
             Decision::Hold(gap) => return self.held.hold(append, gap, context.instant),
             Decision::Refuse(error) => return append.reply.send(Err(error)),
             Decision::Duplicate(first, last) => (first, last, DuplicateStatus::Replayed),
-            Decision::Forgotten { below } => (below.saturating_sub(1), below.saturating_sub(1), DuplicateStatus::Forgotten),
+            Decision::Forgotten { below } => {
+                (below.saturating_sub(1), below.saturating_sub(1), DuplicateStatus::Forgotten)
+            }
         };
         metrics::counter!("tidegate_produce_replays_total").increment(1);
         let receipt = AppendReceipt {
@@ -202,8 +218,8 @@ impl Leader {
         self.acknowledge(append.reply, receipt, write);
     }
 
-    /// Adds an append to the write. Of a request that a crash has cut short, `resumed` has the first offset and the number of batches that
-    /// are in the log.
+    /// Adds an append to the write. Of a request that a crash has cut short, `resumed` has the first offset and the
+    /// number of batches that are in the log.
     fn write(
         &mut self,
         append: Append,
@@ -213,7 +229,9 @@ impl Leader {
         context: LeaderContext<'_>,
     ) {
         let key_window_ms = self.key_window_ms(&append);
-        let Append { stamps, payload: Some(mut payload), bytes, reply, .. } = append else { return append.reply.send_not_found() };
+        let Append { stamps, payload: Some(mut payload), bytes, reply, .. } = append else {
+            return append.reply.send_not_found();
+        };
         let (first, written) = resumed.unwrap_or((write.end(), 0));
         if let Payload::Batches(batches) = &mut payload {
             batches.drain(..written);
@@ -221,7 +239,11 @@ impl Leader {
         let mut offset = write.end();
         // If other records follow the written batches, the offsets of the request are not consecutive.
         let before: u64 = stamps[..written].iter().map(|(_, records)| u64::from(*records)).sum();
-        let origin = if first.checked_add(before) == Some(offset) { DuplicateStatus::Written } else { DuplicateStatus::Forgotten };
+        let origin = if first.checked_add(before) == Some(offset) {
+            DuplicateStatus::Written
+        } else {
+            DuplicateStatus::Forgotten
+        };
         if let Err(error) = write.push(payload, bytes, &self.queue) {
             return reply.send(Err(error));
         }
@@ -249,7 +271,8 @@ impl Leader {
         append.stamps.last().filter(|(stamp, _)| stamp.is_idempotency_key()).map(|_| self.keys.held_ms())
     }
 
-    /// Answers an append as soon as its records are as safe as its `acks` ask for: now, after the write, or below the high watermark.
+    /// Answers an append as soon as its records are as safe as its `acks` ask for: now, after the write, or below the
+    /// high watermark.
     fn acknowledge(&mut self, reply: AppendReply, receipt: AppendReceipt, write: &mut WriteBatch) {
         let safe_end = if reply.acks == Acks::All { self.high_watermark.get() } else { write.start() };
         match reply.acks {
@@ -259,8 +282,8 @@ impl Leader {
         }
     }
 
-    /// Raises the high watermark after a change of the log. The appends below it are acknowledged by [`Leader::release`], when readers can
-    /// see the new high watermark.
+    /// Raises the high watermark after a change of the log. The appends below it are acknowledged by
+    /// [`Leader::release`], when readers can see the new high watermark.
     pub(super) fn advance(&mut self, log: &PartitionLog) {
         self.high_watermark.set_log_start(log.log_start());
         self.high_watermark.advance(log.log_end(), log.synced_end());
@@ -284,8 +307,8 @@ impl Leader {
         self.pending.fail(log.synced_end(), log.log_end(), &Error::WriteOutcomeUnknown);
     }
 
-    /// Continues after the log was repaired: it is synced up to its end, which may be earlier than before. Returns how many records could
-    /// be read before and are lost; with `durability=fsync` there are none.
+    /// Continues after the log was repaired: it is synced up to its end, which may be earlier than before. Returns how
+    /// many records could be read before and are lost; with `durability=fsync` there are none.
     pub(super) fn log_repaired(&mut self, log: &PartitionLog) -> u64 {
         let before = self.high_watermark.get();
         self.high_watermark.reset(log.log_end());

@@ -11,8 +11,8 @@ use tidegate_types::batch::StoredBatches;
 use tidegate_types::producer_id::{FIRST_ASSIGNED_EPOCH, IDEMPOTENCY_KEY_IDS, NAMED_IDS};
 use tidegate_types::topic_config::TimestampType;
 use tidegate_types::{
-    BatchBuilder, BatchHeader, Codec, Encoding, ErrorCode, Limits, Moment, NodeId, PartitionIndex, ProducerStamp, RecordSet,
-    RecordSetBuilder, TopicId, TopicName, TopicPartition, limits,
+    BatchBuilder, BatchHeader, Codec, Encoding, ErrorCode, Limits, Moment, NodeId, PartitionIndex, ProducerStamp,
+    RecordSet, RecordSetBuilder, TopicId, TopicName, TopicPartition, limits,
 };
 use tokio::sync::oneshot;
 use uuid::Uuid;
@@ -121,7 +121,9 @@ fn records(count: usize, value_bytes: usize) -> RecordSet {
     let limits = Limits::default();
     let mut builder = RecordSetBuilder::with_capacity(&limits, count, 0);
     for _ in 0..count {
-        builder.push(Timestamp::from_millis(1), Encoding::Bytes, None, Some(&vec![7; value_bytes]), [].into_iter()).unwrap();
+        builder
+            .push(Timestamp::from_millis(1), Encoding::Bytes, None, Some(&vec![7; value_bytes]), [].into_iter())
+            .unwrap();
     }
     builder.finish()
 }
@@ -146,7 +148,8 @@ fn appends_from_before_added_partitions_are_refused() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
-    /// However appends are put together, each gets its own offsets, in order and without a gap, and no batch exceeds its limit.
+    /// However appends are put together, each gets its own offsets, in order and without a gap, and no batch exceeds
+    /// its limit.
     #[test]
     fn offsets_are_consecutive(sizes in proptest::collection::vec((1_usize..20, 0_usize..60_000), 1..60)) {
         let mut fixture = Fixture::new(TopicConfig::default());
@@ -167,19 +170,28 @@ proptest! {
 /// Small appends share a batch, which has the topic's codec and time. Their offsets stay as they were assigned.
 #[test]
 fn small_appends_share_a_batch() {
-    let config = TopicConfig { compression: Some(Codec::Zstd), timestamp_type: TimestampType::LogAppendTime, ..TopicConfig::default() };
+    let config = TopicConfig {
+        compression: Some(Codec::Zstd),
+        timestamp_type: TimestampType::LogAppendTime,
+        ..TopicConfig::default()
+    };
     let mut fixture = Fixture::new(config);
-    let mut pending: Vec<_> = (0..64).map(|_| fixture.append(Payload::Records { set: records(2, 1_000), producer: None })).collect();
+    let mut pending: Vec<_> =
+        (0..64).map(|_| fixture.append(Payload::Records { set: records(2, 1_000), producer: None })).collect();
     fixture.write();
     assert_eq!(pending[63].0.try_recv().unwrap().unwrap().unwrap().append_time, Some(NOW));
     assert_eq!(pending[62].answer(), Some(Ok((124, 125))));
     let headers = fixture.headers();
     assert_eq!((headers.len(), headers[0].record_count, headers[0].leader_epoch), (1, 128, 3));
-    assert_eq!((headers[0].codec(), headers[0].is_append_time(), headers[0].max_timestamp), (Codec::Zstd, true, NOW.millis()));
+    assert_eq!(
+        (headers[0].codec(), headers[0].is_append_time(), headers[0].max_timestamp),
+        (Codec::Zstd, true, NOW.millis())
+    );
     assert!(headers[0].total_bytes() < 5_000);
 }
 
-/// An append that arrives early is written right behind the one that it has waited for. A retry in the same write is written once.
+/// An append that arrives early is written right behind the one that it has waited for. A retry in the same write is
+/// written once.
 #[test]
 fn held_appends_follow_the_missing_one() {
     let mut fixture = Fixture::new(TopicConfig::default());
@@ -193,8 +205,8 @@ fn held_appends_follow_the_missing_one() {
     assert_eq!(early.each_mut().map(Pending::answer), [at(4), at(2)]);
 }
 
-/// Four appends of a producer are held; of more, the one with the highest sequence is refused. After a second the gap is an error, unless
-/// the partition does not know the producer: then the lowest sequence is its first one.
+/// Four appends of a producer are held; of more, the one with the highest sequence is refused. After a second the gap
+/// is an error, unless the partition does not know the producer: then the lowest sequence is its first one.
 #[test]
 fn no_append_is_held_for_ever() {
     let gap = Some(Err(ErrorCode::SequenceGap));
@@ -238,7 +250,8 @@ fn a_retry_replaces_the_held_copy() {
     assert_eq!([more[0].answer(), held[0].answer(), retry.answer(), held[2].answer()], [at(0), at(1), at(2), at(3)]);
 }
 
-/// A lookup writes nothing and never waits for missing records. But if a copy of its request is held, it waits for that copy.
+/// A lookup writes nothing and never waits for missing records. But if a copy of its request is held, it waits for that
+/// copy.
 #[test]
 fn lookups_wait_for_held_copies() {
     let mut fixture = Fixture::new(TopicConfig::default());
@@ -267,7 +280,8 @@ fn ids_end_with_their_binding() {
     assert_eq!(pending.each_mut().map(Pending::answer), [at(0), Some(Err(ErrorCode::LeaderUnavailable))]);
 }
 
-/// If a crash has left only the first batches of a request, a retry writes the others. Its receipt covers the whole request.
+/// If a crash has left only the first batches of a request, a retry writes the others. Its receipt covers the whole
+/// request.
 #[test]
 fn a_retry_completes_a_torn_request() {
     let batch = |id: i64| {
@@ -285,5 +299,8 @@ fn a_retry_completes_a_torn_request() {
     let mut pending = [&[4][..], &[5], &[4, 6], &[4, 6]].map(|ids| fixture.append(request(ids)));
     fixture.write();
     let origins = pending.each_mut().map(|pending| pending.0.try_recv().unwrap().unwrap().unwrap().origin);
-    assert_eq!(origins, [DuplicateStatus::Written, DuplicateStatus::Written, DuplicateStatus::Forgotten, DuplicateStatus::Forgotten]);
+    assert_eq!(
+        origins,
+        [DuplicateStatus::Written, DuplicateStatus::Written, DuplicateStatus::Forgotten, DuplicateStatus::Forgotten]
+    );
 }

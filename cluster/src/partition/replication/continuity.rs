@@ -1,10 +1,12 @@
-//! Decides whether a follower may go on copying a compacted log, or has to begin again. It has no clock and does no I/O.
+//! Decides whether a follower may go on copying a compacted log, or has to begin again. It has no clock and does no
+//! I/O.
 //!
-//! The leader removes a tombstone after `delete.retention.ms`. A follower that was away for longer may have the value and never get the
-//! tombstone. It cannot tell which records it has missed, so it copies the whole log again. No replica removes tombstones while
-//! another one is online and out of sync, so a slow copy misses none.
+//! The leader removes a tombstone after `delete.retention.ms`. A follower that was away for longer may have the value
+//! and never get the tombstone. It cannot tell which records it has missed, so it copies the whole log again. No
+//! replica removes tombstones while another one is online and out of sync, so a slow copy misses none.
 //!
-//! A follower that returns with such a tombstone begins again too, unless it has compacted it: it would serve the deleted value.
+//! A follower that returns with such a tombstone begins again too, unless it has compacted it: it would serve the
+//! deleted value.
 
 use std::time::Duration;
 
@@ -17,7 +19,8 @@ pub(crate) struct Continuity {
     sure_until: Option<Instant>,
     /// It is also sure while its node stays online under this metadata entry.
     sure_while: Option<u64>,
-    /// The epoch in which a first copy has begun, until the replica has all records. Another leader may have compacted further.
+    /// The epoch in which a first copy has begun, until the replica has all records. Another leader may have compacted
+    /// further.
     copying_in: Option<LeaderEpoch>,
 }
 
@@ -53,9 +56,13 @@ impl Continuity {
     }
 }
 
-/// Whether compaction has removed records from the batches that follow `log_end`. Only those below the leader's high watermark count,
-/// so a replica that is in sync never finds any.
-pub(super) fn lacks_records<'b>(headers: impl IntoIterator<Item = &'b BatchHeader>, log_end: Offset, high_watermark: Offset) -> bool {
+/// Whether compaction has removed records from the batches that follow `log_end`. Only those below the leader's high
+/// watermark count, so a replica that is in sync never finds any.
+pub(super) fn lacks_records<'b>(
+    headers: impl IntoIterator<Item = &'b BatchHeader>,
+    log_end: Offset,
+    high_watermark: Offset,
+) -> bool {
     let mut next = log_end;
     for header in headers {
         if next >= high_watermark {
@@ -81,7 +88,8 @@ mod tests {
         Fetch { at: Instant::now(), epoch: LeaderEpoch::ZERO, online_since: Some(7), is_empty: false, has_all: false }
     }
 
-    /// The replica has all records at the start, and is behind from then on. Its node is fenced at some time, and goes online again.
+    /// The replica has all records at the start, and is behind from then on. Its node is fenced at some time, and goes
+    /// online again.
     #[test]
     fn fetches_of_a_replica_that_is_behind_gain_no_time() {
         let first = behind();
@@ -91,7 +99,10 @@ mod tests {
             assert!(!continuity.note(first, RETENTION));
             assert!(continuity.note(Fetch { has_all: true, ..first }, RETENTION));
             assert!(continuity.note(after(9), RETENTION));
-            assert_eq!(continuity.note(Fetch { online_since: Some(online_since), ..after(seconds) }, RETENTION), is_sure);
+            assert_eq!(
+                continuity.note(Fetch { online_since: Some(online_since), ..after(seconds) }, RETENTION),
+                is_sure
+            );
         }
     }
 

@@ -5,11 +5,11 @@
 //!                                                               ^────── log ends ──────┘
 //! ```
 //!
-//! The truncation removes records that an earlier leader wrote and did not replicate. Each fetch reports the ends of this log, so the
-//! leader can move its high watermark. Small appends of all partitions share a sync of the journal.
+//! The truncation removes records that an earlier leader wrote and did not replicate. Each fetch reports the ends of
+//! this log, so the leader can move its high watermark. Small appends of all partitions share a sync of the journal.
 //!
-//! Records below the high watermark were acknowledged. A follower keeps them, whatever its leader says, unless an unclean election has
-//! given them up.
+//! Records below the high watermark were acknowledged. A follower keeps them, whatever its leader says, unless an
+//! unclean election has given them up.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -51,7 +51,9 @@ enum FollowError {
     Batch(#[from] BatchError),
     #[error("a batch from the leader has the epoch {0}, which had not begun at its offset")]
     Epoch(i32),
-    #[error("the leader lacks the acknowledged records from offset {from} up to {high_watermark}, which this replica keeps")]
+    #[error(
+        "the leader lacks the acknowledged records from offset {from} up to {high_watermark}, which this replica keeps"
+    )]
     Diverged { from: Offset, high_watermark: Offset },
     #[error(transparent)]
     Log(#[from] Error),
@@ -60,14 +62,16 @@ enum FollowError {
 }
 
 impl Partition {
-    /// Gives the partition another role, or its leader other in-sync replicas. An assignment of an older epoch changes nothing.
+    /// Gives the partition another role, or its leader other in-sync replicas. An assignment of an older epoch changes
+    /// nothing.
     pub(crate) async fn set_role(self: &Arc<Self>, assignment: Assignment) {
         // A partition that was closed needs no role.
         let _ = self.mailbox.send(Message::Assign(assignment.clone())).await;
         self.follow(&assignment);
     }
 
-    /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes on until then.
+    /// Starts to copy the log of the assigned leader when the role has begun. The copying from an earlier leader goes
+    /// on until then.
     pub(crate) fn follow(self: &Arc<Self>, assignment: &Assignment) {
         let mut current = self.follower.lock();
         if !current.as_ref().is_none_or(|(role, _)| assignment.role.is_later_than(*role)) {
@@ -140,7 +144,9 @@ impl Follower {
         let partition = self.partition().ok()?;
         match error {
             FollowError::Batch(_) | FollowError::Epoch(_) => return Some(Trouble::BadBatch),
-            FollowError::Log(Error::Storage(error)) if matches!(**error, tidegate_storage::Error::OutOfSequence { .. }) => {
+            FollowError::Log(Error::Storage(error))
+                if matches!(**error, tidegate_storage::Error::OutOfSequence { .. }) =>
+            {
                 return Some(Trouble::BadBatch);
             }
             FollowError::Log(error) => partition.note_damage(error),
@@ -168,7 +174,8 @@ impl Follower {
             }
 
             let is_full = self.partition()?.reporter.is_disk_full();
-            let has_skipped = self.fetch(&mut known, if is_full { Some(Trouble::DiskFull) } else { trouble.take() }).await?;
+            let has_skipped =
+                self.fetch(&mut known, if is_full { Some(Trouble::DiskFull) } else { trouble.take() }).await?;
             lacks_producers |= has_skipped;
             *backoff = BACKOFF_MIN;
             if is_full {
@@ -220,7 +227,9 @@ impl Follower {
 
         let Received { response, batches: state, memory: _memory } = self.call(ReplicaCall::Producers).await?;
         let is_taken = match response {
-            ReplicaResponse::Producers => state.is_empty() || self.with_log(None, move |log| log.import_producers(&state)).await?,
+            ReplicaResponse::Producers => {
+                state.is_empty() || self.with_log(None, move |log| log.import_producers(&state)).await?
+            }
             _ => false,
         };
         if is_taken { Ok(()) } else { Err(FollowError::NotLeading) }
@@ -234,11 +243,17 @@ impl Follower {
             return Err(FollowError::NotLeading);
         }
 
-        let received = self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known, trouble }).await?;
+        let received =
+            self.call(ReplicaCall::Fetch { ends: LogEnds { log_end, synced_end }, known: *known, trouble }).await?;
         let (log_start, high_watermark, age_ms) = match received.response {
             ReplicaResponse::Batches { log_start, high_watermark, age_ms } => (log_start, high_watermark, age_ms),
-            ReplicaResponse::Trimmed { log_start } => return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await,
-            ReplicaResponse::EpochEnd { .. } | ReplicaResponse::Producers | ReplicaResponse::NotLeading | ReplicaResponse::Failed => {
+            ReplicaResponse::Trimmed { log_start } => {
+                return self.with_log(None, move |log| log.begin_at(log_start).map(|()| true)).await;
+            }
+            ReplicaResponse::EpochEnd { .. }
+            | ReplicaResponse::Producers
+            | ReplicaResponse::NotLeading
+            | ReplicaResponse::Failed => {
                 return Err(FollowError::NotLeading);
             }
         };
@@ -266,12 +281,13 @@ impl Follower {
         Ok(has_gaps)
     }
 
-    /// Asks the leader about an old batch that is the last one and begins an epoch. No CRC covers the epoch. If another batch has one that
-    /// is too high, the next batch shows that.
+    /// Asks the leader about an old batch that is the last one and begins an epoch. No CRC covers the epoch. If another
+    /// batch has one that is too high, the next batch shows that.
     async fn check_last_epoch(&self, batches: &[SequencedBatch], high_watermark: Offset) -> Result<(), FollowError> {
         let mut headers = batches.iter().rev().map(|batch| &batch.header);
         let Some(last) = headers.next().filter(|last| last.last_offset() < high_watermark) else { return Ok(()) };
-        let own = LogTip::below(last.first_offset(), &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
+        let own =
+            LogTip::below(last.first_offset(), &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
         if last.leader_epoch <= headers.next().map_or(own, |before| before.leader_epoch).max(0) {
             return Ok(());
         }
@@ -280,13 +296,18 @@ impl Follower {
         if begins_at > last.last_offset() { Err(FollowError::Epoch(last.leader_epoch)) } else { Ok(()) }
     }
 
-    /// Adds an empty batch at each end of an epoch that compaction has removed. Otherwise the gap would count for the next epoch, and this
-    /// replica would later tell a follower that its epoch has ended earlier.
-    async fn with_epoch_ends(&self, batches: Vec<SequencedBatch>, mut end: Offset) -> Result<Vec<SequencedBatch>, FollowError> {
+    /// Adds an empty batch at each end of an epoch that compaction has removed. Otherwise the gap would count for the
+    /// next epoch, and this replica would later tell a follower that its epoch has ended earlier.
+    async fn with_epoch_ends(
+        &self,
+        batches: Vec<SequencedBatch>,
+        mut end: Offset,
+    ) -> Result<Vec<SequencedBatch>, FollowError> {
         let mut last_epoch = LogTip::below(end, &self.partition()?.reader.epochs()).epoch.map_or(0, LeaderEpoch::get);
         let mut all = Vec::with_capacity(batches.len());
         for batch in batches {
-            // The last epoch to end at an offset is asked for first. The earliest one has the records before that offset.
+            // The last epoch to end at an offset is asked for first. The earliest one has the records before that
+            // offset.
             let mut ends = BTreeMap::new();
             let mut later = batch.header.leader_epoch;
             while batch.header.first_offset() > end && later > last_epoch {
@@ -298,7 +319,9 @@ impl Follower {
                 later = epoch.get();
             }
 
-            all.extend(ends.into_iter().filter_map(|(last, epoch)| SequencedBatch::without_records(last, last, epoch, None)));
+            all.extend(
+                ends.into_iter().filter_map(|(last, epoch)| SequencedBatch::without_records(last, last, epoch, None)),
+            );
             end = batch.header.last_offset().checked_add(1).unwrap_or(Offset::MAX);
             last_epoch = batch.header.leader_epoch;
             all.push(batch);
@@ -314,7 +337,8 @@ impl Follower {
     }
 
     fn parse(&self, stored: Bytes) -> Result<Vec<SequencedBatch>, FollowError> {
-        let batches = StoredBatches::new(stored).map(|batch| batch.and_then(|batch| SequencedBatch::from_stored(&batch)));
+        let batches =
+            StoredBatches::new(stored).map(|batch| batch.and_then(|batch| SequencedBatch::from_stored(&batch)));
         let batches = batches.collect::<Result<Vec<_>, BatchError>>()?;
         // No CRC covers the epoch.
         match batches.iter().map(|batch| batch.header.leader_epoch).find(|epoch| *epoch > self.epoch.get()) {

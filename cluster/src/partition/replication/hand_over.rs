@@ -1,7 +1,8 @@
 //! Decides when a replica takes its next role. It has no clock and does no I/O.
 //!
-//! If the leadership moves away from a node that is online, that node takes no more appends, but leads until its followers have its whole
-//! log. They follow it until then. So the appends that it has written are acknowledged, and the next leader has them.
+//! If the leadership moves away from a node that is online, that node takes no more appends, but leads until its
+//! followers have its whole log. They follow it until then. So the appends that it has written are acknowledged, and
+//! the next leader has them.
 //!
 //! This is safe, because any node may learn of a new leader late.
 
@@ -14,7 +15,8 @@ use crate::error::Error;
 use crate::partition::high_watermark::PartitionOffsets;
 use crate::partition::role::{Assignment, RoleChange};
 
-/// The longest time for which a role is put off. The followers may have to copy an append of 32 MiB, which takes 2.7 s at 100 Mbit/s.
+/// The longest time for which a role is put off. The followers may have to copy an append of 32 MiB, which takes 2.7 s
+/// at 100 Mbit/s.
 pub(crate) const HAND_OVER_MAX: Duration = Duration::from_secs(5);
 
 /// The assignment that a replica has not taken yet.
@@ -29,11 +31,12 @@ pub(crate) struct HandOver {
 impl HandOver {
     /// Takes an assignment, unless one of a later epoch waits.
     pub(crate) fn push(&mut self, assignment: Assignment) {
-        self.next = Some(self.next.take().filter(|next| next.role.is_later_than(assignment.role)).unwrap_or(assignment));
+        self.next =
+            Some(self.next.take().filter(|next| next.role.is_later_than(assignment.role)).unwrap_or(assignment));
     }
 
-    /// The assignment, if its time has come. `is_fenced` gets the current leader. If that is this node, it gets `None`, and answers
-    /// whether its followers cannot acknowledge any more.
+    /// The assignment, if its time has come. `is_fenced` gets the current leader. If that is this node, it gets `None`,
+    /// and answers whether its followers cannot acknowledge any more.
     pub(crate) fn take(
         &mut self,
         offsets: &PartitionOffsets,
@@ -44,9 +47,14 @@ impl HandOver {
         let is_moved = next.is_later_than(offsets.role) && !matches!(next, RoleChange::Following { leader: None, .. });
         let waits = match offsets.role {
             RoleChange::Leading { .. } => {
-                next.refusal().is_some() && offsets.is_ready() && offsets.high_watermark < offsets.log_end && !is_fenced(None)
+                next.refusal().is_some()
+                    && offsets.is_ready()
+                    && offsets.high_watermark < offsets.log_end
+                    && !is_fenced(None)
             }
-            RoleChange::Following { leader: Some(leader), epoch } => self.interrupted != Some(epoch) && !is_fenced(Some(leader)),
+            RoleChange::Following { leader: Some(leader), epoch } => {
+                self.interrupted != Some(epoch) && !is_fenced(Some(leader))
+            }
             RoleChange::Following { leader: None, .. } | RoleChange::Removed => false,
         };
         if waits && is_moved && now < *self.deadline.get_or_insert(now + HAND_OVER_MAX) {
@@ -77,8 +85,10 @@ mod tests {
     #[test]
     fn roles_wait_only_for_a_leader_that_hands_over() {
         let leads = |epoch| RoleChange::Leading { epoch: LeaderEpoch::new(epoch) };
-        let follows =
-            |epoch, leader: Option<u64>| RoleChange::Following { leader: leader.map(NodeId::new), epoch: LeaderEpoch::new(epoch) };
+        let follows = |epoch, leader: Option<u64>| RoleChange::Following {
+            leader: leader.map(NodeId::new),
+            epoch: LeaderEpoch::new(epoch),
+        };
         let offset = |n| Offset::new(n).unwrap();
         // The role began at offset 5, and the log ends at 9.
         for (role, high_watermark, next, is_fenced, is_interrupted, waits) in [
@@ -111,7 +121,8 @@ mod tests {
                 is_short: false,
                 followers: None,
             };
-            let mut hand_over = HandOver { interrupted: role.epoch().filter(|_| is_interrupted), ..HandOver::default() };
+            let mut hand_over =
+                HandOver { interrupted: role.epoch().filter(|_| is_interrupted), ..HandOver::default() };
             hand_over.push(Assignment::all_in_sync(next, &[]));
             let taken = [now, now + HAND_OVER_MAX].map(|at| hand_over.take(&offsets, |_| is_fenced, at).is_some());
             assert_eq!((taken, hand_over.deadline()), ([!waits, waits], None), "{role:?} {next:?}");

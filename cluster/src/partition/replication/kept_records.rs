@@ -41,9 +41,14 @@ impl Partition {
         state.is_some_and(|state| !state.in_sync.contains(&self.context.links.node().node_id))
     }
 
-    /// Whether this replica may have values whose tombstones the leader of `epoch` has removed. `has_gaps` says that compaction has
-    /// removed records from the fetched batches.
-    pub(super) fn may_have_deleted_values(&self, epoch: LeaderEpoch, leaders_high_watermark: Offset, has_gaps: bool) -> bool {
+    /// Whether this replica may have values whose tombstones the leader of `epoch` has removed. `has_gaps` says that
+    /// compaction has removed records from the fetched batches.
+    pub(super) fn may_have_deleted_values(
+        &self,
+        epoch: LeaderEpoch,
+        leaders_high_watermark: Offset,
+        has_gaps: bool,
+    ) -> bool {
         let log_end = self.marks().log_end;
         let fetch = Fetch {
             at: Instant::now(),
@@ -54,7 +59,8 @@ impl Partition {
         };
         let retention = Duration::from_millis(self.config.borrow().delete_retention_ms.unsigned_abs());
         let is_sure = self.continuity.lock().note(fetch, retention);
-        !is_sure && (has_gaps || self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()))
+        !is_sure
+            && (has_gaps || self.last_removed_tombstone().is_some_and(|last| last >= self.compactor.compacted_end()))
     }
 
     /// The offset of the last tombstone that any replica has removed, if the topic is still compacted.

@@ -1,7 +1,7 @@
 //! The follower's side of replication: one session with each node that leads partitions which this node follows.
 //!
-//! A session has one exchange waiting at the leader. New calls go out in a second one, and the leader then answers the first. If an
-//! exchange fails, results may be lost, so all calls fail and a new session begins.
+//! A session has one exchange waiting at the leader. New calls go out in a second one, and the leader then answers the
+//! first. If an exchange fails, results may be lost, so all calls fail and a new session begins.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -20,7 +20,9 @@ use crate::metadata::image::VersionedImage;
 use crate::peer::Transport;
 use crate::peer::client::{CallError, PeerClient};
 use crate::peer::message::{self, Kind, NodeIdentity, json};
-use crate::peer::replication::{CallResult, EXCHANGE_CALLS_MAX, EXCHANGE_WAIT_MAX, Exchange, ReplicaRequest, ReplicaResponse, SessionId};
+use crate::peer::replication::{
+    CallResult, EXCHANGE_CALLS_MAX, EXCHANGE_WAIT_MAX, Exchange, ReplicaRequest, ReplicaResponse, SessionId,
+};
 
 /// The timeout of an exchange.
 const EXCHANGE_TIMEOUT: Duration = Duration::from_secs(10).saturating_add(EXCHANGE_WAIT_MAX);
@@ -85,8 +87,13 @@ impl Links {
     }
 
     /// `node` is this node, with the id of its data directory.
-    pub(crate) fn new(transport: Arc<dyn Transport>, node: NodeIdentity, metadata: watch::Receiver<VersionedImage>) -> Arc<Self> {
-        let shared = Shared { transport, node, metadata, memory: Arc::new(Semaphore::new(RECEIVED_BYTES_MAX as usize)) };
+    pub(crate) fn new(
+        transport: Arc<dyn Transport>,
+        node: NodeIdentity,
+        metadata: watch::Receiver<VersionedImage>,
+    ) -> Arc<Self> {
+        let shared =
+            Shared { transport, node, metadata, memory: Arc::new(Semaphore::new(RECEIVED_BYTES_MAX as usize)) };
         Arc::new(Self { shared, links: Mutex::default(), throttled_until: Mutex::default() })
     }
 
@@ -104,7 +111,8 @@ impl Links {
         self.links.lock().entry(leader).or_insert_with(start).0.clone()
     }
 
-    /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new replica.
+    /// The pause after `bytes` of a partition were copied. There is one only while a throttled reassignment fills a new
+    /// replica.
     pub(crate) fn throttle(&self, id: &TopicPartition, bytes: usize) -> impl Future<Output = ()> + use<> {
         let image = &self.shared.metadata.borrow().image;
         let me = self.shared.node.node_id;
@@ -132,7 +140,11 @@ impl Shared {
     async fn run(mut self, leader: NodeId, mut calls: mpsc::Receiver<Call>) {
         let me = self.node.node_id;
         for number in 0.. {
-            let online = self.metadata.wait_for(|now| now.image.online_since(me).is_some()).await.map(|now| now.image.online_since(me));
+            let online = self
+                .metadata
+                .wait_for(|now| now.image.online_since(me).is_some())
+                .await
+                .map(|now| now.image.online_since(me));
             let Ok(Some(online_since)) = online else { return };
             match self.session(leader, SessionId { online_since, number }, &mut calls).await {
                 Ok(()) => return,
@@ -143,7 +155,12 @@ impl Shared {
     }
 
     /// Returns `Ok` if there will be no more calls.
-    async fn session(&self, leader: NodeId, session: SessionId, inbox: &mut mpsc::Receiver<Call>) -> Result<(), CallError> {
+    async fn session(
+        &self,
+        leader: NodeId,
+        session: SessionId,
+        inbox: &mut mpsc::Receiver<Call>,
+    ) -> Result<(), CallError> {
         let mut waiting = HashMap::<u64, oneshot::Sender<Received>>::new();
         let mut exchanges = FuturesUnordered::new();
         let mut numbers = 0..;
@@ -159,7 +176,8 @@ impl Shared {
                 waiting.insert(number, reply);
                 (number, request)
             };
-            let calls: Vec<_> = new.into_iter().filter(|(_, reply)| !reply.is_closed()).zip(&mut numbers).map(number).collect();
+            let calls: Vec<_> =
+                new.into_iter().filter(|(_, reply)| !reply.is_closed()).zip(&mut numbers).map(number).collect();
             if !calls.is_empty() || (exchanges.is_empty() && !waiting.is_empty()) {
                 let client = self.client(leader)?;
                 let body = json(&Exchange { session, calls });
@@ -169,7 +187,11 @@ impl Shared {
     }
 
     /// Gives the results of a response to their callers.
-    async fn deliver(&self, response: &Bytes, waiting: &mut HashMap<u64, oneshot::Sender<Received>>) -> Result<(), CallError> {
+    async fn deliver(
+        &self,
+        response: &Bytes,
+        waiting: &mut HashMap<u64, oneshot::Sender<Received>>,
+    ) -> Result<(), CallError> {
         let (results, mut rest): (Vec<CallResult>, _) = message::unframe(response)?;
         if results.is_empty() {
             // The callers of these have got another role.
@@ -179,7 +201,9 @@ impl Shared {
             let size = u32::try_from(bytes).ok().filter(|size| *size <= RECEIVED_BYTES_MAX && bytes <= rest.len());
             let size = size.ok_or_else(|| CallError::Body("a result is longer than the response".to_owned()))?;
             let batches = rest.split_to(bytes);
-            if let (Some(reply), Ok(memory)) = (waiting.remove(&call), Arc::clone(&self.memory).acquire_many_owned(size).await) {
+            if let (Some(reply), Ok(memory)) =
+                (waiting.remove(&call), Arc::clone(&self.memory).acquire_many_owned(size).await)
+            {
                 // The caller may have got another role.
                 let _ = reply.send(Received { response, batches, memory });
             }
@@ -192,7 +216,12 @@ impl Shared {
         let published = self.metadata.borrow();
         let node = published.image.nodes.get(&node).ok_or(CallError::NoAddress)?;
         let to = NodeIdentity { node_id: node.node_id, store_id: node.directory_id };
-        Ok(PeerClient { transport: Arc::clone(&self.transport), from: self.node, to, address: node.peer_address.clone() })
+        Ok(PeerClient {
+            transport: Arc::clone(&self.transport),
+            from: self.node,
+            to,
+            address: node.peer_address.clone(),
+        })
     }
 }
 

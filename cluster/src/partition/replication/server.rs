@@ -22,20 +22,30 @@ const FILE_BYTES_MIN: u64 = 32 << 10;
 const PRODUCERS_BYTES_MAX: usize = 48 << 20;
 
 impl Partition {
-    /// Takes a call that `follower` has sent to the leader of `epoch`, and waits until there is something to tell. Returns the response,
-    /// or `None` if [`Partition::read_for_follower`] or [`Partition::producers_for_follower`] has to make it.
-    pub(crate) async fn wait_for_follower(&self, follower: OnlineNode, epoch: LeaderEpoch, call: ReplicaCall) -> Option<ReplicaResponse> {
+    /// Takes a call that `follower` has sent to the leader of `epoch`, and waits until there is something to tell.
+    /// Returns the response, or `None` if [`Partition::read_for_follower`] or [`Partition::producers_for_follower`] has
+    /// to make it.
+    pub(crate) async fn wait_for_follower(
+        &self,
+        follower: OnlineNode,
+        epoch: LeaderEpoch,
+        call: ReplicaCall,
+    ) -> Option<ReplicaResponse> {
         // The follower may know of the epoch before this node has begun it.
-        let is_source = self.watch().wait_for(|now| now.role.epoch() >= Some(epoch)).await.is_ok_and(|now| now.is_source(epoch));
+        let is_source =
+            self.watch().wait_for(|now| now.role.epoch() >= Some(epoch)).await.is_ok_and(|now| now.is_source(epoch));
         if !is_source {
             return Some(ReplicaResponse::NotLeading);
         }
         match call {
-            ReplicaCall::EpochEnd { epoch: asked } => Some(self.epoch_end(epoch, asked).await.unwrap_or(ReplicaResponse::Failed)),
+            ReplicaCall::EpochEnd { epoch: asked } => {
+                Some(self.epoch_end(epoch, asked).await.unwrap_or(ReplicaResponse::Failed))
+            }
             ReplicaCall::Producers => None,
             ReplicaCall::Fetch { ends, known, trouble } => {
                 let reported_in = partition_epoch(&self.marks());
-                let report = FollowerReport { ends, log_start: known.log_start, is_full: trouble == Some(Trouble::DiskFull) };
+                let report =
+                    FollowerReport { ends, log_start: known.log_start, is_full: trouble == Some(Trouble::DiskFull) };
                 let progress = ReplicaProgress::Follower { epoch, follower, report };
                 if self.mailbox.send(Message::Replica(progress)).await.is_err() {
                     return Some(ReplicaResponse::NotLeading);
@@ -64,8 +74,8 @@ impl Partition {
         Ok(found.await?.inspect_err(|error| self.note_damage(error))?.unwrap_or(ReplicaResponse::NotLeading))
     }
 
-    /// `reported_in` is the partition epoch from before the follower's report. The leader ignores the report of a node that it does not
-    /// know as a replica yet, so a later epoch ends the wait, and the follower reports again.
+    /// `reported_in` is the partition epoch from before the follower's report. The leader ignores the report of a node
+    /// that it does not know as a replica yet, so a later epoch ends the wait, and the follower reports again.
     async fn wait_for_news(
         &self,
         epoch: LeaderEpoch,
@@ -78,9 +88,12 @@ impl Partition {
         let has_news = |now: &PartitionOffsets| {
             // A follower that syncs after a change of the durability reports that with its next fetch.
             let will_sync = ends.synced_end < ends.log_end && self.config.borrow().durability == Durability::Fsync;
-            will_sync || now.high_watermark.get() > known.high_watermark || self.reader.log_start().get() > known.log_start
+            will_sync
+                || now.high_watermark.get() > known.high_watermark
+                || self.reader.log_start().get() > known.log_start
         };
-        if offsets.wait_for(|now| is_urgent(now) || has_news(now) || partition_epoch(now) != reported_in).await.is_err() {
+        if offsets.wait_for(|now| is_urgent(now) || has_news(now) || partition_epoch(now) != reported_in).await.is_err()
+        {
             return Some(ReplicaResponse::NotLeading);
         }
         let _ = timeout(OFFSETS_DELAY, offsets.wait_for(is_urgent)).await;
@@ -104,9 +117,18 @@ impl Partition {
         Ok(match found {
             _ if !now.is_source(epoch) => (ReplicaResponse::NotLeading, None),
             Some((batches, next)) => {
-                let arrival = (from < now.high_watermark).then(|| self.reader.last_arrival(next.saturating_sub(1))).flatten();
-                let age_ms = arrival.and_then(|arrival| u64::try_from(self.context.clock.wall().millis() - arrival.millis()).ok());
-                (ReplicaResponse::Batches { log_start, high_watermark: now.high_watermark, age_ms: age_ms.unwrap_or(0) }, Some(batches))
+                let arrival =
+                    (from < now.high_watermark).then(|| self.reader.last_arrival(next.saturating_sub(1))).flatten();
+                let age_ms = arrival
+                    .and_then(|arrival| u64::try_from(self.context.clock.wall().millis() - arrival.millis()).ok());
+                (
+                    ReplicaResponse::Batches {
+                        log_start,
+                        high_watermark: now.high_watermark,
+                        age_ms: age_ms.unwrap_or(0),
+                    },
+                    Some(batches),
+                )
             }
             None => (ReplicaResponse::Trimmed { log_start }, None),
         })
@@ -116,7 +138,10 @@ impl Partition {
     ///
     /// # Errors
     /// As [`Partition::with_log`].
-    pub(crate) async fn producers_for_follower(&self, epoch: LeaderEpoch) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
+    pub(crate) async fn producers_for_follower(
+        &self,
+        epoch: LeaderEpoch,
+    ) -> Result<(ReplicaResponse, Option<BodyPart>), Error> {
         let has_all_batches = self.reader.log_start() == Offset::ZERO && !self.config.borrow().cleanup_policy.compact;
         let state = if has_all_batches { Vec::new() } else { self.with_log(|log| log.export_producers()).await? };
         if !self.marks().is_source(epoch) {
@@ -130,17 +155,26 @@ impl Partition {
     }
 
     /// The batches, and the offset after them. `None` if `from` has been deleted.
-    async fn batches_for_follower(&self, from: Offset, trouble: Option<Trouble>) -> Result<Option<(BodyPart, Offset)>, Error> {
+    async fn batches_for_follower(
+        &self,
+        from: Offset,
+        trouble: Option<Trouble>,
+    ) -> Result<Option<(BodyPart, Offset)>, Error> {
         let end = if trouble == Some(Trouble::DiskFull) { from } else { self.marks().log_end };
         if trouble == Some(Trouble::BadBatch) {
             return Ok(self.verify(from, FETCH_BYTES_MAX).await?.map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }
         if from >= end || self.reader.bytes_from(from) < FILE_BYTES_MIN {
-            return Ok(find(&self.reader, from, end, FETCH_BYTES_MAX).await?.map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
+            return Ok(find(&self.reader, from, end, FETCH_BYTES_MAX)
+                .await?
+                .map(|(bytes, next)| (BodyPart::Bytes(bytes), next)));
         }
 
-        // Files are read later, while they are sent. A truncation may shorten them before, but never puts other batches into them.
-        let Some((ranges, next)) = find::<FileRanges>(&self.reader, from, end, FETCH_BYTES_MAX).await? else { return Ok(None) };
+        // Files are read later, while they are sent. A truncation may shorten them before, but never puts other batches
+        // into them.
+        let Some((ranges, next)) = find::<FileRanges>(&self.reader, from, end, FETCH_BYTES_MAX).await? else {
+            return Ok(None);
+        };
         // A read that fails while the response is sent would end the calls of all partitions.
         ranges.load().await.map_err(|error| Error::Internal(format!("stored batches cannot be read: {error}")))?;
         Ok(Some((BodyPart::Files(ranges), next)))

@@ -1,7 +1,8 @@
 //! The accounts in a backup, and their restore.
 //!
-//! A restore adds the entries in parts. Their order makes sure that nobody has more rights after a part than after all. A cluster takes
-//! each entry once, and only one whole backup. So a repeated restore brings back no key that was revoked since.
+//! A restore adds the entries in parts. Their order makes sure that nobody has more rights after a part than after all.
+//! A cluster takes each entry once, and only one whole backup. So a repeated restore brings back no key that was
+//! revoked since.
 
 use super::{ACLS_PER_NAME_MAX, AccountRejection, Accounts, Changing, key};
 use crate::security::acl::Permission;
@@ -11,23 +12,28 @@ use crate::security::principal::Principal;
 use crate::security::token::TokenKind;
 
 impl Accounts {
-    /// All entries for a backup: first what limits a caller, then what allows, and each token after its parent. Tickets that work once
-    /// are left out.
+    /// All entries for a backup: first what limits a caller, then what allows, and each token after its parent. Tickets
+    /// that work once are left out.
     pub fn export(&self) -> impl Iterator<Item = AccountEntry> {
-        let acls = |permission| self.acls.list(None, None).filter(move |acl| acl.permission == permission).cloned().map(AccountEntry::Acl);
+        let acls = |permission| {
+            self.acls.list(None, None).filter(move |acl| acl.permission == permission).cloned().map(AccountEntry::Acl)
+        };
         let users = self.users.values().cloned().map(AccountEntry::User);
         let quotas = self.quotas().map(|(principal, rate)| AccountEntry::Quota(principal.clone(), *rate));
 
-        let mut tokens: Vec<_> = self.tokens.values().filter(|token| !matches!(token.kind, TokenKind::Ticket { .. })).collect();
+        let mut tokens: Vec<_> =
+            self.tokens.values().filter(|token| !matches!(token.kind, TokenKind::Ticket { .. })).collect();
         tokens.sort_by_cached_key(|token| self.lineage(token.parent).count());
         let tokens = tokens.into_iter().cloned().map(AccountEntry::Token);
 
         acls(Permission::Deny).chain(users).chain(quotas).chain(acls(Permission::Allow)).chain(tokens)
     }
 
-    /// Whether another user has the name of one in a backup. Each would get the rights of the other. Every cluster has an `admin`.
+    /// Whether another user has the name of one in a backup. Each would get the rights of the other. Every cluster has
+    /// an `admin`.
     pub(crate) fn has_namesake(&self, saved: &User) -> bool {
-        saved.principal != Principal::ADMIN && self.user(&saved.principal).is_some_and(|own| own.created_at != saved.created_at)
+        saved.principal != Principal::ADMIN
+            && self.user(&saved.principal).is_some_and(|own| own.created_at != saved.created_at)
     }
 }
 
@@ -64,7 +70,9 @@ impl Changing {
             }
             AccountEntry::Token(token) => match self.create_token(token) {
                 // The token is there, or its origin was removed since an earlier part.
-                Err(AccountRejection::TokenExists | AccountRejection::OriginRevoked | AccountRejection::UserNotFound) => {}
+                Err(
+                    AccountRejection::TokenExists | AccountRejection::OriginRevoked | AccountRejection::UserNotFound,
+                ) => {}
                 // The tokens were within the limit in the order of their creation.
                 Err(AccountRejection::TooManyTokens) => self.put_token(token),
                 created => created?,

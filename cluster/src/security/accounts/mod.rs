@@ -26,7 +26,8 @@ const QUOTAS_MAX: usize = 100_000;
 const ACLS_MAX: usize = 1_000_000;
 /// The ACLs of one principal for one name. A check reads them all.
 const ACLS_PER_NAME_MAX: usize = 1_000;
-/// The [weight](Token::weight) of one principal's tokens, and of all. Only administrators make keys, so the limits do not apply to keys.
+/// The [weight](Token::weight) of one principal's tokens, and of all. Only administrators make keys, so the limits do
+/// not apply to keys.
 const PRINCIPAL_TOKEN_BYTES_MAX: usize = 64 << 20;
 const TOKEN_BYTES_MAX: usize = 512 << 20;
 /// The length of a chain of tokens that have minted each other.
@@ -153,9 +154,15 @@ impl Accounts {
     }
 
     /// The tokens after `after`, by id; with a principal, only its own.
-    pub fn tokens(&self, principal: Option<&Principal>, after: Option<TokenId>) -> Box<dyn Iterator<Item = &Token> + '_> {
+    pub fn tokens(
+        &self,
+        principal: Option<&Principal>,
+        after: Option<TokenId>,
+    ) -> Box<dyn Iterator<Item = &Token> + '_> {
         let start = after.map_or(Included(TokenId(0)), Excluded);
-        let Some(principal) = principal else { return Box::new(self.tokens.range((start, Unbounded)).map(|(_, token)| token)) };
+        let Some(principal) = principal else {
+            return Box::new(self.tokens.range((start, Unbounded)).map(|(_, token)| token));
+        };
         let range = (start.map(|id| (principal.clone(), id)), Included((principal.clone(), TokenId(u64::MAX))));
         Box::new(self.tokens_by_principal.range(range).filter_map(|(_, id)| self.token(*id)))
     }
@@ -170,7 +177,8 @@ impl Accounts {
         &self.acls
     }
 
-    /// A copy with nothing but the ACLs, which it shares. An idle connection can keep it without keeping removed tokens in memory.
+    /// A copy with nothing but the ACLs, which it shares. An idle connection can keep it without keeping removed tokens
+    /// in memory.
     pub(crate) fn only_acls(&self) -> Self {
         Self { acls: self.acls.clone(), ..Self::default() }
     }
@@ -202,7 +210,9 @@ impl Accounts {
     pub(crate) fn apply(&self, change: &AccountChange) -> Result<(Self, BTreeSet<Vec<u8>>), AccountRejection> {
         let mut next = Changing { accounts: self.clone(), keys: BTreeSet::new() };
         match change {
-            AccountChange::PutUser { principal, groups, password, now } => next.put_user(principal, groups.clone(), password.clone(), *now),
+            AccountChange::PutUser { principal, groups, password, now } => {
+                next.put_user(principal, groups.clone(), password.clone(), *now)
+            }
             AccountChange::DeleteUser(principal) => next.delete_user(principal)?,
             AccountChange::CreateAdmin { is_first: true, key } if self.user(&key.principal).is_some() => {
                 return Err(AccountRejection::UserExists);
@@ -212,7 +222,9 @@ impl Accounts {
                 next.create_token(key)?;
             }
             AccountChange::CreateToken(token) => next.create_token(token)?,
-            AccountChange::RevokeToken(id) => next.revoke(vec![self.token(*id).ok_or(AccountRejection::TokenNotFound)?.id()]),
+            AccountChange::RevokeToken(id) => {
+                next.revoke(vec![self.token(*id).ok_or(AccountRejection::TokenNotFound)?.id()])
+            }
             AccountChange::AlterAcls { add, remove } => {
                 remove.iter().for_each(|acl| next.set_acl(acl, false));
                 add.iter().for_each(|acl| next.set_acl(acl, true));
@@ -224,11 +236,15 @@ impl Accounts {
             AccountChange::Import(part) => next.import(part)?,
         }
         let Changing { mut accounts, keys } = next;
-        let is_ticket = |id: &TokenId| self.token(*id).is_some_and(|token| matches!(token.kind, TokenKind::Ticket { .. }));
-        if !matches!(change, AccountChange::CreateToken(_)) && !matches!(change, AccountChange::RevokeToken(id) if is_ticket(id)) {
+        let is_ticket =
+            |id: &TokenId| self.token(*id).is_some_and(|token| matches!(token.kind, TokenKind::Ticket { .. }));
+        if !matches!(change, AccountChange::CreateToken(_))
+            && !matches!(change, AccountChange::RevokeToken(id) if is_ticket(id))
+        {
             accounts.revision = Revision::default();
         }
-        if accounts.users.size() > USERS_MAX || accounts.quotas.size() > QUOTAS_MAX || accounts.acls.count() > ACLS_MAX {
+        if accounts.users.size() > USERS_MAX || accounts.quotas.size() > QUOTAS_MAX || accounts.acls.count() > ACLS_MAX
+        {
             return Err(AccountRejection::TooMany);
         }
         Ok((accounts, keys))
@@ -254,7 +270,8 @@ impl Accounts {
             b'u' => self.user(&Principal::parse(text)?).cloned().map(AccountRecord::User),
             b't' => self.token(TokenId::parse(text)?).cloned().map(AccountRecord::Token),
             b'a' => Some(self.acls.at(name).to_vec()).filter(|acls| !acls.is_empty()).map(AccountRecord::Acls),
-            b'q' => Principal::parse(text).and_then(|principal| Some(AccountRecord::Quota(principal.clone(), self.quota(&principal)?))),
+            b'q' => Principal::parse(text)
+                .and_then(|principal| Some(AccountRecord::Quota(principal.clone(), self.quota(&principal)?))),
             &IMPORT => self.import.map(AccountRecord::Import),
             _ => None,
         }
@@ -320,9 +337,21 @@ struct Changing {
 }
 
 impl Changing {
-    fn put_user(&mut self, principal: &Principal, groups: Option<Vec<Principal>>, password: Option<Password>, now: Timestamp) {
+    fn put_user(
+        &mut self,
+        principal: &Principal,
+        groups: Option<Vec<Principal>>,
+        password: Option<Password>,
+        now: Timestamp,
+    ) {
         if password.is_some() {
-            self.revoke(self.accounts.tokens(Some(principal), None).filter(|token| token.password.is_some()).map(Token::id).collect());
+            self.revoke(
+                self.accounts
+                    .tokens(Some(principal), None)
+                    .filter(|token| token.password.is_some())
+                    .map(Token::id)
+                    .collect(),
+            );
         }
         let new = || User { principal: principal.clone(), groups: Vec::new(), password: None, created_at: now };
         let old = self.accounts.user(principal).cloned().unwrap_or_else(new);
@@ -350,7 +379,8 @@ impl Changing {
         let is_key = token.kind == TokenKind::Key;
         let is_heavy = accounts.weight_of(&token.principal) >= accounts.token_bytes_max(&token.principal);
         let parent = accounts.lineage(token.parent).next().filter(|parent| !parent.can_mint);
-        let has_many_tickets = parent.is_some_and(|parent| accounts.children(parent.id()).nth(TICKETS_MAX - 1).is_some());
+        let has_many_tickets =
+            parent.is_some_and(|parent| accounts.children(parent.id()).nth(TICKETS_MAX - 1).is_some());
         let rejections = [
             (accounts.token(token.id()).is_some(), AccountRejection::TokenExists),
             (is_key && accounts.user(&token.principal).is_none(), AccountRejection::UserNotFound),

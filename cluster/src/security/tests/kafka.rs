@@ -1,4 +1,5 @@
-//! Our decisions beside those of the `StandardAuthorizer` of Kafka 4.4.0. `tests/oracle/KafkaAcls.java` has written the file.
+//! Our decisions beside those of the `StandardAuthorizer` of Kafka 4.4.0. `tests/oracle/KafkaAcls.java` has written the
+//! file.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +21,9 @@ struct Sample {
 }
 
 fn read(text: &str) -> Acl {
-    let [principal, permission, operation, pattern_type, name, host] = text.split(' ').collect::<Vec<_>>()[..] else { panic!("{text}") };
+    let [principal, permission, operation, pattern_type, name, host] = text.split(' ').collect::<Vec<_>>()[..] else {
+        panic!("{text}")
+    };
     let acl = json!({
         "principal": principal, "permission": permission, "operation": operation, "resource_type": "topic",
         "pattern_type": pattern_type, "name": name, "host": (host != "*").then_some(host),
@@ -28,7 +31,8 @@ fn read(text: &str) -> Acl {
     serde_json::from_value(acl).unwrap()
 }
 
-/// The decisions are Kafka's, but for two differences about `describe`: every operation implies it, and denying it denies all.
+/// The decisions are Kafka's, but for two differences about `describe`: every operation implies it, and denying it
+/// denies all.
 #[test]
 fn decisions_are_kafkas() {
     let mut same = 0;
@@ -42,8 +46,8 @@ fn decisions_are_kafkas() {
             for (operation, digit) in OPERATIONS.into_iter().zip(digits.chars()) {
                 let why = subject.explain(&accounts, operation, Resource::topic(topic));
                 let only = |operations: &[Operation]| why.acls.iter().all(|acl| operations.contains(&acl.operation));
-                let is_implied =
-                    operation == Operation::Describe && only(&[Operation::Create, Operation::DescribeConfigs, Operation::AlterConfigs]);
+                let is_implied = operation == Operation::Describe
+                    && only(&[Operation::Create, Operation::DescribeConfigs, Operation::AlterConfigs]);
                 match (subject.operations(&accounts, Resource::topic(topic)).has(operation), digit == '1') {
                     (ours, kafkas) if ours == kafkas => same += 1,
                     (true, _) if is_implied => implied += 1,

@@ -17,7 +17,8 @@ use super::principal::Principal;
 use super::quota::{Meters, admit, charge};
 use super::*;
 
-const OPERATIONS: [Operation; 5] = [Operation::Read, Operation::Write, Operation::Delete, Operation::Describe, Operation::All];
+const OPERATIONS: [Operation; 5] =
+    [Operation::Read, Operation::Write, Operation::Delete, Operation::Describe, Operation::All];
 
 fn user(name: &str) -> Principal {
     Principal::user(name).unwrap()
@@ -28,7 +29,8 @@ fn with_acls(acls: Vec<Acl>) -> Accounts {
 }
 
 fn subject(accounts: &Accounts, scope: Option<Scope>) -> Subject {
-    let identity = Identity { scope, ..Identity::new(Method::Jwt, user("a"), vec![Principal::group("g").unwrap()], None) };
+    let identity =
+        Identity { scope, ..Identity::new(Method::Jwt, user("a"), vec![Principal::group("g").unwrap()], None) };
     Subject::new(&identity, Some([10, 0, 0, 1].into()), accounts, &[])
 }
 
@@ -49,15 +51,19 @@ fn any_acl() -> impl Strategy<Value = Acl> {
 
 fn any_scope() -> impl Strategy<Value = Scope> {
     let pattern = prop_oneof!["[ab]{1,2}".prop_map(NamePattern::Name), "[ab]{0,2}".prop_map(NamePattern::Prefix)];
-    let fields = (prop::collection::vec(prop::sample::select(&OPERATIONS[..]), 1..3), prop::collection::vec(pattern, 0..3));
+    let fields =
+        (prop::collection::vec(prop::sample::select(&OPERATIONS[..]), 1..3), prop::collection::vec(pattern, 0..3));
     fields.prop_map(|(actions, topics)| Scope { actions, topics, ..Scope::default() })
 }
 
 /// The rules for a topic, as a search through all ACLs.
 fn model(acls: &[Acl], operation: Operation, name: &str) -> bool {
     let matching = acls.iter().filter(|acl| {
-        let is_named =
-            if acl.pattern_type == PatternType::Prefixed { name.starts_with(&acl.name) } else { acl.name == name || acl.name == "*" };
+        let is_named = if acl.pattern_type == PatternType::Prefixed {
+            name.starts_with(&acl.name)
+        } else {
+            acl.name == name || acl.name == "*"
+        };
         let is_own = ["User:a", "User:*", "Group:g"].contains(&acl.principal.name())
             && acl.host.is_none_or(|host| host == IpAddr::from([10, 0, 0, 1]));
         is_named && is_own && acl.resource_type == ResourceType::Topic
@@ -69,8 +75,9 @@ fn model(acls: &[Acl], operation: Operation, name: &str) -> bool {
 
 /// All names of `a`, `b` and `c` with 1 to 4 letters.
 fn names() -> Vec<String> {
-    let longer =
-        |names: &Vec<String>| Some(names.iter().flat_map(|name| ["a", "b", "c"].map(|letter| format!("{name}{letter}"))).collect());
+    let longer = |names: &Vec<String>| {
+        Some(names.iter().flat_map(|name| ["a", "b", "c"].map(|letter| format!("{name}{letter}"))).collect())
+    };
     std::iter::successors(Some(vec![String::new()]), longer).take(5).flatten().filter(|name| !name.is_empty()).collect()
 }
 
@@ -97,15 +104,24 @@ fn any_change() -> impl Strategy<Value = AccountChange> {
     let name = || prop::sample::select(&["a", "ab"][..]);
     let minted = (0..12_u8, name(), prop::option::of(0..12_u8), 0..2_000_000_i64);
     prop_oneof![
-        name().prop_map(|name| AccountChange::PutUser { principal: user(name), groups: None, password: None, now: Timestamp::default() }),
+        name().prop_map(|name| AccountChange::PutUser {
+            principal: user(name),
+            groups: None,
+            password: None,
+            now: Timestamp::default()
+        }),
         name().prop_map(|name| AccountChange::DeleteUser(user(name))),
-        minted.clone().prop_map(|(number, name, parent, now)| AccountChange::CreateToken(token(number, name, parent, now))),
+        minted
+            .clone()
+            .prop_map(|(number, name, parent, now)| AccountChange::CreateToken(token(number, name, parent, now))),
         minted.prop_map(|(number, name, parent, _)| AccountChange::CreateToken(token(number, name, parent, 0))),
         (0..12_u8).prop_map(|number| AccountChange::RevokeToken(TokenId::of(&[number; 32]))),
         (prop::collection::vec(any_acl(), 0..4), prop::collection::vec(any_acl(), 0..9))
             .prop_map(|(add, remove)| AccountChange::AlterAcls { add, remove }),
-        (name(), 0..3_u64)
-            .prop_map(|(name, max)| AccountChange::SetQuota(user(name), Rate { in_flight: NonZeroU64::new(max), ..Rate::default() })),
+        (name(), 0..3_u64).prop_map(|(name, max)| AccountChange::SetQuota(
+            user(name),
+            Rate { in_flight: NonZeroU64::new(max), ..Rate::default() }
+        )),
     ]
 }
 
@@ -163,7 +179,8 @@ proptest! {
 /// Expired tokens are removed by later ones, chains of tokens end, and a revoked token mints nothing.
 #[test]
 fn tokens_are_bounded() {
-    let create = |accounts: &Accounts, token| accounts.apply(&AccountChange::CreateToken(token)).map(|(accounts, _)| accounts);
+    let create =
+        |accounts: &Accounts, token| accounts.apply(&AccountChange::CreateToken(token)).map(|(accounts, _)| accounts);
     let chain = (0..8_u8).fold(Accounts::default(), |all, n| create(&all, token(n, "a", n.checked_sub(1), 0)).unwrap());
     assert_eq!(create(&chain, token(8, "a", Some(7), 0)), Err(AccountRejection::TooManyGenerations));
     assert_eq!(create(&chain, token(8, "a", Some(9), 0)), Err(AccountRejection::OriginRevoked));
@@ -171,16 +188,22 @@ fn tokens_are_bounded() {
     assert_eq!([600_999, 601_000].map(count), [9, 1]);
     let heavy = Token { name: Some("x".repeat(64 << 20)), ..token(8, "a", None, 0) };
     let full = create(&chain, heavy).unwrap();
-    assert_eq!(["a", "b"].map(|name| create(&full, token(9, name, None, 0)).err()), [Some(AccountRejection::TooManyTokens), None]);
+    assert_eq!(
+        ["a", "b"].map(|name| create(&full, token(9, name, None, 0)).err()),
+        [Some(AccountRejection::TooManyTokens), None]
+    );
 }
 
-/// The last token of a user has passed the limit, and comes first in the export. All parts are taken, each once and in their order.
+/// The last token of a user has passed the limit, and comes first in the export. All parts are taken, each once and in
+/// their order.
 #[test]
 fn every_export_can_be_imported() {
     let apply = |accounts: &Accounts, change| accounts.apply(&change).map(|(accounts, _)| accounts);
     let heavy = Token { name: Some("x".repeat(64 << 20)), ..token(2, "a", None, 0) };
     let tokens = [token(3, "a", None, 0), token(1, "a", Some(3), 0), heavy];
-    let source = tokens.into_iter().fold(Accounts::default(), |all, token| apply(&all, AccountChange::CreateToken(token)).unwrap());
+    let source = tokens
+        .into_iter()
+        .fold(Accounts::default(), |all, token| apply(&all, AccountChange::CreateToken(token)).unwrap());
     let part = |first: u32| {
         let entries = Vec::from_iter(source.export().nth(first as usize));
         AccountChange::Import(ImportPart { export_id: uuid::Uuid::nil(), first, is_last: first == 2, entries })
@@ -194,15 +217,20 @@ fn every_export_can_be_imported() {
 /// Minting a token and using a ticket wake no subscription. A revocation does.
 #[test]
 fn only_changes_of_rights_begin_a_revision() {
-    let ticket =
-        Token { kind: TokenKind::Ticket { path: "/".to_owned(), redeem_by: Timestamp::from_millis(9) }, ..token(2, "a", Some(1), 0) };
+    let ticket = Token {
+        kind: TokenKind::Ticket { path: "/".to_owned(), redeem_by: Timestamp::from_millis(9) },
+        ..token(2, "a", Some(1), 0)
+    };
     let [revoke, redeem] = [1, 2].map(|number| AccountChange::RevokeToken(TokenId::of(&[number; 32])));
     let mut accounts = Accounts::default();
-    let is_kept = [AccountChange::CreateToken(token(1, "a", None, 0)), AccountChange::CreateToken(ticket), redeem, revoke].map(|change| {
-        let before = accounts.revision.clone();
-        accounts = accounts.apply(&change).unwrap().0;
-        accounts.revision.is(&before)
-    });
+    let is_kept =
+        [AccountChange::CreateToken(token(1, "a", None, 0)), AccountChange::CreateToken(ticket), redeem, revoke].map(
+            |change| {
+                let before = accounts.revision.clone();
+                accounts = accounts.apply(&change).unwrap().0;
+                accounts.revision.is(&before)
+            },
+        );
     assert_eq!(is_kept, [true, true, true, false]);
 }
 
@@ -228,7 +256,10 @@ fn accounts_keep_their_bytes() {
         r#"{"delete_user":"User:a"}"#.to_owned(),
         format!(r#"{{"create_admin":{{"key":{token},"is_first":true}}}}"#),
         format!(r#"{{"create_token":{token}}}"#),
-        format!(r#"{{"create_token":{}}}"#, token.replace(r#""ticket":{"path":"/","redeem_by":3}"#, r#""reusable_ticket":{"path":"/"}"#)),
+        format!(
+            r#"{{"create_token":{}}}"#,
+            token.replace(r#""ticket":{"path":"/","redeem_by":3}"#, r#""reusable_ticket":{"path":"/"}"#)
+        ),
         r#"{"revoke_token":7}"#.to_owned(),
         format!(r#"{{"alter_acls":{{"add":[{acl}],"remove":[]}}}}"#),
         r#"{"set_quota":["User:*",{"in_flight":4}]}"#.to_owned(),
@@ -252,7 +283,11 @@ fn accounts_keep_their_bytes() {
 fn passwords_are_stored_as_in_scram() {
     use base64::Engine as _;
     let decode = |text: &str| base64::engine::general_purpose::STANDARD.decode(text).unwrap();
-    let password = Password::derive("pencil", decode("W22ZaJ0SNY7soEsUEjb6gQ==").try_into().unwrap(), NonZeroU32::new(4_096).unwrap());
+    let password = Password::derive(
+        "pencil",
+        decode("W22ZaJ0SNY7soEsUEjb6gQ==").try_into().unwrap(),
+        NonZeroU32::new(4_096).unwrap(),
+    );
     let stored = serde_json::to_value(&password).unwrap();
     assert_eq!(stored["stored_key"], serde_json::json!(decode("WG5d8oPm3OtcPnkdi4Uo7BkeZkBFzpcXkuLmtbsT4qY=")));
     assert_eq!(stored["server_key"], serde_json::json!(decode("wfPLwcE6nTWhTAmQ7tl2KeoiWGPlZqQxSrmfPwDl2dU=")));
@@ -275,7 +310,10 @@ fn meters_keep_their_rates() {
         "user",
         Rate { bytes_in_per_second: NonZeroU64::new(1_000), in_flight: NonZeroU64::new(1), ..Rate::default() },
     )]);
-    assert_eq!([Direction::Out, Direction::In].map(|direction| charge(&bytes, ms(0), direction, 5_000)), [ms(0), ms(4_000)]);
+    assert_eq!(
+        [Direction::Out, Direction::In].map(|direction| charge(&bytes, ms(0), direction, 5_000)),
+        [ms(0), ms(4_000)]
+    );
     assert_eq!(admit(&bytes, ms(1_000), true).unwrap_err(), (ms(3_000), QuotaKind::BytesIn));
     let held = admit(&bytes, ms(4_000), true).unwrap();
     assert_eq!(admit(&bytes, ms(4_000), true).unwrap_err().1, QuotaKind::InFlight);

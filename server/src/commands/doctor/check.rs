@@ -35,7 +35,12 @@ impl Check {
         Self { check, verdict: Verdict::Skipped, detail: detail.into(), fix: String::new() }
     }
 
-    pub(super) fn not_ok(verdict: Verdict, check: &'static str, detail: impl Into<String>, fix: impl Into<String>) -> Self {
+    pub(super) fn not_ok(
+        verdict: Verdict,
+        check: &'static str,
+        detail: impl Into<String>,
+        fix: impl Into<String>,
+    ) -> Self {
         Self { check, verdict, detail: detail.into(), fix: fix.into() }
     }
 }

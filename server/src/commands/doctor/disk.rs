@@ -23,7 +23,14 @@ fn free_space(dir: &Path) -> Check {
     const CHECK: &str = "disk room";
     let found = match rustix::fs::statvfs(dir) {
         Ok(found) => found,
-        Err(error) => return Check::not_ok(Verdict::Fail, CHECK, format!("{}: {error}", dir.display()), "name the node's data directory"),
+        Err(error) => {
+            return Check::not_ok(
+                Verdict::Fail,
+                CHECK,
+                format!("{}: {error}", dir.display()),
+                "name the node's data directory",
+            );
+        }
     };
     let free = found.f_bavail.saturating_mul(found.f_frsize);
     let percent = found.f_bavail.saturating_mul(100).checked_div(found.f_blocks).unwrap_or_default();
@@ -46,7 +53,12 @@ fn sync(dir: &Path) -> Check {
     const CHECK: &str = "sync";
     match measure(dir) {
         Ok(times) => check_sync_times(&times),
-        Err(error) => Check::not_ok(Verdict::Fail, CHECK, format!("{}: {error}", dir.display()), "the node's user needs write permission"),
+        Err(error) => Check::not_ok(
+            Verdict::Fail,
+            CHECK,
+            format!("{}: {error}", dir.display()),
+            "the node's user needs write permission",
+        ),
     }
 }
 
@@ -73,9 +85,19 @@ fn check_sync_times(times: &[Duration]) -> Check {
     const SUSPICIOUS: Duration = Duration::from_micros(20);
     let median = times.get(times.len() / 2).copied().unwrap_or_default();
     let worst = times.last().copied().unwrap_or_default();
-    let detail = format!("fdatasync takes {:.2} ms (median), {:.2} ms (worst of {})", millis(median), millis(worst), times.len());
+    let detail = format!(
+        "fdatasync takes {:.2} ms (median), {:.2} ms (worst of {})",
+        millis(median),
+        millis(worst),
+        times.len()
+    );
     if median > SLOW {
-        Check::not_ok(Verdict::Warning, CHECK, detail, "every acknowledged write waits for a sync: use a disk with power-loss protection")
+        Check::not_ok(
+            Verdict::Warning,
+            CHECK,
+            detail,
+            "every acknowledged write waits for a sync: use a disk with power-loss protection",
+        )
     } else if median < SUSPICIOUS {
         Check::not_ok(Verdict::Warning, CHECK, detail, "no disk is that fast: is it a tmpfs, or does it ignore syncs?")
     } else {

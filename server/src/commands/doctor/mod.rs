@@ -13,7 +13,9 @@ use super::config::load_file;
 use check::{Check, Verdict};
 
 #[derive(Debug, clap::Args)]
-#[command(after_help = "Examples:\n  tidegate doctor\n  tidegate doctor --data-dir /var/lib/tidegate --config /etc/tidegate.toml")]
+#[command(
+    after_help = "Examples:\n  tidegate doctor\n  tidegate doctor --data-dir /var/lib/tidegate --config /etc/tidegate.toml"
+)]
 pub(crate) struct DoctorArguments {
     /// Also check the disk of this directory: free space and sync time (writes and removes a small file)
     #[arg(long, value_name = "DIR")]
@@ -77,7 +79,8 @@ fn text(look: Look, checks: &[Check]) -> String {
     styled_table(look, &["CHECK", "RESULT", "DETAILS"], checks.iter().map(row))
 }
 
-/// Checks the hard limit of open files. A node raises its soft limit to it, and needs a file for each partition and each connection.
+/// Checks the hard limit of open files. A node raises its soft limit to it, and needs a file for each partition and
+/// each connection.
 fn file_handles() -> Check {
     const WANTED: u64 = 10_000;
     const CHECK: &str = "file handles";
@@ -99,6 +102,11 @@ fn configuration(file: &std::path::Path) -> Check {
     match load_file(file) {
         Ok(loaded) if loaded.warnings.is_empty() => Check::ok(CHECK, format!("{} is valid", file.display())),
         Ok(loaded) => Check::not_ok(Verdict::Warning, CHECK, loaded.warnings.join("; "), "remove those lines"),
-        Err(error) => Check::not_ok(Verdict::Fail, CHECK, error.problems.join("; "), "a node would not start with this configuration"),
+        Err(error) => Check::not_ok(
+            Verdict::Fail,
+            CHECK,
+            error.problems.join("; "),
+            "a node would not start with this configuration",
+        ),
     }
 }

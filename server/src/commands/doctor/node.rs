@@ -25,7 +25,10 @@ pub(super) async fn checks(client: &Client, server: &Server) -> Vec<Check> {
         Ok(liveness) => liveness.date,
         Err(error) => {
             let skipped = |check| Check::skipped(check, "needs a node that answers");
-            return [unreachable(&error, server)].into_iter().chain(["ready", "clock", "version", "cluster"].map(skipped)).collect();
+            return [unreachable(&error, server)]
+                .into_iter()
+                .chain(["ready", "clock", "version", "cluster"].map(skipped))
+                .collect();
         }
     };
     let half = i64::try_from(took.as_millis() / 2).unwrap_or(i64::MAX);
@@ -47,7 +50,9 @@ fn unreachable(error: &Error, server: &Server) -> Check {
     let (detail, fix) = match error {
         Error::Connect { .. } => (error.to_string(), format!("start the node, or {named}")),
         Error::Certificate { .. } => (error.to_string(), "--ca FILE trusts the certificates in a file".to_owned()),
-        Error::Timeout(_) => (format!("{} gives {error}", server.url), "it hangs or is overloaded: see its log".to_owned()),
+        Error::Timeout(_) => {
+            (format!("{} gives {error}", server.url), "it hangs or is overloaded: see its log".to_owned())
+        }
         error if is_foreign(error) => (format!("the server at {} is not a Tidegate node", server.url), named),
         Error::Problem(_) => (format!("{} says: {error}", server.url), "see the node's log".to_owned()),
         _ => (format!("{}: {error}", server.url), "see the node's log".to_owned()),
@@ -64,14 +69,21 @@ fn ready(answer: Result<(), Error>) -> Check {
                 Some(checks.iter().filter_map(|check| check.as_str()).collect::<Vec<_>>().join(", "))
             };
             let failing = error.problem().and_then(list).map(|checks| format!(" ({checks})")).unwrap_or_default();
-            Check::not_ok(Verdict::Fail, "ready", format!("{error}{failing}"), "wait, and see the node's log if it stays so")
+            Check::not_ok(
+                Verdict::Fail,
+                "ready",
+                format!("{error}{failing}"),
+                "wait, and see the node's log if it stays so",
+            )
         }
     }
 }
 
 fn skew(date: Option<&str>, local_millis: i64) -> Check {
     let Some(date) = date else { return Check::skipped("clock", "the node's response has no date") };
-    let Ok(node) = jiff::fmt::rfc2822::parse(date) else { return Check::skipped("clock", format!("'{date}' is not a date")) };
+    let Ok(node) = jiff::fmt::rfc2822::parse(date) else {
+        return Check::skipped("clock", format!("'{date}' is not a date"));
+    };
     // `Date` is rounded down, by half a second on average.
     let skew = node.timestamp().as_millisecond().saturating_add(500).saturating_sub(local_millis);
     let amount = format!("{:.1} s", skew.unsigned_abs() as f64 / 1000.0);
@@ -86,7 +98,12 @@ fn skew(date: Option<&str>, local_millis: i64) -> Check {
     } else if amount_ms <= SKEW_BAD_MS {
         Check::not_ok(Verdict::Warning, "clock", words, "synchronize both with NTP")
     } else {
-        Check::not_ok(Verdict::Fail, "clock", words, "synchronize both with NTP: retention and timestamps depend on the clock")
+        Check::not_ok(
+            Verdict::Fail,
+            "clock",
+            words,
+            "synchronize both with NTP: retention and timestamps depend on the clock",
+        )
     }
 }
 
@@ -113,13 +130,18 @@ async fn cluster(client: &Client) -> Check {
         Err(error) => return Check::not_ok(Verdict::Fail, "cluster", error.to_string(), "see the node's log"),
     };
     match problems_of(&cluster) {
-        problems if problems.is_empty() => {
-            Check::ok("cluster", format!("healthy, {} node{}", cluster.nodes.len(), if cluster.nodes.len() == 1 { "" } else { "s" }))
-        }
+        problems if problems.is_empty() => Check::ok(
+            "cluster",
+            format!("healthy, {} node{}", cluster.nodes.len(), if cluster.nodes.len() == 1 { "" } else { "s" }),
+        ),
         problems => {
             let mut advice: Vec<_> = cluster.health.faults.iter().map(|fault| fault.advice.as_str()).collect();
             advice.dedup();
-            let fix = if advice.is_empty() { "tidegate topic health names the partitions".to_owned() } else { advice.join("; ") };
+            let fix = if advice.is_empty() {
+                "tidegate topic health names the partitions".to_owned()
+            } else {
+                advice.join("; ")
+            };
             Check::not_ok(Verdict::Fail, "cluster", problems.join("; "), fix)
         }
     }

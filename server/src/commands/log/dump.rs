@@ -23,11 +23,16 @@ pub(super) fn run(path: &Path, with_records: bool, with_indexes: bool, output: &
     let files = if is_file || is_small { vec![path.to_owned()] } else { segments(path)? };
     if files.is_empty() {
         let one = a_partition(path);
-        let advice = one.map_or_else(String::new, |one| format!(": choose one of its partitions, such as {}", one.display()));
+        let advice =
+            one.map_or_else(String::new, |one| format!(": choose one of its partitions, such as {}", one.display()));
         return Err(Failure::Local(format!("{} has no .log files of its own{advice}", path.display())));
     }
     let mut dump = Dump { output, show: Show::with_output(output)?, with_records, damage: Vec::new() };
-    let outcome = if is_small { dump.small_file(path) } else { files.iter().try_for_each(|file| dump.segment(file, with_indexes)) };
+    let outcome = if is_small {
+        dump.small_file(path)
+    } else {
+        files.iter().try_for_each(|file| dump.segment(file, with_indexes))
+    };
     if output.format().is_for_programs() {
         dump.show.end()?;
     }
@@ -70,7 +75,10 @@ impl Dump<'_> {
     fn segment(&mut self, file: &Path, with_indexes: bool) -> Result<(), Failure> {
         self.file(file)?;
         let indexes = ["index", "timeindex"].map(|suffix| file.with_extension(suffix));
-        indexes.iter().filter(|index| with_indexes && RealIo.length(index).is_ok()).try_for_each(|index| self.small_file(index))
+        indexes
+            .iter()
+            .filter(|index| with_indexes && RealIo.length(index).is_ok())
+            .try_for_each(|index| self.small_file(index))
     }
 
     fn small_file(&mut self, file: &Path) -> Result<(), Failure> {
@@ -79,7 +87,11 @@ impl Dump<'_> {
             self.show.text(&format!("{}\n", file.display()))?;
         }
         let mut show = |shown: &DumpEntry| {
-            if is_for_programs { self.show.object(&shown_json(file, shown).to_string()) } else { self.show.text(&shown_line(shown)) }
+            if is_for_programs {
+                self.show.object(&shown_json(file, shown).to_string())
+            } else {
+                self.show.text(&shown_line(shown))
+            }
         };
         let finding = inspect::show(&RealIo, file, &mut show).map_err(failure)??;
         self.show.flush()?;
@@ -135,7 +147,8 @@ impl Dump<'_> {
 
 /// Returns a partition's directory in a data directory, if there is one.
 fn a_partition(path: &Path) -> Option<PathBuf> {
-    let mut found: Vec<_> = RealIo.list(path).ok()?.into_iter().filter(|entry| entry.is_dir).map(|entry| path.join(entry.name)).collect();
+    let mut found: Vec<_> =
+        RealIo.list(path).ok()?.into_iter().filter(|entry| entry.is_dir).map(|entry| path.join(entry.name)).collect();
     found.sort_unstable();
     found.into_iter().find(|directory| segments(directory).is_ok_and(|files| !files.is_empty()))
 }
@@ -143,7 +156,9 @@ fn a_partition(path: &Path) -> Option<PathBuf> {
 fn shown_line(shown: &DumpEntry) -> String {
     match shown {
         DumpEntry::Index { offset, position } => format!("  the batch at {position} ends with offset {offset}\n"),
-        DumpEntry::TimeIndex { timestamp, offset } => format!("  newest up to offset {offset}: {}\n", time::shown(*timestamp)),
+        DumpEntry::TimeIndex { timestamp, offset } => {
+            format!("  newest up to offset {offset}: {}\n", time::shown(*timestamp))
+        }
         DumpEntry::Segment { base, end, bytes, max_timestamp, index_crc, time_index_crc, last_arrival } => {
             let newest = max_timestamp.map_or_else(|| "none".to_owned(), time::shown);
             let written = last_arrival.map_or_else(String::new, |at| format!(", last written {}", time::shown(at)));
@@ -181,12 +196,16 @@ fn shown_line(shown: &DumpEntry) -> String {
 fn shown_json(file: &Path, shown: &DumpEntry) -> Value {
     let mut object = match shown {
         DumpEntry::Index { offset, position } => json!({"kind": "index-entry", "offset": offset, "position": position}),
-        DumpEntry::TimeIndex { timestamp, offset } => json!({"kind": "time-index-entry", "timestamp": timestamp, "offset": offset}),
+        DumpEntry::TimeIndex { timestamp, offset } => {
+            json!({"kind": "time-index-entry", "timestamp": timestamp, "offset": offset})
+        }
         DumpEntry::Segment { base, end, bytes, max_timestamp, index_crc, time_index_crc, last_arrival } => json!({
             "kind": "segment", "base_offset": base, "end_offset": end, "bytes": bytes, "max_timestamp": max_timestamp,
             "index_crc": index_crc, "time_index_crc": time_index_crc, "last_arrival": last_arrival,
         }),
-        DumpEntry::Epoch { epoch, start } => json!({"kind": "leader-epoch", "leader_epoch": epoch, "start_offset": start}),
+        DumpEntry::Epoch { epoch, start } => {
+            json!({"kind": "leader-epoch", "leader_epoch": epoch, "start_offset": start})
+        }
         DumpEntry::Producer { producer_id, epoch, last_sequence, last_offset } => json!({
             "kind": "producer", "producer_id": producer_id, "epoch": epoch, "last_sequence": last_sequence, "last_offset": last_offset,
         }),
@@ -195,7 +214,9 @@ fn shown_json(file: &Path, shown: &DumpEntry) -> Value {
             "kind": "idempotency-key", "id": format!("{:#018x}", key.id), "content": key.sequence, "offset": key.offset, "arrival": key.arrival,
         }),
         DumpEntry::Partition { topic } => json!({"kind": "partition-metadata", "topic_id": topic}),
-        DumpEntry::Offset { tp, offset } => json!({"kind": "offset", "topic": tp.topic, "partition": tp.partition, "offset": offset}),
+        DumpEntry::Offset { tp, offset } => {
+            json!({"kind": "offset", "topic": tp.topic, "partition": tp.partition, "offset": offset})
+        }
         DumpEntry::JournalGroup { frame, entry, is_whole } => json!({
             "kind": "journal-group", "frame": frame, "topic_id": entry.log.topic, "partition": entry.log.partition, "segment": entry.segment,
             "position": entry.position, "base_offset": entry.first, "end_offset": entry.end, "bytes": entry.bytes, "whole": is_whole,
@@ -249,13 +270,19 @@ fn shown(bytes: Option<&[u8]>) -> String {
     match bytes.map(|b| (b, std::str::from_utf8(b))) {
         None => "none".to_owned(),
         Some((bytes, Err(_))) => format!("{} bytes", bytes.len()),
-        Some((_, Ok(text))) if text.chars().count() > CHARACTERS => format!("{:?}…", text.chars().take(CHARACTERS).collect::<String>()),
+        Some((_, Ok(text))) if text.chars().count() > CHARACTERS => {
+            format!("{:?}…", text.chars().take(CHARACTERS).collect::<String>())
+        }
         Some((_, Ok(text))) => format!("{text:?}"),
     }
 }
 
 fn record_line(record: &Record<'_>) -> String {
-    let headers = record.headers.iter().map(|h| format!(" {}={}", visible(h.name.as_bytes()), shown(h.value))).collect::<String>();
+    let headers = record
+        .headers
+        .iter()
+        .map(|h| format!(" {}={}", visible(h.name.as_bytes()), shown(h.value)))
+        .collect::<String>();
     let time = time::shown(record.timestamp.millis());
     format!("    {}: time {time}, key {}, value {}{headers}\n", record.offset, shown(record.key), shown(record.value))
 }

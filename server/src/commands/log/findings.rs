@@ -18,7 +18,9 @@ pub(super) fn failure(error: tidegate_storage::Error) -> Failure {
     match &error {
         tidegate_storage::Error::Io { path, source, .. } => match source.kind() {
             ErrorKind::NotFound => Failure::NotFound(format!("{}: there is no such file or directory", path.display())),
-            ErrorKind::NotADirectory => Failure::Local(format!("{}: that is neither a .log file nor a directory", path.display())),
+            ErrorKind::NotADirectory => {
+                Failure::Local(format!("{}: that is neither a .log file nor a directory", path.display()))
+            }
             _ => Failure::Local(error.to_string()),
         },
         _ => Failure::Local(error.to_string()),
@@ -42,7 +44,10 @@ pub(super) fn refuse_damage(findings: &[Finding]) -> Result<(), Failure> {
     if findings.is_empty() {
         return Ok(());
     }
-    Err(Failure::Local(format!("there is damage:{}", findings.iter().map(|f| format!("\n  {}", sentence(f))).collect::<String>())))
+    Err(Failure::Local(format!(
+        "there is damage:{}",
+        findings.iter().map(|f| format!("\n  {}", sentence(f))).collect::<String>()
+    )))
 }
 
 pub(super) fn sentence(finding: &Finding) -> String {

@@ -62,7 +62,9 @@ fn show(topics: &[FoundTopic], is_done: bool, session: &Session) -> Result<(), F
         |entry| entry["name"].as_str().unwrap_or_default().to_owned(),
         |_| {
             let would = if is_done { "was" } else { "would be" };
-            let row = |topic: &FoundTopic| vec![topic.name.to_string(), topic.partitions.to_string(), topic.id.to_string(), note(topic)];
+            let row = |topic: &FoundTopic| {
+                vec![topic.name.to_string(), topic.partitions.to_string(), topic.id.to_string(), note(topic)]
+            };
             let table = table(&["TOPIC", "PARTITIONS", "ID", "NOTE"], topics.iter().map(row));
             format!("the metadata {would} made again from the partitions:\n{table}\n{LOST}\n")
         },
@@ -73,7 +75,10 @@ fn note(topic: &FoundTopic) -> String {
     let missing = match topic.missing.as_slice() {
         [] => None,
         [one] => Some(format!("partition {one} has no directory: it will be empty")),
-        [first, ..] => Some(format!("{} partitions have no directory, the first is {first}: they will be empty", topic.missing.len())),
+        [first, ..] => Some(format!(
+            "{} partitions have no directory, the first is {first}: they will be empty",
+            topic.missing.len()
+        )),
     };
     missing.into_iter().chain(topic.was_compacted.then(|| "it was compacted".to_owned())).collect::<Vec<_>>().join("; ")
 }

@@ -21,7 +21,8 @@ const LOCK: &str = ".lock";
 /// The subcommands of `log`. The node should be stopped: a running one may be in the middle of a write.
 #[derive(Debug, clap::Subcommand)]
 pub(crate) enum LogCommand {
-    /// Show the content of log files: batches, with --records also their records, and entries of indexes and checkpoints
+    /// Show the content of log files: batches, with --records also their records, and entries of indexes and
+    /// checkpoints
     #[command(
         after_help = "Examples:\n  tidegate log dump tidegate-data/orders-0\n  tidegate log dump tidegate-data/orders-0/00000000000000000000.log --records -o ndjson\n  tidegate log dump tidegate-data/recovery-point-offset-checkpoint"
     )]
@@ -77,17 +78,22 @@ pub(super) fn run(command: &LogCommand, session: &Session) -> Result<(), Failure
             warn_if_held(path, output);
             dump::run(path, *records, *indexes, output)
         }
-        LogCommand::Verify { path } => verify::run(path, warn_if_held(path, output), output).and_then(|()| check_metadata(path)),
+        LogCommand::Verify { path } => {
+            verify::run(path, warn_if_held(path, output), output).and_then(|()| check_metadata(path))
+        }
         LogCommand::Repair { path, metadata: true, yes, .. } => metadata::run(path, *yes, session),
         LogCommand::Repair { path, quorum: true, yes, .. } => quorum::run(path, *yes, session),
-        LogCommand::Repair { path, cut, yes, .. } => repair::run(path, *cut, *yes, output).and_then(|()| check_metadata(path)),
+        LogCommand::Repair { path, cut, yes, .. } => {
+            repair::run(path, *cut, *yes, output).and_then(|()| check_metadata(path))
+        }
     }
 }
 
 /// Fails if a data directory has lost its metadata, which the partitions' files do not show.
 fn check_metadata(path: &Path) -> Result<(), Failure> {
     if RealIo.length(&path.join("meta.properties")).is_ok() {
-        tidegate_storage::files::directory_check::check_metadata(&RealIo, path).map_err(|error| Failure::Local(error.to_string()))?;
+        tidegate_storage::files::directory_check::check_metadata(&RealIo, path)
+            .map_err(|error| Failure::Local(error.to_string()))?;
     }
     Ok(())
 }
@@ -101,11 +107,13 @@ fn warn_if_held(path: &Path, output: &Output) -> bool {
     is_held
 }
 
-/// Whether a running node holds the lock of the data directory that `path` is or lies in. A missing lock file is not created.
+/// Whether a running node holds the lock of the data directory that `path` is or lies in. A missing lock file is not
+/// created.
 fn is_held(path: &Path) -> bool {
     let absolute = path.canonicalize().unwrap_or_else(|_| path.to_owned());
     absolute.ancestors().take(3).any(|directory| {
-        let has_lock = RealIo.list(directory).is_ok_and(|entries| entries.iter().any(|entry| entry.name == LOCK && !entry.is_dir));
+        let has_lock =
+            RealIo.list(directory).is_ok_and(|entries| entries.iter().any(|entry| entry.name == LOCK && !entry.is_dir));
         has_lock && RealIo.lock(&directory.join(LOCK)).is_err_and(|error| error.kind() == ErrorKind::WouldBlock)
     })
 }

@@ -45,7 +45,12 @@ fn refusal(error: QuorumError) -> Failure {
 fn text(plan: &Plan, is_done: bool) -> String {
     let others: Vec<_> = plan.others.iter().map(ToString::to_string).collect();
     let lines = [
-        format!("node {} {} the only voter; given up: node {}", plan.node_id, if is_done { "is" } else { "would be" }, others.join(", ")),
+        format!(
+            "node {} {} the only voter; given up: node {}",
+            plan.node_id,
+            if is_done { "is" } else { "would be" },
+            others.join(", ")
+        ),
         "What may be missing:".to_owned(),
         format!(
             "  changes of topics, configs and accounts after metadata version {}; a key revoked since works again",

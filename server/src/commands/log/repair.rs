@@ -25,7 +25,11 @@ struct PlanResult<'a> {
 /// Plans the repair of a data directory or of one partition in it, and applies the plans if `yes`.
 pub(super) fn run(path: &Path, cut: bool, yes: bool, output: &Output) -> Result<(), Failure> {
     // The directory's name tells the partition, so the path must end with it.
-    let path = &if path.file_name().is_none() { path.canonicalize().unwrap_or_else(|_| path.to_owned()) } else { path.to_owned() };
+    let path = &if path.file_name().is_none() {
+        path.canonicalize().unwrap_or_else(|_| path.to_owned())
+    } else {
+        path.to_owned()
+    };
     let repair = Repair::plan(Arc::new(RealIo), path, cut).map_err(failure)?;
     let plans = repair.plans().iter().filter(|plan| !plan.actions.is_empty() || !plan.left.is_empty());
     let mut results: Vec<PlanResult<'_>> = plans.map(|plan| PlanResult { plan, aside: None, is_done: false }).collect();
@@ -35,7 +39,11 @@ pub(super) fn run(path: &Path, cut: bool, yes: bool, output: &Output) -> Result<
         if is_needed {
             return Err(Failure::Unconfirmed("nothing was changed; confirm with --yes".to_owned()));
         }
-        return if results.is_empty() { Ok(()) } else { Err(Failure::Local("this damage cannot be repaired".to_owned())) };
+        return if results.is_empty() {
+            Ok(())
+        } else {
+            Err(Failure::Local("this damage cannot be repaired".to_owned()))
+        };
     }
     let now = time::file_name(SystemClock::new().wall().millis());
     for result in results.iter_mut().filter(|result| !result.plan.actions.is_empty()) {
@@ -45,7 +53,9 @@ pub(super) fn run(path: &Path, cut: bool, yes: bool, output: &Output) -> Result<
             Err(error) => {
                 // Completed repairs are reported even after an error.
                 show(&results, output)?;
-                return Err(Failure::Local(format!("{error}\n  nothing is lost; run the same command again to continue")));
+                return Err(Failure::Local(format!(
+                    "{error}\n  nothing is lost; run the same command again to continue"
+                )));
             }
         }
     }
@@ -61,14 +71,19 @@ fn show(results: &[PlanResult<'_>], output: &Output) -> Result<(), Failure> {
         &entries,
         |entry| entry["name"].as_str().unwrap_or_default().to_owned(),
         |_| {
-            if results.is_empty() { "there is nothing to repair".to_owned() } else { results.iter().map(text).collect() }
+            if results.is_empty() {
+                "there is nothing to repair".to_owned()
+            } else {
+                results.iter().map(text).collect()
+            }
         },
     )
 }
 
 fn entry(PlanResult { plan, aside, is_done }: &PlanResult<'_>) -> Value {
     let action = |action: &RepairAction| json!({"action": action.name(), "file": action.file().map(|file| file.display().to_string()), "detail": action.sentence()});
-    let lost = plan.lost.map(|lost| json!({"first_offset": lost.first, "last_offset": lost.last, "records": lost.records()}));
+    let lost =
+        plan.lost.map(|lost| json!({"first_offset": lost.first, "last_offset": lost.last, "records": lost.records()}));
     json!({
         "name": name(&plan.directory), "actions": plan.actions.iter().map(action).collect::<Vec<_>>(), "lost": lost, "bytes_aside": plan.aside_bytes,
         "aside": aside.as_ref().map(|aside| aside.display().to_string()), "left": plan.left, "applied": is_done,

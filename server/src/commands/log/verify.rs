@@ -12,8 +12,8 @@ use tidegate_storage::io::RealIo;
 
 use super::findings::{failure, finding_json, name, refuse_damage, sentence};
 
-/// Checks a data directory or one partition. If a node is running, findings are checked up to three times, because they can be writes in
-/// progress.
+/// Checks a data directory or one partition. If a node is running, findings are checked up to three times, because they
+/// can be writes in progress.
 pub(super) fn run(path: &Path, is_held: bool, output: &Output) -> Result<(), Failure> {
     let mut again = |looks: u32| {
         let goes_on = is_held && looks < 3;
@@ -44,14 +44,23 @@ pub(super) fn run(path: &Path, is_held: bool, output: &Output) -> Result<(), Fai
                     (false, _) => "damaged",
                 };
                 let state = state.to_owned();
-                vec![name(directory), count(s.segments as u64), count(s.batches), count(s.records), count(s.bytes), state]
+                vec![
+                    name(directory),
+                    count(s.segments as u64),
+                    count(s.batches),
+                    count(s.records),
+                    count(s.bytes),
+                    state,
+                ]
             };
             table(&["PARTITION", "SEGMENTS", "BATCHES", "RECORDS", "BYTES", "STATE"], report.partitions.iter().map(row))
         },
     )?;
     let summaries = || report.partitions.iter().map(|checked| &checked.summary).chain([&report.root]);
     if !output.format().is_for_programs() {
-        summaries().flat_map(|summary| &summary.notes).for_each(|note| output.note(&format!("note: {}", sentence(note))));
+        summaries()
+            .flat_map(|summary| &summary.notes)
+            .for_each(|note| output.note(&format!("note: {}", sentence(note))));
     }
     let findings: Vec<Finding> = summaries().flat_map(|summary| &summary.findings).cloned().collect();
     refuse_damage(&findings)

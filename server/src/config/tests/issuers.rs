@@ -26,7 +26,8 @@ fn every_source_names_issuers() {
         prefix: "corp/".to_owned(),
         clock_skew: Duration::from_secs(60),
     }];
-    let environment = env(&[("TIDEGATE_AUTH_JWT_CORP_ISSUER", "https://id.example.org"), ("TIDEGATE_AUTH_JWT_CORP_AUDIENCE", "a,b")]);
+    let environment =
+        env(&[("TIDEGATE_AUTH_JWT_CORP_ISSUER", "https://id.example.org"), ("TIDEGATE_AUTH_JWT_CORP_AUDIENCE", "a,b")]);
     for loaded in [
         from_set(&[]),
         from_file("n.toml", "[auth.jwt.corp]\nissuer = 'https://id.example.org'\naudience = ['a', 'b']"),
@@ -48,10 +49,14 @@ fn issuers_are_separate() {
         ("auth.jwt.ci.groups.claim", ""),
     ];
     let config = from_set(&ci).unwrap().config;
-    let found: Vec<_> = config.issuers.iter().map(|i| (i.issuer.as_str(), i.prefix.as_str(), i.groups_claim.as_deref())).collect();
+    let found: Vec<_> =
+        config.issuers.iter().map(|i| (i.issuer.as_str(), i.prefix.as_str(), i.groups_claim.as_deref())).collect();
     assert_eq!(found, [("jobs", "", None), ("https://id.example.org", "corp/", Some("groups"))]);
     let shown = format!("{:?}", config.settings);
-    assert!(shown.contains("auth.jwt.ci.issuer=jobs (flag --set)") && shown.contains("auth.jwt.corp.principal.prefix=corp/ (default)"));
+    assert!(
+        shown.contains("auth.jwt.ci.issuer=jobs (flag --set)")
+            && shown.contains("auth.jwt.corp.principal.prefix=corp/ (default)")
+    );
 }
 
 /// An open node ignores tokens, and says so.

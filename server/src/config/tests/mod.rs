@@ -43,7 +43,10 @@ fn source_of(config: &Config, name: &str) -> String {
 fn defaults() {
     let loaded = load(&Inputs::default()).unwrap();
     let config = loaded.config;
-    assert_eq!((config.listener.to_string().as_str(), config.node_id.get(), config.cluster.len()), ("127.0.0.1:8080", 1, 0));
+    assert_eq!(
+        (config.listener.to_string().as_str(), config.node_id.get(), config.cluster.len()),
+        ("127.0.0.1:8080", 1, 0)
+    );
     assert_eq!(config.data_dir, PathBuf::from("./tidegate-data"));
     assert_eq!(config.limits, Limits::default());
     assert!(loaded.warnings.is_empty());
@@ -58,11 +61,18 @@ fn defaults() {
 #[test]
 fn precedence() {
     let (_dir, path) = file("node.toml", "num.partitions = 2\nbroker.rack = \"r1\"\n[node]\nid = 5\n");
-    let environment =
-        env(&[("TIDEGATE_NUM_PARTITIONS", "3"), ("TIDEGATE_NODE_ID", "6"), ("PATH", "/bin"), ("TIDEGATE_SERVER", "http://x")]);
+    let environment = env(&[
+        ("TIDEGATE_NUM_PARTITIONS", "3"),
+        ("TIDEGATE_NODE_ID", "6"),
+        ("PATH", "/bin"),
+        ("TIDEGATE_SERVER", "http://x"),
+    ]);
     let flags = flags(&[("--set", "node.id", "7"), ("--data-dir", "log.dirs", "d")]);
     let config = load(&Inputs { file: Some(path.clone()), environment, flags }).unwrap().config;
-    assert_eq!((config.node_id.get(), config.cluster[0].config.value.as_str(), config.rack.as_deref()), (7, "3", Some("r1")));
+    assert_eq!(
+        (config.node_id.get(), config.cluster[0].config.value.as_str(), config.rack.as_deref()),
+        (7, "3", Some("r1"))
+    );
     assert_eq!(source_of(&config, "node.id"), "flag --set");
     assert_eq!(config.cluster[0].source.to_string(), "environment TIDEGATE_NUM_PARTITIONS");
     assert_eq!(source_of(&config, "broker.rack"), format!("file {}", path.display()));
@@ -76,7 +86,10 @@ fn unknown_keys_are_errors() {
     assert!(text.contains("there is no key 'foo'"), "{text}");
     let environment = env(&[("TIDEGATE_LISTENER", "127.0.0.1:1")]);
     let text = problem(load(&Inputs { environment, ..Inputs::default() }));
-    assert!(text.contains("environment TIDEGATE_LISTENER: there is no key 'listener'; did you mean 'listeners'?"), "{text}");
+    assert!(
+        text.contains("environment TIDEGATE_LISTENER: there is no key 'listener'; did you mean 'listeners'?"),
+        "{text}"
+    );
     let text = problem(from_flags(&[("--set", "retention.ms", "1")]));
     assert!(text.contains("is a topic's config"), "{text}");
 }
@@ -85,12 +98,16 @@ fn unknown_keys_are_errors() {
 #[test]
 fn variables_named_after_flags() {
     let load = |pairs: &[(&str, &str)]| load(&Inputs { environment: env(pairs), ..Inputs::default() });
-    let config = load(&[("TIDEGATE_DATA_DIR", "d"), ("TIDEGATE_LISTEN", "127.0.0.1:9"), ("TIDEGATE_BROKER_ID", "4")]).unwrap().config;
+    let config = load(&[("TIDEGATE_DATA_DIR", "d"), ("TIDEGATE_LISTEN", "127.0.0.1:9"), ("TIDEGATE_BROKER_ID", "4")])
+        .unwrap()
+        .config;
     assert_eq!((config.data_dir.to_str(), config.listener.port, config.node_id.get()), (Some("d"), 9, 4));
     assert_eq!(source_of(&config, "log.dirs"), "environment TIDEGATE_DATA_DIR");
-    for pair in
-        [["TIDEGATE_DATA_DIR", "TIDEGATE_LOG_DIRS"], ["TIDEGATE_LOG_DIRS", "TIDEGATE_DATA_DIR"], ["TIDEGATE_LOG_DIR", "TIDEGATE_LOG_DIRS"]]
-    {
+    for pair in [
+        ["TIDEGATE_DATA_DIR", "TIDEGATE_LOG_DIRS"],
+        ["TIDEGATE_LOG_DIRS", "TIDEGATE_DATA_DIR"],
+        ["TIDEGATE_LOG_DIR", "TIDEGATE_LOG_DIRS"],
+    ] {
         let text = problem(load(&pair.map(|name| (name, "d"))));
         assert!(pair.iter().all(|name| text.contains(name)), "{text}");
     }
@@ -103,13 +120,19 @@ fn defaults_of_topics() {
     let (_dir, path) = file("server.properties", text);
     let kept = |flags| {
         let loaded = load(&Inputs { file: Some(path.clone()), flags, ..Inputs::default() }).unwrap();
-        loaded.config.cluster.iter().map(|s| format!("{}={}", s.config.definition.name, s.config.value)).collect::<Vec<_>>()
+        loaded
+            .config
+            .cluster
+            .iter()
+            .map(|s| format!("{}={}", s.config.definition.name, s.config.value))
+            .collect::<Vec<_>>()
     };
     assert_eq!(kept(Vec::new()), ["log.retention.ms=300000", "message.max.bytes=2048", "num.partitions=2"]);
     assert_eq!(kept(flags(&[("--set", "log.retention.hours", "1")]))[0], "log.retention.ms=3600000");
     let text = problem(from_flags(&[("--set", "log.retention.hours", "0"), ("--set", "max.message.bytes", "1")]));
     assert!(
-        text.contains("log.retention.hours must be -1") && text.contains("the default for all topics is 'message.max.bytes'"),
+        text.contains("log.retention.hours must be -1")
+            && text.contains("the default for all topics is 'message.max.bytes'"),
         "{text}"
     );
 }
@@ -143,9 +166,16 @@ fn invalid_values() {
 fn server_properties() {
     let text = "# Kafka\nbroker.id=3\nlisteners=CLIENT://127.0.0.1:9000\nlog.dirs=some/dir\nnum.io.threads=8\nzookeeper.connect=z:2181\nnum.network.threads=3\n";
     let loaded = from_file("server.properties", text).unwrap();
-    assert_eq!((loaded.config.node_id.get(), loaded.config.listener.port, loaded.config.data_dir), (3, 9000, PathBuf::from("some/dir")));
+    assert_eq!(
+        (loaded.config.node_id.get(), loaded.config.listener.port, loaded.config.data_dir),
+        (3, 9000, PathBuf::from("some/dir"))
+    );
     assert_eq!(loaded.warnings.len(), 1);
-    assert!(loaded.warnings[0].ends_with("num.io.threads, num.network.threads, zookeeper.connect"), "{}", loaded.warnings[0]);
+    assert!(
+        loaded.warnings[0].ends_with("num.io.threads, num.network.threads, zookeeper.connect"),
+        "{}",
+        loaded.warnings[0]
+    );
     let twice = problem(from_file("server.properties", "broker.id=3\nnode.id=4\n"));
     assert!(twice.contains(":2: 'node.id' is set twice"), "{twice}");
 }
@@ -155,7 +185,10 @@ fn server_properties() {
 fn broken_toml() {
     let text = problem(from_file("node.toml", "node.id = 1\nlog.dirs=some/dir\n"));
     assert!(text.contains("line 2") && text.contains("*.properties"), "{text}");
-    assert!(problem(load(&Inputs { file: Some(PathBuf::from("/does/not/exist")), ..Inputs::default() })).contains("/does/not/exist"));
+    assert!(
+        problem(load(&Inputs { file: Some(PathBuf::from("/does/not/exist")), ..Inputs::default() }))
+            .contains("/does/not/exist")
+    );
 }
 
 /// Clients of a listener that other machines can reach need credentials, unless `insecure.listen` is set.
@@ -164,7 +197,10 @@ fn exposed_listeners() {
     let needs_credentials = |flags: &[_]| from_flags(flags).unwrap().config.access.auth.is_some();
     for open in ["0.0.0.0:8080", "[::]:8080", ":8080", "192.168.1.4:8080", "example.org:80", "CLIENT://0.0.0.0:1"] {
         assert!(needs_credentials(&[("--listen", "listeners", open)]), "{open}");
-        assert!(!needs_credentials(&[("--listen", "listeners", open), ("--insecure-listen", "insecure.listen", "true")]));
+        assert!(!needs_credentials(&[
+            ("--listen", "listeners", open),
+            ("--insecure-listen", "insecure.listen", "true")
+        ]));
     }
     for closed in ["127.0.0.1:0", "localhost:8080", "[::1]:8080", "127.9.9.9:1"] {
         assert!(!needs_credentials(&[("--listen", "listeners", closed)]), "{closed}");
@@ -218,9 +254,11 @@ fn unsupported_values() {
 fn peers() {
     let peers = |key, value| from_flags(&[("--set", key, value)]).unwrap().config;
     assert!(peers("node.id", "2").peers.is_none());
-    for (key, value) in
-        [("cluster.secret", "0123456789abcdef"), ("controller.quorum.voters", "1@a:1"), ("controller.quorum.bootstrap.servers", "a:1")]
-    {
+    for (key, value) in [
+        ("cluster.secret", "0123456789abcdef"),
+        ("controller.quorum.voters", "1@a:1"),
+        ("controller.quorum.bootstrap.servers", "a:1"),
+    ] {
         let config = peers(key, value);
         assert!(!format!("{config:?}").contains("0123456789abcdef"));
         assert_eq!(config.peers.unwrap().listener.to_string(), "127.0.0.1:8081");
@@ -244,7 +282,8 @@ fn all_errors_at_once() {
 #[test]
 fn secrets_are_not_shown() {
     static SECRET: Definition = Definition { name: "x", kind: Kind::Text, default: "", description: "", secret: true };
-    let setting = Setting { key: "x".to_owned(), definition: &SECRET, value: "hunter2".to_owned(), source: Source::Default };
+    let setting =
+        Setting { key: "x".to_owned(), definition: &SECRET, value: "hunter2".to_owned(), source: Source::Default };
     assert_eq!(setting.shown(), "(secret)");
     assert_eq!(format!("{setting:?}"), "x=(secret) (default)");
 }

@@ -22,7 +22,8 @@ fn play(io: &Arc<dyn Io>, model: &mut Model) -> Result<u64, (u64, Error)> {
     Ok(synced)
 }
 
-/// Interrupts the disk after `cut` operations. The log must open with all records, and take appends and compactions again.
+/// Interrupts the disk after `cut` operations. The log must open with all records, and take appends and compactions
+/// again.
 fn cut_at(cut: u64, crash: Crash, retention_ms: i64) {
     let disk = Faulty::new();
     disk.set_plan(FaultPlan { cut_at: Some(cut), ..FaultPlan::default() });
@@ -34,7 +35,11 @@ fn cut_at(cut: u64, crash: Crash, retention_ms: i64) {
     model.rounds.push((10_000 + 400 * i64::try_from(model.rounds.len()).unwrap(), u64::MAX));
 
     let disk = disk.after_crash(crash);
-    assert_eq!(offline_end(&disk).max(acknowledged), offline_end(&disk), "who looks into the files sees what the next start will");
+    assert_eq!(
+        offline_end(&disk).max(acknowledged),
+        offline_end(&disk),
+        "who looks into the files sees what the next start will"
+    );
     let io: Arc<dyn Io> = Arc::new(disk.clone());
     let mut log = open(&io).unwrap_or_else(|error| panic!("cut at {cut}, {crash:?}: {error}"));
     assert!(log.log_end().get() >= acknowledged, "cut at {cut}, {crash:?}: {} of {acknowledged}", log.log_end());
@@ -76,8 +81,8 @@ fn offline_end(disk: &Faulty) -> u64 {
     end
 }
 
-/// After a power cut at any write, sync, rename or removal of a compaction, the next start finds the last value of every key at its offset,
-/// and the log takes appends.
+/// After a power cut at any write, sync, rename or removal of a compaction, the next start finds the last value of
+/// every key at its offset, and the log takes appends.
 #[test]
 fn a_crash_at_every_step_of_a_round_loses_nothing() {
     let whole = Faulty::new();

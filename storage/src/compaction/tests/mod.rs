@@ -8,8 +8,8 @@ use proptest::prelude::*;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{
-    BatchBuilder, Codec, Encoding, LeaderEpoch, Limits, Moment, NodeId, Offset, PartitionIndex, RecordSetBuilder, SequencedBatch,
-    Timestamp, TopicConfig, TopicId, TopicName, TopicPartition,
+    BatchBuilder, Codec, Encoding, LeaderEpoch, Limits, Moment, NodeId, Offset, PartitionIndex, RecordSetBuilder,
+    SequencedBatch, Timestamp, TopicConfig, TopicId, TopicName, TopicPartition,
 };
 use uuid::Uuid;
 
@@ -42,7 +42,12 @@ fn directory() -> std::path::PathBuf {
 }
 
 fn config() -> TopicConfig {
-    TopicConfig { durability: Durability::Replicated, segment_bytes: 600, index_interval_bytes: 100, ..TopicConfig::default() }
+    TopicConfig {
+        durability: Durability::Replicated,
+        segment_bytes: 600,
+        index_interval_bytes: 100,
+        ..TopicConfig::default()
+    }
 }
 
 fn open(io: &Arc<dyn Io>) -> Result<PartitionLog, Error> {
@@ -95,7 +100,10 @@ impl Model {
 
     /// Whether compaction may have removed the tombstone at `offset` by `now`.
     fn may_be_gone(&self, offset: u64, now: i64) -> bool {
-        self.rounds.iter().find(|(_, first_dirty)| *first_dirty > offset).is_some_and(|(at, _)| at + self.retention_ms < now)
+        self.rounds
+            .iter()
+            .find(|(_, first_dirty)| *first_dirty > offset)
+            .is_some_and(|(at, _)| at + self.retention_ms < now)
     }
 }
 
@@ -104,7 +112,8 @@ fn read_from(reader: &LogReader, start: Offset, end: Offset, max_bytes: usize) -
     let mut next = start;
     let mut all = Vec::new();
     while next < end {
-        let ReadResult::Batches { bytes, next_offset } = reader.read(next, end, max_bytes, ReadMode::Blocking).unwrap() else {
+        let ReadResult::Batches { bytes, next_offset } = reader.read(next, end, max_bytes, ReadMode::Blocking).unwrap()
+        else {
             panic!("nothing is trimmed");
         };
         let entries = entries(bytes, next, Some(next_offset));
@@ -176,16 +185,26 @@ fn assert_whole(log: &PartitionLog, model: &Model, now: i64) {
     let written = &model.written[..usize::try_from(end.get()).unwrap()];
     let found = read_from(&reader, start, end, 300);
     for entry in &found {
-        assert_eq!(Some(entry), written.get(usize::try_from(entry.0).unwrap()), "what is read is what was written there");
+        assert_eq!(
+            Some(entry),
+            written.get(usize::try_from(entry.0).unwrap()),
+            "what is read is what was written there"
+        );
     }
     let latest: BTreeMap<u8, &Entry> = written.iter().map(|entry| (entry.2, entry)).collect();
     for entry in latest.into_values().filter(|entry| entry.0 >= start.get()) {
         let is_there = found.binary_search_by_key(&entry.0, |found| found.0).is_ok();
-        assert!(is_there || entry.3.is_none() && model.may_be_gone(entry.0, now), "the last of its key is missing: {entry:?} at {now}");
+        assert!(
+            is_there || entry.3.is_none() && model.may_be_gone(entry.0, now),
+            "the last of its key is missing: {entry:?} at {now}"
+        );
         assert!(is_there || found.iter().all(|older| older.2 != entry.2), "an older one came back: {entry:?}");
     }
     for from in start.get()..end.get() {
-        let ReadResult::Batches { bytes, next_offset } = reader.read(offset(from), end, 1, ReadMode::Cached).unwrap() else { panic!() };
+        let ReadResult::Batches { bytes, next_offset } = reader.read(offset(from), end, 1, ReadMode::Cached).unwrap()
+        else {
+            panic!()
+        };
         assert!(next_offset > offset(from), "a read below the end goes on");
         entries(bytes, offset(from), Some(next_offset));
         let max_bytes = from * 37 % 500;
@@ -193,7 +212,9 @@ fn assert_whole(log: &PartitionLog, model: &Model, now: i64) {
         let found = reader.locate(offset(from), upper, usize::try_from(max_bytes).unwrap(), ReadMode::Cached).unwrap();
         // The segment is not open.
         let found = match found {
-            Located::WouldBlock => reader.locate(offset(from), upper, usize::try_from(max_bytes).unwrap(), ReadMode::Blocking).unwrap(),
+            Located::WouldBlock => {
+                reader.locate(offset(from), upper, usize::try_from(max_bytes).unwrap(), ReadMode::Blocking).unwrap()
+            }
             found => found,
         };
         let Located::Ranges { ranges, next_offset } = found else { panic!() };
@@ -204,12 +225,17 @@ fn assert_whole(log: &PartitionLog, model: &Model, now: i64) {
             entries(bytes.into(), offset(from), Some(next_offset));
         }
     }
-    let plain = |found: Option<(Offset, Timestamp)>| found.map(|(offset, timestamp)| (offset.get(), timestamp.millis()));
+    let plain =
+        |found: Option<(Offset, Timestamp)>| found.map(|(offset, timestamp)| (offset.get(), timestamp.millis()));
     let first = |asked: i64| found.iter().find(|entry| entry.1 >= asked).map(|entry| (entry.0, entry.1));
     let largest = found.iter().map(|entry| entry.1).max();
     assert_eq!(plain(reader.find_max_timestamp(end).unwrap()), largest.and_then(first));
     for asked in (999..1_105).step_by(7) {
-        assert_eq!(plain(reader.find_timestamp(Timestamp::from_millis(asked), end).unwrap()), first(asked), "at {asked}");
+        assert_eq!(
+            plain(reader.find_timestamp(Timestamp::from_millis(asked), end).unwrap()),
+            first(asked),
+            "at {asked}"
+        );
     }
 }
 
@@ -236,8 +262,8 @@ fn filled(io: &Arc<dyn Io>, model: &mut Model, batches: u64, keys: u8) -> Partit
     log
 }
 
-/// Compaction shrinks a log to the latest records in few segments. Readers of an old segment can read it to its end. A second run finds
-/// nothing to do.
+/// Compaction shrinks a log to the latest records in few segments. Readers of an old segment can read it to its end. A
+/// second run finds nothing to do.
 #[test]
 fn a_log_shrinks_to_the_latest_records() {
     let disk = Faulty::new();
@@ -269,7 +295,8 @@ fn a_log_shrinks_to_the_latest_records() {
     assert_eq!(names.iter().filter(|name| name.ends_with(".log")).count(), log.compactor().segments());
 }
 
-/// Tombstones stay for their full time after they were first compacted. The next run removes them, and no older record comes back.
+/// Tombstones stay for their full time after they were first compacted. The next run removes them, and no older record
+/// comes back.
 #[test]
 fn tombstones_stay_for_their_time() {
     let io: Arc<dyn Io> = Arc::new(Faulty::new());
@@ -293,7 +320,8 @@ fn tombstones_stay_for_their_time() {
     assert_eq!([at(10_000), at(10_499), at(10_500), at(10_501), at(10_502)], [2, 2, 2, 0, 0]);
 }
 
-/// A full key map ends a run early, and the next run continues there. A batch with more keys than any map can hold is an error.
+/// A full key map ends a run early, and the next run continues there. A batch with more keys than any map can hold is
+/// an error.
 #[test]
 fn small_memory_needs_several_runs() {
     let io: Arc<dyn Io> = Arc::new(Faulty::new());
@@ -319,8 +347,8 @@ fn small_memory_needs_several_runs() {
     assert_whole(&log, &model, 10_000);
 }
 
-/// A reader of a segment reads that segment at any moment of a compaction, also if the file was not open: earlier readers the old segments,
-/// later readers the new one.
+/// A reader of a segment reads that segment at any moment of a compaction, also if the file was not open: earlier
+/// readers the old segments, later readers the new one.
 #[test]
 fn a_reader_never_gets_another_file() {
     let io: Arc<dyn Io> = Arc::new(Faulty::new());
@@ -332,7 +360,8 @@ fn a_reader_never_gets_another_file() {
     }
     let closed = |log: &PartitionLog| log.compactor().list().iter().for_each(|segment| segment.close());
     let old = log.compactor().list();
-    let before: Vec<_> = old.iter().map(|segment| (segment.bytes(), segment.open().unwrap().file.len().unwrap())).collect();
+    let before: Vec<_> =
+        old.iter().map(|segment| (segment.bytes(), segment.open().unwrap().file.len().unwrap())).collect();
     let compactor = log.compactor();
     let whole = round(log.log_end(), 10_000, LONG, 1 << 20);
     closed(&log);
@@ -353,6 +382,7 @@ fn a_reader_never_gets_another_file() {
     });
     assert!(matches!(outcome, Ok(CompactionResult::Done(_))) && installed > 0, "{outcome:?}");
     old.iter().for_each(|segment| segment.close());
-    let after: Vec<_> = old.iter().map(|segment| (segment.bytes(), segment.open().unwrap().file.len().unwrap())).collect();
+    let after: Vec<_> =
+        old.iter().map(|segment| (segment.bytes(), segment.open().unwrap().file.len().unwrap())).collect();
     assert_eq!(after, before);
 }

@@ -15,8 +15,10 @@ enum Step {
 
 fn any_steps() -> impl Strategy<Value = Vec<Step>> {
     let record = (0_u8..7, prop::bool::weighted(0.8));
-    let append = (proptest::collection::vec(record, 1..8), 0_usize..5).prop_map(|(records, codec)| Step::Append(records, codec));
-    let compact = (0_i64..100, prop_oneof![Just(1 << 20), 300_usize..600]).prop_map(|(after, bytes)| Step::Compact(after, bytes));
+    let append =
+        (proptest::collection::vec(record, 1..8), 0_usize..5).prop_map(|(records, codec)| Step::Append(records, codec));
+    let compact =
+        (0_i64..100, prop_oneof![Just(1 << 20), 300_usize..600]).prop_map(|(after, bytes)| Step::Compact(after, bytes));
     let trim = any::<prop::sample::Index>().prop_map(Step::Trim);
     let turn = prop_oneof![14 => append, 3 => compact, 1 => trim, 2 => Just(Step::Reopen), 3 => (1_usize..600).prop_map(Step::Read)];
     proptest::collection::vec(turn, 1..60)
@@ -46,8 +48,8 @@ impl Follower {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1500))]
 
-    /// In any order of appends, compactions, trims, restarts and reads, a log has only records that were written to it, and the last value
-    /// of every key. Tombstones stay for their time, and no reader misses the last value of a key.
+    /// In any order of appends, compactions, trims, restarts and reads, a log has only records that were written to it,
+    /// and the last value of every key. Tombstones stay for their time, and no reader misses the last value of a key.
     #[test]
     fn compaction_keeps_the_latest_records(steps in any_steps(), retention_ms in prop_oneof![Just(0), 0_i64..100, Just(LONG)]) {
         let disk = Faulty::new();

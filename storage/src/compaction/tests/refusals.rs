@@ -63,8 +63,8 @@ fn a_trim_cancels_a_run() {
     assert_clean(&log, report.first_dirty);
 }
 
-/// A log that was never compacted is refused if offsets are missing. A compacted one is refused if they are missing between segments or in
-/// the active one.
+/// A log that was never compacted is refused if offsets are missing. A compacted one is refused if they are missing
+/// between segments or in the active one.
 #[test]
 fn missing_offsets_are_compaction_or_damage() {
     let disk = Faulty::new();
@@ -99,12 +99,17 @@ fn missing_offsets_are_compaction_or_damage() {
         let verified = inspect::verify(&disk, &directory()).unwrap();
         // The check reports a torn tail as a note.
         let is_cut = verified.notes.iter().any(|note| note.kind == inspect::Kind::TornTail);
-        assert!(!verified.findings.is_empty() || is_cut && what == "a batch of the active segment", "{what}: {verified:?}");
+        assert!(
+            !verified.findings.is_empty() || is_cut && what == "a batch of the active segment",
+            "{what}: {verified:?}"
+        );
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let opened = open(&io);
         match what {
             // These records are above the recovery point, so this may be a torn write that the start cuts.
-            "a batch of the active segment" => assert!(opened.is_err() || opened.unwrap().log_end() == active, "{what}"),
+            "a batch of the active segment" => {
+                assert!(opened.is_err() || opened.unwrap().log_end() == active, "{what}")
+            }
             _ => assert!(matches!(opened, Err(Error::Corrupt { .. })), "{what}"),
         }
     }

@@ -95,7 +95,8 @@ fn files_removed_during_a_check_are_no_damage() {
     for (base, happens, records) in cases {
         let busy = Busy { disk: stopped(), at: log_file(base), happens: Mutex::new(Some(happens)) };
         let report = verify_all(&busy, Path::new(ROOT), &mut |looks| looks < 3).unwrap();
-        let said: Vec<_> = report.partitions.iter().flat_map(|p| p.summary.findings.iter().chain(&p.summary.notes)).collect();
+        let said: Vec<_> =
+            report.partitions.iter().flat_map(|p| p.summary.findings.iter().chain(&p.summary.notes)).collect();
         assert_eq!(said, Vec::<&Finding>::new(), "at {base}");
         assert!(busy.happens.lock().is_none());
         let seen: u64 = report.partitions.iter().map(|p| p.summary.records).sum();
@@ -103,8 +104,8 @@ fn files_removed_during_a_check_are_no_damage() {
     }
 }
 
-/// Damage that the second check no longer finds is not reported. Damage that all three checks find is reported as the last one has found
-/// it.
+/// Damage that the second check no longer finds is not reported. Damage that all three checks find is reported as the
+/// last one has found it.
 #[test]
 fn a_batch_written_during_a_check_is_no_damage() {
     let disk = stopped();
@@ -119,7 +120,10 @@ fn a_batch_written_during_a_check_is_no_damage() {
         true
     });
     let report = report.unwrap();
-    assert_eq!((looks, &report.partitions[0].summary.findings, &report.partitions[0].summary.notes), (vec![1], &vec![], &vec![]));
+    assert_eq!(
+        (looks, &report.partitions[0].summary.findings, &report.partitions[0].summary.notes),
+        (vec![1], &vec![], &vec![])
+    );
     disk.flip_bit(&log_file(30), 80, 1).unwrap();
     let mut looks = 0;
     let report = verify_all(&disk, Path::new(ROOT), &mut |look| {

@@ -14,8 +14,9 @@ fn whole() -> Vec<u64> {
     (3..34).collect()
 }
 
-/// For every flipped bit in any file, there is a finding, or a start has the same result as without the damage. After a repair, the log can
-/// be opened and has a prefix of its records, or all of them if no `.log` file was damaged. The originals still exist.
+/// For every flipped bit in any file, there is a finding, or a start has the same result as without the damage. After a
+/// repair, the log can be opened and has a prefix of its records, or all of them if no `.log` file was damaged. The
+/// originals still exist.
 #[test]
 fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
     let disk = stopped();
@@ -46,11 +47,13 @@ fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
                 }
                 if findings.is_empty() {
                     let started = start(&hurt.after_crash(Crash::KeepAll));
-                    // A wrong node id is reported only by that node. A log start that is too late looks like an interrupted trim, which is
-                    // a note.
+                    // A wrong node id is reported only by that node. A log start that is too late looks like an
+                    // interrupted trim, which is a note.
                     let is_reported = name == LOG_START && !notes.is_empty();
                     assert!(
-                        started.as_ref() == Some(&normal) || is_reported || started.is_none() && name == "meta.properties",
+                        started.as_ref() == Some(&normal)
+                            || is_reported
+                            || started.is_none() && name == "meta.properties",
                         "{what}: {started:?}"
                     );
                 }
@@ -76,7 +79,10 @@ fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
                         "{what}: {plans:?}"
                     );
                     if is_log && cut_all && !findings.iter().all(|finding| finding.kind == Kind::LeaderEpoch) {
-                        assert!(end < at(34) && !lost_nothing && read.len() as u64 == end.get() - 3, "{what}: {plans:?}");
+                        assert!(
+                            end < at(34) && !lost_nothing && read.len() as u64 == end.get() - 3,
+                            "{what}: {plans:?}"
+                        );
                         assert_eq!(find_all(&hurt), (vec![], vec![]), "{what}");
                         // The valid part exists twice, and nothing is lost.
                         let copied = if end == at(3) { 0 } else { end.get() % 10 / 2 * batch(at(0), 0).len() as u64 };
@@ -108,14 +114,24 @@ fn forget_segments(disk: &Faulty) {
 }
 
 const CASES: [Case; 11] = [
-    ("rot in the middle, and nothing to believe", |disk| (flip(disk, 10, 2), forget_segments(disk)).1, 3..14, Some((14, 33))),
+    (
+        "rot in the middle, and nothing to believe",
+        |disk| (flip(disk, 10, 2), forget_segments(disk)).1,
+        3..14,
+        Some((14, 33)),
+    ),
     ("rot at the front of a segment", |disk| (flip(disk, 20, 0), forget_segments(disk)).1, 3..20, Some((20, 33))),
     ("rot in the first batch of all", |disk| (flip(disk, 0, 0), forget_segments(disk)).1, 3..3, Some((3, 33))),
     ("rot in the last segment", |disk| (flip(disk, 30, 1), forget_segments(disk)).1, 3..32, Some((32, 33))),
     ("a segment is gone", |disk| disk.remove_file(&log_file(10)).unwrap(), 3..10, Some((10, 33))),
     ("the first one is gone", |disk| disk.remove_file(&log_file(0)).unwrap(), 10..34, Some((3, 9))),
     ("the last one is gone", |disk| disk.remove_file(&log_file(30)).unwrap(), 3..30, Some((30, 33))),
-    ("all are gone", |disk| [0, 10, 20, 30].iter().for_each(|base| disk.remove_file(&log_file(*base)).unwrap()), 3..3, Some((3, 33))),
+    (
+        "all are gone",
+        |disk| [0, 10, 20, 30].iter().for_each(|base| disk.remove_file(&log_file(*base)).unwrap()),
+        3..3,
+        Some((3, 33)),
+    ),
     ("one is there twice", |disk| copy(disk, &log_file(20), &directory().join(file_name(at(15), "log"))), 3..34, None),
     ("one is cut short", |disk| disk.open(&log_file(20)).unwrap().set_len(200).unwrap(), 3..22, Some((22, 33))),
     ("the end is cut off", |disk| disk.open(&log_file(30)).unwrap().set_len(0).unwrap(), 3..30, Some((30, 33))),
@@ -129,8 +145,8 @@ fn copy(disk: &Faulty, from: &Path, to: &Path) {
     disk.sync_dir(to.parent().unwrap()).unwrap();
 }
 
-/// Damage with which a node refuses the partition is reported. After a repair, the node opens the log with all good batches, the originals
-/// still exist, and there are no findings.
+/// Damage with which a node refuses the partition is reported. After a repair, the node opens the log with all good
+/// batches, the originals still exist, and there are no findings.
 #[test]
 fn logs_that_a_node_refuses_can_be_repaired() {
     for (what, hurt, stays, lost) in CASES {
@@ -138,16 +154,20 @@ fn logs_that_a_node_refuses_can_be_repaired() {
         hurt(&disk);
         assert!(open(&disk.after_crash(Crash::KeepAll)).is_err(), "{what}: it has to be refused");
         assert!(!find_all(&disk).0.is_empty(), "{what}");
-        let before: Vec<_> =
-            files(&disk, Path::new(ROOT)).into_iter().map(|path| crate::io::read_small(&disk, &path).unwrap().unwrap()).collect();
+        let before: Vec<_> = files(&disk, Path::new(ROOT))
+            .into_iter()
+            .map(|path| crate::io::read_small(&disk, &path).unwrap().unwrap())
+            .collect();
         let plans = repair(&disk, false).unwrap();
         let plan = plans.iter().find(|plan| plan.directory == directory()).unwrap();
         assert_eq!(plan.lost.map(|lost| (lost.first.get(), lost.last.unwrap().get())), lost, "{what}: {plan:?}");
         assert_eq!(find_all(&disk), (vec![], vec![]), "{what}: {plan:?}");
         let (log, _) = open(&disk).unwrap_or_else(|error| panic!("{what}: {error}, {plan:?}"));
         assert_eq!(read_all(&log), stays.collect::<Vec<_>>(), "{what}");
-        let after: Vec<_> =
-            files(&disk, Path::new(ROOT)).into_iter().map(|path| crate::io::read_small(&disk, &path).unwrap().unwrap()).collect();
+        let after: Vec<_> = files(&disk, Path::new(ROOT))
+            .into_iter()
+            .map(|path| crate::io::read_small(&disk, &path).unwrap().unwrap())
+            .collect();
         // Text files are written again. Files with batches still exist with the same contents.
         assert!(before.iter().filter(|bytes| bytes.get(16) == Some(&2)).all(|bytes| after.contains(bytes)), "{what}");
         drop(log);
@@ -173,7 +193,8 @@ fn an_interrupted_repair_can_be_repeated() {
                 }
                 cuts += 1;
                 let disk = disk.after_crash(crash);
-                // A node that starts now opens the valid part of the log or refuses it, and does not change the originals.
+                // A node that starts now opens the valid part of the log or refuses it, and does not change the
+                // originals.
                 if let Some((_, _, read)) = start(&disk.after_crash(Crash::KeepAll)) {
                     assert_eq!(read, stays, "{what}, step {step}, {crash:?}");
                 }
@@ -190,16 +211,18 @@ fn an_interrupted_repair_can_be_repeated() {
     assert!(cuts > 500);
 }
 
-/// A compacted log can be cut in the same way, wherever the repair is interrupted. Its last segment, with missing offsets, never becomes
-/// the active one.
+/// A compacted log can be cut in the same way, wherever the repair is interrupted. Its last segment, with missing
+/// offsets, never becomes the active one.
 #[test]
 fn a_compacted_log_can_be_cut() {
     let stays: Vec<_> = (3..12).chain([14, 15]).collect();
     for crash in [Crash::LoseAll, Crash::KeepAll] {
         for step in 0.. {
             let disk = stopped();
-            let mut bytes: Vec<u8> =
-                [10, 14, 18].iter().flat_map(|base| batch(at(*base), if *base < 14 { 0 } else { 2 }).parts().concat()).collect();
+            let mut bytes: Vec<u8> = [10, 14, 18]
+                .iter()
+                .flat_map(|base| batch(at(*base), if *base < 14 { 0 } else { 2 }).parts().concat())
+                .collect();
             let rotten = bytes.len() - 9;
             let file = disk.open(&log_file(10)).unwrap();
             file.set_len(0).unwrap();
@@ -208,7 +231,10 @@ fn a_compacted_log_can_be_cut() {
             crate::files::checkpoint::write_offsets(&disk, &Path::new(ROOT).join(FIRST_DIRTY), &noted).unwrap();
             forget_segments(&disk);
             let disk = disk.after_crash(Crash::KeepAll);
-            assert!(find_all(&disk).0.is_empty() && open(&disk.after_crash(Crash::KeepAll)).is_ok(), "it is whole so far");
+            assert!(
+                find_all(&disk).0.is_empty() && open(&disk.after_crash(Crash::KeepAll)).is_ok(),
+                "it is whole so far"
+            );
             disk.flip_bit(&log_file(10), rotten as u64, 2).unwrap();
             bytes[rotten] ^= 1 << 2;
             disk.set_plan(crate::io::FaultPlan { cut_at: Some(disk.steps() + step), ..Default::default() });
@@ -259,7 +285,11 @@ fn damage_that_a_start_corrects_is_a_note() {
     let bytes: Vec<u8> = torn.parts().concat();
     file.write_all_at(&[&bytes[..bytes.len() - 9]], end).unwrap();
     let (findings, notes) = find_all(&disk);
-    assert_eq!((findings.len(), notes.len(), notes[0].kind, notes[0].position), (0, 1, Kind::TornTail, end), "{notes:?}");
+    assert_eq!(
+        (findings.len(), notes.len(), notes[0].kind, notes[0].position),
+        (0, 1, Kind::TornTail, end),
+        "{notes:?}"
+    );
     assert!(notes[0].reason.contains(&format!("cuts {} bytes", bytes.len() - 9)), "{}", notes[0].reason);
     assert!(repair(&disk, true).unwrap().iter().all(|plan| plan.actions.is_empty()));
     let (_, report) = open(&disk).unwrap();
@@ -272,14 +302,22 @@ fn damage_that_a_start_corrects_is_a_note() {
     bytes.extend(batch(at(36), 2).parts().concat());
     file.write_all_at(&[&bytes], end).unwrap();
     let (findings, _) = find_all(&disk);
-    assert!(findings[0].reason.contains("good batches follow") && findings[0].reason.contains("durability=replicated"), "{findings:?}");
+    assert!(
+        findings[0].reason.contains("good batches follow") && findings[0].reason.contains("durability=replicated"),
+        "{findings:?}"
+    );
     assert!(open(&disk.after_crash(Crash::KeepAll)).is_err());
 }
 
 /// Lost indexes and checkpoints are notes. A repair writes them, so that the next start reads no segment.
 #[test]
 fn lost_indexes_are_notes_and_are_written_again() {
-    for lost in ["00000000000000000010.index", "00000000000000000030.timeindex", "segment-checkpoint", "leader-epoch-checkpoint"] {
+    for lost in [
+        "00000000000000000010.index",
+        "00000000000000000030.timeindex",
+        "segment-checkpoint",
+        "leader-epoch-checkpoint",
+    ] {
         let disk = stopped();
         disk.remove_file(&directory().join(lost)).unwrap();
         let (findings, notes) = find_all(&disk);

@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock};
 use tidegate_types::producer_id::IDEMPOTENCY_KEY_IDS;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{
-    BatchBuilder, Encoding, LeaderEpoch, Limits, Moment, NodeId, Offset, PartitionIndex, ProducerStamp, RecordSetBuilder, SequencedBatch,
-    Timestamp, TopicConfig, TopicId, TopicName, TopicPartition,
+    BatchBuilder, Encoding, LeaderEpoch, Limits, Moment, NodeId, Offset, PartitionIndex, ProducerStamp,
+    RecordSetBuilder, SequencedBatch, Timestamp, TopicConfig, TopicId, TopicName, TopicPartition,
 };
 use uuid::Uuid;
 
@@ -81,8 +81,8 @@ fn append(log: &mut PartitionLog, batches: usize, epoch: i32) {
     }
 }
 
-/// A data directory with two partitions after a clean shutdown. One has segments at 0, 10, 20 and 30, the last one with two batches, and
-/// two leader epochs. It was trimmed to 3.
+/// A data directory with two partitions after a clean shutdown. One has segments at 0, 10, 20 and 30, the last one with
+/// two batches, and two leader epochs. It was trimmed to 3.
 fn stopped() -> Faulty {
     let disk = Faulty::new();
     {
@@ -111,12 +111,17 @@ fn read_all(log: &PartitionLog) -> Vec<u64> {
     let mut next = log.log_start();
     let mut all = Vec::new();
     while next < end {
-        let Ok(ReadResult::Batches { bytes, next_offset }) = reader.read(next, end, 300, ReadMode::Blocking) else { return all };
+        let Ok(ReadResult::Batches { bytes, next_offset }) = reader.read(next, end, 300, ReadMode::Blocking) else {
+            return all;
+        };
         for batch in tidegate_types::batch::StoredBatches::new(bytes) {
             let Some(batch) = batch.ok().filter(|batch| batch.verify().is_ok()) else { return all };
             for record in &batch.records().unwrap() {
                 let record = record.unwrap();
-                assert_eq!(std::str::from_utf8(record.value.unwrap()).unwrap().parse::<u64>().unwrap(), record.offset.get());
+                assert_eq!(
+                    std::str::from_utf8(record.value.unwrap()).unwrap().parse::<u64>().unwrap(),
+                    record.offset.get()
+                );
                 all.extend(Some(record.offset.get()).filter(|offset| *offset >= log.log_start().get()));
             }
         }
@@ -182,9 +187,13 @@ fn an_intact_directory_has_no_findings() {
 #[test]
 fn other_directories_are_not_partitions() {
     let disk = stopped();
-    for name in
-        ["t-0.repair-20261121T070000Z", "t-0.repair-20261121T070000Z.2", "t-0.0123456789abcdef0123456789abcdef-delete", "t-00", "notes"]
-    {
+    for name in [
+        "t-0.repair-20261121T070000Z",
+        "t-0.repair-20261121T070000Z.2",
+        "t-0.0123456789abcdef0123456789abcdef-delete",
+        "t-00",
+        "notes",
+    ] {
         let path = Path::new(ROOT).join(name);
         disk.create_dir_all(&path).unwrap();
         let file = disk.create(&path.join(file_name(at(0), "log"))).unwrap();
@@ -214,7 +223,10 @@ fn small_files_are_shown() {
     };
     let (seen, finding) = show_all(&directory().join(file_name(at(10), "index")));
     assert_eq!(finding, None);
-    assert_eq!(seen.first(), Some(&DumpEntry::Index { offset: 13, position: u32::try_from(batch(at(10), 0).len()).unwrap() }));
+    assert_eq!(
+        seen.first(),
+        Some(&DumpEntry::Index { offset: 13, position: u32::try_from(batch(at(10), 0).len()).unwrap() })
+    );
     let (seen, _) = show_all(&directory().join(file_name(at(10), "timeindex")));
     assert_eq!(seen.last(), Some(&DumpEntry::TimeIndex { timestamp: 19, offset: 19 }));
     let (seen, _) = show_all(&directory().join("leader-epoch-checkpoint"));

@@ -15,7 +15,14 @@ fn segment(base: u64, end: u64) -> SegmentCheck {
         base: at(base),
         path: log_file(base),
         length: end - base,
-        valid: ValidPart { bytes: end - base, end: at(end), batches: 0, records: 0, max_timestamp: i64::MIN, latest: None },
+        valid: ValidPart {
+            bytes: end - base,
+            end: at(end),
+            batches: 0,
+            records: 0,
+            max_timestamp: i64::MIN,
+            latest: None,
+        },
         damage: None,
         valid_after_damage: None,
         gap: None,
@@ -32,7 +39,13 @@ fn segment(base: u64, end: u64) -> SegmentCheck {
 /// A segment with `bytes` damaged bytes after `good_end`, which a start reads.
 fn damaged(base: u64, good_end: u64, bytes: u64) -> SegmentCheck {
     let stop = Some(Damage { bytes, reason: "rot".to_owned() });
-    SegmentCheck { damage: stop, length: good_end - base + bytes, unread_bytes: 0, matches_manifest: None, ..segment(base, good_end) }
+    SegmentCheck {
+        damage: stop,
+        length: good_end - base + bytes,
+        unread_bytes: 0,
+        matches_manifest: None,
+        ..segment(base, good_end)
+    }
 }
 
 fn manifest(base: u64, end: u64) -> ManifestEntry {
@@ -47,7 +60,10 @@ fn manifest(base: u64, end: u64) -> ManifestEntry {
 }
 
 fn check_of(segments: Vec<SegmentCheck>) -> PartitionCheck {
-    let known = segments.iter().filter(|seen| seen.matches_manifest.is_some()).map(|seen| manifest(seen.base.get(), seen.valid.end.get()));
+    let known = segments
+        .iter()
+        .filter(|seen| seen.matches_manifest.is_some())
+        .map(|seen| manifest(seen.base.get(), seen.valid.end.get()));
     let found = Finding::damage(Kind::Batch, directory(), 0, "something");
     PartitionCheck {
         directory: directory(),
@@ -71,7 +87,8 @@ fn check_of(segments: Vec<SegmentCheck>) -> PartitionCheck {
 fn words(plan: &RepairPlan) -> String {
     let word = |action: &RepairAction| match action {
         RepairAction::Copy { file } | RepairAction::Move { file } => {
-            let base = crate::files::segment_files::parse_file_name(file.file_name().unwrap().to_str().unwrap()).unwrap();
+            let base =
+                crate::files::segment_files::parse_file_name(file.file_name().unwrap().to_str().unwrap()).unwrap();
             format!("{} {base}", if matches!(action, RepairAction::Copy { .. }) { "copy" } else { "move" })
         }
         RepairAction::Cut { bytes, .. } => format!("cut {bytes}"),
@@ -90,8 +107,8 @@ fn words(plan: &RepairPlan) -> String {
     plan.actions.iter().map(word).collect::<Vec<_>>().join(", ")
 }
 
-/// The damaged segment and those after it are copied or moved before anything is cut, and the checkpoints come last. Good segments are not
-/// changed. Lost records are reported.
+/// The damaged segment and those after it are copied or moved before anything is cut, and the checkpoints come last.
+/// Good segments are not changed. Lost records are reported.
 #[test]
 fn repairs_are_planned() {
     type Change = fn(&mut PartitionCheck);
@@ -108,8 +125,22 @@ fn repairs_are_planned() {
             "copy 10, move 30, move 20, cut 3, index 1, synced 13",
             Some((13, Some(39))),
         ),
-        ("rot at the front", vec![damaged(0, 0, 7), segment(7, 9)], nothing, false, "copy 0, move 7, cut 0, index 1", Some((0, Some(8)))),
-        ("unknown loss", vec![segment(0, 10), damaged(10, 13, 7)], nothing, false, "copy 10, cut 3, index 1", Some((13, None))),
+        (
+            "rot at the front",
+            vec![damaged(0, 0, 7), segment(7, 9)],
+            nothing,
+            false,
+            "copy 0, move 7, cut 0, index 1",
+            Some((0, Some(8))),
+        ),
+        (
+            "unknown loss",
+            vec![segment(0, 10), damaged(10, 13, 7)],
+            nothing,
+            false,
+            "copy 10, cut 3, index 1",
+            Some((13, None)),
+        ),
         (
             "good batches after it",
             vec![SegmentCheck { valid_after_damage: Some(at(30)), ..damaged(0, 13, 7) }],
@@ -142,7 +173,14 @@ fn repairs_are_planned() {
             "move 30, move 20, index 0, synced 10",
             Some((10, Some(39))),
         ),
-        ("twice, and whole without it", vec![segment(0, 10), segment(5, 15), segment(10, 20)], nothing, false, "move 5, index 0", None),
+        (
+            "twice, and whole without it",
+            vec![segment(0, 10), segment(5, 15), segment(10, 20)],
+            nothing,
+            false,
+            "move 5, index 0",
+            None,
+        ),
         (
             "twice, and a hole",
             vec![segment(0, 10), segment(5, 15), segment(15, 20)],
@@ -175,7 +213,14 @@ fn repairs_are_planned() {
             "move 0, begin 12, index 0, synced 12",
             Some((12, Some(19))),
         ),
-        ("rot below the start", vec![damaged(0, 10, 5)], |check| check.start = at(12), false, "move 0, begin 12, index 0", None),
+        (
+            "rot below the start",
+            vec![damaged(0, 10, 5)],
+            |check| check.start = at(12),
+            false,
+            "move 0, begin 12, index 0",
+            None,
+        ),
         (
             "shorter than its notes",
             vec![segment(0, 10)],
@@ -224,7 +269,10 @@ fn repairs_are_planned() {
             vec![damaged(0, 5, 9)],
             |check| {
                 check.is_torn = true;
-                check.summary = Summary { notes: vec![Finding::note(Kind::TornTail, directory(), 5, "torn")], ..Summary::default() };
+                check.summary = Summary {
+                    notes: vec![Finding::note(Kind::TornTail, directory(), 5, "torn")],
+                    ..Summary::default()
+                };
             },
             true,
             "",
@@ -246,7 +294,10 @@ fn repairs_are_planned() {
         assert_eq!(words(&plan), expected, "{what}");
         assert_eq!(plan.lost.map(|lost| (lost.first.get(), lost.last.map(Offset::get))), lost, "{what}");
         let copied = plan.actions.iter().position(|action| matches!(action, RepairAction::Cut { .. }));
-        let last_aside = plan.actions.iter().rposition(|action| matches!(action, RepairAction::Copy { .. } | RepairAction::Move { .. }));
+        let last_aside = plan
+            .actions
+            .iter()
+            .rposition(|action| matches!(action, RepairAction::Copy { .. } | RepairAction::Move { .. }));
         assert!(copied.is_none_or(|cut| last_aside.is_some_and(|aside| aside < cut)), "{what}: aside before it is cut");
     }
 }

@@ -1,7 +1,8 @@
 //! The content of a file in the page cache and on the disk.
 //!
-//! The system may write each sector, or page, from the page cache to the disk at any time. So after a power cut, each sector has one of the
-//! states that it has had since the last sync, independently of the others. New sectors that were not written read as zeros.
+//! The system may write each sector, or page, from the page cache to the disk at any time. So after a power cut, each
+//! sector has one of the states that it has had since the last sync, independently of the others. New sectors that were
+//! not written read as zeros.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -108,7 +109,8 @@ impl Contents {
         let mut bytes = self.durable.clone();
         // Sectors that get no later write.
         let mut finished: BTreeSet<usize> = BTreeSet::new();
-        // The position of a lost truncation. Data written after it went to new blocks, which the file does not have without it.
+        // The position of a lost truncation. Data written after it went to new blocks, which the file does not have
+        // without it.
         let mut found_below = usize::MAX;
         for change in &self.pending {
             match change {
@@ -182,7 +184,8 @@ mod tests {
         assert_eq!(seen.len(), 2 * 3 * 2, "everything else is: {seen:?}");
     }
 
-    /// With a journal, writes after a truncation are lost if the truncation is. Data that a failed sync did not write is lost for good.
+    /// With a journal, writes after a truncation are lost if the truncation is. Data that a failed sync did not write
+    /// is lost for good.
     #[test]
     fn truncations_are_kept_in_order_by_a_journal() {
         let mut file = Contents::all_durable(vec![1; 10_000]);

@@ -22,7 +22,11 @@ impl FaultyFile {
         let delay = pick(&state.plan);
         if !delay.is_zero() {
             // Only an endless stall ends with its plan.
-            self.disk.replanned.wait_while_for(&mut state, |state| delay < Duration::MAX || pick(&state.plan) == delay, delay);
+            self.disk.replanned.wait_while_for(
+                &mut state,
+                |state| delay < Duration::MAX || pick(&state.plan) == delay,
+                delay,
+            );
         }
     }
 }

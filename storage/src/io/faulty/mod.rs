@@ -1,8 +1,9 @@
-//! A simulated disk in memory, for tests. After a crash, changes that were not synced may be lost, torn or reordered, and directory entries
-//! need a sync of their own. Operations can fail or block at a selected step, and the disk can be full.
+//! A simulated disk in memory, for tests. After a crash, changes that were not synced may be lost, torn or reordered,
+//! and directory entries need a sync of their own. Operations can fail or block at a selected step, and the disk can be
+//! full.
 //!
-//! The disk behaves as ext4 and xfs may behave. It keeps what every file system keeps: a sector is written completely or not at all, a
-//! rename is one change, and a finished sync is durable.
+//! The disk behaves as ext4 and xfs may behave. It keeps what every file system keeps: a sector is written completely
+//! or not at all, a rename is one change, and a finished sync is durable.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -241,7 +242,15 @@ impl Faulty {
         let boot = if crash == Crash::Kill { state.boot } else { state.boot + 1 };
         let modified = state.modified.clone();
         let time = state.time;
-        let next = State { files: files.collect(), modified, time, last_inode: state.last_inode, tree, boot, ..State::default() };
+        let next = State {
+            files: files.collect(),
+            modified,
+            time,
+            last_inode: state.last_inode,
+            tree,
+            boot,
+            ..State::default()
+        };
         Self { state: Arc::new(Mutex::new(next)), replanned: Arc::default() }
     }
 
@@ -267,7 +276,9 @@ impl Faulty {
 /// The components of a path.
 fn names(path: &Path) -> impl DoubleEndedIterator<Item = String> {
     path.components().filter_map(|part| match part {
-        Component::Normal(name) => Some(name.to_str().map_or_else(|| name.to_string_lossy().into_owned(), str::to_owned)),
+        Component::Normal(name) => {
+            Some(name.to_str().map_or_else(|| name.to_string_lossy().into_owned(), str::to_owned))
+        }
         _ => None,
     })
 }

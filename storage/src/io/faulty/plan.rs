@@ -20,8 +20,8 @@ pub struct FaultPlan {
     pub sync_delay: Duration,
     /// How long each write takes.
     pub write_delay: Duration,
-    /// Selects how much of a failed write is written, what a failed sync leaves, and the order of directory listings. With 0, a failed
-    /// write and a failed sync leave nothing, and listings are sorted.
+    /// Selects how much of a failed write is written, what a failed sync leaves, and the order of directory listings.
+    /// With 0, a failed write and a failed sync leave nothing, and listings are sorted.
     pub seed: u64,
 }
 
@@ -78,8 +78,8 @@ pub enum Crash {
     KeepAll,
     /// Only the process was killed: all changes are still in the page cache, but not on the disk.
     Kill,
-    /// The seed selects a state that each sector and each directory has had since its last sync. It also selects whether the file system
-    /// has a journal. With a journal, changes of a directory are kept up to some point, and changes after a truncation only together with
-    /// it. Without one, any change may be lost alone.
+    /// The seed selects a state that each sector and each directory has had since its last sync. It also selects
+    /// whether the file system has a journal. With a journal, changes of a directory are kept up to some point, and
+    /// changes after a truncation only together with it. Without one, any change may be lost alone.
     Random(u64),
 }

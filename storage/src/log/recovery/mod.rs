@@ -1,5 +1,5 @@
-//! Opening a log. Recovery uses segments as the manifest (`segment-checkpoint`) describes them, and reads the rest batch by batch. It cuts
-//! an incomplete write at the log's end, and refuses any other damage.
+//! Opening a log. Recovery uses segments as the manifest (`segment-checkpoint`) describes them, and reads the rest
+//! batch by batch. It cuts an incomplete write at the log's end, and refuses any other damage.
 //!
 //! | segment | what recovery does |
 //! |---|---|
@@ -38,7 +38,8 @@ pub use segments::RecoveryReport;
 use segments::{RecoveryScope, SegmentRecovery};
 use unsynced::{make_durable, rewrite_suspect};
 
-/// Opens the log in `directory`, which exists. The log begins at the saved log start, or at its first segment if that is later.
+/// Opens the log in `directory`, which exists. The log begins at the saved log start, or at its first segment if that
+/// is later.
 pub(crate) fn open(
     disk: &Disk,
     directory: &Path,
@@ -54,7 +55,12 @@ pub(crate) fn open(
     finish_interrupted(io, directory)?;
     let manifest = manifest::read(io, directory)?;
     // Records are synced before they are trimmed, so the log may not end before its start.
-    let synced = manifest.iter().map(|known| known.end).chain([start, checkpoints.recovery_point.get()]).max().unwrap_or(Offset::ZERO);
+    let synced = manifest
+        .iter()
+        .map(|known| known.end)
+        .chain([start, checkpoints.recovery_point.get()])
+        .max()
+        .unwrap_or(Offset::ZERO);
     let bounds = RecoveryBounds { recovery_point: synced, unsynced_bytes_max };
     let corrupt = |reason| Error::Corrupt { path: directory.to_owned(), position: 0, reason };
     let (mut bases, indexed) = segment_bases(io, directory)?;
@@ -99,8 +105,17 @@ pub(crate) fn open(
     make_durable(disk, directory, &mut active)?;
 
     let are_epochs_lost = !has_epochs && log_end > log_start;
-    let epochs = restore_epochs(io, directory, stored_epochs.as_ref(), are_epochs_lost.then_some(&recovery.epochs), log_start..log_end)?;
-    let report = RecoveryReport { has_unsure_epochs: are_epochs_lost && was_compacted, ..recovery.into_report(bases.len(), log_start) };
+    let epochs = restore_epochs(
+        io,
+        directory,
+        stored_epochs.as_ref(),
+        are_epochs_lost.then_some(&recovery.epochs),
+        log_start..log_end,
+    )?;
+    let report = RecoveryReport {
+        has_unsure_epochs: are_epochs_lost && was_compacted,
+        ..recovery.into_report(bases.len(), log_start)
+    };
     let is_manifest_old = entries.iter().any(|segment| !manifest.contains(segment));
     let recovered = Recovered { sealed, active, manifest: entries, active_entry, epochs, log_start, log_end };
     let mut log = PartitionLog::new(disk.clone(), directory.to_owned(), config, recovered, checkpoints, now);
@@ -124,7 +139,8 @@ fn create(
     let log_start = Offset::ZERO;
     let log_end = Offset::ZERO;
     let epochs = LeaderEpochs::default();
-    let recovered = Recovered { sealed: Vec::new(), active, manifest: Vec::new(), active_entry: None, epochs, log_start, log_end };
+    let recovered =
+        Recovered { sealed: Vec::new(), active, manifest: Vec::new(), active_entry: None, epochs, log_start, log_end };
     let log = PartitionLog::new(disk.clone(), directory.to_owned(), config, recovered, checkpoints, now);
     let report = RecoveryReport {
         segments: 1,
@@ -162,7 +178,8 @@ fn segment_bases(io: &dyn Io, directory: &Path) -> Result<(Vec<Offset>, HashSet<
     let names: HashSet<_> = entries.into_iter().filter(|entry| !entry.is_dir).map(|entry| entry.name).collect();
     let mut bases: Vec<_> = names.iter().filter_map(|name| parse_file_name(name)).collect();
     bases.sort_unstable();
-    let has_indexes = |base: &Offset| ["index", "timeindex"].iter().all(|suffix| names.contains(&file_name(*base, suffix)));
+    let has_indexes =
+        |base: &Offset| ["index", "timeindex"].iter().all(|suffix| names.contains(&file_name(*base, suffix)));
     let indexed = bases.iter().copied().filter(has_indexes).collect();
     Ok((bases, indexed))
 }

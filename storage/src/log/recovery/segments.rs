@@ -31,10 +31,11 @@ pub struct RecoveryReport {
     pub cut_bytes: u64,
     /// The error in the first of these bytes.
     pub cut_reason: Option<String>,
-    /// The number of offsets after the log's end that were readable before. Only a topic that does not sync each write can lose them, when
-    /// its machine goes down.
+    /// The number of offsets after the log's end that were readable before. Only a topic that does not sync each write
+    /// can lose them, when its machine goes down.
     pub lost_records: u64,
-    /// Whether the leader epochs were lost, and were read from a compacted log. They may then begin too late, or be missing.
+    /// Whether the leader epochs were lost, and were read from a compacted log. They may then begin too late, or be
+    /// missing.
     pub has_unsure_epochs: bool,
     /// The first offset that is kept.
     pub log_start: Offset,
@@ -75,7 +76,14 @@ pub(super) struct SegmentRecovery<'a> {
 impl<'a> SegmentRecovery<'a> {
     /// Begins with the segment at `first`.
     pub(super) fn new(scope: RecoveryScope<'a>, first: Offset) -> Self {
-        Self { scope, last_arrival: i64::MIN, log_end: first, epochs: LeaderEpochs::default(), scanned_bytes: 0, cut: None }
+        Self {
+            scope,
+            last_arrival: i64::MIN,
+            log_end: first,
+            epochs: LeaderEpochs::default(),
+            scanned_bytes: 0,
+            cut: None,
+        }
     }
 
     pub(super) fn into_report(self, segments: usize, log_start: Offset) -> RecoveryReport {
@@ -92,9 +100,13 @@ impl<'a> SegmentRecovery<'a> {
         }
     }
 
-    /// Recovers a segment that another one follows, which begins at `next`. Returns its manifest entry, unless its indexes cannot be
-    /// written.
-    pub(super) fn sealed(&mut self, base: Offset, next: Offset) -> Result<(Arc<Segment>, Option<ManifestEntry>), Error> {
+    /// Recovers a segment that another one follows, which begins at `next`. Returns its manifest entry, unless its
+    /// indexes cannot be written.
+    pub(super) fn sealed(
+        &mut self,
+        base: Offset,
+        next: Offset,
+    ) -> Result<(Arc<Segment>, Option<ManifestEntry>), Error> {
         let path = self.scope.directory.join(file_name(base, "log"));
         self.check_start(&path, base)?;
         let known = self.known(base);
@@ -103,7 +115,8 @@ impl<'a> SegmentRecovery<'a> {
             if length == known.bytes && self.scope.indexed.contains(&base) {
                 self.log_end = known.end;
                 let known = self.with_arrivals(known, &path);
-                let segment = Segment::sealed(self.scope.disk.clone(), path, &known, Some(known.sums), self.scope.was_compacted);
+                let segment =
+                    Segment::sealed(self.scope.disk.clone(), path, &known, Some(known.sums), self.scope.was_compacted);
                 return Ok((Arc::new(segment), Some(known)));
             }
         }
@@ -130,7 +143,11 @@ impl<'a> SegmentRecovery<'a> {
     }
 
     fn check_start(&self, path: &Path, base: Offset) -> Result<(), Error> {
-        check_segment_start(base, self.log_end).map_err(|reason| Error::Corrupt { path: path.to_owned(), position: 0, reason })
+        check_segment_start(base, self.log_end).map_err(|reason| Error::Corrupt {
+            path: path.to_owned(),
+            position: 0,
+            reason,
+        })
     }
 
     /// The manifest entry with arrivals. Version 0 of the manifest has none; they are estimated.
@@ -139,7 +156,8 @@ impl<'a> SegmentRecovery<'a> {
         if !arrivals.is_known() && known.bytes > 0 {
             let modified = self.scope.disk.io.modified(path).ok();
             let max_timestamp = known.max_timestamp;
-            let traces = Traces { known: arrivals, modified, first_timestamp: None, max_timestamp, before: self.last_arrival };
+            let traces =
+                Traces { known: arrivals, modified, first_timestamp: None, max_timestamp, before: self.last_arrival };
             arrivals = traces.arrivals(self.scope.now);
         }
         self.last_arrival = self.last_arrival.max(arrivals.last);
@@ -159,13 +177,20 @@ impl<'a> SegmentRecovery<'a> {
     }
 
     /// Reads the part of a segment that the manifest does not cover. Returns whether there is a part that it covers.
-    fn read(&mut self, base: Offset, path: &Path, known: Option<ManifestEntry>, is_last: bool) -> Result<(ActiveSegment, bool), Error> {
+    fn read(
+        &mut self,
+        base: Offset,
+        path: &Path,
+        known: Option<ManifestEntry>,
+        is_last: bool,
+    ) -> Result<(ActiveSegment, bool), Error> {
         // Cutting the file would change this time.
         let modified = self.scope.disk.io.modified(path).ok();
         let file = self.scope.disk.io.open(path).map_err(Error::io("open", path))?;
         let resumed = self.resume(path, &file, known)?;
         let is_resumed = resumed.is_some();
-        let new = || ActiveSegment::over(base, path.to_owned(), Arc::clone(&file), self.scope.config.index_interval_bytes);
+        let new =
+            || ActiveSegment::over(base, path.to_owned(), Arc::clone(&file), self.scope.config.index_interval_bytes);
         let mut segment = resumed.unwrap_or_else(new);
         self.log_end = known.filter(|_| is_resumed).map_or(base, |known| known.end);
         let damage = self.scan(&mut segment, file.as_ref(), self.scope.was_compacted && !is_last)?;
@@ -183,7 +208,12 @@ impl<'a> SegmentRecovery<'a> {
     }
 
     /// Reads the batches after those that `segment` has. Returns the damage after the last good one.
-    fn scan(&mut self, segment: &mut ActiveSegment, file: &dyn File, may_have_gaps: bool) -> Result<Option<Damage>, Error> {
+    fn scan(
+        &mut self,
+        segment: &mut ActiveSegment,
+        file: &dyn File,
+        may_have_gaps: bool,
+    ) -> Result<Option<Damage>, Error> {
         let path = segment.shared().path.clone();
         let begin = segment.bytes();
         let reason = scan(file, begin, &mut |_, batch| {
@@ -202,7 +232,12 @@ impl<'a> SegmentRecovery<'a> {
     }
 
     /// The segment as far as the manifest covers it; `None` if it covers nothing or an index is lost.
-    fn resume(&self, path: &Path, file: &Arc<dyn File>, known: Option<ManifestEntry>) -> Result<Option<ActiveSegment>, Error> {
+    fn resume(
+        &self,
+        path: &Path,
+        file: &Arc<dyn File>,
+        known: Option<ManifestEntry>,
+    ) -> Result<Option<ActiveSegment>, Error> {
         let Some(known) = known.filter(|known| known.bytes > 0) else { return Ok(None) };
         let corrupt = |position, reason| Error::Corrupt { path: path.to_owned(), position, reason };
         let length = file.len().map_err(Error::io("read the length of", path))?;
@@ -232,7 +267,8 @@ impl<'a> SegmentRecovery<'a> {
         let bounds = RecoveryBounds { recovery_point, ..self.scope.bounds };
         let path = segment.shared().path.clone();
         let position = segment.bytes();
-        let why = why_refused(segment.file(), position, &damage, is_last, self.log_end, bounds).map_err(Error::io("read", &path))?;
+        let why = why_refused(segment.file(), position, &damage, is_last, self.log_end, bounds)
+            .map_err(Error::io("read", &path))?;
         if let Some(why) = why {
             return Err(Error::Corrupt { path, position, reason: format!("{}; {why}", damage.reason) });
         }

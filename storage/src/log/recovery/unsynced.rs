@@ -10,7 +10,8 @@ use crate::files::suspect_segments::RewrittenSegment;
 use crate::segment::ActiveSegment;
 use crate::segment::disk::Disk;
 
-/// Copies the last segment if a sync of it has failed. The page cache may have bytes that are not on the disk and that no sync would write.
+/// Copies the last segment if a sync of it has failed. The page cache may have bytes that are not on the disk and that
+/// no sync would write.
 pub(crate) fn rewrite_suspect(disk: &Disk, directory: &Path, bases: &[Offset]) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let Some(last) = bases.last() else { return Ok(()) };
@@ -31,7 +32,8 @@ pub(crate) fn rewrite_suspect(disk: &Disk, directory: &Path, bases: &[Offset]) -
     copy.install(io, directory, *last)
 }
 
-/// Syncs the active segment. After a kill, the page cache may have bytes that are not on the disk, and from now on they count as synced.
+/// Syncs the active segment. After a kill, the page cache may have bytes that are not on the disk, and from now on they
+/// count as synced.
 pub(crate) fn make_durable(disk: &Disk, directory: &Path, active: &mut ActiveSegment) -> Result<(), Error> {
     let io = disk.io.as_ref();
     let path = active.shared().path.clone();

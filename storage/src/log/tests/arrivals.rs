@@ -1,4 +1,5 @@
-//! A log keeps the arrival times of its records over restarts and compactions. An estimate is never earlier than the real time.
+//! A log keeps the arrival times of its records over restarts and compactions. An estimate is never earlier than the
+//! real time.
 
 use super::*;
 use crate::compaction::{CompactionPolicy, CompactionRun};
@@ -36,7 +37,10 @@ fn opened(disk: &Faulty, config: &TopicConfig) -> (PartitionLog, Vec<(u64, u64)>
     let (log, _) = open_at(&io, config, moment(LATER)).unwrap();
     let segments = log.shared.segments.load_full();
     let ends = segments.iter().skip(1).map(|next| next.base).chain([log.log_end()]);
-    let both = segments.iter().zip(ends).map(|(segment, end)| (came(end.get() - 1), segment.arrivals.get().last.cast_unsigned()));
+    let both = segments
+        .iter()
+        .zip(ends)
+        .map(|(segment, end)| (came(end.get() - 1), segment.arrivals.get().last.cast_unsigned()));
     (log, both.collect())
 }
 
@@ -44,8 +48,8 @@ fn lose_checkpoint(disk: &Faulty) {
     disk.remove_file(&segment_path(0).with_file_name(manifest::FILE)).unwrap();
 }
 
-/// Arrivals survive a stop, a kill and a power cut, with `segment-checkpoint` and without it. In a copied directory without
-/// `segment-checkpoint`, the records arrived when the copy was made.
+/// Arrivals survive a stop, a kill and a power cut, with `segment-checkpoint` and without it. In a copied directory
+/// without `segment-checkpoint`, the records arrived when the copy was made.
 #[test]
 fn arrivals_survive_restarts() {
     for config in [config(), synced()] {
@@ -58,7 +62,10 @@ fn arrivals_survive_restarts() {
                 let disk = disk.after_crash(crash);
                 for look in ["after the start", "after the next one", "without the checkpoint", "after another one"] {
                     let (log, both) = opened(&disk, &config);
-                    assert!(both.iter().all(|(came, known)| came == known), "{look} ({crash:?}, closed: {is_closed}): {both:?}");
+                    assert!(
+                        both.iter().all(|(came, known)| came == known),
+                        "{look} ({crash:?}, closed: {is_closed}): {both:?}"
+                    );
                     drop(log);
                     if look == "after the next one" {
                         lose_checkpoint(&disk);
@@ -66,7 +73,10 @@ fn arrivals_survive_restarts() {
                 }
                 let names = disk.list(&Path::new(ROOT).join("t-0")).unwrap().into_iter().map(|entry| entry.name);
                 for name in names.filter(|name| name.ends_with(".log")) {
-                    disk.open(&segment_path(0).with_file_name(name)).unwrap().set_modified(LATER.cast_signed() - 5).unwrap();
+                    disk.open(&segment_path(0).with_file_name(name))
+                        .unwrap()
+                        .set_modified(LATER.cast_signed() - 5)
+                        .unwrap();
                 }
                 lose_checkpoint(&disk);
                 assert!(opened(&disk, &config).1.iter().all(|(_, known)| *known == LATER - 5), "a copy");
@@ -92,7 +102,8 @@ fn compaction_keeps_arrivals() {
             stop: Arc::default(),
         };
         let compactor = log.compactor();
-        let done = compactor.round(&round, &mut |compacted| log.install(compacted)?.unwrap().finish().map(|()| true)).is_ok();
+        let done =
+            compactor.round(&round, &mut |compacted| log.install(compacted)?.unwrap().finish().map(|()| true)).is_ok();
         drop(log);
         let (log, both) = opened(&disk.after_crash(Crash::KeepAll), &config);
         assert!(both.iter().all(|(came, known)| came == known), "cut off at step {step}: {both:?}");
@@ -103,8 +114,8 @@ fn compaction_keeps_arrivals() {
     }
 }
 
-/// A clock that is behind at a start makes no record older. If it is corrected while the log is open, the next start uses the right
-/// arrivals.
+/// A clock that is behind at a start makes no record older. If it is corrected while the log is open, the next start
+/// uses the right arrivals.
 #[test]
 fn a_wrong_clock_makes_no_record_older() {
     let config = config();
@@ -120,7 +131,10 @@ fn a_wrong_clock_makes_no_record_older() {
         }
         log.close().unwrap();
         let (log, both) = opened(&disk, &config);
-        assert!(both.iter().all(|(came_at, known)| known >= came_at.min(&came(13))), "set right: {is_set_right}: {both:?}");
+        assert!(
+            both.iter().all(|(came_at, known)| known >= came_at.min(&came(13))),
+            "set right: {is_set_right}: {both:?}"
+        );
         assert!(!is_set_right || both.last().unwrap().1 > LATER - 1_000, "{both:?}");
         drop(log);
     }

@@ -12,7 +12,8 @@ fn append(log: &mut PartitionLog, records: u64, padding: usize) {
     log.append(&[batch(log.log_end(), records, padding)]).unwrap();
 }
 
-/// A sync covers the appends that have asked for one before it begins, and no others. The same thread runs the next one.
+/// A sync covers the appends that have asked for one before it begins, and no others. The same thread runs the next
+/// one.
 #[test]
 fn a_waiting_sync_covers_later_requests() {
     let (_, mut log) = start();

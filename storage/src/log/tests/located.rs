@@ -42,8 +42,8 @@ fn expected(log: &PartitionLog, start: Offset, upper: Offset, max_bytes: usize) 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(1000))]
 
-    /// The ranges for any part of a log hold exactly its batches, also over several segments and in prepared files. Continuing at the
-    /// returned offset finds the whole part.
+    /// The ranges for any part of a log hold exactly its batches, also over several segments and in prepared files.
+    /// Continuing at the returned offset finds the whole part.
     #[test]
     fn ranges_hold_the_requested_batches(
         history in any_history(), start: prop::sample::Index, cap: prop::sample::Index, max_bytes in 1_usize..4000, is_prepared: bool,

@@ -1,9 +1,10 @@
-//! Repairing a log whose disk has failed. The log keeps all synced records, and shows no record that is not on the disk.
+//! Repairing a log whose disk has failed. The log keeps all synced records, and shows no record that is not on the
+//! disk.
 
 use super::*;
 
-/// A log of ten synced records, and two more whose sync has failed. `seed` decides how much of the two is on the disk, and how much the
-/// page cache still shows.
+/// A log of ten synced records, and two more whose sync has failed. `seed` decides how much of the two is on the disk,
+/// and how much the page cache still shows.
 fn failed(disk: &Faulty, seed: u64) -> PartitionLog {
     let mut log = filled(disk, 5);
     let failure = Failure { on: Some(Operation::Sync), skip: 0, times: 1, kind: std::io::ErrorKind::Other };
@@ -23,8 +24,8 @@ fn after_power_cut(disk: &Faulty) -> PartitionLog {
     open(&io).unwrap().0
 }
 
-/// A repaired log holds all synced records and takes writes again, and all its readable records are on the disk. It keeps complete
-/// batches of the records in doubt, or none. A reader that has begun continues.
+/// A repaired log holds all synced records and takes writes again, and all its readable records are on the disk. It
+/// keeps complete batches of the records in doubt, or none. A reader that has begun continues.
 #[test]
 fn a_mended_log_goes_on() {
     let mut ends = std::collections::BTreeSet::new();
@@ -35,7 +36,10 @@ fn a_mended_log_goes_on() {
         let arrivals = |log: &PartitionLog| log.active.as_ref().unwrap().shared().arrivals.get();
         let before = arrivals(&log);
         log.mend(Moment::default()).unwrap();
-        assert!(before.is_known() && arrivals(&log) == before, "retention goes on counting from when records were written");
+        assert!(
+            before.is_known() && arrivals(&log) == before,
+            "retention goes on counting from when records were written"
+        );
         let end = log.log_end();
         assert!(log.is_writable() && log.synced_end() == end);
         assert_holds(&log, end.get());
@@ -44,7 +48,9 @@ fn a_mended_log_goes_on() {
         assert_eq!(shown.log_end(), end, "seed {seed}: what a mended log shows is on the disk");
         log.append(&[batch(end, 3, 50)]).unwrap();
         log.sync().unwrap();
-        let ReadResult::Batches { next_offset, .. } = reader.read(end, log.log_end(), 1 << 20, ReadMode::Blocking).unwrap() else {
+        let ReadResult::Batches { next_offset, .. } =
+            reader.read(end, log.log_end(), 1 << 20, ReadMode::Blocking).unwrap()
+        else {
             panic!("nothing is trimmed");
         };
         assert_eq!(next_offset, log.log_end());
@@ -53,8 +59,8 @@ fn a_mended_log_goes_on() {
     assert_eq!(ends, [10, 12].into(), "both happen");
 }
 
-/// After a failed sync and a kill, a start does not trust the page cache. All records that it shows still exist after the next
-/// power cut.
+/// After a failed sync and a kill, a start does not trust the page cache. All records that it shows still exist after
+/// the next power cut.
 #[test]
 fn a_start_does_not_trust_the_page_cache() {
     let mut ends = std::collections::BTreeSet::new();

@@ -7,8 +7,8 @@ use proptest::prelude::*;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::topic_config::Durability;
 use tidegate_types::{
-    BatchBuilder, Encoding, ErrorCode, LeaderEpoch, Limits, NodeId, PartitionIndex, RecordSetBuilder, Timestamp, TopicConfig, TopicId,
-    TopicName, TopicPartition,
+    BatchBuilder, Encoding, ErrorCode, LeaderEpoch, Limits, NodeId, PartitionIndex, RecordSetBuilder, Timestamp,
+    TopicConfig, TopicId, TopicName, TopicPartition,
 };
 use uuid::Uuid;
 
@@ -58,9 +58,15 @@ fn store(io: &Arc<dyn Io>) -> Result<Store, Error> {
     Store::open(Arc::clone(io), Path::new(ROOT), NodeId::new(1), Uuid::nil())
 }
 
-/// A topic with small segments and a dense index, so that short histories reach all limits. It may write several times between two syncs.
+/// A topic with small segments and a dense index, so that short histories reach all limits. It may write several times
+/// between two syncs.
 fn config() -> TopicConfig {
-    TopicConfig { durability: Durability::Replicated, segment_bytes: 600, index_interval_bytes: 100, ..TopicConfig::default() }
+    TopicConfig {
+        durability: Durability::Replicated,
+        segment_bytes: 600,
+        index_interval_bytes: 100,
+        ..TopicConfig::default()
+    }
 }
 
 /// The same for a topic that syncs each write before the next. Its files are prepared with zeros.
@@ -124,7 +130,11 @@ enum Step {
 }
 
 fn any_history() -> impl Strategy<Value = Vec<Step>> {
-    let append = (1_u64..4, 1_u64..5, 1_usize..120).prop_map(|(batches, records, padding)| Step::Append { batches, records, padding });
+    let append = (1_u64..4, 1_u64..5, 1_usize..120).prop_map(|(batches, records, padding)| Step::Append {
+        batches,
+        records,
+        padding,
+    });
     proptest::collection::vec(prop_oneof![append, Just(Step::Sync)], 1..25)
 }
 
@@ -137,7 +147,8 @@ fn play(io: &Arc<dyn Io>, history: &[Step], config: &TopicConfig) -> (Offset, Of
         let done = match *step {
             Step::Append { batches, records, padding } => {
                 let base = log.log_end();
-                let group: Vec<_> = (0..batches).map(|i| batch(base.checked_add(i * records).unwrap(), records, padding)).collect();
+                let group: Vec<_> =
+                    (0..batches).map(|i| batch(base.checked_add(i * records).unwrap(), records, padding)).collect();
                 tried = base.checked_add(batches * records).unwrap();
                 log.append(&group).and_then(|()| if syncs_each { log.sync() } else { Ok(()) })
             }
@@ -200,7 +211,8 @@ fn scripted() -> Vec<Step> {
     ]
 }
 
-/// After a power cut at any write or sync, the next start finds all acknowledged batches, and the others up to some offset.
+/// After a power cut at any write or sync, the next start finds all acknowledged batches, and the others up to some
+/// offset.
 #[test]
 fn a_crash_at_every_step_leaves_a_prefix_with_every_acknowledged_batch() {
     for config in [config(), synced()] {
@@ -217,7 +229,8 @@ fn a_crash_at_every_step_leaves_a_prefix_with_every_acknowledged_batch() {
     }
 }
 
-/// All records that a start shows survive the next power cut, also if they were only in the page cache before the start.
+/// All records that a start shows survive the next power cut, also if they were only in the page cache before the
+/// start.
 #[test]
 fn records_that_a_start_shows_survive_a_power_cut() {
     let whole = Faulty::new();
@@ -300,7 +313,10 @@ fn a_corrupt_middle_is_refused() {
     let io: Arc<dyn Io> = Arc::new(disk.clone());
     assert_eq!(open(&io).unwrap().1.scanned_bytes, 175, "the last segment: the others are in the manifest");
     let findings = crate::inspect::verify(io.as_ref(), &Path::new(ROOT).join("t-0")).unwrap().findings;
-    assert!(findings.iter().any(|finding| finding.path == segment_path(0) && finding.reason.contains("CRC")), "{findings:?}");
+    assert!(
+        findings.iter().any(|finding| finding.path == segment_path(0) && finding.reason.contains("CRC")),
+        "{findings:?}"
+    );
     disk.remove_file(&Path::new(ROOT).join("t-0").join(crate::segment::manifest::FILE)).unwrap();
     let io: Arc<dyn Io> = Arc::new(disk.after_crash(Crash::KeepAll));
     match open(&io) {
@@ -346,8 +362,8 @@ fn ten_synced_writes() -> Faulty {
     disk.after_crash(Crash::Kill)
 }
 
-/// A changed bit in an acknowledged batch of the last segment is refused, also without a recovery point. Only in the last batch it may pass
-/// for an incomplete write.
+/// A changed bit in an acknowledged batch of the last segment is refused, also without a recovery point. Only in the
+/// last batch it may pass for an incomplete write.
 #[test]
 fn rot_in_the_last_segment_is_refused() {
     let whole = ten_synced_writes();
@@ -362,7 +378,8 @@ fn rot_in_the_last_segment_is_refused() {
     }
 }
 
-/// An incomplete write of several batches is cut, whatever part of it is on the disk, even if complete batches follow a missing part.
+/// An incomplete write of several batches is cut, whatever part of it is on the disk, even if complete batches follow a
+/// missing part.
 #[test]
 fn a_torn_write_of_several_batches_is_cut() {
     for seed in 0..300 {
@@ -377,7 +394,8 @@ fn a_torn_write_of_several_batches_is_cut() {
     }
 }
 
-/// An incomplete write is cut wherever it begins in a block of the disk, also if the missing part ends with zeros that belong to a batch.
+/// An incomplete write is cut wherever it begins in a block of the disk, also if the missing part ends with zeros that
+/// belong to a batch.
 #[test]
 fn a_torn_write_is_cut_wherever_it_begins() {
     let begun_anywhere = (350..512).map(|padding| (padding, 200));
@@ -390,7 +408,8 @@ fn a_torn_write_is_cut_wherever_it_begins() {
         let begin = log.reader().size_bytes();
         let disk = disk.after_crash(Crash::Kill);
         let (mut log, _) = open_fsync(&disk).unwrap();
-        let group: Vec<_> = (1..5).map(|i| batch(Offset::new(i).unwrap(), 1, if i == 1 { first } else { 200 })).collect();
+        let group: Vec<_> =
+            (1..5).map(|i| batch(Offset::new(i).unwrap(), 1, if i == 1 { first } else { 200 })).collect();
         log.append(&group).unwrap();
         // The block in which the write begins was not written.
         let lost = vec![0; usize::try_from(512 - begin % 512).unwrap()];
@@ -402,8 +421,8 @@ fn a_torn_write_is_cut_wherever_it_begins() {
     }
 }
 
-/// Records that were refused on a full disk are not in the log after any crash. If the write cannot be undone, it is not reported as
-/// refused.
+/// Records that were refused on a full disk are not in the log after any crash. If the write cannot be undone, it is
+/// not reported as refused.
 #[test]
 fn refused_records_are_never_found() {
     let mut poisoned = 0;
@@ -412,7 +431,8 @@ fn refused_records_are_never_found() {
         let mut log = filled(&disk, 1);
         let failures = if fails {
             let on = [Operation::SetLength, Operation::Sync][usize::try_from(seed % 2).unwrap()];
-            let kind = [std::io::ErrorKind::Other, std::io::ErrorKind::StorageFull][usize::try_from(seed / 2 % 2).unwrap()];
+            let kind =
+                [std::io::ErrorKind::Other, std::io::ErrorKind::StorageFull][usize::try_from(seed / 2 % 2).unwrap()];
             vec![Failure { on: Some(on), skip: 0, times: u64::MAX, kind }]
         } else {
             Vec::new()
@@ -431,7 +451,8 @@ fn refused_records_are_never_found() {
     assert_eq!(poisoned, 200);
 }
 
-/// A log that ends before its recovery point has lost acknowledged records and is refused, also if its files are missing.
+/// A log that ends before its recovery point has lost acknowledged records and is refused, also if its files are
+/// missing.
 #[test]
 fn a_log_that_lost_its_end_is_refused() {
     let whole = ten_synced_writes();
@@ -469,7 +490,10 @@ fn a_full_disk_at_a_roll_refuses_and_goes_on() {
         let disk = Faulty::new();
         let mut log = filled(&disk, 2);
         let segments = log.shared.segments.load().len();
-        disk.set_plan(FaultPlan { fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)), ..FaultPlan::default() });
+        disk.set_plan(FaultPlan {
+            fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)),
+            ..FaultPlan::default()
+        });
         refused += usize::from(log.append(&[batch(log.log_end(), 1, 550)]).is_err());
         disk.set_plan(FaultPlan::default());
         log.append(&[batch(log.log_end(), 1, 550)]).unwrap();
@@ -483,8 +507,8 @@ fn a_full_disk_at_a_roll_refuses_and_goes_on() {
     assert!(refused >= 2, "the new segment and the write itself were refused: {refused}");
 }
 
-/// After a failed sync the log takes no more writes and reports the cause. A later sync that succeeds changes nothing. The same holds if
-/// the sync reports a full disk, as remote disks and quotas may do.
+/// After a failed sync the log takes no more writes and reports the cause. A later sync that succeeds changes nothing.
+/// The same holds if the sync reports a full disk, as remote disks and quotas may do.
 #[test]
 fn a_failed_sync_poisons_the_log() {
     for kind in [std::io::ErrorKind::Other, std::io::ErrorKind::StorageFull, std::io::ErrorKind::QuotaExceeded] {

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// If small writes are synced one by one, the file is prepared with zeros, at most as many as it has bytes, and never beyond the segment
-/// size. After a roll, a close or a start the file ends with its last batch.
+/// If small writes are synced one by one, the file is prepared with zeros, at most as many as it has bytes, and never
+/// beyond the segment size. After a roll, a close or a start the file ends with its last batch.
 #[test]
 fn prepared_zeros_are_cut() {
     for (begin, end, prepared, segment_bytes, to) in [
@@ -45,7 +45,10 @@ fn prepared_zeros_are_cut() {
     assert!(length() > 196, "two batches of 98 bytes, and room");
     assert_eq!(crate::inspect::verify(io.as_ref(), &Path::new(ROOT).join("t-0")).unwrap().findings, []);
     let (mut log, report) = open_as(&io, &synced()).unwrap();
-    assert_eq!((report.cut_bytes, log.log_end(), log.reader().size_bytes(), length()), (0, end.next(), bytes + 98, 196));
+    assert_eq!(
+        (report.cut_bytes, log.log_end(), log.reader().size_bytes(), length()),
+        (0, end.next(), bytes + 98, 196)
+    );
     log.append(&[batch(log.log_end(), 1, 30)]).unwrap();
     assert!(length() > 294);
     log.close().unwrap();

@@ -1,4 +1,5 @@
-//! The state of producers over restarts. Neither deleted records nor a temporary error of the disk make the log forget a request.
+//! The state of producers over restarts. Neither deleted records nor a temporary error of the disk make the log forget
+//! a request.
 
 use std::collections::BTreeMap;
 
@@ -15,7 +16,8 @@ fn key(n: u64) -> ProducerStamp {
 /// A batch with one record from this producer.
 fn sent(stamp: ProducerStamp, base: u64, record_key: &str) -> SequencedBatch {
     let mut set = RecordSetBuilder::with_capacity(&LIMITS, 0, 0);
-    set.push(Timestamp::from_millis(0), Encoding::Text, Some(record_key.as_bytes()), Some(b"v"), [].into_iter()).unwrap();
+    set.push(Timestamp::from_millis(0), Encoding::Text, Some(record_key.as_bytes()), Some(b"v"), [].into_iter())
+        .unwrap();
     let mut builder = BatchBuilder::with_capacity(0);
     builder.push(&set.finish());
     builder.finish_for(stamp).sequence(Offset::new(base).unwrap(), LeaderEpoch::ZERO).unwrap()
@@ -60,7 +62,12 @@ fn compact(log: &mut PartitionLog) {
 /// The files with the state of producers, and their lengths.
 fn kept(disk: &Faulty) -> BTreeMap<String, u64> {
     let directory = Path::new(ROOT).join("t-0");
-    let names = disk.list(&directory).unwrap().into_iter().map(|entry| entry.name).filter(|name| name.ends_with(".idempotency"));
+    let names = disk
+        .list(&directory)
+        .unwrap()
+        .into_iter()
+        .map(|entry| entry.name)
+        .filter(|name| name.ends_with(".idempotency"));
     names.map(|name| (name.clone(), disk.length(&directory.join(name)).unwrap())).collect()
 }
 
@@ -100,7 +107,10 @@ fn a_temporary_error_keeps_the_producers() {
     log.trim_to(Offset::new(40).unwrap()).unwrap().remove().unwrap();
     log.sync().unwrap();
     let mut refused = 0;
-    for (on, skip) in [Operation::Open, Operation::Read, Operation::List].into_iter().flat_map(|on| (0..20).map(move |skip| (on, skip))) {
+    for (on, skip) in [Operation::Open, Operation::Read, Operation::List]
+        .into_iter()
+        .flat_map(|on| (0..20).map(move |skip| (on, skip)))
+    {
         let disk = whole.after_crash(Crash::KeepAll);
         disk.set_plan(FaultPlan {
             failures: vec![Failure { on: Some(on), skip, times: 1, kind: std::io::ErrorKind::Other }],
@@ -133,8 +143,8 @@ fn small_segments_cost_no_more() {
     );
 }
 
-/// Requests that a start finds in headers count as arrived at the start, not at the next append. If there are more than the limit, the log
-/// reports a shorter window.
+/// Requests that a start finds in headers count as arrived at the start, not at the next append. If there are more than
+/// the limit, the log reports a shorter window.
 #[test]
 fn requests_in_headers_arrive_at_the_start() {
     let at = moment;
@@ -175,7 +185,8 @@ fn producers_of_cut_records_are_forgotten() {
     assert_eq!((log.log_end().get(), check(&log, key(0))), (4, DuplicateCheck::New));
 }
 
-/// A producer whose last batch was compacted can continue, also if the saved state is damaged and only an earlier batch is left.
+/// A producer whose last batch was compacted can continue, also if the saved state is damaged and only an earlier batch
+/// is left.
 #[test]
 fn the_snapshot_has_compacted_producers() {
     let disk = Faulty::new();
@@ -205,10 +216,14 @@ fn the_snapshot_has_compacted_producers() {
 }
 
 fn read_offsets(log: &PartitionLog) -> Vec<u64> {
-    let ReadResult::Batches { bytes, .. } = log.reader().read(Offset::ZERO, log.log_end(), 1 << 20, ReadMode::Blocking).unwrap() else {
+    let ReadResult::Batches { bytes, .. } =
+        log.reader().read(Offset::ZERO, log.log_end(), 1 << 20, ReadMode::Blocking).unwrap()
+    else {
         panic!("it is there");
     };
     StoredBatches::new(bytes)
-        .flat_map(|batch| batch.unwrap().records().unwrap().iter().map(|record| record.unwrap().offset.get()).collect::<Vec<_>>())
+        .flat_map(|batch| {
+            batch.unwrap().records().unwrap().iter().map(|record| record.unwrap().offset.get()).collect::<Vec<_>>()
+        })
         .collect()
 }

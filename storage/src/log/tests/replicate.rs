@@ -14,7 +14,8 @@ fn trimmed_log(disk: &Faulty) -> PartitionLog {
     log
 }
 
-/// Wherever a crash interrupts a truncation, the next start finds the old log or the truncated one, and both take records.
+/// Wherever a crash interrupts a truncation, the next start finds the old log or the truncated one, and both take
+/// records.
 #[test]
 fn a_crash_leaves_the_old_or_the_truncated_log() {
     let mut seen = [0, 0];
@@ -36,7 +37,10 @@ fn a_crash_leaves_the_old_or_the_truncated_log() {
                 assert_eq!(found, [], "to {to}, step {step}, {crash:?}");
                 let (mut log, _) = open(&io).unwrap_or_else(|error| panic!("to {to}, step {step}, {crash:?}: {error}"));
                 let found = (log.log_start(), log.log_end());
-                assert!(found == truncated || found == (start, end) && done.is_err(), "to {to}, step {step}, {crash:?}: {found:?}");
+                assert!(
+                    found == truncated || found == (start, end) && done.is_err(),
+                    "to {to}, step {step}, {crash:?}: {found:?}"
+                );
                 seen[usize::from(found == truncated)] += 1;
                 let records = read_all(&log, log.log_end(), 500);
                 let readable = records.iter().filter(|(offset, _)| *offset >= log.log_start().get());
@@ -61,7 +65,11 @@ fn a_failed_truncation_is_finished_by_the_repair() {
         let mut log = trimmed_log(&disk);
         let end = log.log_end();
         let to = Offset::new(log.log_end().get() * 2 / 3).unwrap();
-        disk.set_plan(FaultPlan { fail_at: Some((disk.steps() + step, std::io::ErrorKind::Other)), seed: 1, ..FaultPlan::default() });
+        disk.set_plan(FaultPlan {
+            fail_at: Some((disk.steps() + step, std::io::ErrorKind::Other)),
+            seed: 1,
+            ..FaultPlan::default()
+        });
         let done = if is_all { log.begin_at(to) } else { log.truncate_to(to) };
         disk.set_plan(FaultPlan::default());
         match done {
@@ -100,7 +108,8 @@ fn readers_continue_beside_truncations() {
             loop {
                 let mut next = Offset::ZERO;
                 let is_last = is_done.load(Ordering::Relaxed);
-                while let ReadResult::Batches { bytes, next_offset } = reader.read(next, Offset::MAX, 400, ReadMode::Blocking).unwrap()
+                while let ReadResult::Batches { bytes, next_offset } =
+                    reader.read(next, Offset::MAX, 400, ReadMode::Blocking).unwrap()
                     && next_offset > next
                 {
                     let found = values(bytes);

@@ -21,8 +21,8 @@ fn names(disk: &Faulty) -> Vec<String> {
     names
 }
 
-/// Retention deletes old segments and their files. If all are too old, the log continues in an empty segment at the same offset, also after
-/// a restart.
+/// Retention deletes old segments and their files. If all are too old, the log continues in an empty segment at the
+/// same offset, also after a restart.
 #[test]
 fn a_log_that_is_too_old_goes_on_empty() {
     let disk = Faulty::new();
@@ -31,7 +31,8 @@ fn a_log_that_is_too_old_goes_on_empty() {
     let end = log.log_end();
     assert!(!reader.has_expired(end, end, &RetentionPolicy { ms: Some(20), bytes: None }, now(&log)));
     let expired = expire(&mut log, RetentionPolicy { ms: Some(10), bytes: None }).unwrap();
-    // A batch has two records, a segment three batches. The last append to the first segment came at 4, to the second at 10.
+    // A batch has two records, a segment three batches. The last append to the first segment came at 4, to the second
+    // at 10.
     assert_eq!((expired.segments(), expired.start.get(), log.log_start().get()), (1, 6, 6));
     assert_eq!((names(&disk)[0].as_str(), names(&disk).len()), ("00000000000000000006.log", 3));
     let all = RetentionPolicy { ms: Some(0), bytes: None };
@@ -41,7 +42,10 @@ fn a_log_that_is_too_old_goes_on_empty() {
     assert_eq!((expired.segments(), expired.bytes, expired.by_age), (3, bytes, 3));
     assert_eq!((log.log_start(), log.log_end(), reader.size_bytes()), (end, end, 0));
     assert_eq!(names(&disk), ["00000000000000000020.log"]);
-    assert!(matches!(reader.read(Offset::new(19).unwrap(), end, 100, ReadMode::Blocking).unwrap(), ReadResult::Trimmed));
+    assert!(matches!(
+        reader.read(Offset::new(19).unwrap(), end, 100, ReadMode::Blocking).unwrap(),
+        ReadResult::Trimmed
+    ));
     let steps = disk.steps();
     assert!(expire(&mut log, all).is_none());
     assert_eq!(disk.steps(), steps, "nothing to give up is nothing to do");
@@ -89,13 +93,20 @@ fn after_a_full_disk_the_next_run_succeeds() {
     for step in 0..40 {
         let disk = Faulty::new();
         let mut log = filled(&disk, 5);
-        disk.set_plan(FaultPlan { fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)), ..FaultPlan::default() });
+        disk.set_plan(FaultPlan {
+            fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)),
+            ..FaultPlan::default()
+        });
         let end = log.log_end();
         let time = now(&log);
         match log.expire(end, &all, time) {
             Ok(done) => drop(done),
             Err(error) => {
-                assert_eq!((error.code(), log.log_start()), (ErrorCode::StorageFull, Offset::ZERO), "step {step}: {error}");
+                assert_eq!(
+                    (error.code(), log.log_start()),
+                    (ErrorCode::StorageFull, Offset::ZERO),
+                    "step {step}: {error}"
+                );
                 assert_eq!(read_all(&log, end, 300).len(), 10);
                 refused += 1;
             }

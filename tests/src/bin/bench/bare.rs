@@ -40,7 +40,8 @@ async fn give_page(State(page): State<Page>) -> impl IntoResponse {
 pub(crate) fn serve() -> anyhow::Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
-        let parse = async |envelope: axum::Json<Envelope>| axum::Json(serde_json::json!({"results": envelope.0.records.len()}));
+        let parse =
+            async |envelope: axum::Json<Envelope>| axum::Json(serde_json::json!({"results": envelope.0.records.len()}));
         let router = axum::Router::new()
             .route("/v1/topics/{topic}/partitions/{partition}/records", post(parse).get(give_page))
             .route("/page", put(take_page))
@@ -48,7 +49,8 @@ pub(crate) fn serve() -> anyhow::Result<()> {
             .with_state(Page::default());
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await?;
         println!("{}", listener.local_addr()?);
-        Ok(axum::serve(axum::serve::ListenerExt::tap_io(listener, |stream| drop(stream.set_nodelay(true))), router).await?)
+        Ok(axum::serve(axum::serve::ListenerExt::tap_io(listener, |stream| drop(stream.set_nodelay(true))), router)
+            .await?)
     })
 }
 

@@ -13,7 +13,10 @@ use super::load::{Measured, histogram, record};
 const FILE_BYTES: u64 = 1 << 30;
 
 /// Runs `append` for each file at the same time, each on its own thread.
-pub(crate) fn beside_one_another(files: usize, append: impl Fn(usize) -> anyhow::Result<Measured> + Sync) -> anyhow::Result<Measured> {
+pub(crate) fn beside_one_another(
+    files: usize,
+    append: impl Fn(usize) -> anyhow::Result<Measured> + Sync,
+) -> anyhow::Result<Measured> {
     let append = &append;
     let each: anyhow::Result<Vec<_>> = std::thread::scope(|scope| {
         let threads: Vec<_> = (0..files).map(|file| scope.spawn(move || append(file))).collect();
@@ -28,7 +31,8 @@ pub(crate) fn beside_one_another(files: usize, append: impl Fn(usize) -> anyhow:
     Ok(Measured::new(elapsed, latencies))
 }
 
-/// Appends `in_flight` blocks of `bytes` with one write and, if `is_synced`, one `fdatasync`, again and again for `duration`.
+/// Appends `in_flight` blocks of `bytes` with one write and, if `is_synced`, one `fdatasync`, again and again for
+/// `duration`.
 pub(crate) fn append(
     folder: &Path,
     file: usize,

@@ -1,7 +1,7 @@
 //! Measures consumer groups on a new node: joining, rebalancing, committing, polling, and idle members.
 //!
-//! `bench groups [IDLE]`: IDLE is the number of members that only wait (15,000). If `KAFKA_HOME` has Kafka's jars in `libs` and `KAFKA` is
-//! the address of a broker, joining and rebalancing are measured there too, in turn.
+//! `bench groups [IDLE]`: IDLE is the number of members that only wait (15,000). If `KAFKA_HOME` has Kafka's jars in
+//! `libs` and `KAFKA` is the address of a broker, joining and rebalancing are measured there too, in turn.
 
 use std::time::{Duration, Instant};
 
@@ -43,7 +43,8 @@ pub(crate) async fn run(idle: Option<String>) -> anyhow::Result<()> {
 fn kafka() -> anyhow::Result<()> {
     let (Ok(home), Ok(address)) = (std::env::var("KAFKA_HOME"), std::env::var("KAFKA")) else { return Ok(()) };
     let program = concat!(env!("CARGO_MANIFEST_DIR"), "/oracle/KafkaGroups.java");
-    let status = std::process::Command::new("java").args(["-cp", &format!("{home}/libs/*"), program, &address]).status()?;
+    let status =
+        std::process::Command::new("java").args(["-cp", &format!("{home}/libs/*"), program, &address]).status()?;
     anyhow::ensure!(status.success(), "{program}: {status}");
     Ok(())
 }
@@ -76,7 +77,8 @@ async fn rebalance(client: &Client, run: &str) -> anyhow::Result<()> {
         let shares = shares.clone();
         let (stop, mut stopped) = oneshot::channel::<()>();
         tokio::spawn(async move {
-            while tokio::select! { polled = member.poll(Duration::from_secs(25)) => polled.is_ok(), _ = &mut stopped => false } {
+            while tokio::select! { polled = member.poll(Duration::from_secs(25)) => polled.is_ok(), _ = &mut stopped => false }
+            {
                 shares.send_modify(|shares| shares[number] = member.positions().len());
             }
             shares.send_modify(|shares| shares[number] = 0);
@@ -137,8 +139,12 @@ async fn commit(client: &Client, connections: usize) -> anyhow::Result<()> {
             let begun = Instant::now();
             let mut times = Histogram::<u64>::new(3)?;
             while begun.elapsed() < SPAN {
-                let offset =
-                    GroupOffset { topic: TOPIC.to_owned(), partition: 0, next_offset: times.len() % 2, expected_next_offset: None };
+                let offset = GroupOffset {
+                    topic: TOPIC.to_owned(),
+                    partition: 0,
+                    next_offset: times.len() % 2,
+                    expected_next_offset: None,
+                };
                 let sent = Instant::now();
                 client.commit_offsets(&group, &[offset]).await?;
                 times.record(u64::try_from(sent.elapsed().as_micros())?)?;
@@ -165,29 +171,45 @@ async fn wait_idle(node: &Process, count: u32) -> anyhow::Result<()> {
         let mut connection = TcpStream::connect(&address).await?;
         let subscription = r#"{"topics":["polled"]}"#;
         let joined = request(&mut connection, &address, "PUT", &path, subscription).await?;
-        let cursor = joined.rsplit("\"cursor\":\"").next().and_then(|rest| rest.split('"').next()).context("no cursor")?.to_owned();
+        let cursor = joined
+            .rsplit("\"cursor\":\"")
+            .next()
+            .and_then(|rest| rest.split('"').next())
+            .context("no cursor")?
+            .to_owned();
         let body = format!(r#"{{"cursor":"{cursor}","max_wait_ms":55000}}"#);
         send(&mut connection, &address, "POST", &format!("{path}/poll"), &body).await?;
         connections.push(connection);
     }
-    let all_wait = || tidegate_tests::http::await_metric(node.address(), "tidegate_waiting_requests{api=\"fetch\"}", count);
+    let all_wait =
+        || tidegate_tests::http::await_metric(node.address(), "tidegate_waiting_requests{api=\"fetch\"}", count);
     all_wait()?;
     let cpu_before = cpu_seconds(node.id())?;
     tokio::time::sleep(Duration::from_secs(10)).await;
     let percent = (cpu_seconds(node.id())? - cpu_before) * 10.0;
     let kib = resident_mib(node.id())?.saturating_sub(mib_before) as f64 * 1024.0 / f64::from(count);
     all_wait()?;
-    println!("{count} waiting polls, each in its own group with 4 partitions: {kib:.1} KiB each, {percent:.1} % of a core");
+    println!(
+        "{count} waiting polls, each in its own group with 4 partitions: {kib:.1} KiB each, {percent:.1} % of a core"
+    );
     Ok(())
 }
 
 async fn send(connection: &mut TcpStream, host: &str, method: &str, path: &str, body: &str) -> anyhow::Result<()> {
-    let head =
-        format!("{method} {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n", body.len());
+    let head = format!(
+        "{method} {path} HTTP/1.1\r\nhost: {host}\r\ncontent-type: application/json\r\ncontent-length: {}\r\n\r\n",
+        body.len()
+    );
     Ok(connection.write_all(format!("{head}{body}").as_bytes()).await?)
 }
 
-async fn request(connection: &mut TcpStream, host: &str, method: &str, path: &str, body: &str) -> anyhow::Result<String> {
+async fn request(
+    connection: &mut TcpStream,
+    host: &str,
+    method: &str,
+    path: &str,
+    body: &str,
+) -> anyhow::Result<String> {
     send(connection, host, method, path, body).await?;
     let mut answer = Vec::new();
     // Each answer is one JSON object in a line.

@@ -1,5 +1,6 @@
-//! A load generator that sends prebuilt requests over plain sockets, each after the response to the previous one. It shares the machine
-//! with the server, so it does as little as possible: it reads only the status and length of responses and discards their bodies.
+//! A load generator that sends prebuilt requests over plain sockets, each after the response to the previous one. It
+//! shares the machine with the server, so it does as little as possible: it reads only the status and length of
+//! responses and discards their bodies.
 
 use std::cell::RefCell;
 use std::net::SocketAddr;
@@ -149,7 +150,8 @@ impl Fresh {
         let request = requests.first()?.clone();
         let at = request.windows(FRESH.len()).position(|window| window == FRESH.as_bytes())?;
         // The numbers differ between runs.
-        let run = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(0, |now| now.as_secs()) & 0xffff_ffff;
+        let run = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).map_or(0, |now| now.as_secs())
+            & 0xffff_ffff;
         Some(Self { request, at, next: run << 32 | (connection as u64) << 24 })
     }
 

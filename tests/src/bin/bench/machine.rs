@@ -35,7 +35,11 @@ impl Machine {
         Ok(Self {
             cores: std::thread::available_parallelism()?.get(),
             processor: field(&read("/proc/cpuinfo"), "model name"),
-            memory_mib: field(&read("/proc/meminfo"), "MemTotal").trim_end_matches(" kB").parse::<u64>().unwrap_or_default() / 1024,
+            memory_mib: field(&read("/proc/meminfo"), "MemTotal")
+                .trim_end_matches(" kB")
+                .parse::<u64>()
+                .unwrap_or_default()
+                / 1024,
             kernel: read("/proc/sys/kernel/osrelease").trim().to_owned(),
             file_system: file_system(folder, &read("/proc/mounts")),
             fdatasync_p50_us: sync.percentile(50.0).as_secs_f64() * 1e6,
@@ -64,5 +68,8 @@ fn file_system(folder: &Path, mounts: &str) -> String {
         Some((words.next()?, words.next()?, words.next()?))
     });
     let holding = mounts.filter(|(_, place, _)| folder.starts_with(place));
-    holding.max_by_key(|(_, place, _)| place.len()).map(|(device, _, kind)| format!("{kind} on {device}")).unwrap_or_default()
+    holding
+        .max_by_key(|(_, place, _)| place.len())
+        .map(|(device, _, kind)| format!("{kind} on {device}"))
+        .unwrap_or_default()
 }

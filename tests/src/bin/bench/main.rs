@@ -1,4 +1,5 @@
-//! `make bench`: compares a node with its limits in the same run, because figures of a shared machine mean little by themselves.
+//! `make bench`: compares a node with its limits in the same run, because figures of a shared machine mean little by
+//! themselves.
 //!
 //! | module | subject |
 //! |---|---|
@@ -70,9 +71,11 @@ impl Arguments {
                 "--only" => {
                     let known = || workload::ALL.into_iter().chain([remembering::ID]);
                     let all = || known().collect::<Vec<_>>().join(", ");
-                    parsed
-                        .only
-                        .push(known().find(|id| **id == value).with_context(|| format!("no workload {value}; there are {}", all()))?);
+                    parsed.only.push(
+                        known()
+                            .find(|id| **id == value)
+                            .with_context(|| format!("no workload {value}; there are {}", all()))?,
+                    );
                 }
                 "--json" => parsed.json = Some(value.into()),
                 "--write" => parsed.document = Some(value.into()),
@@ -108,7 +111,8 @@ async fn run(arguments: Arguments) -> anyhow::Result<()> {
     let duration = Duration::from_secs_f64(arguments.seconds);
     let folder = std::env::temp_dir();
     workload::require_room(&folder)?;
-    let chosen: Vec<_> = workload::ALL.into_iter().filter(|id| arguments.only.is_empty() || arguments.only.contains(id)).collect();
+    let chosen: Vec<_> =
+        workload::ALL.into_iter().filter(|id| arguments.only.is_empty() || arguments.only.contains(id)).collect();
     let command = std::env::args().skip(1).fold("bench".to_owned(), |text, argument| text + " " + &argument);
     let machine = Machine::look(&folder)?;
     let mut report = Report {

@@ -1,4 +1,5 @@
-//! Other servers for comparison: `nats-server` (JetStream) and `nginx`. Those that are not installed are skipped with a message.
+//! Other servers for comparison: `nats-server` (JetStream) and `nginx`. Those that are not installed are skipped with a
+//! message.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -46,11 +47,15 @@ impl Peer {
         peer.wait().await?;
         let mut stream = TcpStream::connect(address).await?;
         let config = r#"{"name":"bench","subjects":["bench"],"storage":"file","num_replicas":1}"#;
-        let create =
-            format!("CONNECT {{\"verbose\":false}}\r\nSUB made 1\r\nPUB $JS.API.STREAM.CREATE.bench made {}\r\n{config}\r\n", config.len());
+        let create = format!(
+            "CONNECT {{\"verbose\":false}}\r\nSUB made 1\r\nPUB $JS.API.STREAM.CREATE.bench made {}\r\n{config}\r\n",
+            config.len()
+        );
         stream.write_all(create.as_bytes()).await?;
         let mut said = Vec::new();
-        while !said.windows(13).any(|word| word == b"\"stream_creat") && !said.windows(8).any(|word| word == b"\"created") {
+        while !said.windows(13).any(|word| word == b"\"stream_creat")
+            && !said.windows(8).any(|word| word == b"\"created")
+        {
             ensure!(tokio::time::timeout(PATIENCE, stream.read_buf(&mut said)).await?? > 0, "nats-server hung up");
             if said.windows(7).any(|word| word == b"\"error\"") {
                 bail!("nats-server says {}", String::from_utf8_lossy(&said));
@@ -76,8 +81,14 @@ impl Peer {
         );
         let file = folder.path().join("nginx.conf");
         fs::write(&file, config)?;
-        let child =
-            Command::new(program).arg("-p").arg(folder.path()).arg("-c").arg(file).stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+        let child = Command::new(program)
+            .arg("-p")
+            .arg(folder.path())
+            .arg("-c")
+            .arg(file)
+            .stdout(Stdio::null())
+            .stderr(Stdio::null())
+            .spawn()?;
         let peer = Self { child, address, _folder: folder };
         peer.wait().await?;
         Ok(Some(peer))

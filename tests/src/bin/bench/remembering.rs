@@ -1,4 +1,5 @@
-//! The cost of recognizing repeated requests: memory, files and start time with a million keys and a hundred thousand producers.
+//! The cost of recognizing repeated requests: memory, files and start time with a million keys and a hundred thousand
+//! producers.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -22,7 +23,8 @@ const PRODUCERS: f64 = 100_000.0;
 /// Batches in a request. Each has its own key.
 const BATCHES: u32 = 10_000;
 
-/// Fills one partition with keys and another with producers, then restarts the node with and without the files about them.
+/// Fills one partition with keys and another with producers, then restarts the node with and without the files about
+/// them.
 pub(crate) async fn measure() -> anyhow::Result<Other> {
     let data = tempfile::tempdir()?;
     let node = Process::start_measured(data.path(), &[])?;
@@ -35,7 +37,11 @@ pub(crate) async fn measure() -> anyhow::Result<Other> {
     stop(node)?;
     let kept = kept(&data.path().join("keys-0"))? + kept(&data.path().join("producers-0"))?;
     let (node, took) = start(data.path())?;
-    figure += &format!("; {} MB kept in files; started again after {took:.2?} with {} MiB", kept / 1_000_000, resident_mib(node.id())?);
+    figure += &format!(
+        "; {} MB kept in files; started again after {took:.2?} with {} MiB",
+        kept / 1_000_000,
+        resident_mib(node.id())?
+    );
     ensure!(http::metric(node.address(), "tidegate_idempotency_keys")? == f64::from(KEYS), "keys are missing");
     stop(node)?;
     for topic in ["keys-0", "producers-0"] {
@@ -54,7 +60,8 @@ fn fill_keys(node: &Process) -> anyhow::Result<()> {
     let one = batch::encode(&[NewRecord::text("x").timestamp(1_763_709_600_000)], Codec::None)?;
     let body = one.repeat(BATCHES as usize);
     for key in 0..KEYS / BATCHES {
-        let request = http::Request::new("POST", "/v1/topics/keys/partitions/0/batches").header("content-type", batch::MEDIA_TYPE);
+        let request = http::Request::new("POST", "/v1/topics/keys/partitions/0/batches")
+            .header("content-type", batch::MEDIA_TYPE);
         let answer = request.header("idempotency-key", key.to_string()).body(body.clone()).send(node.address())?;
         ensure!(answer.status == 200, "filling: {}", answer.text());
     }
@@ -87,7 +94,9 @@ fn stop(node: Process) -> anyhow::Result<()> {
 
 /// The files about keys and producers in a partition's directory.
 fn files(partition: &Path) -> anyhow::Result<Vec<std::path::PathBuf>> {
-    let is_kept = |path: &std::path::PathBuf| path.extension().is_some_and(|suffix| suffix == "idempotency" || suffix == "snapshot");
+    let is_kept = |path: &std::path::PathBuf| {
+        path.extension().is_some_and(|suffix| suffix == "idempotency" || suffix == "snapshot")
+    };
     let paths = std::fs::read_dir(partition)?.map(|entry| Ok(entry?.path())).collect::<std::io::Result<Vec<_>>>()?;
     Ok(paths.into_iter().filter(is_kept).collect())
 }

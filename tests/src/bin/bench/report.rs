@@ -48,8 +48,10 @@ impl Report {
                 };
                 let Cell { records_per_second, megabytes_per_second, p50_us, p99_us, server_cpu, .. } = result.median;
                 let rates = result.rounds.iter().map(|cell| cell.records_per_second);
-                let (least, most) = rates.fold((f64::MAX, 0.0_f64), |(least, most), rate| (least.min(rate), most.max(rate)));
-                let mut cpu = server_cpu.map(|share| format!("{:.2} µs", share * 1e6 / records_per_second)).unwrap_or_default();
+                let (least, most) =
+                    rates.fold((f64::MAX, 0.0_f64), |(least, most), rate| (least.min(rate), most.max(rate)));
+                let mut cpu =
+                    server_cpu.map(|share| format!("{:.2} µs", share * 1e6 / records_per_second)).unwrap_or_default();
                 if matches!(row.goal, Goal::RangeRead { .. }) {
                     write!(cpu, ", {:.3} s a GB", cpu_per_gigabyte(&result.median))?;
                 }

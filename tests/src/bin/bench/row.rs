@@ -1,4 +1,5 @@
-//! A row of the table: a workload, the programs that run it, and the goal. The programs take turns (A B A B), and the medians are compared.
+//! A row of the table: a workload, the programs that run it, and the goal. The programs take turns (A B A B), and the
+//! medians are compared.
 
 use std::time::Duration;
 
@@ -72,10 +73,19 @@ impl Row {
                 cells.push(contender.round(duration).await?);
             }
         }
-        let ratios = cells[0].iter().zip(&cells[1]).map(|(node, limit)| node.records_per_second / limit.records_per_second).collect();
+        let ratios = cells[0]
+            .iter()
+            .zip(&cells[1])
+            .map(|(node, limit)| node.records_per_second / limit.records_per_second)
+            .collect();
         let ratio = median(ratios);
         let names = self.contenders.iter().map(|contender| contender.name);
-        let outcome = |((name, is_steady), rounds): (_, Vec<Cell>)| ContenderOutcome { name, is_steady, median: middle(&rounds), rounds };
+        let outcome = |((name, is_steady), rounds): (_, Vec<Cell>)| ContenderOutcome {
+            name,
+            is_steady,
+            median: middle(&rounds),
+            rounds,
+        };
         let results: Vec<_> = names.zip(steady).zip(cells).map(outcome).collect();
         let is_met = self.goal.is_met(&results[0].median, &results[1].median, ratio);
         Ok(Outcome { id: self.id, title: self.title, goal: self.goal, is_met, ratio, results })
@@ -89,7 +99,9 @@ impl Goal {
             Self::Rate { least } => node.records_per_second >= least,
             Self::RateOrRatio { rate, ratio } => node.records_per_second >= rate || measured >= ratio,
             Self::Bandwidth { least } => node.megabytes_per_second >= least,
-            Self::RangeRead { least, cpu_times } => measured >= least && cpu_per_gigabyte(node) <= cpu_times * cpu_per_gigabyte(limit),
+            Self::RangeRead { least, cpu_times } => {
+                measured >= least && cpu_per_gigabyte(node) <= cpu_times * cpu_per_gigabyte(limit)
+            }
             Self::Latency { times, fdatasync_us } => node.p50_us <= times * limit.p50_us + fdatasync_us,
         }
     }
@@ -134,7 +146,14 @@ mod tests {
     use super::*;
 
     fn cell(rate: f64, p50_us: f64) -> Cell {
-        Cell { requests_per_second: rate, records_per_second: rate, megabytes_per_second: rate, p50_us, p99_us: p50_us, server_cpu: None }
+        Cell {
+            requests_per_second: rate,
+            records_per_second: rate,
+            megabytes_per_second: rate,
+            p50_us,
+            p99_us: p50_us,
+            server_cpu: None,
+        }
     }
 
     /// A goal is met exactly from its limit on.
@@ -142,8 +161,14 @@ mod tests {
     fn goals_are_met_from_their_limit() {
         let node = cell(600.0, 120.0);
         let limit = cell(1000.0, 20.0);
-        assert!(Goal::Ratio { least: 0.6 }.is_met(&node, &limit, 0.6) && !Goal::Ratio { least: 0.61 }.is_met(&node, &limit, 0.6));
-        assert!(Goal::Rate { least: 600.0 }.is_met(&node, &limit, 0.6) && !Goal::Rate { least: 601.0 }.is_met(&node, &limit, 0.6));
+        assert!(
+            Goal::Ratio { least: 0.6 }.is_met(&node, &limit, 0.6)
+                && !Goal::Ratio { least: 0.61 }.is_met(&node, &limit, 0.6)
+        );
+        assert!(
+            Goal::Rate { least: 600.0 }.is_met(&node, &limit, 0.6)
+                && !Goal::Rate { least: 601.0 }.is_met(&node, &limit, 0.6)
+        );
         let latency = |fdatasync_us| Goal::Latency { times: 3.0, fdatasync_us };
         assert!(latency(60.0).is_met(&node, &limit, 0.6) && !latency(59.0).is_met(&node, &limit, 0.6));
         let either = |rate, ratio| Goal::RateOrRatio { rate, ratio };
@@ -152,7 +177,8 @@ mod tests {
         let bandwidth = |least| Goal::Bandwidth { least };
         assert!(bandwidth(600.0).is_met(&node, &limit, 0.6) && !bandwidth(601.0).is_met(&node, &limit, 0.6));
         let busy = |cell: Cell, share| Cell { server_cpu: Some(share), ..cell };
-        let read = |share| Goal::RangeRead { least: 0.6, cpu_times: 1.2 }.is_met(&busy(node, share), &busy(limit, 1.0), 0.6);
+        let read =
+            |share| Goal::RangeRead { least: 0.6, cpu_times: 1.2 }.is_met(&busy(node, share), &busy(limit, 1.0), 0.6);
         assert!(read(0.72) && !read(0.73));
     }
 

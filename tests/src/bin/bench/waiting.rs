@@ -40,13 +40,15 @@ async fn long_polls(duration: Duration) -> anyhow::Result<Vec<Other>> {
     create_topic(node.address(), "idle", 1)?;
     create_topic(node.address(), "live", 1)?;
     let late = wake_ups(node.address()).await?;
-    let what = format!("a waiting fetch is answered after the append's own answer by (p50, p99 of {})", late.latencies.len());
+    let what =
+        format!("a waiting fetch is answered after the append's own answer by (p50, p99 of {})", late.latencies.len());
     let figure = format!("{:?}, {:?}", late.percentile(50.0), late.percentile(99.0));
     let wake_up = Other { what, figure, goal: "5 ms" };
     let mut streams = Vec::with_capacity(WAITING as usize);
     for i in 0..WAITING {
         // The client uses several loopback addresses, because one has too few ports.
-        let mut stream = TcpStream::connect(node.address()).await.with_context(|| format!("connection {i}; raise `ulimit -n`"))?;
+        let mut stream =
+            TcpStream::connect(node.address()).await.with_context(|| format!("connection {i}; raise `ulimit -n`"))?;
         stream.write_all(&get("/v1/topics/idle/partitions/0/records?at=latest&max_wait_ms=55000")).await?;
         streams.push(stream);
     }
@@ -60,7 +62,8 @@ async fn long_polls(duration: Duration) -> anyhow::Result<Vec<Other>> {
     Ok(vec![wake_up, Other { what: format!("{WAITING} waiting fetches"), figure, goal: "below 1 % of a core" }])
 }
 
-/// The time between the response to an append and the response to the fetch that waited for it. If the fetch was first, the time is 0.
+/// The time between the response to an append and the response to the fetch that waited for it. If the fetch was first,
+/// the time is 0.
 async fn wake_ups(address: SocketAddr) -> anyhow::Result<Measured> {
     const TIMES: usize = 2_000;
     let mut waiter = Connection::open(address, Protocol::Http).await?;

@@ -65,7 +65,12 @@ struct Processes {
 impl Processes {
     fn start() -> anyhow::Result<Self> {
         let data = tempfile::tempdir()?;
-        Ok(Self { node: Process::start_measured(&data.path().join("node"), &[])?, bare: Bare::start()?, peers: Vec::new(), data })
+        Ok(Self {
+            node: Process::start_measured(&data.path().join("node"), &[])?,
+            bare: Bare::start()?,
+            peers: Vec::new(),
+            data,
+        })
     }
 
     fn load(address: SocketAddr, requests: Vec<Vec<u8>>, connections: usize) -> Load {
@@ -73,9 +78,21 @@ impl Processes {
     }
 
     /// The node and the bare handler with the same requests.
-    fn node_and_bare(&self, requests: &[Vec<u8>], connections: usize, records: usize, record_bytes: usize) -> Vec<Contender> {
-        let node = Work::Requests { load: Self::load(self.node.address(), requests.to_vec(), connections), process: self.node.id() };
-        let bare = Work::Requests { load: Self::load(self.bare.address(), requests.to_vec(), connections), process: self.bare.id() };
+    fn node_and_bare(
+        &self,
+        requests: &[Vec<u8>],
+        connections: usize,
+        records: usize,
+        record_bytes: usize,
+    ) -> Vec<Contender> {
+        let node = Work::Requests {
+            load: Self::load(self.node.address(), requests.to_vec(), connections),
+            process: self.node.id(),
+        };
+        let bare = Work::Requests {
+            load: Self::load(self.bare.address(), requests.to_vec(), connections),
+            process: self.bare.id(),
+        };
         vec![
             Contender { name: "tidegate", work: node, records, record_bytes },
             Contender { name: "bare axum handler", work: bare, records, record_bytes },
@@ -85,13 +102,18 @@ impl Processes {
     /// The node, and a loop that appends the same bytes to as many files as there are partitions.
     fn node_and_loop(&self, batch: &Batch, partitions: usize, connections: usize, is_synced: bool) -> Vec<Contender> {
         let Batch { ref body, records, record_bytes } = *batch;
-        let requests = (0..partitions).map(|partition| post(&path(partition, "batches"), batch::MEDIA_TYPE, body)).collect();
-        let node = Work::Requests { load: Self::load(self.node.address(), requests, connections), process: self.node.id() };
+        let requests =
+            (0..partitions).map(|partition| post(&path(partition, "batches"), batch::MEDIA_TYPE, body)).collect();
+        let node =
+            Work::Requests { load: Self::load(self.node.address(), requests, connections), process: self.node.id() };
         let folder = self.data.path().to_owned();
         let bytes = body.len();
         let plain = Work::Appends { folder, files: partitions, bytes, in_flight: connections, is_synced };
         let name = if is_synced { "plain append and `fdatasync`" } else { "plain append" };
-        vec![Contender { name: "tidegate", work: node, records, record_bytes }, Contender { name, work: plain, records, record_bytes }]
+        vec![
+            Contender { name: "tidegate", work: node, records, record_bytes },
+            Contender { name, work: plain, records, record_bytes },
+        ]
     }
 }
 
@@ -106,7 +128,8 @@ pub(crate) async fn prepare(id: &'static str) -> anyhow::Result<Prepared> {
         "json-1-alone" => single(id, &mut processes, &mut absent, 1, 1).await?,
         "json-100" => {
             create_topic(processes.node.address(), "bench", 1)?;
-            let contenders = processes.node_and_bare(&[post(&path(0, "records"), JSON, &envelope(100, KIB))], 16, 100, KIB);
+            let contenders =
+                processes.node_and_bare(&[post(&path(0, "records"), JSON, &envelope(100, KIB))], 16, 100, KIB);
             let title = "1 KiB JSON, 100 records a request, 16 connections, synced".to_owned();
             Row { id, title, goal: Goal::RateOrRatio { rate: 800e3, ratio: 0.3 }, contenders }
         }
@@ -116,12 +139,27 @@ pub(crate) async fn prepare(id: &'static str) -> anyhow::Result<Prepared> {
         "batches-small" => {
             create_topic(processes.node.address(), "bench", 1)?;
             let title = "stored batches of 100 KB of 100-byte records, 8 connections, synced".to_owned();
-            Row { id, title, goal: Goal::Rate { least: 1e6 }, contenders: processes.node_and_loop(&Batch::of(100)?, 1, 8, true) }
+            Row {
+                id,
+                title,
+                goal: Goal::Rate { least: 1e6 },
+                contenders: processes.node_and_loop(&Batch::of(100)?, 1, 8, true),
+            }
         }
         "batches-replicated" => {
-            create(processes.node.address(), r#"{"name":"bench","partitions":1,"config":{"durability":"replicated"}}"#)?;
-            let title = "stored batches of 100 KB (96 records of 1 KiB), 16 connections, `durability=replicated`: not synced".to_owned();
-            Row { id, title, goal: Goal::Bandwidth { least: 1500.0 }, contenders: processes.node_and_loop(&Batch::of(KIB)?, 1, 16, false) }
+            create(
+                processes.node.address(),
+                r#"{"name":"bench","partitions":1,"config":{"durability":"replicated"}}"#,
+            )?;
+            let title =
+                "stored batches of 100 KB (96 records of 1 KiB), 16 connections, `durability=replicated`: not synced"
+                    .to_owned();
+            Row {
+                id,
+                title,
+                goal: Goal::Bandwidth { least: 1500.0 },
+                contenders: processes.node_and_loop(&Batch::of(KIB)?, 1, 16, false),
+            }
         }
         "keyed-json-1" => keyed(id, &processes, &envelope(1, KIB), 1, 64)?,
         "keyed-json-100" => keyed(id, &processes, &envelope(100, KIB), 100, 16)?,
@@ -150,7 +188,13 @@ fn appends(id: &'static str, processes: &Processes, partitions: usize) -> anyhow
 }
 
 /// The same requests with a new `Idempotency-Key` each, and without.
-fn keyed(id: &'static str, processes: &Processes, body: &[u8], records: usize, connections: usize) -> anyhow::Result<Row> {
+fn keyed(
+    id: &'static str,
+    processes: &Processes,
+    body: &[u8],
+    records: usize,
+    connections: usize,
+) -> anyhow::Result<Row> {
     create_topic(processes.node.address(), "bench", 1)?;
     let plain = post(&path(0, "records"), JSON, body);
     let some = if records == 1 { "one record".to_owned() } else { format!("{records} records") };
@@ -162,11 +206,19 @@ fn keyed_batches(id: &'static str, processes: &Processes) -> anyhow::Result<Row>
     create_topic(processes.node.address(), "bench", 1)?;
     let Batch { body, records, .. } = Batch::of(KIB)?;
     let plain = post(&path(0, "batches"), batch::MEDIA_TYPE, &body);
-    let title = "stored batches of 100 KB (96 records of 1 KiB), 16 connections, synced: with a key and without".to_owned();
+    let title =
+        "stored batches of 100 KB (96 records of 1 KiB), 16 connections, synced: with a key and without".to_owned();
     Ok(with_and_without(id, title, processes, &plain, 16, records))
 }
 
-fn with_and_without(id: &'static str, title: String, processes: &Processes, plain: &[u8], connections: usize, records: usize) -> Row {
+fn with_and_without(
+    id: &'static str,
+    title: String,
+    processes: &Processes,
+    plain: &[u8],
+    connections: usize,
+    records: usize,
+) -> Row {
     let work = |request: Vec<u8>| Work::Requests {
         load: Processes::load(processes.node.address(), vec![request], connections),
         process: processes.node.id(),
@@ -206,15 +258,29 @@ async fn single(
             None => absent.push(format!("{id}: nats-server is not installed")),
             Some(peer) => {
                 let payload = [&vec![b'x'; KIB][..], b"\r\n"].concat();
-                let load = Load { address: peer.address(), protocol: Protocol::Nats, requests: Arc::new([payload]), connections };
+                let load = Load {
+                    address: peer.address(),
+                    protocol: Protocol::Nats,
+                    requests: Arc::new([payload]),
+                    connections,
+                };
                 let work = Work::Requests { load, process: peer.id() };
-                contenders.push(Contender { name: "NATS JetStream (on file, not synced)", work, records: 1, record_bytes: KIB });
+                contenders.push(Contender {
+                    name: "NATS JetStream (on file, not synced)",
+                    work,
+                    records: 1,
+                    record_bytes: KIB,
+                });
                 processes.peers.push(peer);
             }
         }
     }
     let some = |n: usize, what: &str| format!("{n} {what}{}", if n == 1 { "" } else { "s" });
-    let title = format!("1 KiB JSON, one record a request, {}, {}, synced", some(connections, "connection"), some(partitions, "partition"));
+    let title = format!(
+        "1 KiB JSON, one record a request, {}, {}, synced",
+        some(connections, "connection"),
+        some(partitions, "partition")
+    );
     Ok(Row { id, title, goal, contenders })
 }
 
@@ -246,7 +312,11 @@ async fn fetch_batches(id: &'static str, processes: &mut Processes) -> anyhow::R
     let target = format!("{}?offset=0&max_bytes={RANGE_BYTES}", path(0, "batches"));
     let range = http::get(address, &target)?.body;
     let batches = range.len() / batch.body.len();
-    ensure!(batches > 0 && range.len() == batches * batch.body.len(), "a range of {} bytes is no whole batches", range.len());
+    ensure!(
+        batches > 0 && range.len() == batches * batch.body.len(),
+        "a range of {} bytes is no whole batches",
+        range.len()
+    );
     let Some(peer) = Peer::nginx(&range).await? else { return Ok(None) };
     let records = batches * batch.records;
     let record_bytes = batch.record_bytes;
@@ -271,7 +341,8 @@ async fn fetch(id: &'static str, processes: &mut Processes, absent: &mut Vec<Str
         let answer = http::Request::json(&path(0, "records"), envelope(100, KIB)).send(address)?;
         ensure!(answer.status == 200, "filling: {}", answer.text());
     }
-    let target = |page: usize| format!("{}?offset={}&max_records={PAGE}&max_bytes=1100000", path(0, "records"), page * PAGE);
+    let target =
+        |page: usize| format!("{}?offset={}&max_records={PAGE}&max_bytes=1100000", path(0, "records"), page * PAGE);
     let page = http::get(address, &target(0))?;
     ensure!(page.json()["records"].as_array().map(Vec::len) == Some(PAGE), "a page has not {PAGE} records");
     let kept = http::Request::new("PUT", "/page").body(page.body.clone()).send(processes.bare.address())?;
@@ -282,7 +353,8 @@ async fn fetch(id: &'static str, processes: &mut Processes, absent: &mut Vec<Str
     match Peer::nginx(&page.body).await? {
         None => absent.push(format!("{id}: nginx is not installed")),
         Some(peer) => {
-            let work = Work::Requests { load: Processes::load(peer.address(), vec![get("/page")], 8), process: peer.id() };
+            let work =
+                Work::Requests { load: Processes::load(peer.address(), vec![get("/page")], 8), process: peer.id() };
             contenders.push(Contender { name: "nginx, the page as a file", work, records: PAGE, record_bytes: KIB });
             processes.peers.push(peer);
         }
@@ -348,7 +420,10 @@ mod tests {
     #[test]
     fn records_have_their_size() {
         let envelope: serde_json::Value = serde_json::from_slice(&envelope(3, KIB)).unwrap();
-        assert_eq!((envelope["records"].as_array().unwrap().len(), envelope["records"][0]["value"].to_string().len()), (3, KIB));
+        assert_eq!(
+            (envelope["records"].as_array().unwrap().len(), envelope["records"][0]["value"].to_string().len()),
+            (3, KIB)
+        );
         assert!(packed(BATCH_BYTES / (KIB + 8), KIB).unwrap().len().abs_diff(BATCH_BYTES) < 2 * KIB);
     }
 }

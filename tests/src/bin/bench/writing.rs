@@ -71,7 +71,8 @@ async fn deletion(duration: Duration) -> anyhow::Result<Other> {
         let address = node.address();
         let trim = async {
             tokio::time::sleep(duration / 4).await;
-            let request = http::Request::json("/v1/topics/old/partitions/0/trim", format!(r#"{{"before_offset":{end}}}"#));
+            let request =
+                http::Request::json("/v1/topics/old/partitions/0/trim", format!(r#"{{"before_offset":{end}}}"#));
             let answer = tokio::task::spawn_blocking(move || request.send(address)).await??;
             ensure!(answer.status == 200, "trimming: {}", answer.text());
             Ok(())
@@ -79,7 +80,8 @@ async fn deletion(duration: Duration) -> anyhow::Result<Other> {
         let (measured, ()) = tokio::try_join!(load.run(duration), trim)?;
         deleting.push(measured.percentile(99.0));
     }
-    let what = "p99 of one record a request, 16 connections, synced: alone, and while a segment of 1 GiB is deleted".to_owned();
+    let what = "p99 of one record a request, 16 connections, synced: alone, and while a segment of 1 GiB is deleted"
+        .to_owned();
     Ok(Other { what, figure: format!("{quiet:?}, {deleting:?}"), goal: "below 10 ms more" })
 }
 
@@ -92,7 +94,8 @@ fn fill(address: SocketAddr, segments: usize, segment_bytes: usize) -> anyhow::R
     let requests = segment_bytes / body.len();
     let mut ends = Vec::new();
     for n in 0..=segments * requests {
-        let request = http::Request::new("POST", "/v1/topics/old/partitions/0/batches").header("Content-Type", batch::MEDIA_TYPE);
+        let request =
+            http::Request::new("POST", "/v1/topics/old/partitions/0/batches").header("Content-Type", batch::MEDIA_TYPE);
         let answer = request.body(body.clone()).send(address)?;
         ensure!(answer.status == 200, "filling: {}", answer.text());
         if n > 0 && n % requests == 0 {

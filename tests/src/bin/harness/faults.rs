@@ -1,10 +1,12 @@
-//! `make faults`: measures failovers of three nodes with default settings, and fails if something that was acknowledged is lost.
+//! `make faults`: measures failovers of three nodes with default settings, and fails if something that was acknowledged
+//! is lost.
 //!
-//! Arguments: any of `kill`, `pause`, `partition`, `scale`, `leaders` and `records`; by default all. Environment variables: `ROUNDS` for
-//! each fault and kind of node, `TOPICS` with 10 partitions each for `scale`.
+//! Arguments: any of `kill`, `pause`, `partition`, `scale`, `leaders` and `records`; by default all. Environment
+//! variables: `ROUNDS` for each fault and kind of node, `TOPICS` with 10 partitions each for `scale`.
 //!
-//! `records` takes `MINUTES`, `SEED`, `EVENTS` (names with commas between them; by default all), `NODES`, and `ROUNDS` to end earlier.
-//! With `ACCOUNTS=1` the cluster needs credentials. With `KEEP=1` it also keeps the history and the logs of a run without anomalies.
+//! `records` takes `MINUTES`, `SEED`, `EVENTS` (names with commas between them; by default all), `NODES`, and `ROUNDS`
+//! to end earlier. With `ACCOUNTS=1` the cluster needs credentials. With `KEEP=1` it also keeps the history and the
+//! logs of a run without anomalies.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +36,10 @@ pub(crate) fn run(mut runs: Vec<String>) -> anyhow::Result<()> {
                 continue;
             }
             "leaders" => {
-                println!("{}\n", histories::run(&Plan { rounds: setting("ROUNDS", 100)?, ..Plan::once(&[Event::Kill]) })?);
+                println!(
+                    "{}\n",
+                    histories::run(&Plan { rounds: setting("ROUNDS", 100)?, ..Plan::once(&[Event::Kill]) })?
+                );
                 continue;
             }
             "records" => {
@@ -57,10 +62,15 @@ pub(crate) fn run(mut runs: Vec<String>) -> anyhow::Result<()> {
 fn records() -> anyhow::Result<()> {
     let names = std::env::var("EVENTS").unwrap_or_default();
     let named = |name: &str| {
-        let event = Event::ALL.into_iter().find(|event| format!("{event:?}").eq_ignore_ascii_case(&name.replace('-', "")));
+        let event =
+            Event::ALL.into_iter().find(|event| format!("{event:?}").eq_ignore_ascii_case(&name.replace('-', "")));
         event.with_context(|| format!("there is no event '{name}', only {:?}", Event::ALL))
     };
-    let events = if names.is_empty() { Event::ALL.to_vec() } else { names.split(',').map(named).collect::<anyhow::Result<_>>()? };
+    let events = if names.is_empty() {
+        Event::ALL.to_vec()
+    } else {
+        names.split(',').map(named).collect::<anyhow::Result<_>>()?
+    };
     let plan = Plan {
         rounds: setting("ROUNDS", usize::MAX)?,
         duration: Duration::from_secs(60 * setting("MINUTES", 60_u64)?),
@@ -86,11 +96,15 @@ fn scale(topics: usize) -> anyhow::Result<()> {
         let answer = at.call(2, "PUT", &format!("/v1/topics/t{topic}"), &json!({"partitions": 10}))?;
         ensure!(answer.status == 201, "{}", answer.text());
     }
-    println!("{topics} topics of 10 partitions with 3 replicas, created one after the other: {:.1} s", begun.elapsed().as_secs_f64());
+    println!(
+        "{topics} topics of 10 partitions with 3 replicas, created one after the other: {:.1} s",
+        begun.elapsed().as_secs_f64()
+    );
     let last = format!("t{}", topics - 1);
     write_to_all(&nodes, 2, &last)?;
     nodes.healthy()?;
-    let cpu = |nodes: &Nodes| [1, 2, 3].into_iter().map(|node| cpu_seconds(nodes.pid(node))).sum::<anyhow::Result<f64>>();
+    let cpu =
+        |nodes: &Nodes| [1, 2, 3].into_iter().map(|node| cpu_seconds(nodes.pid(node))).sum::<anyhow::Result<f64>>();
     let before = cpu(&nodes)?;
     std::thread::sleep(IDLE);
     let memory = [1, 2, 3].into_iter().map(|node| resident_mib(nodes.pid(node))).collect::<anyhow::Result<Vec<_>>>()?;
@@ -107,9 +121,12 @@ fn scale(topics: usize) -> anyhow::Result<()> {
         let other = victim % 3 + 1;
         let begun = Instant::now();
         nodes.kill(victim)?;
-        nodes.shows(other, "/v1/cluster", |cluster| cluster["controller"].as_u64().is_some_and(|node| node != u64::from(victim)))?;
+        nodes.shows(other, "/v1/cluster", |cluster| {
+            cluster["controller"].as_u64().is_some_and(|node| node != u64::from(victim))
+        })?;
         let controller = begun.elapsed();
-        let cluster = nodes.shows(other, "/v1/cluster", |cluster| cluster["nodes"][usize::from(victim) - 1]["state"] == "fenced")?;
+        let cluster = nodes
+            .shows(other, "/v1/cluster", |cluster| cluster["nodes"][usize::from(victim) - 1]["state"] == "fenced")?;
         let leaders = begun.elapsed();
         ensure!(cluster["offline_partitions"] == 0, "{cluster}");
         write_to_all(&nodes, other, &last)?;

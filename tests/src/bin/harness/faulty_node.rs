@@ -1,7 +1,7 @@
 //! A node on a faulty disk as its own process, so that a test can measure its memory.
 //!
-//! It prints its address and then reads commands: with `stall MS`, each sync takes that long; `well` makes the disk normal again. At the
-//! end of its input it stops.
+//! It prints its address and then reads commands: with `stall MS`, each sync takes that long; `well` makes the disk
+//! normal again. At the end of its input it stops.
 
 use std::time::Duration;
 

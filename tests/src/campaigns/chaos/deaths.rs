@@ -63,7 +63,11 @@ impl Scene {
     }
 
     /// Kills the node repeatedly until the work is done.
-    pub(crate) async fn kill_during<T>(&mut self, mut work: JoinHandle<T>, schedule: KillSchedule) -> anyhow::Result<T> {
+    pub(crate) async fn kill_during<T>(
+        &mut self,
+        mut work: JoinHandle<T>,
+        schedule: KillSchedule,
+    ) -> anyhow::Result<T> {
         loop {
             let kill = next_kill(&self.proxy, schedule, &mut self.random);
             tokio::select! {

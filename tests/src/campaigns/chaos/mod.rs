@@ -1,5 +1,5 @@
-//! Clients send requests over a bad network to a node that is killed repeatedly. Does each record exist once, at the offset of its
-//! response?
+//! Clients send requests over a bad network to a node that is killed repeatedly. Does each record exist once, at the
+//! offset of its response?
 //!
 //! ```text
 //!   client ──> proxy with every fate ──> node, killed and started again on other ports
@@ -7,8 +7,8 @@
 //!      └──── its responses ─────> ledger <─┴── the records, read from the node and from its files
 //! ```
 //!
-//! One [`run`] is one client's work on a new node. All random decisions come from the seed; only the timing differs. A contradiction is a
-//! result of the run, any other failure is an error of the harness.
+//! One [`run`] is one client's work on a new node. All random decisions come from the seed; only the timing differs. A
+//! contradiction is a result of the run, any other failure is an error of the harness.
 //!
 //! | module | subject |
 //! |---|---|
@@ -139,7 +139,8 @@ fn make_topic(scene: &Scene) -> anyhow::Result<()> {
 /// The second reader checks the producers' sequences in the files.
 async fn second_opinion(data: &Path) -> anyhow::Result<Result<(), Contradiction>> {
     let data = data.to_owned();
-    let report = tokio::task::spawn_blocking(move || oracle::verify(&data, &["--contiguous", "--lookups", "0"])).await??;
+    let report =
+        tokio::task::spawn_blocking(move || oracle::verify(&data, &["--contiguous", "--lookups", "0"])).await??;
     Ok(match oracle::problems(&report).first() {
         Some(problem) => Err(Contradiction(format!("the second reader: {problem}"))),
         None => Ok(()),

@@ -1,4 +1,5 @@
-//! The clients: a Python program that uses only the HTTP contract, and the client's own producer. Both know only what responses tell them.
+//! The clients: a Python program that uses only the HTTP contract, and the client's own producer. Both know only what
+//! responses tell them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fmt;
@@ -90,7 +91,11 @@ pub(super) struct Responses {
 const WRITERS: u32 = 24;
 
 impl Work {
-    pub(super) fn begin(self, scene: &Scene, config: RunConfig) -> anyhow::Result<JoinHandle<anyhow::Result<Responses>>> {
+    pub(super) fn begin(
+        self,
+        scene: &Scene,
+        config: RunConfig,
+    ) -> anyhow::Result<JoinHandle<anyhow::Result<Responses>>> {
         let url = scene.proxy().url();
         Ok(match self {
             Self::Requests { mode, count, is_protected } => {
@@ -98,11 +103,17 @@ impl Work {
                 let report = folder.path().join("report.json");
                 let (mode, form) = names(mode);
                 let mut command = Command::new(oracle::program("python")?);
-                command.arg(oracle::root().join("tests/clients/exactly_once.py")).args([&url, TOPIC, "--mode", mode, "--form", form]);
+                command
+                    .arg(oracle::root().join("tests/clients/exactly_once.py"))
+                    .args([&url, TOPIC, "--mode", mode, "--form", form]);
                 let seconds = [("--timeout", RunConfig::TIMEOUT), ("--seconds", config.patience)]
                     .map(|(name, time)| [name.to_owned(), time.as_secs_f64().to_string()]);
-                let numbers =
-                    [("--requests", count), ("--writers", WRITERS.into()), ("--partitions", PARTITIONS.into()), ("--seed", config.seed)];
+                let numbers = [
+                    ("--requests", count),
+                    ("--writers", WRITERS.into()),
+                    ("--partitions", PARTITIONS.into()),
+                    ("--seed", config.seed),
+                ];
                 let numbers = numbers.map(|(name, number)| [name.to_owned(), number.to_string()]);
                 command.args(seconds.as_flattened()).args(numbers.as_flattened());
                 command.arg("--bind").arg(scene.node()?.url()).arg("--report").arg(&report);
@@ -114,7 +125,8 @@ impl Work {
                     let said = String::from_utf8_lossy(&output.stdout);
                     let complaint = String::from_utf8_lossy(&output.stderr);
                     ensure!(matches!(output.status.code(), Some(0 | 1)), "{}: {said}\n{complaint}", output.status);
-                    let report: Report = serde_json::from_slice(&std::fs::read(&report).with_context(|| complaint.into_owned())?)?;
+                    let report: Report =
+                        serde_json::from_slice(&std::fs::read(&report).with_context(|| complaint.into_owned())?)?;
                     drop(folder);
                     let ledger = match &report.contradiction {
                         Some(contradiction) => Err(Contradiction(contradiction.clone())),
@@ -123,7 +135,9 @@ impl Work {
                     Ok(Responses { ledger, counts: report.counts })
                 })
             }
-            Self::Records { count, is_protected } => tokio::spawn(async move { send(&url, count, is_protected, config.patience).await }),
+            Self::Records { count, is_protected } => {
+                tokio::spawn(async move { send(&url, count, is_protected, config.patience).await })
+            }
         })
     }
 }
@@ -157,7 +171,8 @@ async fn send(url: &str, count: u64, is_protected: bool, patience: Duration) -> 
         ("acknowledged", metrics.acknowledged_records),
     ];
     let counts = counts.map(|(name, count)| (name.to_owned(), count)).into();
-    let ledger = ledger.and_then(|ledger| closed.map(|()| ledger).map_err(|error| Contradiction(format!("closing: {error}"))));
+    let ledger =
+        ledger.and_then(|ledger| closed.map(|()| ledger).map_err(|error| Contradiction(format!("closing: {error}"))));
     Ok(Responses { ledger, counts })
 }
 
@@ -171,8 +186,10 @@ async fn send_all(producer: &Producer, count: u64) -> Result<Ledger, Contradicti
             hear(&mut ledger, number, delivery).await?;
         }
         let record = NewRecord::bytes(format!(r#"{{"w":0,"n":{number}}}"#)).key(format!("k{}", number % KEYS));
-        let delivery =
-            producer.send(TOPIC, record).await.map_err(|error| Contradiction(format!("record {number} is not taken: {error}")))?;
+        let delivery = producer
+            .send(TOPIC, record)
+            .await
+            .map_err(|error| Contradiction(format!("record {number} is not taken: {error}")))?;
         open.push_back((number, delivery));
     }
     for (number, delivery) in open {

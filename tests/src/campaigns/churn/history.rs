@@ -53,12 +53,15 @@ struct Claim {
 }
 
 impl Membership {
-    /// The times in which the client used each partition, by right. The node takes a partition from a silent member after
-    /// `session_timeout` at the earliest.
+    /// The times in which the client used each partition, by right. The node takes a partition from a silent member
+    /// after `session_timeout` at the earliest.
     fn claims(&self, session_timeout: Duration) -> impl Iterator<Item = (u32, Duration, Duration)> + '_ {
         self.answers.iter().enumerate().flat_map(move |(index, answer)| {
             // A later success shows that the member was there all the time.
-            let end = self.answers.get(index + 1).map_or_else(|| self.ended.min(answer.sent + session_timeout), |next| next.received);
+            let end = self
+                .answers
+                .get(index + 1)
+                .map_or_else(|| self.ended.min(answer.sent + session_timeout), |next| next.received);
             answer.partitions.iter().map(move |partition| (*partition, answer.received, end))
         })
     }
@@ -81,8 +84,8 @@ impl History {
             let mut last = claims[0];
             for claim in claims {
                 if claim.membership != last.membership && claim.begin < last.end {
-                    let [first, second] =
-                        [last, claim].map(|at| format!("{} {:?}..{:?}", self.memberships[at.membership].member, at.begin, at.end));
+                    let [first, second] = [last, claim]
+                        .map(|at| format!("{} {:?}..{:?}", self.memberships[at.membership].member, at.begin, at.end));
                     return Err(Contradiction(format!("partition {partition} had two owners: {first} and {second}")));
                 }
                 if claim.end > last.end {
@@ -101,7 +104,9 @@ impl History {
         for (partition, end) in ends {
             let processed = self.processed.get(partition);
             if let Some(skipped) = (0..*end).find(|offset| processed.is_none_or(|offsets| !offsets.contains(offset))) {
-                return Err(Contradiction(format!("partition {partition}: offset {skipped} of {end} was processed by no member")));
+                return Err(Contradiction(format!(
+                    "partition {partition}: offset {skipped} of {end} was processed by no member"
+                )));
             }
         }
         Ok(())
@@ -115,7 +120,9 @@ impl History {
         let mut least = Vec::new();
         for commit in &self.commits {
             match commit {
-                Commit::Acknowledged { received, partition, next_offset } => least.push((*received, *partition, *next_offset)),
+                Commit::Acknowledged { received, partition, next_offset } => {
+                    least.push((*received, *partition, *next_offset))
+                }
                 Commit::Described { received, offsets, .. } => {
                     least.extend(offsets.iter().map(|(partition, at)| (*received, *partition, *at)))
                 }
@@ -141,15 +148,17 @@ impl History {
             for (partition, before) in &floor {
                 let now = offsets.get(partition).copied().unwrap_or(0);
                 if now < *before {
-                    return Err(Contradiction(format!("partition {partition}: the committed offset {before} moved back to {now}")));
+                    return Err(Contradiction(format!(
+                        "partition {partition}: the committed offset {before} moved back to {now}"
+                    )));
                 }
             }
         }
         Ok(())
     }
 
-    /// The longest time up to `until` that a member has waited for records of a partition that it had all the time. Records must arrive
-    /// steadily. The time that clients need for themselves does not count.
+    /// The longest time up to `until` that a member has waited for records of a partition that it had all the time.
+    /// Records must arrive steadily. The time that clients need for themselves does not count.
     pub(super) fn longest_gap(&self, until: Duration) -> Duration {
         let mut longest = Duration::ZERO;
         for membership in &self.memberships {
@@ -198,7 +207,8 @@ mod tests {
         History { memberships, ..History::default() }.check_owners(TIMEOUT)
     }
 
-    /// A partition may have a new owner after the old one knows that it lost the partition, has left, or was silent for too long.
+    /// A partition may have a new owner after the old one knows that it lost the partition, has left, or was silent for
+    /// too long.
     #[test]
     fn two_owners_are_found() {
         let first = || member(&[(0, 10, &[0, 1], &[]), (20, 30, &[0], &[])], 1_000);
@@ -217,8 +227,10 @@ mod tests {
     /// A record that no member has processed is found.
     #[test]
     fn skipped_records_are_found() {
-        let history =
-            |offsets: &[u64]| History { processed: BTreeMap::from([(3, offsets.iter().copied().collect())]), ..History::default() };
+        let history = |offsets: &[u64]| History {
+            processed: BTreeMap::from([(3, offsets.iter().copied().collect())]),
+            ..History::default()
+        };
         assert_eq!(history(&[0, 1, 2]).check_delivery(&BTreeMap::from([(3, 3)])), Ok(()));
         assert!(history(&[0, 2]).check_delivery(&BTreeMap::from([(3, 3)])).is_err());
         assert!(history(&[0, 1]).check_delivery(&BTreeMap::from([(3, 2), (4, 1)])).is_err());
@@ -227,7 +239,11 @@ mod tests {
     /// An offset that moves back, or that was acknowledged and is gone, is found.
     #[test]
     fn lost_commits_are_found() {
-        let described = |at, offset| Commit::Described { sent: ms(at), received: ms(at + 5), offsets: BTreeMap::from([(0, offset)]) };
+        let described = |at, offset| Commit::Described {
+            sent: ms(at),
+            received: ms(at + 5),
+            offsets: BTreeMap::from([(0, offset)]),
+        };
         let acknowledged = |at, next_offset| Commit::Acknowledged { received: ms(at), partition: 0, next_offset };
         let check = |commits: Vec<Commit>| History { commits, ..History::default() }.check_commits();
         assert_eq!(check(vec![described(0, 1), acknowledged(12, 7), described(10, 3), described(20, 7)]), Ok(()));
@@ -238,8 +254,13 @@ mod tests {
     /// Only waiting for a partition that the member keeps counts.
     #[test]
     fn gaps_are_measured() {
-        let answers: &[(u64, u64, &[u32], &[u32])] =
-            &[(0, 10, &[0], &[0]), (500, 530, &[0, 1], &[]), (530, 570, &[0, 1], &[0]), (600, 640, &[0, 1], &[1]), (700, 900, &[0], &[])];
+        let answers: &[(u64, u64, &[u32], &[u32])] = &[
+            (0, 10, &[0], &[0]),
+            (500, 530, &[0, 1], &[]),
+            (530, 570, &[0, 1], &[0]),
+            (600, 640, &[0, 1], &[1]),
+            (700, 900, &[0], &[]),
+        ];
         let history = History { memberships: vec![member(answers, 1_000)], ..History::default() };
         assert_eq!((history.longest_gap(ms(650)), history.longest_gap(ms(1_000))), (ms(80), ms(240)));
     }

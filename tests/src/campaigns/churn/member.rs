@@ -162,13 +162,12 @@ impl Member {
                     _ => {}
                 }
             }
-            let poll =
-                json!({"cursor": state.cursor, "max_records": 1 + self.random.below(200), "max_wait_ms": self.random.below(MAX_WAIT_MS)});
+            let poll = json!({"cursor": state.cursor, "max_records": 1 + self.random.below(200), "max_wait_ms": self.random.below(MAX_WAIT_MS)});
             let records = std::mem::take(&mut state.records);
             let reply = self.shared.call(Method::POST, &format!("{}/poll", state.path), Some(&poll)).await;
             let is_refused = matches!(reply.status, StatusCode::NOT_FOUND | StatusCode::CONFLICT);
-            // A refused request commits nothing, so others must get the records. But if an earlier attempt was lost, it may have
-            // committed them.
+            // A refused request commits nothing, so others must get the records. But if an earlier attempt was lost, it
+            // may have committed them.
             if !is_refused || !reply.is_first {
                 self.shared.note(|history| processed(history, records));
             }
@@ -180,7 +179,12 @@ impl Member {
                 }
                 return Ok(());
             }
-            anyhow::ensure!(reply.status == StatusCode::OK, "a poll was answered with {}: {}", reply.status, reply.body);
+            anyhow::ensure!(
+                reply.status == StatusCode::OK,
+                "a poll was answered with {}: {}",
+                reply.status,
+                reply.body
+            );
             state.acknowledged(&self.shared, &reply)?;
             state.receive(&reply)?;
         }
@@ -193,7 +197,12 @@ impl Member {
             End::Crash => return Ok(()),
             End::Leave => {
                 let reply = self.shared.call(Method::DELETE, &format!("{}?cursor={cursor}", state.path), None).await;
-                anyhow::ensure!(reply.status == StatusCode::NO_CONTENT, "leaving was answered with {}: {}", reply.status, reply.body);
+                anyhow::ensure!(
+                    reply.status == StatusCode::NO_CONTENT,
+                    "leaving was answered with {}: {}",
+                    reply.status,
+                    reply.body
+                );
             }
             End::Disconnect => {
                 let poll = json!({"cursor": cursor, "max_wait_ms": 10_000});
@@ -255,7 +264,10 @@ impl State {
         self.cursor = reply.body["cursor"].clone();
         let partitions: BTreeSet<u32> = self.positions.iter().map(|(partition, _)| *partition).collect();
         let read: BTreeSet<u32> = self.records.iter().map(|(partition, _)| *partition).collect();
-        anyhow::ensure!(read.is_subset(&partitions), "records of partitions {read:?}, but the member has {partitions:?}");
+        anyhow::ensure!(
+            read.is_subset(&partitions),
+            "records of partitions {read:?}, but the member has {partitions:?}"
+        );
         self.seen.answers.push(Answer { sent: reply.sent, received: reply.received, partitions, read });
         Ok(())
     }
@@ -264,5 +276,7 @@ impl State {
 /// The partitions of a list, each with an offset.
 pub(super) fn positions(list: &Value, offset: &str) -> anyhow::Result<Vec<(u32, u64)>> {
     let position = |at: &Value| Some((u32::try_from(at["partition"].as_u64()?).ok()?, at[offset].as_u64()?));
-    list.as_array().and_then(|list| list.iter().map(position).collect()).with_context(|| format!("no partitions and offsets: {list}"))
+    list.as_array()
+        .and_then(|list| list.iter().map(position).collect())
+        .with_context(|| format!("no partitions and offsets: {list}"))
 }

@@ -1,5 +1,6 @@
-//! Members of a consumer group come and go while records arrive: first over a good network, then over a bad one to a node that is killed
-//! repeatedly. Did a partition ever have two owners? Was a record skipped, or a committed offset lost?
+//! Members of a consumer group come and go while records arrive: first over a good network, then over a bad one to a
+//! node that is killed repeatedly. Did a partition ever have two owners? Was a record skipped, or a committed offset
+//! lost?
 //!
 //! ```text
 //!   producer ──> proxy ──> node, killed and started again
@@ -150,7 +151,10 @@ pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
         Err(_) => Err(Contradiction(format!("the group does not settle: {group}"))),
         Ok(ended) => {
             ended?;
-            history.check_owners(config.session_timeout).and_then(|()| history.check_commits()).and_then(|()| history.check_delivery(&ends))
+            history
+                .check_owners(config.session_timeout)
+                .and_then(|()| history.check_commits())
+                .and_then(|()| history.check_delivery(&ends))
         }
     };
     let network = scene.proxy().counts();
@@ -173,8 +177,10 @@ pub async fn run(config: ChurnConfig) -> anyhow::Result<ChurnAccount> {
 async fn produce(shared: Shared, partitions: u32) -> anyhow::Result<()> {
     let mut phase = shared.phase.clone();
     for number in 0_u64.. {
-        let records: Vec<Value> = (0..partitions).map(|partition| json!({"partition": partition, "value": number})).collect();
-        let reply = shared.call(Method::POST, &format!("/v1/topics/{TOPIC}/records"), Some(&json!({"records": records}))).await;
+        let records: Vec<Value> =
+            (0..partitions).map(|partition| json!({"partition": partition, "value": number})).collect();
+        let reply =
+            shared.call(Method::POST, &format!("/v1/topics/{TOPIC}/records"), Some(&json!({"records": records}))).await;
         ensure!(reply.status.is_success(), "the records were answered with {}: {}", reply.status, reply.body);
         if timeout(RECORD_EVERY, phase.wait_for(|phase| *phase != Phase::Churn)).await.is_ok() {
             break;
@@ -196,7 +202,9 @@ async fn observe(shared: Shared) -> anyhow::Result<()> {
         // Partitions without a committed offset have none in the description.
         let committed = partitions.iter().filter(|at| at["next_offset"].is_u64()).cloned().collect();
         let offsets = positions(&Value::Array(committed), "next_offset")?.into_iter().collect();
-        shared.note(|history| history.commits.push(Commit::Described { sent: reply.sent, received: reply.received, offsets }));
+        shared.note(|history| {
+            history.commits.push(Commit::Described { sent: reply.sent, received: reply.received, offsets })
+        });
     }
     Ok(())
 }
@@ -206,7 +214,8 @@ async fn settle(shared: &Shared, config: ChurnConfig) -> anyhow::Result<()> {
     loop {
         let group = shared.call(Method::GET, &format!("/v1/groups/{GROUP}"), None).await.body;
         let members = group["members"].as_array().context("no members")?;
-        let shares: BTreeSet<usize> = members.iter().filter_map(|member| Some(member["assignment"].as_array()?.len())).collect();
+        let shares: BTreeSet<usize> =
+            members.iter().filter_map(|member| Some(member["assignment"].as_array()?.len())).collect();
         let is_even = shares.last().zip(shares.first()).is_some_and(|(most, least)| most - least <= 1);
         let owned: usize = members.iter().filter_map(|member| Some(member["assignment"].as_array()?.len())).sum();
         let is_whole = members.len() == config.members && owned == config.partitions as usize;

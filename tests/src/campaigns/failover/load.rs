@@ -81,7 +81,9 @@ impl Load {
     pub fn progresses(&self, nodes: &Nodes) -> anyhow::Result<()> {
         let counts = || Some(self.told.lock()).map(|told| (told.epochs.len(), told.records.len())).unwrap_or_default();
         let before = counts();
-        nodes.until("the clients make progress", || Some(counts()).filter(|now| now.0 > before.0 && now.1 > before.1)).map(|_| ())
+        nodes
+            .until("the clients make progress", || Some(counts()).filter(|now| now.0 > before.0 && now.1 > before.1))
+            .map(|_| ())
     }
 
     /// Ends the clients.
@@ -97,10 +99,15 @@ impl Load {
         let told = self.told.lock();
         ensure!(told.contradictions.is_empty(), "{:?}", told.contradictions);
         let lost = told.epochs.windows(2).find(|pair| pair[0] >= pair[1]);
-        ensure!(lost.is_none(), "an acknowledged change of the metadata was lost: the epochs {lost:?} follow each other");
+        ensure!(
+            lost.is_none(),
+            "an acknowledged change of the metadata was lost: the epochs {lost:?} follow each other"
+        );
         let mut found = BTreeMap::new();
         for partition in 0..PARTITIONS {
-            found.extend(read(nodes, node, TOPIC, partition)?.into_iter().map(|(offset, value)| ((partition, offset), value)));
+            found.extend(
+                read(nodes, node, TOPIC, partition)?.into_iter().map(|(offset, value)| ((partition, offset), value)),
+            );
         }
         let lost = told.records.iter().find(|(place, value)| found.get(place) != Some(&json!(value)));
         ensure!(lost.is_none(), "an acknowledged record was lost: {lost:?}");
@@ -127,9 +134,12 @@ pub fn read(nodes: &Nodes, node: u8, topic: &str, partition: u64) -> anyhow::Res
     loop {
         let target = format!("/v1/topics/{topic}/partitions/{partition}/records?offset={next}");
         let has_news = |page: &Value| page["caught_up"] == true || page["next_offset"] != next;
-        let page = nodes.until(&target, || nodes.at.look(leader(nodes.at, node, topic, partition)?, &target).filter(has_news))?;
+        let page = nodes
+            .until(&target, || nodes.at.look(leader(nodes.at, node, topic, partition)?, &target).filter(has_news))?;
         let records = page["records"].as_array().context("no records")?;
-        all.extend(records.iter().map(|record| (record["offset"].as_u64().unwrap_or(u64::MAX), record["value"].clone())));
+        all.extend(
+            records.iter().map(|record| (record["offset"].as_u64().unwrap_or(u64::MAX), record["value"].clone())),
+        );
         next = page["next_offset"].as_u64().context("no next offset")?;
         if page["caught_up"] == true {
             return Ok(all);
@@ -138,7 +148,10 @@ pub fn read(nodes: &Nodes, node: u8, topic: &str, partition: u64) -> anyhow::Res
 }
 
 fn bind(at: Addresses, node: u8, _: u64, told: &Mutex<Told>) -> Option<()> {
-    let answer = at.call_within(TIMEOUT, node, "PUT", "/v1/producers/load", &Value::Null).ok().filter(|answer| answer.status == 200)?;
+    let answer = at
+        .call_within(TIMEOUT, node, "PUT", "/v1/producers/load", &Value::Null)
+        .ok()
+        .filter(|answer| answer.status == 200)?;
     told.lock().epochs.push(answer.json()["epoch"].as_u64()?);
     Some(())
 }
@@ -147,8 +160,10 @@ fn write(at: Addresses, node: u8, number: u64, told: &Mutex<Told>) -> Option<()>
     let partition = number / 2 % PARTITIONS;
     let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records");
     let body = json!({"records": [{"value": number}]});
-    let answer =
-        at.call_within(TIMEOUT, leader(at, node, TOPIC, partition)?, "POST", &target, &body).ok().filter(|answer| answer.status == 200)?;
+    let answer = at
+        .call_within(TIMEOUT, leader(at, node, TOPIC, partition)?, "POST", &target, &body)
+        .ok()
+        .filter(|answer| answer.status == 200)?;
     let place = (partition, answer.json()["results"][0]["offset"].as_u64()?);
     let mut told = told.lock();
     if let Some(other) = told.records.insert(place, number) {

@@ -72,8 +72,14 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
     let at = nodes.at;
     let victim = (nodes.healthy()? - 1 + step) % 3 + 1;
     let others = [victim % 3 + 1, (victim + 1) % 3 + 1];
-    let votes = || others.iter().map(|node| http::metric(at.client(*node), "tidegate_raft_votes_granted_total")).sum::<Result<f64, _>>();
-    let term = || at.look(others[0], "/v1/cluster/quorum").and_then(|quorum| quorum["term"].as_u64()).context("no term");
+    let votes = || {
+        others
+            .iter()
+            .map(|node| http::metric(at.client(*node), "tidegate_raft_votes_granted_total"))
+            .sum::<Result<f64, _>>()
+    };
+    let term =
+        || at.look(others[0], "/v1/cluster/quorum").and_then(|quorum| quorum["term"].as_u64()).context("no term");
     let votes_before = votes()?;
     let term_before = term()?;
     let begun = Instant::now();
@@ -83,12 +89,14 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
         Fault::Partition => nodes.cut_off(victim)?,
     }
     if step == 0 {
-        let is_controller = |node: &u8| at.look(*node, "/v1/cluster").is_some_and(|cluster| cluster["controller"] == *node);
+        let is_controller =
+            |node: &u8| at.look(*node, "/v1/cluster").is_some_and(|cluster| cluster["controller"] == *node);
         nodes.until("another node is the controller", || others.into_iter().find(is_controller))?;
         rounds.controller.push(begun.elapsed());
     }
-    let is_replaced =
-        |cluster: &Value| cluster["nodes"][usize::from(victim) - 1]["state"] == "fenced" && cluster["offline_partitions"] == 0;
+    let is_replaced = |cluster: &Value| {
+        cluster["nodes"][usize::from(victim) - 1]["state"] == "fenced" && cluster["offline_partitions"] == 0
+    };
     nodes.shows(others[0], "/v1/cluster", is_replaced)?;
     rounds.leaders.push(begun.elapsed());
     match fault {
@@ -108,7 +116,9 @@ fn round(nodes: &mut Nodes, fault: Fault, step: u8, rounds: &mut Rounds) -> anyh
 pub(crate) fn percentiles(times: &[Duration]) -> String {
     let mut times = times.to_vec();
     times.sort_unstable();
-    let at = |percent: usize| times.get((times.len() * percent).div_ceil(100).saturating_sub(1)).map_or(0, Duration::as_millis);
+    let at = |percent: usize| {
+        times.get((times.len() * percent).div_ceil(100).saturating_sub(1)).map_or(0, Duration::as_millis)
+    };
     if times.is_empty() { "-".to_owned() } else { format!("{} / {} / {}", at(50), at(99), at(100)) }
 }
 

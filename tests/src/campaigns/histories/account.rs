@@ -15,8 +15,8 @@ const BUCKETS: [u128; 6] = [100, 300, 1_000, 3_000, 10_000, 30_000];
 /// The result of a run.
 #[derive(Debug, Default)]
 pub struct Account {
-    /// The longest time without an acknowledgement, for each partition and round. The key says what has happened, whether the node has led
-    /// the partition, and whether it was the controller.
+    /// The longest time without an acknowledgement, for each partition and round. The key says what has happened,
+    /// whether the node has led the partition, and whether it was the controller.
     pub(super) pauses: BTreeMap<(Event, bool, bool), Vec<Duration>>,
     pub(super) skipped: Vec<Event>,
     pub(super) history: History,
@@ -33,12 +33,21 @@ pub struct Account {
 impl Account {
     fn write_pauses(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let buckets: String = BUCKETS.iter().map(|end| format!(" < {end} |")).collect();
-        writeln!(f, "| event | the node led | it was the controller | cases | pause, ms (p50 / p99 / max) |{buckets} more |")?;
+        writeln!(
+            f,
+            "| event | the node led | it was the controller | cases | pause, ms (p50 / p99 / max) |{buckets} more |"
+        )?;
         writeln!(f, "|{}", "---|".repeat(6 + BUCKETS.len()))?;
         let mut row = |name: &str, pauses: &[Duration]| {
             let mut counts = [0; BUCKETS.len() + 1];
             pauses.iter().for_each(|pause| counts[BUCKETS.partition_point(|end| *end <= pause.as_millis())] += 1);
-            writeln!(f, "| {name} | {} | {} | {} |", pauses.len(), percentiles(pauses), counts.map(|it| it.to_string()).join(" | "))
+            writeln!(
+                f,
+                "| {name} | {} | {} | {} |",
+                pauses.len(),
+                percentiles(pauses),
+                counts.map(|it| it.to_string()).join(" | ")
+            )
         };
         let yes = |is: &bool| if *is { "yes" } else { "no" };
         for ((event, led, controlled), pauses) in &self.pauses {
@@ -50,9 +59,11 @@ impl Account {
     fn write_operations(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "\n| writer | records | acknowledged | refused | unknown |\n|---|---|---|---|---|")?;
         for writer in WRITERS {
-            let outcomes = || self.history.writes.values().filter(|write| write.writer == writer).map(|write| write.outcome);
+            let outcomes =
+                || self.history.writes.values().filter(|write| write.writer == writer).map(|write| write.outcome);
             let all = outcomes().count();
-            let [refused, unknown] = [Outcome::Refused, Outcome::Unknown].map(|told| outcomes().filter(|it| *it == told).count());
+            let [refused, unknown] =
+                [Outcome::Refused, Outcome::Unknown].map(|told| outcomes().filter(|it| *it == told).count());
             writeln!(f, "| {writer} | {all} | {} | {refused} | {unknown} |", all - refused - unknown)?;
         }
         writeln!(f, "\n| reader | records | read again | connections or joins |\n|---|---|---|---|")?;
@@ -60,7 +71,11 @@ impl Account {
             let reads = || self.history.reads.iter().filter(|((name, _), _)| *name == reader).map(|(_, reads)| reads);
             let all: u64 = reads().map(|reads| reads.records.len() as u64).sum();
             let again = reads().fold(all, |rest, reads| rest.saturating_sub(reads.next()));
-            writeln!(f, "| {reader} | {all} | {again} | {} |", self.starts.get(reader).map_or("-".to_owned(), u64::to_string))?;
+            writeln!(
+                f,
+                "| {reader} | {all} | {again} | {} |",
+                self.starts.get(reader).map_or("-".to_owned(), u64::to_string)
+            )?;
         }
         writeln!(f, "\nThe age of {} answers was checked.\n{}", self.checked_answers, self.network)
     }
@@ -77,6 +92,9 @@ impl fmt::Display for Account {
         write!(f, "\n| anomaly | count | meaning |\n|---|---|---|")?;
         let of = |kind| anomalies.iter().filter(move |(found, _)| *found == kind);
         KINDS.iter().try_for_each(|(kind, meaning)| write!(f, "\n| {kind} | {} | {meaning} |", of(*kind).count()))?;
-        KINDS.iter().flat_map(|(kind, _)| of(*kind).take(5)).try_for_each(|(kind, details)| write!(f, "\n{kind}: {details}"))
+        KINDS
+            .iter()
+            .flat_map(|(kind, _)| of(*kind).take(5))
+            .try_for_each(|(kind, details)| write!(f, "\n{kind}: {details}"))
     }
 }

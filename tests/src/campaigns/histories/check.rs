@@ -19,7 +19,10 @@ pub(super) const KINDS: [(&str, &str); 12] = [
     ("refused-write", "a value is in the log although its request had no effect"),
     ("unknown-record", "nobody has sent this value to this partition"),
     ("wrong-answer", "a redirect, a gap, or an error that no fault explains"),
-    ("stale-answer", "an offset, a commit, an accepted key or \"healthy\" was out of date by more than the session timeout"),
+    (
+        "stale-answer",
+        "an offset, a commit, an accepted key or \"healthy\" was out of date by more than the session timeout",
+    ),
 ];
 
 /// What the writer of a value was told.
@@ -71,7 +74,11 @@ impl History {
         for (partition, log) in logs.iter().enumerate() {
             for (offset, value) in log.iter().enumerate() {
                 let place = || format!("{value} is at {partition}/{offset}");
-                found.extend(places.insert(*value, (partition, offset)).map(|first| ("duplicate", format!("{} and {first:?}", place()))));
+                found.extend(
+                    places
+                        .insert(*value, (partition, offset))
+                        .map(|first| ("duplicate", format!("{} and {first:?}", place()))),
+                );
                 match self.writes.get(value) {
                     Some(write) if write.outcome == Outcome::Refused => found.push(("refused-write", place())),
                     Some(write) if write.partition == partition => {}
@@ -79,12 +86,16 @@ impl History {
                 }
             }
         }
-        let read = self.reads.iter().flat_map(|((reader, of), reads)| reads.records.iter().map(|(at, value)| (*reader, *of, *at, *value)));
+        let read = self
+            .reads
+            .iter()
+            .flat_map(|((reader, of), reads)| reads.records.iter().map(|(at, value)| (*reader, *of, *at, *value)));
         let mut reported = BTreeSet::new();
         for (client, partition, offset, value) in self.acknowledged().chain(read) {
             let there = usize::try_from(offset).ok().and_then(|offset| logs[partition].get(offset));
             if there != Some(&value) && reported.insert((partition, offset, value)) {
-                let details = format!("{client} was told that {value} is at {partition}/{offset}, where the log has {there:?}");
+                let details =
+                    format!("{client} was told that {value} is at {partition}/{offset}, where the log has {there:?}");
                 found.extend(there.map(|_| ("inconsistent-offsets", details.clone())));
                 let missing = if there.is_some() { "lost-write" } else { "unseen" };
                 found.push((if places.contains_key(&value) { "wrong-offset" } else { missing }, details));
@@ -93,11 +104,17 @@ impl History {
         let mut last = BTreeMap::new();
         for (writer, partition, offset, value) in self.acknowledged() {
             let before = last.insert((writer, partition), offset).filter(|before| *before >= offset);
-            found.extend(before.map(|it| ("nonmonotonic-send", format!("{writer} has {value} at {partition}/{offset}, after {it}"))));
+            found.extend(
+                before.map(|it| {
+                    ("nonmonotonic-send", format!("{writer} has {value} at {partition}/{offset}, after {it}"))
+                }),
+            );
         }
         for ((reader, partition), reads) in &self.reads {
             let of_reader = reads.anomalies(logs[*partition].len() as u64).into_iter();
-            found.extend(of_reader.map(|(kind, details)| (kind, format!("{reader} in partition {partition}: {details}"))));
+            found.extend(
+                of_reader.map(|(kind, details)| (kind, format!("{reader} in partition {partition}: {details}"))),
+            );
         }
         found
     }
@@ -142,7 +159,10 @@ impl Reads {
         let mut furthest = 0;
         for (index, (offset, _)) in self.records.iter().enumerate() {
             if *offset != next && !(self.joins.contains(&index) && *offset <= furthest) {
-                found.push((if *offset > next { "poll-skip" } else { "nonmonotonic-poll" }, format!("got {offset} in place of {next}")));
+                found.push((
+                    if *offset > next { "poll-skip" } else { "nonmonotonic-poll" },
+                    format!("got {offset} in place of {next}"),
+                ));
             }
             next = offset.saturating_add(1);
             furthest = furthest.max(next);
@@ -161,7 +181,8 @@ mod tests {
     #[test]
     fn each_anomaly_is_found() {
         let mut shown = BTreeSet::new();
-        // The log, the outcome of the value 11, a reader's records, the index at which it has joined, and the anomalies.
+        // The log, the outcome of the value 11, a reader's records, the index at which it has joined, and the
+        // anomalies.
         for (log, outcome, records, join, kinds) in [
             (&[10, 11][..], Acknowledged(1), &[(0, 10), (1, 11)][..], 0, &[][..]),
             (&[10, 11], Unknown, &[(0, 10), (0, 10), (1, 11)], 1, &[]),
@@ -179,15 +200,22 @@ mod tests {
             (&[10], Unknown, &[], 0, &["wrong-answer"]),
             (&[10], Unknown, &[], 0, &["stale-answer"]),
         ] {
-            let writes = [(10, Acknowledged(0)), (11, outcome), (13, if log.contains(&13) { Acknowledged(1) } else { Unknown })];
+            let writes =
+                [(10, Acknowledged(0)), (11, outcome), (13, if log.contains(&13) { Acknowledged(1) } else { Unknown })];
             let reads = Reads { records: records.to_vec(), joins: [join].into() };
             let history = History {
-                writes: writes.map(|(value, outcome)| (value, Write { writer: "writer", partition: 0, outcome })).into(),
+                writes: writes
+                    .map(|(value, outcome)| (value, Write { writer: "writer", partition: 0, outcome }))
+                    .into(),
                 reads: (!records.is_empty()).then_some((("reader", 0), reads)).into_iter().collect(),
                 wrong_answers: Vec::from_iter((kinds == ["wrong-answer"]).then(|| "307".to_owned())),
                 stale_answers: Vec::from_iter((kinds == ["stale-answer"]).then(|| "healthy".to_owned())),
             };
-            assert_eq!(Vec::from_iter(history.anomalies(&[log.to_vec()]).iter().map(|(kind, _)| *kind)), kinds, "{log:?} {records:?}");
+            assert_eq!(
+                Vec::from_iter(history.anomalies(&[log.to_vec()]).iter().map(|(kind, _)| *kind)),
+                kinds,
+                "{log:?} {records:?}"
+            );
             shown.extend(kinds.iter().copied());
         }
         assert_eq!(shown, KINDS.map(|(kind, _)| kind).into());

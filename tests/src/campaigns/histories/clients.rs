@@ -48,7 +48,16 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn new(at: Addresses, node_count: u8) -> Arc<Self> {
         let (history, acknowledged, avoided, starts) = Default::default();
-        Arc::new(Self { at, node_count, history, acknowledged, avoided, is_writing: true.into(), is_reading: true.into(), starts })
+        Arc::new(Self {
+            at,
+            node_count,
+            history,
+            acknowledged,
+            avoided,
+            is_writing: true.into(),
+            is_reading: true.into(),
+            starts,
+        })
     }
 
     /// Starts all clients. Returns the threads of the writers.
@@ -83,8 +92,8 @@ impl Clients {
         self.starts.lock()
     }
 
-    /// Sends a request. `Err(true)` means that it may have reached the node. No client may get a status between 300 and 503, except for
-    /// those of `allowed`.
+    /// Sends a request. `Err(true)` means that it may have reached the node. No client may get a status between 300 and
+    /// 503, except for those of `allowed`.
     fn send(&self, node: u8, request: &Request, allowed: &[u16]) -> Result<Answer, bool> {
         sleep(PAUSE);
         let address = self.at.client(node);
@@ -154,16 +163,26 @@ impl Clients {
             history.wrong_answers.push(format!("{reader}: {page}"));
         }
         for record in page["records"].as_array().into_iter().flatten() {
-            let [partition, offset, value] = ["partition", "offset", "value"].map(|field| record[field].as_u64().unwrap_or(u64::MAX));
-            history.reads.entry((reader, usize::try_from(partition).unwrap_or(0))).or_default().records.push((offset, value));
+            let [partition, offset, value] =
+                ["partition", "offset", "value"].map(|field| record[field].as_u64().unwrap_or(u64::MAX));
+            history
+                .reads
+                .entry((reader, usize::try_from(partition).unwrap_or(0)))
+                .or_default()
+                .records
+                .push((offset, value));
         }
     }
 
     fn fetch(&self, random: &mut Random, partition: usize) {
         let mut next = 0;
         while self.is_reading.load(Ordering::Relaxed) {
-            let request = Request::get(&format!("/v1/topics/{TOPIC}/partitions/{partition}/records?offset={next}&max_wait_ms=200"));
-            if let Some(page) = self.send(self.any_node(random), &request, &[]).ok().filter(|answer| answer.status == 200) {
+            let request = Request::get(&format!(
+                "/v1/topics/{TOPIC}/partitions/{partition}/records?offset={next}&max_wait_ms=200"
+            ));
+            if let Some(page) =
+                self.send(self.any_node(random), &request, &[]).ok().filter(|answer| answer.status == 200)
+            {
                 self.take("fetch", &page.json());
                 next = page.json()["next_offset"].as_u64().unwrap_or(next);
             }
@@ -171,8 +190,20 @@ impl Clients {
     }
 
     /// Lets a live reader connect to one node after the other. It gets the address and its number of frames.
-    fn roam(&self, reader: &'static str, random: &mut Random, mut read: impl FnMut(SocketAddr, u64) -> anyhow::Result<()>) {
-        let records = || self.history().reads.iter().filter(|(of, _)| of.0 == reader).map(|(_, reads)| reads.records.len()).sum::<usize>();
+    fn roam(
+        &self,
+        reader: &'static str,
+        random: &mut Random,
+        mut read: impl FnMut(SocketAddr, u64) -> anyhow::Result<()>,
+    ) {
+        let records = || {
+            self.history()
+                .reads
+                .iter()
+                .filter(|(of, _)| of.0 == reader)
+                .map(|(_, reads)| reads.records.len())
+                .sum::<usize>()
+        };
         let mut node = self.any_node(random);
         while self.is_reading.load(Ordering::Relaxed) {
             sleep(PAUSE);
@@ -219,8 +250,9 @@ impl Clients {
                 if frame["cursor"].is_string() {
                     from = json!({"cursor": frame["cursor"]});
                 }
-                let credit =
-                    frame["records"].as_array().map(|it| json!({"op": "credit", "sub": 1, "records": it.len(), "bytes": frame["bytes"]}));
+                let credit = frame["records"]
+                    .as_array()
+                    .map(|it| json!({"op": "credit", "sub": 1, "records": it.len(), "bytes": frame["bytes"]}));
                 if matches!(frame["op"].as_str(), Some("error" | "close" | "reconnect"))
                     || credit.is_some_and(|it| socket.send(&it).is_err())
                 {

@@ -89,11 +89,15 @@ impl Event {
     }
 
     pub(super) fn needs_links(self) -> bool {
-        matches!(self, CutOff | CutOutgoing | CutIncoming | Mute | CutLink | CutAll | Latency | ExchangedAddresses | Combined)
+        matches!(
+            self,
+            CutOff | CutOutgoing | CutIncoming | Mute | CutLink | CutAll | Latency | ExchangedAddresses | Combined
+        )
     }
 }
 
-/// A cluster under load. The fields are dropped in their order: a disk takes writes again, the nodes end, the disks are unmounted.
+/// A cluster under load. The fields are dropped in their order: a disk takes writes again, the nodes end, the disks are
+/// unmounted.
 #[derive(Debug)]
 pub(super) struct Scene {
     pub(super) stall: Option<Held>,
@@ -127,7 +131,8 @@ impl Scene {
             CutAll | ExchangedAddresses => sleep(self.hold / 3),
             LongAbsence => self.remove_a_key(self.next(victim))?,
             FullDisk => self.progress().map(|()| sleep(self.hold / 3)).and_then(|()| self.progress())?,
-            SlowDisk | Move | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs | Combined => {}
+            SlowDisk | Move | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs
+            | Combined => {}
         }
         self.end(event, victim)?;
         for node in self.nodes.take_ended()? {
@@ -151,7 +156,8 @@ impl Scene {
     fn begin(&mut self, event: Event, victim: u8) -> anyhow::Result<()> {
         self.note(&format!("{event:?} of node {victim} begins"));
         let all = self.nodes.ids();
-        let others = Vec::from_iter(std::iter::successors(Some(victim), |node| Some(self.next(*node))).take(all.len()).skip(1));
+        let others =
+            Vec::from_iter(std::iter::successors(Some(victim), |node| Some(self.next(*node))).take(all.len()).skip(1));
         let nodes = &mut self.nodes;
         match event {
             Kill | LongAbsence => nodes.kill(victim),
@@ -159,28 +165,42 @@ impl Scene {
             Restart => nodes.signal(victim, Signal::TERM).and_then(|()| nodes.ended(victim)).map(|_| ()),
             Wipe => nodes.wipe(victim),
             CutOff => nodes.cut_off(victim),
-            CutOutgoing => nodes.network(|network| network.blocked.extend(others.iter().copied().map(|other| [victim, other]))),
-            CutIncoming => nodes.network(|network| network.blocked.extend(others.iter().copied().map(|other| [other, victim]))),
+            CutOutgoing => {
+                nodes.network(|network| network.blocked.extend(others.iter().copied().map(|other| [victim, other])))
+            }
+            CutIncoming => {
+                nodes.network(|network| network.blocked.extend(others.iter().copied().map(|other| [other, victim])))
+            }
             Mute => nodes.network(|network| network.muted.extend(others.iter().copied().map(|other| [victim, other]))),
             CutLink => nodes.network(|network| network.cut(victim, others[0])),
             CutAll => all.iter().try_for_each(|node| nodes.cut_off(*node)),
             Latency => {
                 let latency = self.random.duration(Duration::from_millis(20), Duration::from_millis(250));
-                nodes.network(|network| network.latency = latency).map(|()| self.note(&format!("the latency is {latency:.0?}")))
+                nodes
+                    .network(|network| network.latency = latency)
+                    .map(|()| self.note(&format!("the latency is {latency:.0?}")))
             }
             StalledDisk => self.disks[usize::from(victim) - 1].stall().map(|stall| self.stall = Some(stall)),
             SlowDisk => self.stutter(victim),
             Move => {
-                self.reassign(|_| others.iter().copied().take(3).collect()).and_then(|()| self.moved()).and_then(|()| self.progress())?;
+                self.reassign(|_| others.iter().copied().take(3).collect())
+                    .and_then(|()| self.moved())
+                    .and_then(|()| self.progress())?;
                 self.reassign(|n| all.iter().copied().cycle().skip(n.into()).take(3).collect())
             }
             RollingRestart => [victim].into_iter().chain(others).try_for_each(|node| {
                 self.clients.avoided.store(node, Ordering::Relaxed);
                 self.begin(Restart, node).and_then(|()| self.nodes.start_all()).map(|_| ())
             }),
-            KillAll => all.iter().try_for_each(|node| nodes.kill(*node)).and_then(|()| all.iter().try_for_each(|node| nodes.start(*node))),
-            PowerCut => disk::cut_power(nodes, &mut self.disks).and_then(|()| all.iter().try_for_each(|node| nodes.start(*node))),
-            PowerCutOneDown => disk::cut_power(nodes, &mut self.disks).and_then(|()| others.iter().try_for_each(|it| nodes.start(*it))),
+            KillAll => all
+                .iter()
+                .try_for_each(|node| nodes.kill(*node))
+                .and_then(|()| all.iter().try_for_each(|node| nodes.start(*node))),
+            PowerCut => disk::cut_power(nodes, &mut self.disks)
+                .and_then(|()| all.iter().try_for_each(|node| nodes.start(*node))),
+            PowerCutOneDown => {
+                disk::cut_power(nodes, &mut self.disks).and_then(|()| others.iter().try_for_each(|it| nodes.start(*it)))
+            }
             Restore | RestoreAll => self.go_back(victim, event == RestoreAll),
             WrongByte => self.change_a_byte(victim),
             FullDisk => self.disks[usize::from(victim) - 1].fill(32 << 20).map(|filler| self.stall = Some(filler)),
@@ -209,13 +229,15 @@ impl Scene {
             }
             StalledDisk | FullDisk => self.stall = None,
             Move => self.moved()?,
-            SlowDisk | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs | Combined => {}
+            SlowDisk | RollingRestart | KillAll | PowerCut | Restore | RestoreAll | WrongByte | SlowSyncs
+            | Combined => {}
         }
         Ok(())
     }
 
     fn combine(&mut self, victim: u8) -> anyhow::Result<()> {
-        let seconds = Vec::from_iter(Event::SECOND.into_iter().filter(|event| !event.needs_images() || !self.disks.is_empty()));
+        let seconds =
+            Vec::from_iter(Event::SECOND.into_iter().filter(|event| !event.needs_images() || !self.disks.is_empty()));
         let first = Event::FIRST[self.random.within(0..Event::FIRST.len())];
         let second = seconds[self.random.within(0..seconds.len())];
         let other = self.clients.any_node(&mut self.random);
@@ -266,17 +288,27 @@ impl Scene {
 
     /// The metadata changes and records are acknowledged, although slowly.
     fn slow_down(&mut self, victim: u8) -> anyhow::Result<()> {
-        let _slow: Vec<_> =
-            self.nodes.ids().into_iter().filter_map(|node| ChangedSyncs::slow(self.nodes.pid(node), self.hold / 10)).collect();
+        let _slow: Vec<_> = self
+            .nodes
+            .ids()
+            .into_iter()
+            .filter_map(|node| ChangedSyncs::slow(self.nodes.pid(node), self.hold / 10))
+            .collect();
         self.must(victim, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
         sleep(self.hold);
         Ok(())
     }
 
-    /// Writes a tombstone for the key that [`Scene::same_tables`] has left, and waits until compaction has removed both.
+    /// Writes a tombstone for the key that [`Scene::same_tables`] has left, and waits until compaction has removed
+    /// both.
     fn remove_a_key(&self, node: u8) -> anyhow::Result<()> {
         let key = self.doomed_key();
-        self.must(node, "POST", &format!("/v1/topics/{TABLE}/records"), &json!({"records": [{"key": key, "tombstone": true}]}))?;
+        self.must(
+            node,
+            "POST",
+            &format!("/v1/topics/{TABLE}/records"),
+            &json!({"records": [{"key": key, "tombstone": true}]}),
+        )?;
         self.nodes.until("the tombstone is removed", || self.table(node).filter(|table| !table.contains_key(&key)))?;
         Ok(())
     }
@@ -305,14 +337,24 @@ impl Scene {
     /// Leaves a key for the next event, and checks that all replicas of the compacted topic have the same keys.
     pub(super) fn same_tables(&mut self) -> anyhow::Result<()> {
         self.events_done += 1;
-        self.must(1, "POST", &format!("/v1/topics/{TABLE}/records"), &json!({"records": [{"key": self.doomed_key(), "value": 1}]}))?;
+        self.must(
+            1,
+            "POST",
+            &format!("/v1/topics/{TABLE}/records"),
+            &json!({"records": [{"key": self.doomed_key(), "value": 1}]}),
+        )?;
 
         let is_ours = |(key, value): &(String, Value)| key.starts_with("doomed") && !value.is_null();
         let ours = |node: u8| {
-            self.nodes.until("the table is read", || self.table(node)).map(|all| Vec::from_iter(all.into_iter().filter(is_ours)))
+            self.nodes
+                .until("the table is read", || self.table(node))
+                .map(|all| Vec::from_iter(all.into_iter().filter(is_ours)))
         };
         let tables = self.nodes.ids().into_iter().map(ours).collect::<anyhow::Result<Vec<_>>>()?;
-        ensure!(tables.iter().all(|table| *table == tables[0]), "the replicas of the compacted topic differ: {tables:?}");
+        ensure!(
+            tables.iter().all(|table| *table == tables[0]),
+            "the replicas of the compacted topic differ: {tables:?}"
+        );
         Ok(())
     }
 
@@ -326,7 +368,8 @@ impl Scene {
     }
 
     fn reassign(&mut self, replicas: impl Fn(u8) -> Vec<u8>) -> anyhow::Result<()> {
-        let partitions = [0, 1, 2].map(|partition| json!({"topic": TOPIC, "partition": partition, "replicas": replicas(partition)}));
+        let partitions =
+            [0, 1, 2].map(|partition| json!({"topic": TOPIC, "partition": partition, "replicas": replicas(partition)}));
         let begun = self.must(1, "POST", "/v1/reassignments", &json!({"partitions": partitions}))?;
         self.moving = format!("/v1/reassignments/{}", begun["reassignment_id"].as_u64().context("no id")?);
         Ok(())
@@ -338,7 +381,9 @@ impl Scene {
 
     /// Waits until another node shows the state of this one.
     fn shows(&self, node: u8, state: &str) -> anyhow::Result<()> {
-        self.nodes.shows(self.next(node), "/v1/cluster", |cluster| cluster["nodes"][usize::from(node) - 1]["state"] == state).map(|_| ())
+        self.nodes
+            .shows(self.next(node), "/v1/cluster", |cluster| cluster["nodes"][usize::from(node) - 1]["state"] == state)
+            .map(|_| ())
     }
 
     pub(super) fn must(&self, node: u8, method: &str, target: &str, body: &Value) -> anyhow::Result<Value> {
@@ -349,7 +394,9 @@ impl Scene {
     /// Waits until each partition has acknowledged some requests that were sent from now on.
     pub(super) fn progress(&self) -> anyhow::Result<()> {
         let now = Instant::now();
-        let has_progress = || self.clients.acknowledged().iter().all(|times| times.iter().rev().nth(4).is_some_and(|time| *time > now));
+        let has_progress = || {
+            self.clients.acknowledged().iter().all(|times| times.iter().rev().nth(4).is_some_and(|time| *time > now))
+        };
         self.nodes.until("each partition takes records", || has_progress().then_some(()))
     }
 

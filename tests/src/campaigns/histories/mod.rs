@@ -1,4 +1,5 @@
-//! Writers and readers on all nodes of a cluster that suffers one fault after the other, and the check of what they were told.
+//! Writers and readers on all nodes of a cluster that suffers one fault after the other, and the check of what they
+//! were told.
 //!
 //! | module | subject |
 //! |---|---|
@@ -71,7 +72,8 @@ impl Plan {
 }
 
 /// # Errors
-/// The cluster or a client does not recover, or the history has anomalies. The error has the tables and the folder with the history.
+/// The cluster or a client does not recover, or the history has anomalies. The error has the tables and the folder with
+/// the history.
 pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     let mut nodes = Nodes::new(plan.nodes)?;
     if plan.events.iter().any(|event| event.needs_links()) {
@@ -111,19 +113,24 @@ pub fn run(plan: &Plan) -> anyhow::Result<Account> {
     let finished = finish(&scene, &proxied, &mut account);
     scene.clients.is_reading.store(false, Ordering::Relaxed);
     match suffered.and(finished) {
-        Ok(()) if plan.keeps_files => eprintln!("The history and the logs are in {}", keep(&scene, &account)?.display()),
+        Ok(()) if plan.keeps_files => {
+            eprintln!("The history and the logs are in {}", keep(&scene, &account)?.display())
+        }
         Ok(()) => {}
         Err(error) => {
             let folder = keep(&scene, &account)?;
-            return Err(anyhow!("{error:#}\n{account}\nSEED={}. The history and the logs are in {}", plan.seed, folder.display()));
+            return Err(anyhow!(
+                "{error:#}\n{account}\nSEED={}. The history and the logs are in {}",
+                plan.seed,
+                folder.display()
+            ));
         }
     }
     Ok(account)
 }
 
 fn create_topics(scene: &mut Scene) -> anyhow::Result<()> {
-    let compacted =
-        json!({"cleanup.policy": "compact", "delete.retention.ms": "3000", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0"});
+    let compacted = json!({"cleanup.policy": "compact", "delete.retention.ms": "3000", "segment.ms": "1000", "min.cleanable.dirty.ratio": "0"});
     let table = json!({"partitions": 1, "replication_factor": scene.clients.node_count, "config": compacted});
     scene.must(1, "PUT", &format!("/v1/topics/{TABLE}"), &table)?;
     scene.must(1, "PUT", &format!("/v1/topics/{TOPIC}"), &json!({"partitions": PARTITIONS}))?;
@@ -147,7 +154,8 @@ fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut 
         let controller = scene.nodes.healthy()?;
         scene.must(controller, "POST", "/v1/leader-elections", &json!({"kind": "preferred"}))?;
         scene.progress()?;
-        let leaders = [0, 1, 2].map(|partition| load::leader(scene.nodes.at, controller, TOPIC, partition).unwrap_or(0));
+        let leaders =
+            [0, 1, 2].map(|partition| load::leader(scene.nodes.at, controller, TOPIC, partition).unwrap_or(0));
         scene.clients.acknowledged().iter_mut().for_each(|times| _ = times.drain(..times.len() - 1));
         scene.note(&format!("the controller is {controller}, and the leaders are {leaders:?}"));
         scene.happen(event, victim)?;
@@ -158,12 +166,16 @@ fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut 
         }
         let healed = Instant::now();
         catch_up(scene)?;
-        scene.note(&format!("{event:?} has paused the partitions for {pauses:.2?}; all clients were level {:.2?} later", healed.elapsed()));
+        scene.note(&format!(
+            "{event:?} has paused the partitions for {pauses:.2?}; all clients were level {:.2?} later",
+            healed.elapsed()
+        ));
     }
     Ok(())
 }
 
-/// Waits until a new record of the producer in each partition has reached each reader. A later fault could hide a client that hangs.
+/// Waits until a new record of the producer in each partition has reached each reader. A later fault could hide a
+/// client that hangs.
 fn catch_up(scene: &Scene) -> anyhow::Result<()> {
     let known = scene.clients.history().writes.len() as u64;
     for partition in 0..PARTITIONS {
@@ -172,14 +184,19 @@ fn catch_up(scene: &Scene) -> anyhow::Result<()> {
             let mut new = history.acknowledged().rev().take_while(|(.., value)| *value >= known);
             new.find_map(|(writer, to, offset, _)| (writer == PRODUCER && to == partition).then_some(offset))
         };
-        has_read(scene, partition, scene.nodes.until(&format!("the producer writes to partition {partition}"), written)? + 1)?;
+        has_read(
+            scene,
+            partition,
+            scene.nodes.until(&format!("the producer writes to partition {partition}"), written)? + 1,
+        )?;
     }
     Ok(())
 }
 
 fn has_read(scene: &Scene, partition: usize, end: u64) -> anyhow::Result<()> {
     READERS.into_iter().try_for_each(|reader| {
-        let is_there = || (scene.clients.history().reads.entry((reader, partition)).or_default().next() >= end).then_some(());
+        let is_there =
+            || (scene.clients.history().reads.entry((reader, partition)).or_default().next() >= end).then_some(());
         scene.nodes.until(&format!("the reader '{reader}' is at {partition}/{end}"), is_there)
     })
 }
@@ -188,12 +205,18 @@ fn has_read(scene: &Scene, partition: usize, end: u64) -> anyhow::Result<()> {
 fn finish(scene: &Scene, proxied: &Proxied, account: &mut Account) -> anyhow::Result<()> {
     let read = || -> anyhow::Result<Vec<Vec<u64>>> {
         let records = |partition| load::read(&scene.nodes, 1, TOPIC, partition);
-        (0..PARTITIONS as u64).map(|it| Ok(records(it)?.iter().map(|(_, value)| value.as_u64().unwrap_or(u64::MAX)).collect())).collect()
+        (0..PARTITIONS as u64)
+            .map(|it| Ok(records(it)?.iter().map(|(_, value)| value.as_u64().unwrap_or(u64::MAX)).collect()))
+            .collect()
     };
     let delivered = scene.nodes.until("each record of the producer has a result", || proxied.has_ended().then_some(()));
     let mut logs = read();
     let ended = loop {
-        let ended = logs.iter().flatten().enumerate().try_for_each(|(partition, log)| has_read(scene, partition, log.len() as u64));
+        let ended = logs
+            .iter()
+            .flatten()
+            .enumerate()
+            .try_for_each(|(partition, log)| has_read(scene, partition, log.len() as u64));
         account.history = scene.clients.history().clone();
         account.starts = scene.clients.starts().clone();
         // A request with an unknown outcome can be written late.
@@ -219,12 +242,20 @@ fn finish(scene: &Scene, proxied: &Proxied, account: &mut Account) -> anyhow::Re
 
 /// Checks that all replicas have the same records. A node reads from its own replica.
 fn check_replicas(scene: &Scene, logs: &[Vec<u64>]) -> anyhow::Result<()> {
-    for (node, (partition, log)) in scene.nodes.ids().into_iter().flat_map(|node| logs.iter().enumerate().map(move |log| (node, log))) {
+    for (node, (partition, log)) in
+        scene.nodes.ids().into_iter().flat_map(|node| logs.iter().enumerate().map(move |log| (node, log)))
+    {
         let mut values = Vec::new();
         while values.len() < log.len() {
             let target = format!("/v1/topics/{TOPIC}/partitions/{partition}/records?offset={}", values.len());
             let page = scene.nodes.shows(node, &target, |page| page["records"][0].is_object())?;
-            values.extend(page["records"].as_array().into_iter().flatten().map(|record| record["value"].as_u64().unwrap_or(u64::MAX)));
+            values.extend(
+                page["records"]
+                    .as_array()
+                    .into_iter()
+                    .flatten()
+                    .map(|record| record["value"].as_u64().unwrap_or(u64::MAX)),
+            );
         }
         ensure!(values.starts_with(log), "node {node} has other records in partition {partition}");
     }
@@ -239,6 +270,10 @@ fn keep(scene: &Scene, account: &Account) -> anyhow::Result<PathBuf> {
     let anomalies = account.anomalies.iter().flatten().map(|(kind, details)| format!("{kind}: {details}\n"));
     fs::write(folder.join("anomalies.txt"), anomalies.collect::<String>())?;
     fs::write(folder.join("events.log"), scene.journal.join("\n") + "\n")?;
-    scene.nodes.ids().into_iter().try_for_each(|node| fs::write(folder.join(format!("node-{node}.log")), scene.nodes.log(node)))?;
+    scene
+        .nodes
+        .ids()
+        .into_iter()
+        .try_for_each(|node| fs::write(folder.join(format!("node-{node}.log")), scene.nodes.log(node)))?;
     Ok(folder)
 }

@@ -44,7 +44,9 @@ impl Proxied {
     }
 
     pub(super) fn start(&mut self, clients: &Arc<Clients>) -> anyhow::Result<()> {
-        let mut builder = self.proxies[1..].iter().fold(Client::builder(&self.proxies[0].url()), |all, proxy| all.server(&proxy.url()));
+        let mut builder = self.proxies[1..]
+            .iter()
+            .fold(Client::builder(&self.proxies[0].url()), |all, proxy| all.server(&proxy.url()));
         if let Some(value) = clients.at.authorization {
             let mut headers = RequestHeaders::default();
             headers.set("authorization", value)?;
@@ -72,9 +74,17 @@ impl Proxied {
     pub(super) fn counts(&self) -> anyhow::Result<String> {
         let metrics = self.producer.as_ref().context("the producer has not started")?.metrics();
         let answers: u64 = self.proxies.iter().map(|proxy| proxy.counts().answers).sum();
-        ensure!(answers >= metrics.batches, "{} batches were acknowledged, but the proxies have passed {answers} answers", metrics.batches);
-        let proxies: String = (1..).zip(&self.proxies).map(|(node, proxy)| format!("\nproxy {node}: {}", proxy.counts())).collect();
-        Ok(format!("producer: batches={} requests={} retries={}{proxies}", metrics.batches, metrics.requests, metrics.retries))
+        ensure!(
+            answers >= metrics.batches,
+            "{} batches were acknowledged, but the proxies have passed {answers} answers",
+            metrics.batches
+        );
+        let proxies: String =
+            (1..).zip(&self.proxies).map(|(node, proxy)| format!("\nproxy {node}: {}", proxy.counts())).collect();
+        Ok(format!(
+            "producer: batches={} requests={} retries={}{proxies}",
+            metrics.batches, metrics.requests, metrics.retries
+        ))
     }
 }
 
@@ -89,7 +99,9 @@ async fn send(producer: Producer, clients: Arc<Clients>) {
             open.spawn(async move {
                 match async { queued?.await }.await.map(|position| position.offset) {
                     Ok(offset) => clients.told(value, Outcome::Acknowledged(offset)),
-                    Err(error) => clients.history().wrong_answers.push(format!("{PRODUCER}: {value} has failed: {error}")),
+                    Err(error) => {
+                        clients.history().wrong_answers.push(format!("{PRODUCER}: {value} has failed: {error}"))
+                    }
                 }
             });
         }

@@ -49,7 +49,8 @@ pub(super) struct Witness {
 impl Witness {
     /// Starts a thread that writes, and one for each node that reads.
     pub(super) fn start(clients: &Arc<Clients>, seed: u64) -> Arc<Self> {
-        let witness = Arc::new(Self { clients: Arc::clone(clients), facts: Mutex::default(), checked: AtomicU64::new(0) });
+        let witness =
+            Arc::new(Self { clients: Arc::clone(clients), facts: Mutex::default(), checked: AtomicU64::new(0) });
         for node in 1..=clients.node_count {
             let witness = Arc::clone(&witness);
             spawn(move || witness.watch(node));
@@ -79,17 +80,25 @@ impl Witness {
     fn write_and_commit(&self, node: u8, step: u64) -> Option<()> {
         let at = self.clients.at;
         let record = json!({"records": [{"key": (step % 10).to_string(), "value": step}]});
-        let end = call(at, node, "POST", &format!("/v1/topics/{TABLE}/records"), &record)?["results"][0]["offset"].as_u64()? + 1;
+        let end = call(at, node, "POST", &format!("/v1/topics/{TABLE}/records"), &record)?["results"][0]["offset"]
+            .as_u64()?
+            + 1;
         self.facts.lock().ends.insert(Instant::now(), end);
 
         // The condition keeps a request that has timed out from undoing a later one.
         let before = call(at, node, "GET", OFFSETS, &Value::Null)?["offsets"][0]["next_offset"].take();
-        let commit = json!({"offsets": [{"topic": TABLE, "partition": 0, "next_offset": end, "expected_next_offset": before}]});
+        let commit =
+            json!({"offsets": [{"topic": TABLE, "partition": 0, "next_offset": end, "expected_next_offset": before}]});
         call(at, node, "PUT", OFFSETS, &commit)?;
 
         // The condition has held, so `before` was stored. Unlike an answer, it may not be out of date at all.
         let acknowledged = self.facts.lock().commits.values().next_back().copied();
-        self.judge(node, Some((before.as_u64() < acknowledged).then(|| format!("the stored commit {before} after {acknowledged:?}"))));
+        self.judge(
+            node,
+            Some(
+                (before.as_u64() < acknowledged).then(|| format!("the stored commit {before} after {acknowledged:?}")),
+            ),
+        );
         self.facts.lock().commits.insert(Instant::now(), end);
         Some(())
     }
@@ -108,12 +117,21 @@ impl Witness {
         while self.clients.is_writing.load(Ordering::Relaxed) {
             sleep(PAUSE);
             let end = due(&self.facts.lock().ends, Instant::now());
-            let seen = get(at, &format!("/v1/topics/{TABLE}")).and_then(|topic| topic["partitions"][0]["latest_offset"].as_u64());
-            self.judge(node, end.zip(seen).map(|(end, seen)| (seen < end).then(|| format!("the end {seen} after {end}"))));
+            let seen = get(at, &format!("/v1/topics/{TABLE}"))
+                .and_then(|topic| topic["partitions"][0]["latest_offset"].as_u64());
+            self.judge(
+                node,
+                end.zip(seen).map(|(end, seen)| (seen < end).then(|| format!("the end {seen} after {end}"))),
+            );
 
             let commit = due(&self.facts.lock().commits, Instant::now());
             let seen = get(at, OFFSETS).map(|group| group["offsets"][0]["next_offset"].as_u64().unwrap_or(0));
-            self.judge(node, commit.zip(seen).map(|(commit, seen)| (seen < commit).then(|| format!("the commit {seen} after {commit}"))));
+            self.judge(
+                node,
+                commit
+                    .zip(seen)
+                    .map(|(commit, seen)| (seen < commit).then(|| format!("the commit {seen} after {commit}"))),
+            );
 
             let revoked = due(&self.facts.lock().revoked, Instant::now());
             let accepted = revoked.map(|key| get(at.with(key), "/v1/security/whoami"));
@@ -124,7 +142,10 @@ impl Witness {
             let is_wrong = cluster.zip(outage).map(|(cluster, (away, _))| {
                 cluster["health"]["status"] == "healthy" && cluster["nodes"][usize::from(away) - 1]["state"] == "online"
             });
-            self.judge(node, is_wrong.map(|is_wrong| is_wrong.then(|| "healthy, although an online node is away".to_owned())));
+            self.judge(
+                node,
+                is_wrong.map(|is_wrong| is_wrong.then(|| "healthy, although an online node is away".to_owned())),
+            );
         }
     }
 

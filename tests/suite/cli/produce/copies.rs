@@ -8,9 +8,13 @@ use crate::cli::records::Site;
 
 /// The number of records with each text.
 pub(super) async fn copies(site: &Site, topic: &str) -> HashMap<String, u64> {
-    // Records that only the leader has acknowledged can be read after the next sync. This record is acknowledged after it.
+    // Records that only the leader has acknowledged can be read after the next sync. This record is acknowledged after
+    // it.
     for partition in site.client.describe_topic(topic).await.unwrap().partitions {
-        site.client.produce_to(topic, partition.partition, &[NewRecord::text("")], &ProduceOptions::default()).await.unwrap();
+        site.client
+            .produce_to(topic, partition.partition, &[NewRecord::text("")], &ProduceOptions::default())
+            .await
+            .unwrap();
     }
     let mut consumer = site.client.consumer().topic(topic).until(Until::Latest).build().await.unwrap();
     let mut copies = HashMap::new();

@@ -1,5 +1,5 @@
-//! Failures of `produce`: unreadable or unwritable output, signals, invalid responses, a missing node, a bad network. The summary counts
-//! the records correctly and agrees with the exit code.
+//! Failures of `produce`: unreadable or unwritable output, signals, invalid responses, a missing node, a bad network.
+//! The summary counts the records correctly and agrees with the exit code.
 
 mod copies;
 
@@ -21,8 +21,13 @@ use super::records::{Ran, Site, end};
 
 /// The number before `word` in a summary.
 fn number_before(text: &str, word: &str) -> u64 {
-    let before = text.split(word).next().filter(|before| before.len() < text.len()).unwrap_or_else(|| panic!("no '{word}' in: {text}"));
-    let digits: String = before.chars().rev().take_while(|c| c.is_ascii_digit() || *c == ',').filter(char::is_ascii_digit).collect();
+    let before = text
+        .split(word)
+        .next()
+        .filter(|before| before.len() < text.len())
+        .unwrap_or_else(|| panic!("no '{word}' in: {text}"));
+    let digits: String =
+        before.chars().rev().take_while(|c| c.is_ascii_digit() || *c == ',').filter(char::is_ascii_digit).collect();
     digits.chars().rev().collect::<String>().parse().unwrap()
 }
 
@@ -34,8 +39,8 @@ fn lines(count: u64) -> Vec<u8> {
     (1..=count).map(|n| format!("{n}\n")).collect::<String>().into_bytes()
 }
 
-/// If positions cannot be written, the command fails with a summary of the written records. If the reader of the positions closes its end,
-/// all records are written all the same.
+/// If positions cannot be written, the command fails with a summary of the written records. If the reader of the
+/// positions closes its end, all records are written all the same.
 #[tokio::test]
 async fn positions_that_cannot_be_written() {
     const COUNT: u64 = 300_000;
@@ -74,12 +79,14 @@ async fn positions_that_cannot_be_written() {
     }
 }
 
-/// SIGTERM and SIGHUP work like Ctrl-C: waiting records are sent, the summary is printed, and the exit code is that of the signal. If
-/// SIGHUP is ignored, as with `nohup`, it does not end the command.
+/// SIGTERM and SIGHUP work like Ctrl-C: waiting records are sent, the summary is printed, and the exit code is that of
+/// the signal. If SIGHUP is ignored, as with `nohup`, it does not end the command.
 #[tokio::test]
 async fn other_signals() {
     let site = Site::new();
-    for (topic, sent, code, word) in [("term", Signal::TERM, 143, "ended by SIGTERM: "), ("hup", Signal::HUP, 129, "ended by SIGHUP: ")] {
+    for (topic, sent, code, word) in
+        [("term", Signal::TERM, 143, "ended by SIGTERM: "), ("hup", Signal::HUP, 129, "ended by SIGHUP: ")]
+    {
         site.topic(topic, 1).await;
         let produce = site.command(&["produce", topic, "--linger", "1h"]);
         // The parent of the tests may ignore SIGHUP.
@@ -93,7 +100,12 @@ async fn other_signals() {
         let ran = end(child).failed(code, &[word, " are written: all up to line ", "; continue with --from-line "]);
         drop(stdin);
         let found = copies(&site, topic).await.len() as u64;
-        assert_eq!((number_before(&ran.err, " records are written"), number_before(&ran.err, "; continue")), (found, found), "{}", ran.err);
+        assert_eq!(
+            (number_before(&ran.err, " records are written"), number_before(&ran.err, "; continue")),
+            (found, found),
+            "{}",
+            ran.err
+        );
         assert!(found > 0 && ran.err.trim_end().ends_with(&format!("--from-line {}", found + 1)), "{}", ran.err);
     }
 
@@ -133,11 +145,18 @@ async fn lie(State(liar): State<FakeResponses>, request: Request<Body>) -> (Stat
     if request.uri().path() == "/v1/producers" {
         return (StatusCode::CREATED, headers, r#"{"producer_id":1,"epoch":0}"#.to_owned());
     }
-    let answer = tidegate_tests::http::library().build().unwrap().get(format!("{}{}", liar.node, request.uri())).send().await.unwrap();
+    let answer = tidegate_tests::http::library()
+        .build()
+        .unwrap()
+        .get(format!("{}{}", liar.node, request.uri()))
+        .send()
+        .await
+        .unwrap();
     (StatusCode::from_u16(answer.status().as_u16()).unwrap(), headers, answer.text().await.unwrap())
 }
 
-/// An impossible acknowledgement is an error, and its records count as possibly written. It causes neither a panic nor a success.
+/// An impossible acknowledgement is an error, and its records count as possibly written. It causes neither a panic nor
+/// a success.
 #[tokio::test]
 async fn impossible_acknowledgements() {
     let site = Site::new();
@@ -171,23 +190,26 @@ fn until_unconnected(port: u16) {
     let remote = format!(":{port:04X}");
     let is_held = |line: &str| {
         let mut columns = line.split_whitespace().skip(2);
-        columns.next().is_some_and(|address| address.ends_with(&remote)) && columns.next().is_some_and(|state| HELD.contains(&state))
+        columns.next().is_some_and(|address| address.ends_with(&remote))
+            && columns.next().is_some_and(|state| HELD.contains(&state))
     };
     while std::fs::read_to_string("/proc/net/tcp").unwrap().lines().any(is_held) {
         std::thread::sleep(Duration::from_millis(2));
     }
 }
 
-/// `produce` reports once that the node is unreachable and once that it is back, and then sends the waiting records. If the node stays
-/// away, the summary counts the records that were not written.
+/// `produce` reports once that the node is unreachable and once that it is back, and then sends the waiting records. If
+/// the node stays away, the summary counts the records that were not written.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unreachable_node() {
     let site = Site::new();
     site.topic("t", 1).await;
     let proxy = Proxy::start(site.node.address(), 1).await.unwrap();
     let start = |flags: &[&str]| {
-        let mut child =
-            site.command_at(&proxy.url(), &[&["produce", "t", "-o", "ndjson", "--linger", "0ms"][..], flags].concat()).spawn().unwrap();
+        let mut child = site
+            .command_at(&proxy.url(), &[&["produce", "t", "-o", "ndjson", "--linger", "0ms"][..], flags].concat())
+            .spawn()
+            .unwrap();
         let stdin = child.stdin.take().unwrap();
         let out = BufReader::new(child.stdout.take().unwrap());
         let err = BufReader::new(child.stderr.take().unwrap());
@@ -202,7 +224,8 @@ async fn an_unreachable_node() {
     stdin.write_all(b"a\n").unwrap();
     assert!(next(&mut out).contains("\"offset\":0"));
     proxy.set_gone(true).await.unwrap();
-    // Records on a broken connection are possibly written. New connections are refused, so their records are certainly not written.
+    // Records on a broken connection are possibly written. New connections are refused, so their records are certainly
+    // not written.
     until_unconnected(proxy.address().port());
     stdin.write_all(b"b\n").unwrap();
     assert!(next(&mut err).contains("does not respond"));
@@ -224,7 +247,8 @@ async fn an_unreachable_node() {
     assert_eq!(problem["code"], "unreachable", "{problem}");
     let advice = problem["advice"].as_str().unwrap();
     assert!(
-        advice.contains("1 record is written: all up to line 1") && advice.contains("not written; continue with --from-line 2"),
+        advice.contains("1 record is written: all up to line 1")
+            && advice.contains("not written; continue with --from-line 2"),
         "{advice}"
     );
     assert_eq!(child.wait().unwrap().code(), Some(5));
@@ -259,8 +283,9 @@ async fn a_bad_network() {
     assert!(proxy.counts().broken() > 3, "the network was bad: {:?}", proxy.counts());
 }
 
-/// With `--acks leader` over a bad network, records have no sequence numbers. The summary is still correct: records counted as written
-/// exist, those counted as not written do not, and no record exists twice. Continuing at the line that it names writes all records.
+/// With `--acks leader` over a bad network, records have no sequence numbers. The summary is still correct: records
+/// counted as written exist, those counted as not written do not, and no record exists twice. Continuing at the line
+/// that it names writes all records.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_bad_network_without_sequences() {
     const COUNT: u64 = 100_000;
@@ -310,7 +335,8 @@ async fn a_bad_network_without_sequences() {
                 assert!(found.contains_key(&line.to_string()), "line {line} was accounted as in");
             }
             if partitions == 1 {
-                // Nothing is sent after the first failure. So only possibly written records can exist twice, because they were sent again.
+                // Nothing is sent after the first failure. So only possibly written records can exist twice, because
+                // they were sent again.
                 let repeated = there - found.len() as u64;
                 assert!(repeated <= doubtful, "{repeated} are there twice");
                 assert_eq!(of("records"), unbroken.map_or(0, |line| line + 1 - from_line), "{err}");
@@ -337,9 +363,15 @@ async fn a_refused_record_is_named_once() {
     let site = Site::new();
     site.topic("t", 1).await;
     let input = "5 a\n9000000000000000 b\n6 c\n";
-    let ran = site.run(&["produce", "t", "-f", r"%T %v\n"], input).failed(1, &["error: line 2: ", "1 record is written: all up to line 1"]);
+    let ran = site
+        .run(&["produce", "t", "-f", r"%T %v\n"], input)
+        .failed(1, &["error: line 2: ", "1 record is written: all up to line 1"]);
     assert_eq!(ran.err.matches("timestamp").count(), 1, "{}", ran.err);
-    assert!(!ran.err.contains("record 0") && !ran.err.contains("record 1:") && ran.err.lines().count() == 2, "{}", ran.err);
+    assert!(
+        !ran.err.contains("record 0") && !ran.err.contains("record 1:") && ran.err.lines().count() == 2,
+        "{}",
+        ran.err
+    );
     assert_eq!(copies(&site, "t").await.len(), 1);
     let problem = site.run(&["produce", "t", "-o", "ndjson", "-f", r"%T %v\n"], input).failed(1, &[]);
     let problem: Value = serde_json::from_str(&problem.err).unwrap();
@@ -352,15 +384,24 @@ async fn unusual_inputs() {
     let site = Site::new();
     site.topic("t", 1).await;
     let open = "id,name\n0,zero\n1,\"oops\n2,b\n3,c\n";
-    site.run(&["produce", "t", "-i", "csv"], open)
-        .failed(1, &["line 3: the quote that begins here is not closed", "all up to line 2; continue with --from-line 3"]);
+    site.run(&["produce", "t", "-i", "csv"], open).failed(
+        1,
+        &["line 3: the quote that begins here is not closed", "all up to line 2; continue with --from-line 3"],
+    );
     site.run(&["produce", "t", "-i", "csv", "--from-line", "3"], "id,name\n0,zero\n1,one\n").ok();
     site.run(&["produce", "t", "-i", "ndjson"], "\u{feff}{\"text\":\"marked\"}\n").ok();
-    let values: Vec<_> =
-        site.records("t", 0).await.iter().map(|r| String::from_utf8_lossy(r.value.as_bytes().unwrap()).into_owned()).collect();
+    let values: Vec<_> = site
+        .records("t", 0)
+        .await
+        .iter()
+        .map(|r| String::from_utf8_lossy(r.value.as_bytes().unwrap()).into_owned())
+        .collect();
     assert_eq!(values, [r#"{"id":"0","name":"zero"}"#, r#"{"id":"1","name":"one"}"#, "marked"]);
     assert_eq!(site.run(&["produce", "t"], "").ok().err, "no records: the input is empty\n");
-    assert_eq!(site.run(&["produce", "t", "--from-line", "9"], "a\n").ok().err, "no records: the input ends before line 9\n");
+    assert_eq!(
+        site.run(&["produce", "t", "--from-line", "9"], "a\n").ok().err,
+        "no records: the input ends before line 9\n"
+    );
     assert_eq!(site.run(&["produce", "t", "-q"], "").ok().err, "");
 }
 
@@ -370,7 +411,11 @@ async fn topics_complete() {
     let site = Site::new();
     site.topic("orders-of-today", 1).await;
     let mut asked = std::process::Command::new(site.command(&[]).get_program());
-    asked.env("TIDEGATE_COMPLETE", "bash").env("_CLAP_COMPLETE_INDEX", "2").env("_CLAP_IFS", "\n").env("TIDEGATE_SERVER", site.node.url());
+    asked
+        .env("TIDEGATE_COMPLETE", "bash")
+        .env("_CLAP_COMPLETE_INDEX", "2")
+        .env("_CLAP_IFS", "\n")
+        .env("TIDEGATE_SERVER", site.node.url());
     let out = asked.args(["--", "tidegate", "produce", "ord"]).output().unwrap();
     assert_eq!(String::from_utf8(out.stdout).unwrap().trim(), "orders-of-today");
 }
@@ -381,7 +426,8 @@ async fn a_second_signal() {
     let site = Site::new();
     site.topic("t", 1).await;
     let proxy = Proxy::start(site.node.address(), 1).await.unwrap();
-    let mut child = site.command_at(&proxy.url(), &["produce", "t", "-o", "ndjson", "--linger", "0ms"]).spawn().unwrap();
+    let mut child =
+        site.command_at(&proxy.url(), &["produce", "t", "-o", "ndjson", "--linger", "0ms"]).spawn().unwrap();
     let mut stdin = child.stdin.take().unwrap();
     let mut out = BufReader::new(child.stdout.take().unwrap());
     let mut err = BufReader::new(child.stderr.take().unwrap());
@@ -402,7 +448,9 @@ async fn a_second_signal() {
     said.clear();
     err.read_to_string(&mut said).unwrap();
     assert!(
-        said.contains("interrupted: 1 record is written: all up to line 1; 2 records are not written; continue with --from-line 2"),
+        said.contains(
+            "interrupted: 1 record is written: all up to line 1; 2 records are not written; continue with --from-line 2"
+        ),
         "{said}"
     );
     drop(stdin);

@@ -77,7 +77,8 @@ fn broken() -> Vec<Row> {
 }
 
 fn contradictory() -> Vec<Row> {
-    // The records begin at 61 with length, attributes, timestamp delta and offset delta. The first record has 10 bytes behind its length.
+    // The records begin at 61 with length, attributes, timestamp delta and offset delta. The first record has 10 bytes
+    // behind its length.
     let second_delta = 61 + 11 + 3;
     assert_eq!(good()[second_delta], 2, "the second record's offset delta, as a varint");
     vec![
@@ -118,8 +119,8 @@ fn forbidden() -> Vec<Row> {
     };
     let large = batch(&[&vec![b'v'; 1 << 20]], Encoding::Bytes, Codec::None);
     let not_json = batch(&[b"1", b"{"], Encoding::Json, Codec::Zstd);
-    let keyless =
-        Request::new("POST", "/v1/topics/compacted/partitions/0/batches").header("content-type", "application/vnd.tidegate.batches");
+    let keyless = Request::new("POST", "/v1/topics/compacted/partitions/0/batches")
+        .header("content-type", "application/vnd.tidegate.batches");
     let attributes_of_first = 62;
     let numbered = |path: &str| Request::new("POST", path).header("content-type", "application/vnd.tidegate.batches");
     let numbered_and_unwatched = numbered(&format!("{BATCHES}?acks=none")).body(with(43, &producer(7)));
@@ -134,7 +135,12 @@ fn forbidden() -> Vec<Row> {
         row("a producer id without epoch and sequence", post(with(43, &7_i64.to_be_bytes())), 422, "corrupt-batch"),
         row("a producer id of the node's own", post(with(43, &producer(1 << 61))), 422, "record-rejected"),
         row("a producer id of a key", post(with(43, &producer(1 << 62))), 422, "record-rejected"),
-        row("two numbered batches", post([with(43, &producer(7)), with(43, &producer(7))].concat()), 422, "record-rejected"),
+        row(
+            "two numbered batches",
+            post([with(43, &producer(7)), with(43, &producer(7))].concat()),
+            422,
+            "record-rejected",
+        ),
         row("a numbered batch that nobody waits for", numbered_and_unwatched, 400, "malformed-parameter"),
         row("a numbered batch with a key", numbered_with_key, 400, "malformed-header"),
         row("unknown bits of a record", post(with(attributes_of_first, &[0x80])), 422, "record-rejected"),

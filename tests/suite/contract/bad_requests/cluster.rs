@@ -9,7 +9,8 @@ pub(super) fn rows() -> Vec<Row> {
     let to = |replicas: &str| moves(&format!(r#"{{"topic":"t","partition":0,"replicas":[{replicas}]}}"#));
     let elect = |body: &str| Request::json("/v1/leader-elections", body);
     let first = r#"{"topic":"t","partition":0,"replicas":[1]}"#;
-    let throttled = Request::json("/v1/reassignments", format!(r#"{{"partitions":[{first}],"throttle_bytes_per_second":0}}"#));
+    let throttled =
+        Request::json("/v1/reassignments", format!(r#"{{"partitions":[{first}],"throttle_bytes_per_second":0}}"#));
     vec![
         row("a move of nothing", moves(""), 422, "validation-failed"),
         row("a move of no topic", moves(r#"{"topic":"none","partition":0,"replicas":[1]}"#), 422, "validation-failed"),
@@ -24,8 +25,18 @@ pub(super) fn rows() -> Vec<Row> {
         row("an election of no kind", elect(r#"{"kind":"random"}"#), 400, "malformed-body"),
         row("an election in an empty list", elect(r#"{"kind":"unclean","partitions":[]}"#), 422, "validation-failed"),
         row("the draining of no node", Request::new("POST", "/v1/nodes/2/drain"), 404, "node-not-found"),
-        row("a new node at a URL", Request::json("/v1/nodes", r#"{"peer_address":"http://a:1/"}"#), 422, "validation-failed"),
-        row("a new node without a peer listener", Request::json("/v1/nodes", r#"{"peer_address":"a:1"}"#), 409, "cluster-change-refused"),
+        row(
+            "a new node at a URL",
+            Request::json("/v1/nodes", r#"{"peer_address":"http://a:1/"}"#),
+            422,
+            "validation-failed",
+        ),
+        row(
+            "a new node without a peer listener",
+            Request::json("/v1/nodes", r#"{"peer_address":"a:1"}"#),
+            409,
+            "cluster-change-refused",
+        ),
         row("the removal of the only node", Request::new("DELETE", "/v1/nodes/1"), 409, "cluster-change-refused"),
     ]
 }

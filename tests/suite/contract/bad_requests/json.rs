@@ -5,7 +5,10 @@ use tidegate_tests::http::Request;
 use super::{FETCH, RECORDS, Row, row};
 
 pub(super) fn rows() -> Vec<Row> {
-    [envelope(), records(), too_much(), topics(), parameters(), raw_and_lines(), trims()].into_iter().flatten().collect()
+    [envelope(), records(), too_much(), topics(), parameters(), raw_and_lines(), trims()]
+        .into_iter()
+        .flatten()
+        .collect()
 }
 
 /// A request with one record.
@@ -29,7 +32,12 @@ fn envelope() -> Vec<Row> {
         row("a field twice", json(r#"{"records":[{"value":1}],"records":[{"value":2}]}"#), 400, "malformed-body"),
         row("an unknown field", json(r#"{"recrods":[{"value":1}]}"#), 400, "unknown-field"),
         row("an unknown field beside the known", json(r#"{"records":[{"value":1}],"more":1}"#), 400, "unknown-field"),
-        row("bytes that are no UTF-8", Request::json(RECORDS, b"{\"records\":[{\"text\":\"\xff\"}]}".to_vec()), 400, "malformed-body"),
+        row(
+            "bytes that are no UTF-8",
+            Request::json(RECORDS, b"{\"records\":[{\"text\":\"\xff\"}]}".to_vec()),
+            400,
+            "malformed-body",
+        ),
         row("not a number", json(r#"{"records":[{"value":NaN}]}"#), 400, "malformed-body"),
         row(
             "JSON that claims to be something else",
@@ -57,12 +65,32 @@ fn records() -> Vec<Row> {
         row("a key that is no text", one(r#"{"key":"\ud800","value":1}"#), 400, "malformed-body"),
         row("headers that are no list", one(r#"{"value":1,"headers":{"a":"b"}}"#), 400, "malformed-body"),
         row("a header without a name", one(r#"{"value":1,"headers":[{"value":"b"}]}"#), 400, "malformed-body"),
-        row("a header with two values", one(r#"{"value":1,"headers":[{"name":"a","value":"b","base64":"YQ=="}]}"#), 422, "record-rejected"),
-        row("a header whose value is a number", one(r#"{"value":1,"headers":[{"name":"a","value":1}]}"#), 400, "malformed-body"),
-        row("a header with an unknown field", one(r#"{"value":1,"headers":[{"name":"a","valeu":"b"}]}"#), 400, "unknown-field"),
+        row(
+            "a header with two values",
+            one(r#"{"value":1,"headers":[{"name":"a","value":"b","base64":"YQ=="}]}"#),
+            422,
+            "record-rejected",
+        ),
+        row(
+            "a header whose value is a number",
+            one(r#"{"value":1,"headers":[{"name":"a","value":1}]}"#),
+            400,
+            "malformed-body",
+        ),
+        row(
+            "a header with an unknown field",
+            one(r#"{"value":1,"headers":[{"name":"a","valeu":"b"}]}"#),
+            400,
+            "unknown-field",
+        ),
         row("a timestamp before time", one(r#"{"value":1,"timestamp":-1}"#), 422, "record-rejected"),
         row("a timestamp in words", one(r#"{"value":1,"timestamp":"now"}"#), 400, "malformed-body"),
-        row("a timestamp that does not fit", one(r#"{"value":1,"timestamp":99999999999999999999}"#), 400, "malformed-body"),
+        row(
+            "a timestamp that does not fit",
+            one(r#"{"value":1,"timestamp":99999999999999999999}"#),
+            400,
+            "malformed-body",
+        ),
         row("a fraction of a timestamp", one(r#"{"value":1,"timestamp":1.5}"#), 400, "malformed-body"),
         row("a negative partition", one(r#"{"value":1,"partition":-1}"#), 400, "malformed-body"),
         row("a partition that is not there", one(r#"{"value":1,"partition":99}"#), 404, "partition-not-found"),
@@ -104,7 +132,8 @@ fn too_much() -> Vec<Row> {
 fn topics() -> Vec<Row> {
     let create = |body: &str| Request::json("/v1/topics", body);
     let named = |name: &str| create(&format!(r#"{{"name":"{name}"}}"#));
-    let patch = |body: &str| Request::new("PATCH", "/v1/topics/t").header("content-type", "application/json").body(body);
+    let patch =
+        |body: &str| Request::new("PATCH", "/v1/topics/t").header("content-type", "application/json").body(body);
     let ensure = |body: &str| Request::new("PUT", "/v1/topics/t").header("content-type", "application/json").body(body);
     let long = "x".repeat(250);
     vec![
@@ -122,22 +151,42 @@ fn topics() -> Vec<Row> {
         row("null for a change of partitions", patch(r#"{"partitions":null}"#), 400, "malformed-body"),
         row("more replicas than nodes", create(r#"{"name":"x","replication_factor":2}"#), 422, "validation-failed"),
         row("an unknown config", create(r#"{"name":"x","config":{"retention.hours":"1"}}"#), 422, "unknown-config"),
-        row("a config out of bounds", create(r#"{"name":"x","config":{"retention.ms":"-2"}}"#), 422, "validation-failed"),
+        row(
+            "a config out of bounds",
+            create(r#"{"name":"x","config":{"retention.ms":"-2"}}"#),
+            422,
+            "validation-failed",
+        ),
         row("a config that is a number", create(r#"{"name":"x","config":{"retention.ms":1}}"#), 400, "malformed-body"),
         row("a topic that exists", named("t"), 409, "topic-already-exists"),
         row("ensuring another topic", ensure(r#"{"partitions":3}"#), 409, "topic-differs"),
         row("fewer partitions", patch(r#"{"partitions":1}"#), 422, "validation-failed"),
         row("an unknown field in a change", patch(r#"{"partitons":4}"#), 400, "unknown-field"),
         row("a change of an unknown config", patch(r#"{"config":{"no.such":"1"}}"#), 422, "unknown-config"),
-        row("produce to no topic", Request::json("/v1/topics/none/records", r#"{"records":[{"value":1}]}"#), 404, "topic-not-found"),
+        row(
+            "produce to no topic",
+            Request::json("/v1/topics/none/records", r#"{"records":[{"value":1}]}"#),
+            404,
+            "topic-not-found",
+        ),
         row("fetch of no topic", Request::get("/v1/topics/none/partitions/0/records"), 404, "topic-not-found"),
         row("deletion of no topic", Request::new("DELETE", "/v1/topics/none"), 404, "topic-not-found"),
         row("a path's name of 250 characters", Request::get(&format!("/v1/topics/{long}")), 404, "topic-not-found"),
         row("a path's name that is another directory", Request::get("/v1/topics/%2e%2e"), 404, "topic-not-found"),
         row("no such partition", Request::get("/v1/topics/t/partitions/2/records"), 404, "partition-not-found"),
         row("a partition in words", Request::get("/v1/topics/t/partitions/x/records"), 404, "partition-not-found"),
-        row("a partition that does not fit", Request::get("/v1/topics/t/partitions/4294967296/records"), 404, "partition-not-found"),
-        row("a negative partition in a path", Request::get("/v1/topics/t/partitions/-1/offsets"), 404, "partition-not-found"),
+        row(
+            "a partition that does not fit",
+            Request::get("/v1/topics/t/partitions/4294967296/records"),
+            404,
+            "partition-not-found",
+        ),
+        row(
+            "a negative partition in a path",
+            Request::get("/v1/topics/t/partitions/-1/offsets"),
+            404,
+            "partition-not-found",
+        ),
         row("no such node", Request::get("/v1/nodes/99"), 404, "node-not-found"),
     ]
 }
@@ -176,10 +225,17 @@ fn parameters() -> Vec<Row> {
 
 fn raw_and_lines() -> Vec<Row> {
     let raw = |body: &str| Request::new("POST", "/v1/topics/t/raw").body(body);
-    let lines = |body: &str| Request::new("POST", "/v1/topics/t/records/stream").header("content-type", "application/x-ndjson").body(body);
+    let lines = |body: &str| {
+        Request::new("POST", "/v1/topics/t/records/stream").header("content-type", "application/x-ndjson").body(body)
+    };
     vec![
         row("raw JSON that is none", raw("{").header("content-type", "application/json"), 422, "record-rejected"),
-        row("raw +json that is none", raw("{").header("content-type", "application/cloudevents+json"), 422, "record-rejected"),
+        row(
+            "raw +json that is none",
+            raw("{").header("content-type", "application/cloudevents+json"),
+            422,
+            "record-rejected",
+        ),
         row("an event without an id", raw("{}").header("ce-type", "t"), 400, "malformed-header"),
         row(
             "a batch in protobuf",
@@ -187,8 +243,18 @@ fn raw_and_lines() -> Vec<Row> {
             415,
             "unsupported-media-type",
         ),
-        row("a batch that is cut off", raw("[{").header("content-type", "application/cloudevents-batch+json"), 400, "malformed-body"),
-        row("credentials to keep", Request::new("POST", "/v1/topics/t/raw?keep_headers=cookie"), 422, "validation-failed"),
+        row(
+            "a batch that is cut off",
+            raw("[{").header("content-type", "application/cloudevents-batch+json"),
+            400,
+            "malformed-body",
+        ),
+        row(
+            "credentials to keep",
+            Request::new("POST", "/v1/topics/t/raw?keep_headers=cookie"),
+            422,
+            "validation-failed",
+        ),
         row("a raw key in bad base64", raw("x").header("record-key-base64", "?"), 400, "malformed-header"),
         row("a raw timestamp in words", raw("x").header("record-timestamp", "now"), 400, "malformed-header"),
         row("a raw key beyond ASCII", raw("x").header("record-key", b"\xff\xfe"), 400, "malformed-header"),
@@ -211,7 +277,12 @@ fn trims() -> Vec<Row> {
         row("a trim before a word", trim(r#"{"before_offset":"1"}"#), 400, "malformed-body"),
         row("a trim before a negative offset", trim(r#"{"before_offset":-1}"#), 400, "malformed-body"),
         row("a trim before a fraction", trim(r#"{"before_offset":0.5}"#), 400, "malformed-body"),
-        row("a trim before what does not fit", trim(r#"{"before_offset":18446744073709551616}"#), 400, "malformed-body"),
+        row(
+            "a trim before what does not fit",
+            trim(r#"{"before_offset":18446744073709551616}"#),
+            400,
+            "malformed-body",
+        ),
         row("a trim beyond what is there", trim(r#"{"before_offset":2}"#), 416, "offset-out-of-range"),
         row("a trim beyond all offsets", trim(r#"{"before_offset":18446744073709551615}"#), 416, "offset-out-of-range"),
         row("a trim with an unknown field", trim(r#"{"before_offset":1,"after_offset":0}"#), 400, "unknown-field"),
@@ -226,6 +297,11 @@ fn trims() -> Vec<Row> {
         row("a trim by another method", Request::new("DELETE", TRIM), 405, "method-not-allowed"),
         row("a trim of no topic", elsewhere("/v1/topics/none/partitions/0/trim"), 404, "topic-not-found"),
         row("a trim of no partition", elsewhere("/v1/topics/t/partitions/2/trim"), 404, "partition-not-found"),
-        row("a trim of a compacted topic", elsewhere("/v1/topics/compacted/partitions/0/trim"), 422, "validation-failed"),
+        row(
+            "a trim of a compacted topic",
+            elsewhere("/v1/topics/compacted/partitions/0/trim"),
+            422,
+            "validation-failed",
+        ),
     ]
 }

@@ -13,7 +13,8 @@ use std::net::SocketAddr;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::Process;
 
-/// An invalid request and its expected response. The code `-` means a response without a problem, which hyper sends itself.
+/// An invalid request and its expected response. The code `-` means a response without a problem, which hyper sends
+/// itself.
 struct Row {
     name: &'static str,
     request: Request,
@@ -40,15 +41,21 @@ fn post_ok(address: SocketAddr, target: &str, body: &str) {
 fn prepare(address: SocketAddr) {
     post_ok(address, "/v1/topics", r#"{"name":"t","partitions":2}"#);
     post_ok(address, "/v1/topics", r#"{"name":"compacted","partitions":1,"config":{"cleanup.policy":"compact"}}"#);
-    post_ok(address, RECORDS, r#"{"records":[{"partition":0,"key":"k","value":1},{"partition":1,"key":"k","value":1}]}"#);
+    post_ok(
+        address,
+        RECORDS,
+        r#"{"records":[{"partition":0,"key":"k","value":1},{"partition":1,"key":"k","value":1}]}"#,
+    );
     post_ok(address, "/v1/topics/compacted/records", r#"{"records":[{"key":"k","value":1}]}"#);
-    let join = Request::new("PUT", "/v1/groups/busy/members/m").body(r#"{"topics":["t"],"session_timeout_ms":1800000}"#);
+    let join =
+        Request::new("PUT", "/v1/groups/busy/members/m").body(r#"{"topics":["t"],"session_timeout_ms":1800000}"#);
     assert_eq!(join.send(address).unwrap().status, 200);
 }
 
 /// The records of all partitions, the topics and the groups.
 fn content(address: SocketAddr) -> BTreeMap<String, String> {
-    let fetches = PARTITIONS.map(|(topic, partition)| format!("/v1/topics/{topic}/partitions/{partition}/records?offset=0"));
+    let fetches =
+        PARTITIONS.map(|(topic, partition)| format!("/v1/topics/{topic}/partitions/{partition}/records?offset=0"));
     let others = ["/v1/topics", "/v1/topics/t", "/v1/groups", "/v1/groups/busy"];
     let targets = fetches.into_iter().chain(others.map(str::to_owned));
     targets
@@ -73,7 +80,8 @@ fn complaint(address: SocketAddr, row: &Row) -> Option<String> {
         && ["type", "title", "detail", "side_effects"].iter().all(|field| problem[field].is_string())
         && problem["retryable"].is_boolean();
     let as_told = answer.status == row.status && (is_bare || (answer.code() == row.code && is_whole));
-    (!as_told).then(|| format!("{}: wanted {} {}, got {} {}", row.name, row.status, row.code, answer.status, answer.text()))
+    (!as_told)
+        .then(|| format!("{}: wanted {} {}, got {} {}", row.name, row.status, row.code, answer.status, answer.text()))
 }
 
 /// Each invalid request gets its status and code, and changes nothing that can be read.
@@ -85,8 +93,10 @@ fn invalid_requests_are_refused() {
     prepare(address);
     let before = content(address);
 
-    let rows: Vec<Row> =
-        [json::rows(), batches::rows(), wire::rows(), groups::rows(), search::rows(), cluster::rows()].into_iter().flatten().collect();
+    let rows: Vec<Row> = [json::rows(), batches::rows(), wire::rows(), groups::rows(), search::rows(), cluster::rows()]
+        .into_iter()
+        .flatten()
+        .collect();
     assert!(rows.len() >= 60, "only {} rows", rows.len());
     let mut complaints = Vec::new();
     for row in &rows {
@@ -115,9 +125,15 @@ fn problems_suggest_names() {
         let answer = request.send(node.address()).unwrap();
         assert_eq!(answer.json()["did_you_mean"], meant, "{}", answer.text());
     }
-    let lenient = Request::json(RECORDS, r#"{"records":[{"value":1,"valeu":1}],"x":1}"#).header("prefer", "handling=lenient");
+    let lenient =
+        Request::json(RECORDS, r#"{"records":[{"value":1,"valeu":1}],"x":1}"#).header("prefer", "handling=lenient");
     let answer = lenient.send(node.address()).unwrap();
-    assert_eq!((answer.status, answer.json()["ignored_fields"].as_array().map(Vec::len)), (200, Some(2)), "{}", answer.text());
+    assert_eq!(
+        (answer.status, answer.json()["ignored_fields"].as_array().map(Vec::len)),
+        (200, Some(2)),
+        "{}",
+        answer.text()
+    );
 }
 
 /// If a stream of lines fails, the response tells how many records were written. Sending the rest completes the stream.
@@ -128,21 +144,43 @@ fn a_failed_stream_can_be_continued() {
     post_ok(node.address(), "/v1/topics", r#"{"name":"lines"}"#);
     let mut lines: Vec<String> = (0..2_500).map(|n| format!(r#"{{"text":"{n}"}}"#)).collect();
     let send = |lines: &[String]| {
-        let stream = Request::new("POST", "/v1/topics/lines/records/stream").header("content-type", "application/x-ndjson");
+        let stream =
+            Request::new("POST", "/v1/topics/lines/records/stream").header("content-type", "application/x-ndjson");
         stream.body(lines.join("\n")).send(node.address()).unwrap()
     };
     lines[1_700] = "{".to_owned();
     let failed = send(&lines);
     let problem = failed.json();
-    assert_eq!((failed.status, failed.code().as_str(), &problem["line"]), (400, "malformed-body", &1_701.into()), "{}", failed.text());
+    assert_eq!(
+        (failed.status, failed.code().as_str(), &problem["line"]),
+        (400, "malformed-body", &1_701.into()),
+        "{}",
+        failed.text()
+    );
     let committed = usize::try_from(problem["committed_records"].as_u64().unwrap()).unwrap();
-    assert_eq!((&problem["side_effects"], &problem["in_doubt"]), (&"possible".into(), &false.into()), "{}", failed.text());
+    assert_eq!(
+        (&problem["side_effects"], &problem["in_doubt"]),
+        (&"possible".into(), &false.into()),
+        "{}",
+        failed.text()
+    );
     assert!(committed >= 1_000, "the whole part before the failing one is written, {committed}");
     lines[1_700] = r#"{"text":"1700"}"#.to_owned();
     let rest = send(&lines[committed..]);
-    assert_eq!((rest.status, rest.json()["committed_records"].as_u64()), (200, Some(2_500 - committed as u64)), "{}", rest.text());
-    let fetched = http::get(node.address(), "/v1/topics/lines/partitions/0/records?offset=0&max_records=10000").unwrap().json();
-    let texts: Vec<_> = fetched["records"].as_array().unwrap().iter().map(|record| record["text"].as_str().unwrap().to_owned()).collect();
+    assert_eq!(
+        (rest.status, rest.json()["committed_records"].as_u64()),
+        (200, Some(2_500 - committed as u64)),
+        "{}",
+        rest.text()
+    );
+    let fetched =
+        http::get(node.address(), "/v1/topics/lines/partitions/0/records?offset=0&max_records=10000").unwrap().json();
+    let texts: Vec<_> = fetched["records"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|record| record["text"].as_str().unwrap().to_owned())
+        .collect();
     assert_eq!(texts, (0..2_500).map(|n| n.to_string()).collect::<Vec<_>>());
 }
 

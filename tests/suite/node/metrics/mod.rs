@@ -19,7 +19,8 @@ fn scrape(address: SocketAddr) -> Page {
 }
 
 fn send(address: SocketAddr, method: &str, target: &str, body: &str) -> http::Answer {
-    let answer = Request::new(method, target).header("content-type", "application/json").body(body).send(address).unwrap();
+    let answer =
+        Request::new(method, target).header("content-type", "application/json").body(body).send(address).unwrap();
     assert!(answer.status < 300, "{method} {target}: {} {}", answer.status, answer.text());
     answer
 }
@@ -30,7 +31,9 @@ fn complaints(page: &Page) -> Vec<String> {
     for metric in DEFINITIONS {
         match page.families.get(metric.name) {
             None => complaints.push(format!("{} is not there", metric.name)),
-            Some(family) if (family.kind.as_str(), family.help.as_str()) != (metric.kind.to_string().as_str(), metric.help) => {
+            Some(family)
+                if (family.kind.as_str(), family.help.as_str()) != (metric.kind.to_string().as_str(), metric.help) =>
+            {
                 complaints.push(format!("{} is a {} with the HELP '{}'", metric.name, family.kind, family.help));
             }
             Some(_) => {}
@@ -45,7 +48,8 @@ fn complaints(page: &Page) -> Vec<String> {
         for labels in &family.series {
             let found: BTreeSet<&str> = labels.keys().map(String::as_str).filter(|label| *label != "le").collect();
             let is_value = |label: &tidegate_types::metric::Label| {
-                label.values.is_empty() || labels.get(label.name).is_some_and(|value| label.values.contains(&value.as_str()))
+                label.values.is_empty()
+                    || labels.get(label.name).is_some_and(|value| label.values.contains(&value.as_str()))
             };
             if found != expected || !metric.labels.iter().all(is_value) {
                 complaints.push(format!("{name} has the labels {labels:?}"));
@@ -62,8 +66,7 @@ fn complaints(page: &Page) -> Vec<String> {
 /// Every metric of the table exists from the node's start, and there are no others after some work.
 #[test]
 fn the_page_matches_the_table() {
-    let made_up =
-        "# HELP tidegate_connections x\n# TYPE tidegate_connections counter\ntidegate_connections{a=\"b\"} 1\n# TYPE x gauge\nx 1\n";
+    let made_up = "# HELP tidegate_connections x\n# TYPE tidegate_connections counter\ntidegate_connections{a=\"b\"} 1\n# TYPE x gauge\nx 1\n";
     let found = complaints(&Page::read(made_up).unwrap());
     assert_eq!(found.len(), DEFINITIONS.len() - 1 + 3, "the test can fail: {found:?}");
 
@@ -78,16 +81,22 @@ fn the_page_matches_the_table() {
     assert_eq!(complaints(&scrape(node.address())), Vec::<String>::new());
 }
 
-/// The metrics in a source file's calls of `metrics::…!`, with their labels. Metrics whose name is a variable are not found.
+/// The metrics in a source file's calls of `metrics::…!`, with their labels. Metrics whose name is a variable are not
+/// found.
 fn emitted(source: &str) -> Vec<(MetricKind, String, BTreeSet<String>)> {
     let mut found = Vec::new();
-    for (word, kind) in [("counter!(", MetricKind::Counter), ("gauge!(", MetricKind::Gauge), ("histogram!(", MetricKind::Histogram)] {
+    for (word, kind) in
+        [("counter!(", MetricKind::Counter), ("gauge!(", MetricKind::Gauge), ("histogram!(", MetricKind::Histogram)]
+    {
         for (at, _) in source.match_indices(word).filter(|(at, _)| !source[..*at].ends_with("describe_")) {
             let arguments = source[at + word.len()..].trim_start();
-            let Some((name, rest)) = arguments.strip_prefix('"').and_then(|rest| rest.split_once('"')) else { continue };
+            let Some((name, rest)) = arguments.strip_prefix('"').and_then(|rest| rest.split_once('"')) else {
+                continue;
+            };
             let end = rest.find(';').unwrap_or(rest.len());
             let labels = rest[..end].split('"').collect::<Vec<_>>();
-            let labels = labels.windows(2).filter(|pair| pair[1].trim_start().starts_with("=>")).map(|pair| pair[0].to_owned());
+            let labels =
+                labels.windows(2).filter(|pair| pair[1].trim_start().starts_with("=>")).map(|pair| pair[0].to_owned());
             found.push((kind, name.to_owned(), labels.collect()));
         }
     }
@@ -97,7 +106,8 @@ fn emitted(source: &str) -> Vec<(MetricKind, String, BTreeSet<String>)> {
 /// Metrics that a node emits only in rare cases are in the table as well, with their kind and labels.
 #[test]
 fn all_emitted_metrics_are_in_the_table() {
-    let made_up = r#"metrics::counter!("a", "b" => "c", "d" => e).increment(1); metrics::gauge!("f").set(1.0); gauge!(name)"#;
+    let made_up =
+        r#"metrics::counter!("a", "b" => "c", "d" => e).increment(1); metrics::gauge!("f").set(1.0); gauge!(name)"#;
     let labels = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect::<BTreeSet<_>>();
     assert_eq!(
         emitted(made_up),
@@ -109,7 +119,8 @@ fn all_emitted_metrics_are_in_the_table() {
     for (path, source) in crate::tidy::sources().iter().filter(|(path, _)| !path.starts_with("tests/")) {
         for (kind, name, labels) in emitted(source) {
             count += 1;
-            let known = definition(&name).map(|metric| (metric.kind, metric.labels.iter().map(|label| label.name.to_owned()).collect()));
+            let known = definition(&name)
+                .map(|metric| (metric.kind, metric.labels.iter().map(|label| label.name.to_owned()).collect()));
             if known != Some((kind, labels.clone())) {
                 wrong.push(format!("{path}: the {kind} {name}{labels:?} is not in types/src/metric.rs"));
             }
@@ -126,11 +137,15 @@ fn topics_are_counted() {
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
     let value = |name: &str| metric(address, &format!("tidegate_{name}{{topic=\"t\"}}")).unwrap();
-    let traffic = || ["topic_records_in_total", "topic_bytes_in_total", "topic_records_out_total", "topic_bytes_out_total"].map(value);
+    let traffic = || {
+        ["topic_records_in_total", "topic_bytes_in_total", "topic_records_out_total", "topic_bytes_out_total"]
+            .map(value)
+    };
     send(address, "PUT", "/v1/topics/t", r#"{"partitions":1}"#);
     assert!(http::get(address, "/metrics").unwrap().text().contains("tidegate_topic_records_in_total{topic=\"t\"} 0"));
     let records = vec![r#"{"text":"0123456789"}"#; 100].join(",");
-    let request = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{records}]}}"#)).header("idempotency-key", "k");
+    let request =
+        Request::json("/v1/topics/t/records", format!(r#"{{"records":[{records}]}}"#)).header("idempotency-key", "k");
     // The repetition is recognized and writes nothing.
     for _ in 0..2 {
         assert_eq!(request.send(address).unwrap().status, 200);
@@ -149,11 +164,18 @@ fn topics_are_counted() {
     );
     send(address, "GET", "/v1/topics/t/partitions/0/batches?offset=0", "");
     let [.., records_out, bytes_out] = traffic();
-    assert!((records_out - 200.0).abs() < 0.5 && (bytes_out - 2.0 * bytes_in).abs() <= 10.0, "{records_out} records, {bytes_out} bytes");
+    assert!(
+        (records_out - 200.0).abs() < 0.5 && (bytes_out - 2.0 * bytes_in).abs() <= 10.0,
+        "{records_out} records, {bytes_out} bytes"
+    );
 
     let labels = BTreeMap::from([("topic".to_owned(), "t".to_owned())]);
-    let has_topic =
-        |page: &Page| page.families.values().flat_map(|family| &family.series).any(|series| series.get("topic") == labels.get("topic"));
+    let has_topic = |page: &Page| {
+        page.families
+            .values()
+            .flat_map(|family| &family.series)
+            .any(|series| series.get("topic") == labels.get("topic"))
+    };
     assert!(has_topic(&scrape(address)));
     assert_eq!(Request::new("DELETE", "/v1/topics/t").send(address).unwrap().status, 204);
     assert!(!has_topic(&scrape(address)));
@@ -175,8 +197,9 @@ fn the_lag_of_groups_is_shown() {
     );
     send(address, "POST", "/v1/topics/t/records", &records);
     let lag = || {
-        let shown = ["records", "seconds"]
-            .map(|unit| metric(address, &format!(r#"tidegate_group_lag_{unit}{{group="a\"b\\}}",topic="t"}}"#)).unwrap());
+        let shown = ["records", "seconds"].map(|unit| {
+            metric(address, &format!(r#"tidegate_group_lag_{unit}{{group="a\"b\\}}",topic="t"}}"#)).unwrap()
+        });
         let group = http::get(address, "/v1/groups/a%22b%5C%7D").unwrap().json();
         let described = ["lag_records", "lag_seconds"].map(|field| group[field].as_f64().unwrap());
         assert!(shown.iter().zip(described).all(|(a, b)| (a - b).abs() < 60.0), "{shown:?} {group}");
@@ -197,7 +220,12 @@ fn waiting_is_not_latency() {
     send(address, "PUT", "/v1/topics/t", r#"{"partitions":1}"#);
     let wait = Duration::from_secs(3);
     let poll = std::thread::spawn(move || {
-        send(address, "GET", &format!("/v1/topics/t/partitions/0/records?offset=0&max_wait_ms={}", wait.as_millis()), "")
+        send(
+            address,
+            "GET",
+            &format!("/v1/topics/t/partitions/0/records?offset=0&max_wait_ms={}", wait.as_millis()),
+            "",
+        )
     });
     let request = Request::json("/v1/topics/t/records", r#"{"records":[{"value":1}]}"#).bytes(address);
     let (first, last) = request.split_at(request.len() - 1);

@@ -58,7 +58,9 @@ fn read_labels(text: &str) -> Option<BTreeMap<String, String>> {
     let pairs = text.split(',').filter(|pair| !pair.is_empty());
     pairs
         .map(|pair| {
-            pair.split_once('=').and_then(|(name, value)| Some((name.to_owned(), value.strip_prefix('"')?.strip_suffix('"')?.to_owned())))
+            pair.split_once('=').and_then(|(name, value)| {
+                Some((name.to_owned(), value.strip_prefix('"')?.strip_suffix('"')?.to_owned()))
+            })
         })
         .collect()
 }

@@ -66,21 +66,26 @@ fn numbered(epoch: i64, sequence: i64, records: usize) -> Request {
 fn batch(stamp: ProducerStamp, text: &str) -> Vec<u8> {
     let limits = Limits::default();
     let mut set = RecordSetBuilder::with_capacity(&limits, 1, 8);
-    set.push(Timestamp::from_millis(OF_2013), Encoding::Text, Some(b"k"), Some(text.as_bytes()), [].into_iter()).unwrap();
+    set.push(Timestamp::from_millis(OF_2013), Encoding::Text, Some(b"k"), Some(text.as_bytes()), [].into_iter())
+        .unwrap();
     let mut builder = BatchBuilder::with_capacity(8);
     builder.push(&set.finish());
     if stamp.id < 0 { builder.finish().into_bytes().to_vec() } else { builder.finish_for(stamp).into_bytes().to_vec() }
 }
 
 fn batches(body: Vec<u8>) -> Request {
-    Request::new("POST", "/v1/topics/t/partitions/0/batches").header("content-type", "application/vnd.tidegate.batches").body(body)
+    Request::new("POST", "/v1/topics/t/partitions/0/batches")
+        .header("content-type", "application/vnd.tidegate.batches")
+        .body(body)
 }
 
 const NOBODY: ProducerStamp = ProducerStamp { id: -1, epoch: -1, sequence: -1 };
 
 /// One request of each kind. The second one has another body and must be refused under the same key.
 fn kinds(producer_id: i64) -> Vec<(&'static str, Request, Option<Request>)> {
-    let envelope = |n: i64| json!({"records": [{"key": "k", "value": n, "timestamp": OF_2013}, {"key": "k", "text": "now"}]}).to_string();
+    let envelope = |n: i64| {
+        json!({"records": [{"key": "k", "value": n, "timestamp": OF_2013}, {"key": "k", "text": "now"}]}).to_string()
+    };
     let records = |n| keyed("/v1/topics/t/records", "key-1", &envelope(n));
     let raw = |value: &str, key: &str| {
         Request::new("POST", "/v1/topics/t/raw")
@@ -89,12 +94,16 @@ fn kinds(producer_id: i64) -> Vec<(&'static str, Request, Option<Request>)> {
             .body(value.as_bytes().to_vec())
     };
     let lines = |first: &str| {
-        let body: String =
-            (0..1_500).map(|n| format!("{{\"key\":\"k\",\"text\":\"{}\"}}\n", if n == 0 { first } else { "line" })).collect();
-        let request = Request::new("POST", "/v1/topics/t/records/stream").header("content-type", "application/x-ndjson");
+        let body: String = (0..1_500)
+            .map(|n| format!("{{\"key\":\"k\",\"text\":\"{}\"}}\n", if n == 0 { first } else { "line" }))
+            .collect();
+        let request =
+            Request::new("POST", "/v1/topics/t/records/stream").header("content-type", "application/x-ndjson");
         request.header("idempotency-key", "key-3").body(body)
     };
-    let stored = |text: &str| batches([batch(NOBODY, text), batch(NOBODY, "second")].concat()).header("idempotency-key", "key-4");
+    let stored = |text: &str| {
+        batches([batch(NOBODY, text), batch(NOBODY, "second")].concat()).header("idempotency-key", "key-4")
+    };
     let own = |sequence| batches(batch(ProducerStamp { id: producer_id, epoch: 0, sequence }, "own"));
     vec![
         ("records", records(1), Some(records(2))),
@@ -124,7 +133,8 @@ fn pass(node: Process, data: &Path, between: Between) -> Process {
             if between == Between::LostFiles {
                 let of_producers = |name: &str| name.ends_with(".snapshot") || name.ends_with(".idempotency");
                 let entries = std::fs::read_dir(data.join("t-0")).unwrap().map(|entry| entry.unwrap().path());
-                let lost: Vec<_> = entries.filter(|path| of_producers(path.file_name().unwrap().to_str().unwrap())).collect();
+                let lost: Vec<_> =
+                    entries.filter(|path| of_producers(path.file_name().unwrap().to_str().unwrap())).collect();
                 assert!(lost.len() >= 2, "{lost:?}");
                 lost.iter().for_each(|path| std::fs::remove_file(path).unwrap());
             }
@@ -164,7 +174,8 @@ fn repetitions(between: Between) {
     let data = tempfile::tempdir().unwrap();
     let mut node = start(data.path());
     make(&node, between);
-    let producer_id = send(&Request::new("POST", "/v1/producers"), node.address()).json()["producer_id"].as_i64().unwrap();
+    let producer_id =
+        send(&Request::new("POST", "/v1/producers"), node.address()).json()["producer_id"].as_i64().unwrap();
     let kinds = kinds(producer_id);
     let first: Vec<_> = kinds.iter().map(|(_, request, _)| send(request, node.address())).collect();
     let counted: Vec<_> = (0..7).map(|n| send(&numbered(0, 2 * n, 2), node.address())).collect();
@@ -179,7 +190,11 @@ fn repetitions(between: Between) {
         assert_eq!(places(&again, between), places(first, between), "{between:?}, {name}");
         if let Some(other) = other {
             let refused = send(other, node.address());
-            assert_eq!((refused.status, refused.code().as_str()), (422, "idempotency-key-reused"), "{between:?}, {name}");
+            assert_eq!(
+                (refused.status, refused.code().as_str()),
+                (422, "idempotency-key-reused"),
+                "{between:?}, {name}"
+            );
         }
     }
     for (n, first) in (0..7).zip(&counted) {
@@ -199,7 +214,10 @@ fn repetitions(between: Between) {
     assert_eq!(send(&numbered(0, 14, 1), node.address()).status, 200);
     assert_eq!(send(&numbered(3, 0, 1), node.address()).status, 200);
     let fenced = send(&numbered(0, 15, 1), node.address());
-    assert_eq!((fenced.status, fenced.code().as_str(), fenced.header("producer-epoch")), (409, "producer-fenced", Some("3")));
+    assert_eq!(
+        (fenced.status, fenced.code().as_str(), fenced.header("producer-epoch")),
+        (409, "producer-fenced", Some("3"))
+    );
     assert_eq!(log_end(&node), end + 2);
     node.kill().unwrap();
 }
@@ -246,27 +264,33 @@ fn repeated_after_compaction() {
     repetitions(Between::Compaction);
 }
 
-/// If a partition has more keys than it can keep, its responses report the shorter window, and requests with forgotten keys are written
-/// again.
+/// If a partition has more keys than it can keep, its responses report the shorter window, and requests with forgotten
+/// keys are written again.
 #[test]
 fn full_windows_are_reported() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let config = json!({"partitions": 1, "config": {"idempotency.window.entries": "3"}}).to_string();
     assert_eq!(send(&put("/v1/topics/t", config), node.address()).status, 201);
-    let write = |n: u32| send(&keyed("/v1/topics/t/records", &format!("key-{n}"), r#"{"records":[{"value":1}]}"#), node.address());
-    let windows: Vec<_> = (0..5).map(|n| write(n).header("idempotency-window").unwrap().parse::<u64>().unwrap()).collect();
+    let write = |n: u32| {
+        send(&keyed("/v1/topics/t/records", &format!("key-{n}"), r#"{"records":[{"value":1}]}"#), node.address())
+    };
+    let windows: Vec<_> =
+        (0..5).map(|n| write(n).header("idempotency-window").unwrap().parse::<u64>().unwrap()).collect();
     assert_eq!(windows[..3], [600, 600, 600]);
     assert!(windows[3] < 60 && windows[4] < 60, "the first key went with the fourth request: {windows:?}");
     let kept = write(4);
     let gone = write(0);
     assert_eq!((is_repeated(&kept), is_repeated(&gone)), (true, false));
-    assert_eq!((kept.json()["results"][0]["offset"].as_u64(), gone.json()["results"][0]["offset"].as_u64()), (Some(4), Some(5)));
+    assert_eq!(
+        (kept.json()["results"][0]["offset"].as_u64(), gone.json()["results"][0]["offset"].as_u64()),
+        (Some(4), Some(5))
+    );
     node.kill().unwrap();
 }
 
-/// A repeated request is recognized by its key after the topic's rules, or the type of its timestamps, have changed. In other partitions
-/// the key does not count.
+/// A repeated request is recognized by its key after the topic's rules, or the type of its timestamps, have changed. In
+/// other partitions the key does not count.
 #[test]
 fn duplicates_are_recognized_after_rules_change() {
     let data = tempfile::tempdir().unwrap();
@@ -276,7 +300,9 @@ fn duplicates_are_recognized_after_rules_change() {
     let text = "x".repeat(3_000);
     let record = json!({"key": "k", "text": text, "timestamp": OF_2013});
     let envelope = keyed("/v1/topics/t/records", "key-1", &json!({"records": [record]}).to_string());
-    let raw = Request::new("POST", "/v1/topics/t/raw").header("idempotency-key", "key-2").header("record-timestamp", OF_2013.to_string());
+    let raw = Request::new("POST", "/v1/topics/t/raw")
+        .header("idempotency-key", "key-2")
+        .header("record-timestamp", OF_2013.to_string());
     let raw = raw.body(text.as_bytes().to_vec());
     let stored = batches(batch(NOBODY, &text)).header("idempotency-key", "key-3");
     let line = json!({"key": "k", "value": 1, "timestamp": OF_2013}).to_string() + "\n";
@@ -285,7 +311,8 @@ fn duplicates_are_recognized_after_rules_change() {
     let requests = [envelope, raw, stored, lines, numbered(0, 0, 2)];
     let first: Vec<_> = requests.iter().map(|request| send(request, address)).collect();
     let rules = json!({"config": {"max.message.bytes": "2048", "message.timestamp.before.max.ms": "60000", "cleanup.policy": "compact"}});
-    let changed = Request::new("PATCH", "/v1/topics/t").header("content-type", "application/json").body(rules.to_string());
+    let changed =
+        Request::new("PATCH", "/v1/topics/t").header("content-type", "application/json").body(rules.to_string());
     let changed = send(&changed, address);
     assert_eq!(changed.status, 200, "{}", changed.text());
     for (request, first) in requests.iter().zip(&first) {
@@ -297,7 +324,11 @@ fn duplicates_are_recognized_after_rules_change() {
     let elsewhere = keyed("/v1/topics/t/partitions/0/records", "key-1", &json!({"records": [record]}).to_string());
     assert_ne!(send(&elsewhere, address).status, 200, "it is not the same request");
     let next = send(&numbered(0, 2, 1), address);
-    assert_eq!((next.status, next.code().as_str()), (422, "record-rejected"), "what comes next is none that was written");
+    assert_eq!(
+        (next.status, next.code().as_str()),
+        (422, "record-rejected"),
+        "what comes next is none that was written"
+    );
     assert_eq!(log_end(&node), 14);
     node.kill().unwrap();
 }
@@ -361,8 +392,9 @@ fn windows_end_without_writes() {
     let node = Process::start(data.path()).unwrap();
     let config = json!({"partitions": 1, "config": {"idempotency.window.ms": "1000"}}).to_string();
     assert_eq!(send(&put("/v1/topics/t", config), node.address()).status, 201);
-    let write =
-        |value: u32| send(&keyed("/v1/topics/t/records", "key", &json!({"records": [{"value": value}]}).to_string()), node.address());
+    let write = |value: u32| {
+        send(&keyed("/v1/topics/t/records", "key", &json!({"records": [{"value": value}]}).to_string()), node.address())
+    };
     let begun = Instant::now();
     assert_eq!(write(1).status, 200);
     while write(2).status == 422 {

@@ -2,8 +2,8 @@
 
 use super::*;
 
-/// Requests of a producer that arrive out of order are written in order. If an earlier one does not arrive in time, the later one is
-/// refused.
+/// Requests of a producer that arrive out of order are written in order. If an earlier one does not arrive in time, the
+/// later one is refused.
 #[test]
 fn early_requests_wait_for_earlier_ones() {
     let data = tempfile::tempdir().unwrap();
@@ -13,7 +13,8 @@ fn early_requests_wait_for_earlier_ones() {
     for round in 0..20 {
         let first = 5 * round;
         let answers: Vec<_> = std::thread::scope(|scope| {
-            let sending: Vec<_> = (0..5).rev().map(|n| scope.spawn(move || send(&numbered(0, first + n, 1), address))).collect();
+            let sending: Vec<_> =
+                (0..5).rev().map(|n| scope.spawn(move || send(&numbered(0, first + n, 1), address))).collect();
             sending.into_iter().map(|answer| answer.join().unwrap()).collect()
         });
         for (n, answer) in (0..5).rev().zip(&answers) {
@@ -28,8 +29,8 @@ fn early_requests_wait_for_earlier_ones() {
     node.kill().unwrap();
 }
 
-/// Binding a producer's name fences all writers with an earlier epoch, also in partitions that have not seen the new one. No epoch is given
-/// out twice, even if the name was forgotten in between.
+/// Binding a producer's name fences all writers with an earlier epoch, also in partitions that have not seen the new
+/// one. No epoch is given out twice, even if the name was forgotten in between.
 #[test]
 fn binding_fences_earlier_epochs() {
     let data = tempfile::tempdir().unwrap();
@@ -42,7 +43,11 @@ fn binding_fences_earlier_epochs() {
     let bound = bind(node.address());
     assert_eq!((bound["name"].as_str(), bound["epoch"].as_i64()), (Some("meter-7"), Some(32_768)));
     for epoch in [0, 1, 32_767] {
-        assert_eq!(send(&numbered(epoch, 1, 1), node.address()).code(), "producer-fenced", "whoever was there before, with epoch {epoch}");
+        assert_eq!(
+            send(&numbered(epoch, 1, 1), node.address()).code(),
+            "producer-fenced",
+            "whoever was there before, with epoch {epoch}"
+        );
     }
     assert_eq!(send(&numbered(32_768, 0, 1), node.address()).json()["results"][0]["offset"], json!(2));
     assert_eq!(bind(node.address())["epoch"].as_i64(), Some(32_769));
@@ -81,21 +86,26 @@ fn waiting_requests_are_fenced() {
     node.kill().unwrap();
 }
 
-/// A batch with a producer id that was not given out, or that belongs to a name, is refused, because it could be confused with another
-/// producer's batch.
+/// A batch with a producer id that was not given out, or that belongs to a name, is refused, because it could be
+/// confused with another producer's batch.
 #[test]
 fn unknown_producer_ids_are_refused() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     make(&node, Between::Nothing);
-    let write = |id: i64| send(&batches(batch(ProducerStamp { id, epoch: 0, sequence: 0 }, "x")), node.address()).status;
+    let write =
+        |id: i64| send(&batches(batch(ProducerStamp { id, epoch: 0, sequence: 0 }, "x")), node.address()).status;
     assert_eq!([0, 1, 1 << 20, 1 << 60].map(write), [422; 4]);
     let given = send(&Request::new("POST", "/v1/producers"), node.address()).json()["producer_id"].as_i64().unwrap();
-    let bound = send(&Request::new("PUT", "/v1/producers/meter-7"), node.address()).json()["producer_id"].as_i64().unwrap();
+    let bound =
+        send(&Request::new("PUT", "/v1/producers/meter-7"), node.address()).json()["producer_id"].as_i64().unwrap();
     assert_eq!([given, bound].map(write), [200, 422]);
-    let copied =
-        Request::new("POST", "/v1/topics/t/partitions/0/batches?producers=drop").header("content-type", "application/vnd.tidegate.batches");
-    assert_eq!(send(&copied.body(batch(ProducerStamp { id: 0, epoch: 0, sequence: 0 }, "x")), node.address()).status, 200);
+    let copied = Request::new("POST", "/v1/topics/t/partitions/0/batches?producers=drop")
+        .header("content-type", "application/vnd.tidegate.batches");
+    assert_eq!(
+        send(&copied.body(batch(ProducerStamp { id: 0, epoch: 0, sequence: 0 }, "x")), node.address()).status,
+        200
+    );
     assert_eq!(log_end(&node), 2);
     node.kill().unwrap();
 }

@@ -20,7 +20,8 @@ impl Provider {
     }
 }
 
-/// All requests with an unknown key share one fetch, and the next one comes after the pause. Known keys do not wait for it.
+/// All requests with an unknown key share one fetch, and the next one comes after the pause. Known keys do not wait for
+/// it.
 #[tokio::test]
 async fn an_unknown_key_causes_one_fetch() {
     let old = Signer::new("old");

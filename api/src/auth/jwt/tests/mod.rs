@@ -80,7 +80,15 @@ impl Signer {
     fn new(id: &'static str) -> Self {
         let kind = &ECDSA_P256_SHA256_FIXED_SIGNING;
         let random = SystemRandom::new();
-        Self { pair: EcdsaKeyPair::from_pkcs8(kind, EcdsaKeyPair::generate_pkcs8(kind, &random).unwrap().as_ref(), &random).unwrap(), id }
+        Self {
+            pair: EcdsaKeyPair::from_pkcs8(
+                kind,
+                EcdsaKeyPair::generate_pkcs8(kind, &random).unwrap().as_ref(),
+                &random,
+            )
+            .unwrap(),
+            id,
+        }
     }
 
     fn jwk(&self) -> Value {
@@ -92,7 +100,10 @@ impl Signer {
     fn sign(&self, header: &Value, payload: &Value) -> String {
         let parts = [changed(json!({"alg": "ES256", "kid": self.id}), header), claims(payload)];
         let message = parts.map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
-        format!("{message}.{}", URL_SAFE_NO_PAD.encode(self.pair.sign(&SystemRandom::new(), message.as_bytes()).unwrap()))
+        format!(
+            "{message}.{}",
+            URL_SAFE_NO_PAD.encode(self.pair.sign(&SystemRandom::new(), message.as_bytes()).unwrap())
+        )
     }
 
     fn token(&self) -> String {
@@ -121,14 +132,19 @@ impl Provider {
         let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let served = watch::Sender::new(Served::default());
-        let provider = Self { url, served: served.clone(), clock: Arc::new(ManualClock::at(Timestamp::from_millis(NOW * 1000))) };
+        let provider =
+            Self { url, served: served.clone(), clock: Arc::new(ManualClock::at(Timestamp::from_millis(NOW * 1000))) };
         provider.publish(keys);
         let router = axum::Router::new().fallback(async move |uri: Uri| {
             let (status, body) = served.borrow().answers.get(uri.path()).cloned().unwrap_or((404, String::new()));
             served.send_modify(|served| served.requests += 1);
             drop(served.subscribe().wait_for(|served| !served.is_held).await);
             let status = StatusCode::from_u16(status).unwrap();
-            if status.is_redirection() { (status, [(LOCATION, body)]).into_response() } else { (status, body).into_response() }
+            if status.is_redirection() {
+                (status, [(LOCATION, body)]).into_response()
+            } else {
+                (status, body).into_response()
+            }
         });
         tokio::spawn(axum::serve(listener, router).into_future());
         provider

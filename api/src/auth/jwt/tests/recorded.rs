@@ -40,7 +40,12 @@ async fn replay(name: &str, config: IssuerConfig, caller: &str) {
 async fn keycloak() {
     let principal_claim = "preferred_username".to_owned();
     let groups_claim = Some("realm_access.roles".to_owned());
-    replay("keycloak", IssuerConfig { principal_claim, groups_claim, ..config() }, r#"corp/service-account-shop ["corp/writers"]"#).await;
+    replay(
+        "keycloak",
+        IssuerConfig { principal_claim, groups_claim, ..config() },
+        r#"corp/service-account-shop ["corp/writers"]"#,
+    )
+    .await;
 }
 
 #[tokio::test]

@@ -53,8 +53,7 @@ async fn claims_decide() {
 /// The configuration selects the claims and the prefix.
 #[test]
 fn claims_are_found() {
-    let nested =
-        json!({"realm": {"roles": ["r"]}, "https://example.org/roles": ["u"], "clients": {"a.b": {"roles": ["c"]}}, "groups": "g"});
+    let nested = json!({"realm": {"roles": ["r"]}, "https://example.org/roles": ["u"], "clients": {"a.b": {"roles": ["c"]}}, "groups": "g"});
     for (principal, groups, changes, expected) in [
         ("sub", Some("realm.roles"), &nested, r#"alice ["r"]"#),
         ("sub", Some("https://example.org/roles"), &nested, r#"alice ["u"]"#),
@@ -64,7 +63,12 @@ fn claims_are_found() {
         ("user.name", None, &json!({"user": {"name": "bob"}}), "bob []"),
         ("email", None, &json!({"email": "a@b"}), "a@b []"),
         ("email", None, &json!({"email": "a@b", "email_verified": true}), "a@b []"),
-        ("email", None, &json!({"email": "a@b", "email_verified": false}), r#"Invalid("the token's email address is not verified")"#),
+        (
+            "email",
+            None,
+            &json!({"email": "a@b", "email_verified": false}),
+            r#"Invalid("the token's email address is not verified")"#,
+        ),
     ] {
         let principal_claim = principal.to_owned();
         let groups_claim = groups.map(str::to_owned);
@@ -104,7 +108,9 @@ async fn headers_and_signatures_decide() {
     assert_outcome(issuers.verify(&forger.sign(&json!({}), &json!({"exp": 1}))).await, "signature is wrong");
     let token = key.token();
     let unsigned = token.rsplit_once('.').unwrap().0;
-    for malformed in ["", "..", "e30.W10.", unsigned, &format!("{unsigned}."), &format!("{token}."), &format!("{token}.a.b")] {
+    for malformed in
+        ["", "..", "e30.W10.", unsigned, &format!("{unsigned}."), &format!("{token}."), &format!("{token}.a.b")]
+    {
         assert_outcome(issuers.verify(malformed).await, "Invalid");
     }
 }

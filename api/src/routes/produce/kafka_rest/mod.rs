@@ -1,7 +1,8 @@
-//! Producing as senders do it that are made for the Kafka REST proxy, version 2 (<https://github.com/confluentinc/kafka-rest>).
+//! Producing as senders do it that are made for the Kafka REST proxy, version 2
+//! (<https://github.com/confluentinc/kafka-rest>).
 //!
-//! The requests, the responses and the field `error_code` are those of the proxy. The statuses are the node's: the proxy also answers 200
-//! if records were not written, and most senders look at the status only.
+//! The requests, the responses and the field `error_code` are those of the proxy. The statuses are the node's: the
+//! proxy also answers 200 if records were not written, and most senders look at the status only.
 
 mod write;
 
@@ -46,7 +47,8 @@ const FORMS: [(&str, EmbeddedForm); 8] = [
 ];
 
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    let documented = OpenApiRouter::new().routes(routes!(list_names)).routes(routes!(produce)).routes(routes!(produce_to_partition));
+    let documented =
+        OpenApiRouter::new().routes(routes!(list_names)).routes(routes!(produce)).routes(routes!(produce_to_partition));
     // Fleet asks for `/topics/?topic=…` when it starts.
     documented.route("/topics/", get(list_names))
 }
@@ -117,7 +119,8 @@ struct KafkaRestResponse {
 pub(crate) struct KafkaRestOffset {
     /// The record's partition, or `null` if the record is not known to be written.
     partition: Value,
-    /// The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no longer stored.
+    /// The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no longer
+    /// stored.
     offset: Value,
     /// `null`, or 50003 in the problem `partial-write`: the record can be sent again.
     error_code: Value,
@@ -150,7 +153,14 @@ async fn list_names(state: ApiState, Query(query): Query<NamesQuery>) -> Result<
     let gateway = state.gateway()?;
     let names = match query.topic {
         Some(name) => vec![gateway.topic(&name)?.name.to_string()],
-        None => gateway.metadata().image.topics.keys().filter(|name| gateway.sees_topic(name.as_str())).map(ToString::to_string).collect(),
+        None => gateway
+            .metadata()
+            .image
+            .topics
+            .keys()
+            .filter(|name| gateway.sees_topic(name.as_str()))
+            .map(ToString::to_string)
+            .collect(),
     };
     let mut response = JsonBody(KafkaRestTopics(names)).into_response();
     response.headers_mut().insert(CONTENT_TYPE, ANSWER);
@@ -168,7 +178,12 @@ async fn list_names(state: ApiState, Query(query): Query<NamesQuery>) -> Result<
         (status = 200, description = "All records are written", body = KafkaRestResponse, content_type = "application/vnd.kafka.v2+json"),
     )
 )]
-async fn produce(state: ApiState, path: TopicPath, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
+async fn produce(
+    state: ApiState,
+    path: TopicPath,
+    _: Query<NoParameters>,
+    request: Request,
+) -> Result<Response, ApiError> {
     let topic = state.gateway()?.topic(path.topic.as_str())?;
     produce_records(&state, &topic, None, request).await
 }
@@ -210,7 +225,14 @@ async fn produce_records(
     let gateway = state.gateway()?;
     let request_bytes = body.len();
     let (pending, ignored) = {
-        let options = ProduceOptions { identity, partition, acks, timeout: Some(timeout), request_bytes, ..ProduceOptions::default() };
+        let options = ProduceOptions {
+            identity,
+            partition,
+            acks,
+            timeout: Some(timeout),
+            request_bytes,
+            ..ProduceOptions::default()
+        };
         let options = gateway.route(topic, options).await?;
         let arrived = Arrived { body, form, handling, json_depth: state.limits().json_depth };
         let own_gateway = gateway.clone();

@@ -8,7 +8,8 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use serde_json::Value;
 use tidegate_cluster::{
-    AppendReceipt, DuplicateStatus, Error, Gateway, PartitionResult, PendingProduce, ProduceError, ProduceOptions, RecordPlacement, Topic,
+    AppendReceipt, DuplicateStatus, Error, Gateway, PartitionResult, PendingProduce, ProduceError, ProduceOptions,
+    RecordPlacement, Topic,
 };
 use tidegate_types::{PartitionIndex, SideEffects};
 
@@ -90,7 +91,8 @@ fn problem(error: ProduceError) -> ApiError {
     let ProduceError::Partial(partial) = &error else { return produce_problem(error, Form::Envelope) };
     let mut offsets = Vec::new();
     put_offsets(&mut offsets, &outcomes_of(&partial.partitions, &partial.records));
-    produce_problem(error, Form::Envelope).with("offsets", serde_json::from_slice::<Value>(&offsets).unwrap_or_default())
+    produce_problem(error, Form::Envelope)
+        .with("offsets", serde_json::from_slice::<Value>(&offsets).unwrap_or_default())
 }
 
 /// What is known of a record.
@@ -102,7 +104,10 @@ enum Outcome {
 }
 
 /// The outcome of each record.
-fn outcomes_of(partitions: &[(PartitionIndex, Result<AppendReceipt, Error>)], records: &[RecordPlacement]) -> Vec<Outcome> {
+fn outcomes_of(
+    partitions: &[(PartitionIndex, Result<AppendReceipt, Error>)],
+    records: &[RecordPlacement],
+) -> Vec<Outcome> {
     let mut next = vec![0; partitions.len()];
     let outcome = |record: &RecordPlacement| match &partitions[record.part] {
         (_, Err(error)) => Outcome::Failed(error.code().side_effects()),
@@ -141,7 +146,11 @@ fn put_offsets(out: &mut Vec<u8>, outcomes: &[Outcome]) {
                 out.extend_from_slice(b",\"error\":");
                 put_string(
                     out,
-                    if *effects == SideEffects::None { "the record was not written" } else { "the record may have been written" },
+                    if *effects == SideEffects::None {
+                        "the record was not written"
+                    } else {
+                        "the record may have been written"
+                    },
                 );
                 out.push(b'}');
             }

@@ -23,14 +23,21 @@ pub(super) struct CursorStart {
 impl CursorStart {
     /// # Errors
     /// 400 `invalid-cursor`, or why the partition is closed.
-    pub(super) async fn find(gateway: &Gateway, topic: &Topic, partition: PartitionIndex, text: &str) -> Result<Self, ApiError> {
+    pub(super) async fn find(
+        gateway: &Gateway,
+        topic: &Topic,
+        partition: PartitionIndex,
+        text: &str,
+    ) -> Result<Self, ApiError> {
         let resumed = read_cursor(gateway, text, topic)?;
         let log = gateway.open_log(topic, partition).await?;
         let position = match resumed.cursor.positions.iter().find(|at| at.partition == partition) {
             Some(at) => *at,
             // The partition was added later.
             None if resumed.cursor.is_whole => log.position(Offset::ZERO),
-            None => return Err(ApiError::new(ErrorCode::InvalidCursor, "the cursor has no position in this partition")),
+            None => {
+                return Err(ApiError::new(ErrorCode::InvalidCursor, "the cursor has no position in this partition"));
+            }
         };
 
         let next = log.resume_at(position)?;
@@ -40,7 +47,13 @@ impl CursorStart {
             None if position.next_offset == Offset::MAX => next,
             None => position.next_offset,
         };
-        Ok(Self { log, history: Arc::clone(&topic.history), requested, next, tombstone_floor: position.tombstone_floor })
+        Ok(Self {
+            log,
+            history: Arc::clone(&topic.history),
+            requested,
+            next,
+            tombstone_floor: position.tombstone_floor,
+        })
     }
 
     /// Checks a page that ends at `end`.
@@ -52,7 +65,9 @@ impl CursorStart {
         let (reason, detail) = match hole {
             _ if reset != OffsetReset::Error => return Ok(()),
             _ if self.next < self.requested => ("truncated", "the log has lost records before the cursor".to_owned()),
-            Some(hole) => ("missing", format!("the backup of the topic lacked the offsets {} up to {}", hole.start, hole.end)),
+            Some(hole) => {
+                ("missing", format!("the backup of the topic lacked the offsets {} up to {}", hole.start, hole.end))
+            }
             None if self.log.tombstone_floor()? <= self.next.max(self.tombstone_floor) => return Ok(()),
             None => ("compacted", "tombstones after the cursor were removed".to_owned()),
         };

@@ -37,7 +37,8 @@ const LOG_START_OFFSET: HeaderName = HeaderName::from_static("log-start-offset")
 const CAUGHT_UP: HeaderName = HeaderName::from_static("caught-up");
 const LEADER_EPOCH: HeaderName = HeaderName::from_static("leader-epoch");
 const PREFERRED_REPLICA: HeaderName = HeaderName::from_static("preferred-replica");
-/// Records below the high watermark do not change, but a new topic may get the same name. A cache has to compare the tag with each use.
+/// Records below the high watermark do not change, but a new topic may get the same name. A cache has to compare the
+/// tag with each use.
 const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
@@ -47,8 +48,9 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 
 /// Fetch records
 ///
-/// Returns records of one partition, in order. With `max_wait_ms`, the request waits for new records. If none arrive, the response has no
-/// records, and `next_offset` is the start offset. Values are returned in the shape in which they were produced.
+/// Returns records of one partition, in order. With `max_wait_ms`, the request waits for new records. If none arrive,
+/// the response has no records, and `next_offset` is the start offset. Values are returned in the shape in which they
+/// were produced.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/records", operation_id = "fetchRecords", tag = "records",
     params(PartitionPath, FetchQuery),
@@ -112,8 +114,8 @@ async fn fetch_records(
 
 /// Fetch one value
 ///
-/// Returns the value of the record at an offset: the bytes that were produced, with their content type. A CloudEvent is returned in the
-/// binary mode of its HTTP binding: each record header `ce_<name>` is a response header `ce-<name>`.
+/// Returns the value of the record at an offset: the bytes that were produced, with their content type. A CloudEvent is
+/// returned in the binary mode of its HTTP binding: each record header `ce_<name>` is a response header `ce-<name>`.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/records/{offset}", operation_id = "fetchValue", tag = "records",
     params(RecordPath),
@@ -132,7 +134,12 @@ async fn fetch_records(
         (status = 304, description = "The record matches `If-None-Match`"),
     )
 )]
-async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, request: Request) -> Result<Response, ApiError> {
+async fn fetch_value(
+    state: ApiState,
+    path: RecordPath,
+    _: Query<NoParameters>,
+    request: Request,
+) -> Result<Response, ApiError> {
     let gateway = state.gateway()?;
     let topic = partition_of(gateway, path.topic.as_str(), path.partition)?;
     let one_batch = FetchRequest {
@@ -148,9 +155,11 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
     };
     let work = Work::on_batches(&batches);
     let in_flight = gateway.in_flight().clone();
-    let found = gateway.compute(work, move || write_value::find(&batches, path.partition, offset, &in_flight)).await??;
-    let (found, permit) =
-        found.ok_or_else(|| ApiError::new(ErrorCode::RecordNotFound, "no record stands at that offset").with("offset", offset.get()))?;
+    let found =
+        gateway.compute(work, move || write_value::find(&batches, path.partition, offset, &in_flight)).await??;
+    let (found, permit) = found.ok_or_else(|| {
+        ApiError::new(ErrorCode::RecordNotFound, "no record stands at that offset").with("offset", offset.get())
+    })?;
     let mut headers = write_value::headers(&found);
     headers.insert(CACHE_CONTROL, REVALIDATE);
     headers.insert(ETAG, tag(&topic, leader_epoch, &format!("{}-{offset}", path.partition)));
@@ -167,8 +176,8 @@ async fn fetch_value(state: ApiState, path: RecordPath, _: Query<NoParameters>, 
 
 /// Fetch stored batches
 ///
-/// Returns whole record batches (version 2), one after the other, as they are stored on disk. The first batch can begin below the requested
-/// offset.
+/// Returns whole record batches (version 2), one after the other, as they are stored on disk. The first batch can begin
+/// below the requested offset.
 #[utoipa::path(
     get, path = "/v1/topics/{topic}/partitions/{partition}/batches", operation_id = "fetchBatches", tag = "records",
     params(PartitionPath, FetchBatchesQuery),
@@ -215,7 +224,12 @@ async fn fetch_batches(
 }
 
 /// The header that names an in-sync replica in the client's rack.
-fn preferred_replica(gateway: &Gateway, topic: &Topic, partition: PartitionIndex, rack: Option<&str>) -> Option<(HeaderName, HeaderValue)> {
+fn preferred_replica(
+    gateway: &Gateway,
+    topic: &Topic,
+    partition: PartitionIndex,
+    rack: Option<&str>,
+) -> Option<(HeaderName, HeaderValue)> {
     let rack = rack?;
     let image = gateway.metadata().image;
     let node = image.replica_in(image.topic(topic.name.as_str())?.partition(partition)?, rack)?;
@@ -239,30 +253,38 @@ fn batches_response<T>(
     respond(headers, fetched.batches)
 }
 
-/// The number of stored bytes below `next`, where the page ends. Only whole batches have a length, so the share is estimated by offsets.
+/// The number of stored bytes below `next`, where the page ends. Only whole batches have a length, so the share is
+/// estimated by offsets.
 fn stored_bytes(fetched: &Fetched, next: Offset) -> u64 {
     let bytes = fetched.batches.len() as u64;
     // A batch begins with its first offset.
-    let Some(base) = fetched.batches.first_chunk().and_then(|base| Offset::new(u64::from_be_bytes(*base))) else { return 0 };
+    let Some(base) = fetched.batches.first_chunk().and_then(|base| Offset::new(u64::from_be_bytes(*base))) else {
+        return 0;
+    };
     let returned = next.since(base.max(fetched.start));
     let read = fetched.next_offset.since(base);
     bytes.saturating_mul(returned).checked_div(read).unwrap_or(bytes)
 }
 
-/// The offsets around a page. A page below the high watermark gets a tag, because it stays the same, unless the topic is compacted.
+/// The offsets around a page. A page below the high watermark gets a tag, because it stays the same, unless the topic
+/// is compacted.
 fn position_headers<T>(topic: &Topic, fetched: &Fetched<T>, next_offset: Offset) -> HeaderMap {
     let mut headers = HeaderMap::with_capacity(12);
     headers.insert(NEXT_OFFSET, next_offset.get().into());
     headers.insert(HIGH_WATERMARK, fetched.high_watermark.get().into());
     headers.insert(LOG_START_OFFSET, fetched.log_start.get().into());
-    headers.insert(CAUGHT_UP, HeaderValue::from_static(if fetched.is_caught_up(next_offset) { "true" } else { "false" }));
+    headers
+        .insert(CAUGHT_UP, HeaderValue::from_static(if fetched.is_caught_up(next_offset) { "true" } else { "false" }));
     headers.insert(LEADER_EPOCH, fetched.leader_epoch.get().into());
     if next_offset >= fetched.high_watermark || topic.config.cleanup_policy.compact {
         headers.insert(CACHE_CONTROL, NO_STORE);
         return headers;
     }
     headers.insert(CACHE_CONTROL, REVALIDATE);
-    headers.insert(ETAG, tag(topic, fetched.leader_epoch, &format!("{}-{}-{next_offset}", fetched.partition.partition, fetched.start)));
+    headers.insert(
+        ETAG,
+        tag(topic, fetched.leader_epoch, &format!("{}-{}-{next_offset}", fetched.partition.partition, fetched.start)),
+    );
     headers
 }
 
@@ -278,8 +300,8 @@ fn is_known(request: &HeaderMap, response: &HeaderMap) -> bool {
     response.get(ETAG).is_some_and(|tag| etag_matches(request, tag))
 }
 
-/// How long the client should wait before the next request, in ms. A stopping node answers all waiting requests at once, so it spreads
-/// their return over a second.
+/// How long the client should wait before the next request, in ms. A stopping node answers all waiting requests at
+/// once, so it spreads their return over a second.
 fn poll_after_ms(gateway: &Gateway) -> u32 {
     if !gateway.is_draining() {
         return 0;

@@ -110,10 +110,12 @@ struct FetchedPartitions {
     /// With a filter: the number of records that it has seen.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     scanned_records: Option<u64>,
-    /// With a filter: the number of records for which the expression had no result, for example because a field is missing.
+    /// With a filter: the number of records for which the expression had no result, for example because a field is
+    /// missing.
     #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
     filter_errors: Option<u64>,
-    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the next request to go on.
+    /// With a filter: why the scan stopped. `limit`: the page is full. `end`: no record is left. `budget`: send the
+    /// next request to go on.
     #[schema(nullable = false)]
     stopped_by: Option<String>,
 }
@@ -128,17 +130,23 @@ struct Rest {
 
 /// Fetch records of several partitions
 ///
-/// Returns records of up to 10,000 partitions, in order in each partition. With `max_wait_ms`, the request waits until one of them has new
-/// records. The request changes nothing, so it can be repeated. A partition without a leader keeps its `next_offset` while the
-/// others go on, and `caught_up` is false. If a partition cannot be read for another reason, the response is an error that names it.
+/// Returns records of up to 10,000 partitions, in order in each partition. With `max_wait_ms`, the request waits until
+/// one of them has new records. The request changes nothing, so it can be repeated. A partition without a leader keeps
+/// its `next_offset` while the others go on, and `caught_up` is false. If a partition cannot be read for another
+/// reason, the response is an error that names it.
 #[utoipa::path(
     post, path = "/v1/fetch", operation_id = "fetchPartitions", tag = "records",
     request_body(content = FetchPartitions, content_type = "application/json"),
     responses((status = 200, description = "The records, possibly none", body = FetchedPartitions))
 )]
-async fn fetch_partitions(state: ApiState, _: Query<NoParameters>, body: Json<FetchPartitions>) -> Result<Response, ApiError> {
+async fn fetch_partitions(
+    state: ApiState,
+    _: Query<NoParameters>,
+    body: Json<FetchPartitions>,
+) -> Result<Response, ApiError> {
     let Json { value: request, ignored, permit: _ } = body;
-    let reset = parse_reset(request.offset_reset.as_deref()).ok_or_else(|| ApiError::invalid("/offset_reset", "offset-reset", RESETS))?;
+    let reset = parse_reset(request.offset_reset.as_deref())
+        .ok_or_else(|| ApiError::invalid("/offset_reset", "offset-reset", RESETS))?;
     let mut from = request.starts()?;
     let (mut fetch_limits, page_limits) = request.into_limits(state.limits())?;
     let order: Vec<_> = from.iter().map(|(partition, _)| partition.clone()).collect();
@@ -148,16 +156,22 @@ async fn fetch_partitions(state: ApiState, _: Query<NoParameters>, body: Json<Fe
         fetch_limits.max_wait = fetch_limits.max_wait.min(OFFLINE_WAIT);
     }
 
-    let fetched = gateway.fetch_partitions(from, reset, fetch_limits).await.map_err(|failed| match failed.partition {
-        Some(at) => ApiError::from(failed.error).with("topic", at.topic.as_str()).with("partition", at.partition.get()),
-        None => failed.error.into(),
-    })?;
+    let fetched =
+        gateway.fetch_partitions(from, reset, fetch_limits).await.map_err(|failed| match failed.partition {
+            Some(at) => {
+                ApiError::from(failed.error).with("topic", at.topic.as_str()).with("partition", at.partition.get())
+            }
+            None => failed.error.into(),
+        })?;
     let poll_after_ms = poll_after_ms(gateway);
     let rest = move |read: &[(Fetched, Offset)]| {
         let mut next: HashMap<_, _> = read.iter().map(|(fetched, next)| (&fetched.partition, *next)).collect();
         next.extend(offline.iter().map(|(partition, next)| (partition, *next)));
         Rest {
-            partitions: order.iter().filter_map(|partition| Some(PartitionPosition::new(partition, *next.get(partition)?))).collect(),
+            partitions: order
+                .iter()
+                .filter_map(|partition| Some(PartitionPosition::new(partition, *next.get(partition)?)))
+                .collect(),
             caught_up: offline.is_empty() && read.iter().all(|(fetched, next)| fetched.is_caught_up(*next)),
             poll_after_ms,
         }
@@ -168,7 +182,9 @@ async fn fetch_partitions(state: ApiState, _: Query<NoParameters>, body: Json<Fe
 /// Takes out the partitions that have an offset and no leader, unless no other one would be left.
 fn take_offline(gateway: &Gateway, from: &mut Vec<(TopicPartition, StartPosition)>) -> HashMap<TopicPartition, Offset> {
     let kept_offset = |(partition, start): &(TopicPartition, StartPosition)| match start {
-        StartPosition::Offset(offset) if gateway.is_offline(partition) => Some((partition.clone(), Offset::new(*offset)?)),
+        StartPosition::Offset(offset) if gateway.is_offline(partition) => {
+            Some((partition.clone(), Offset::new(*offset)?))
+        }
         _ => None,
     };
     let offline: HashMap<_, _> = from.iter().filter_map(kept_offset).collect();
@@ -185,13 +201,26 @@ impl FetchPartitions {
         let max_bytes = self.max_bytes.unwrap_or(MAX_BYTES_DEFAULT.min(limits.max_bytes));
         let min_bytes = self.min_bytes.unwrap_or(1);
         require_range("/min_bytes", min_bytes, 0, limits.max_bytes)?;
-        let filter =
-            FilterFields { key: self.key, key_prefix: self.key_prefix, contains: self.contains, header: self.header, filter: self.filter }
-                .compile('/')?;
+        let filter = FilterFields {
+            key: self.key,
+            key_prefix: self.key_prefix,
+            contains: self.contains,
+            header: self.header,
+            filter: self.filter,
+        }
+        .compile('/')?;
         let page = PageLimits { filter, ..body_page_limits(self.max_records, max_bytes, self.encoding, limits)? };
         let max_wait = body_wait(self.max_wait_ms.unwrap_or(0), limits)?;
         // A wait for more than `max_bytes` would gain nothing.
-        Ok((FetchLimits { max_bytes: page.read_bytes(), min_bytes: min_bytes.min(max_bytes), max_wait, max_offsets: None }, page))
+        Ok((
+            FetchLimits {
+                max_bytes: page.read_bytes(),
+                min_bytes: min_bytes.min(max_bytes),
+                max_wait,
+                max_offsets: None,
+            },
+            page,
+        ))
     }
 
     fn starts(&self) -> Result<Vec<(TopicPartition, StartPosition)>, ApiError> {
@@ -205,7 +234,11 @@ impl FetchPartitions {
             }
             let position = match (start.next_offset, start.at) {
                 (Some(_), Some(_)) => {
-                    return Err(ApiError::invalid(pointer, "at-most-one-of", "at most one of next_offset and at is given"));
+                    return Err(ApiError::invalid(
+                        pointer,
+                        "at-most-one-of",
+                        "at most one of next_offset and at is given",
+                    ));
                 }
                 (Some(offset), None) => StartPosition::Offset(offset),
                 (None, Some(End::Latest)) => StartPosition::Latest,

@@ -32,7 +32,8 @@ impl From<End> for StartPosition {
     }
 }
 
-/// The records to fetch. At most one of `offset`, `timestamp`, `tail`, `at` and `cursor` sets the start; the default is `at=earliest`.
+/// The records to fetch. At most one of `offset`, `timestamp`, `tail`, `at` and `cursor` sets the start; the default is
+/// `at=earliest`.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -49,8 +50,8 @@ pub(super) struct FetchQuery {
     /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
     #[param(inline, nullable = false)]
     at: Option<End>,
-    /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end (`latest`), or at
-    /// the first record that is no older than a duration (`duration:PT1H`).
+    /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end
+    /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
     #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
     offset_reset: Option<String>,
     /// Maximum number of records.
@@ -65,7 +66,8 @@ pub(super) struct FetchQuery {
     /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
     #[param(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
     max_wait_ms: Option<u64>,
-    /// The shape of the values: `auto` (default) as they were produced, or `json`, `text` or `base64` where the value allows it.
+    /// The shape of the values: `auto` (default) as they were produced, or `json`, `text` or `base64` where the value
+    /// allows it.
     #[param(inline, nullable = false)]
     encoding: Option<ValueShape>,
     /// Begin where this cursor of a live stream is in the partition.
@@ -91,7 +93,8 @@ pub(super) struct FetchQuery {
     pub(super) rack: Option<String>,
 }
 
-/// The batches to fetch. At most one of `offset`, `timestamp`, `tail` and `at` sets the start; the default is `at=earliest`.
+/// The batches to fetch. At most one of `offset`, `timestamp`, `tail` and `at` sets the start; the default is
+/// `at=earliest`.
 #[derive(Debug, Default, Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
 #[serde(default)]
@@ -108,8 +111,8 @@ pub(super) struct FetchBatchesQuery {
     /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
     #[param(inline, nullable = false)]
     at: Option<End>,
-    /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end (`latest`), or at
-    /// the first record that is no older than a duration (`duration:PT1H`).
+    /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end
+    /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
     #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
     offset_reset: Option<String>,
     /// Maximum size of the response in bytes. The first batch is returned even if it is larger.
@@ -138,12 +141,23 @@ impl FetchQuery {
         let max_records = self.max_records.unwrap_or(MAX_RECORDS_DEFAULT);
         require_range("?max_records", max_records, 1, limits.records_per_request)?;
         let format = ValueFormat { shape: self.encoding.unwrap_or_default(), json_depth: limits.json_depth };
-        if self.cursor.is_some() && (self.offset.is_some() || self.timestamp.is_some() || self.tail.is_some() || self.at.is_some()) {
-            return Err(ApiError::invalid("?cursor", "at-most-one-of", "a cursor is given without offset, timestamp, tail and at"));
+        if self.cursor.is_some()
+            && (self.offset.is_some() || self.timestamp.is_some() || self.tail.is_some() || self.at.is_some())
+        {
+            return Err(ApiError::invalid(
+                "?cursor",
+                "at-most-one-of",
+                "a cursor is given without offset, timestamp, tail and at",
+            ));
         }
-        let filter =
-            FilterFields { key: self.key, key_prefix: self.key_prefix, contains: self.contains, header: self.header, filter: self.filter }
-                .compile('?')?;
+        let filter = FilterFields {
+            key: self.key,
+            key_prefix: self.key_prefix,
+            contains: self.contains,
+            header: self.header,
+            filter: self.filter,
+        }
+        .compile('?')?;
         let batches = FetchBatchesQuery {
             offset: self.offset,
             timestamp: self.timestamp,
@@ -176,7 +190,8 @@ impl FetchBatchesQuery {
         require_range("?max_wait_ms", max_wait_ms, 0, limits.max_wait_ms)?;
         Ok(FetchRequest {
             position: self.position()?,
-            reset: parse_reset(self.offset_reset.as_deref()).ok_or_else(|| ApiError::malformed_parameter("offset_reset", RESETS))?,
+            reset: parse_reset(self.offset_reset.as_deref())
+                .ok_or_else(|| ApiError::malformed_parameter("offset_reset", RESETS))?,
             // A wait for more than `max_bytes` would gain nothing.
             limits: FetchLimits {
                 max_bytes,
@@ -200,7 +215,11 @@ impl FetchBatchesQuery {
         let mut given = given.into_iter().flatten();
         let position = given.next().unwrap_or(StartPosition::Earliest);
         if given.next().is_some() {
-            return Err(ApiError::invalid("?offset", "at-most-one-of", "at most one of offset, timestamp, tail and at is given"));
+            return Err(ApiError::invalid(
+                "?offset",
+                "at-most-one-of",
+                "at most one of offset, timestamp, tail and at is given",
+            ));
         }
         Ok(position)
     }
@@ -256,7 +275,8 @@ mod tests {
     /// Durations are read as ISO 8601 writes them; anything else is refused.
     #[test]
     fn durations_are_read() {
-        for (text, seconds) in [("PT1H", 3600), ("P1DT12H", 129_600), ("P2W", 1_209_600), ("PT0S", 0), ("PT1M30S", 90), ("P1W1D", 691_200)]
+        for (text, seconds) in
+            [("PT1H", 3600), ("P1DT12H", 129_600), ("P2W", 1_209_600), ("PT0S", 0), ("PT1M30S", 90), ("P1W1D", 691_200)]
         {
             assert_eq!(parse_duration(text), Some(Duration::from_secs(seconds)), "{text}");
         }

@@ -1,4 +1,5 @@
-//! Brokers on simulated disks with one topic, and the steps that scripts are made of. A step returns when its effect has occurred.
+//! Brokers on simulated disks with one topic, and the steps that scripts are made of. A step returns when its effect
+//! has occurred.
 
 use tidegate_types::{Encoding, LeaderEpoch, ProducerStamp, RecordSetBuilder};
 
@@ -36,7 +37,8 @@ impl Cluster {
         cluster
     }
 
-    /// With a seed, the network is lossy and the in-sync replicas stay the same. A is in one rack, the others are in another one.
+    /// With a seed, the network is lossy and the in-sync replicas stay the same. A is in one rack, the others are in
+    /// another one.
     pub(super) async fn start_with(nodes: usize, partitions: u32, config: &[(&str, &str)], seed: Option<u64>) -> Self {
         let shared = SharedMetadata::new();
         let network = Network::new(seed);
@@ -46,7 +48,12 @@ impl Cluster {
             brokers.push(start_broker(&shared, &network, node, disk, seed.is_none()).await);
         }
         let config = config.iter().map(|(key, value)| ((*key).to_owned(), (*value).to_owned())).collect();
-        let new = NewTopic { name: TopicName::new("t").unwrap(), partitions: Some(partitions), replication_factor: None, config };
+        let new = NewTopic {
+            name: TopicName::new("t").unwrap(),
+            partitions: Some(partitions),
+            replication_factor: None,
+            config,
+        };
         let topic = Gateway::new(&brokers[A], Principal::ANONYMOUS).create_topic(new).await.unwrap();
         let cluster = Self { shared, network, brokers, disks, topic, are_active: seed.is_none() };
         for broker in &cluster.brokers {
@@ -74,7 +81,12 @@ impl Cluster {
     }
 
     /// Waits for the offsets of a node's first partition.
-    pub(super) async fn until(&self, node: usize, what: &str, is_meant: impl Fn(&PartitionOffsets) -> bool) -> PartitionOffsets {
+    pub(super) async fn until(
+        &self,
+        node: usize,
+        what: &str,
+        is_meant: impl Fn(&PartitionOffsets) -> bool,
+    ) -> PartitionOffsets {
         *until(what, self.partition(node, FIRST).watch().wait_for(is_meant)).await.unwrap()
     }
 
@@ -181,7 +193,8 @@ impl Cluster {
             next = next_offset;
             for batch in StoredBatches::new(bytes).map(Result::unwrap) {
                 let records = batch.records().unwrap();
-                let values = records.iter().map(|record| String::from_utf8(record.unwrap().value.unwrap().to_vec()).unwrap());
+                let values =
+                    records.iter().map(|record| String::from_utf8(record.unwrap().value.unwrap().to_vec()).unwrap());
                 batches.push((batch.header.leader_epoch, batch.header.first_offset().get(), values.collect()));
             }
         }
@@ -189,8 +202,8 @@ impl Cluster {
         batches
     }
 
-    /// Ends all faults of the network, and waits until all replicas are in sync and know the end of the log. Returns the values, which are
-    /// the same on all nodes.
+    /// Ends all faults of the network, and waits until all replicas are in sync and know the end of the log. Returns
+    /// the values, which are the same on all nodes.
     pub(super) async fn converged(&self) -> Vec<String> {
         self.cut(&[]);
         self.shared.isolate(&[]);
@@ -219,7 +232,13 @@ pub(super) async fn offset_of(sent: Sent) -> Result<u64, ErrorCode> {
     sent.wait(LONG).await.map(|receipt| receipt.base_offset.get()).map_err(|error| error.code())
 }
 
-async fn start_broker(shared: &Arc<SharedMetadata>, network: &Arc<Network>, node: usize, disk: &Faulty, is_active: bool) -> Broker {
+async fn start_broker(
+    shared: &Arc<SharedMetadata>,
+    network: &Arc<Network>,
+    node: usize,
+    disk: &Faulty,
+    is_active: bool,
+) -> Broker {
     let store = Store::open(Arc::new(disk.clone()), Path::new("/data"), id(node), Uuid::new_v4()).unwrap();
     let peer_address = is_active.then(|| "in memory".to_owned());
     let rack = Some(node.min(1).to_string());

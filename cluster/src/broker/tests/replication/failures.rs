@@ -1,13 +1,13 @@
-//! Scripts of failures that have lost or changed acknowledged records in other systems. The sources are Jepsen's analyses of Kafka 0.8 and
-//! Redpanda 21.10.1, and Kafka's KIP-966.
+//! Scripts of failures that have lost or changed acknowledged records in other systems. The sources are Jepsen's
+//! analyses of Kafka 0.8 and Redpanda 21.10.1, and Kafka's KIP-966.
 
 use super::super::*;
 use super::cluster::{Cluster, FIRST, offset_of, until};
 use super::world::{A, B, C, id};
 use crate::{DuplicateStatus, ProduceOptions};
 
-/// Kafka 0.8: the followers are cut off one after the other, and then the leader fails. The leader alone acknowledges nothing, and shows
-/// nothing that only it has.
+/// Kafka 0.8: the followers are cut off one after the other, and then the leader fails. The leader alone acknowledges
+/// nothing, and shows nothing that only it has.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_alone_acknowledges_nothing() {
     let mut cluster = Cluster::start(3, &[]).await;
@@ -21,13 +21,17 @@ async fn a_leader_alone_acknowledges_nothing() {
     assert_eq!(cluster.write(A, "m4").await, Err(ErrorCode::NotEnoughReplicas));
     assert_eq!(cluster.fetch(A, 0).await.unwrap(), ["m1", "m2"]);
     cluster.crash(A).await;
-    assert_eq!((pending.wait(LONG).await.unwrap_err().code(), cluster.state().leader), (ErrorCode::WriteTimeout, Some(id(B))));
+    assert_eq!(
+        (pending.wait(LONG).await.unwrap_err().code(), cluster.state().leader),
+        (ErrorCode::WriteTimeout, Some(id(B)))
+    );
     cluster.restart(A).await;
     assert_eq!(cluster.converged().await, ["m1", "m2"]);
     cluster.stop().await;
 }
 
-/// Redpanda 21.10.1 wrote duplicates: a new leader knows the producers, also after its own restart, and repeats the first offsets.
+/// Redpanda 21.10.1 wrote duplicates: a new leader knows the producers, also after its own restart, and repeats the
+/// first offsets.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_leader_recognises_retries() {
     let mut cluster = Cluster::start(3, &[]).await;
@@ -47,8 +51,9 @@ async fn a_new_leader_recognises_retries() {
     cluster.stop().await;
 }
 
-/// Redpanda 21.10.1 returned different records for one offset. A leader that does not know that it was replaced acknowledges nothing, shows
-/// only replicated records, and does not call a later leader's offsets invalid. It still has a follower with the same old metadata.
+/// Redpanda 21.10.1 returned different records for one offset. A leader that does not know that it was replaced
+/// acknowledges nothing, shows only replicated records, and does not call a later leader's offsets invalid. It still
+/// has a follower with the same old metadata.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_replaced_leader_acknowledges_and_shows_nothing_new() {
     let cluster = Cluster::start(3, &[]).await;
@@ -66,13 +71,17 @@ async fn a_replaced_leader_acknowledges_and_shows_nothing_new() {
         assert_eq!(cluster.write(B, value).await, Ok(offset));
     }
     assert_eq!(cluster.fetch(C, 1).await.unwrap(), ["m2", "m3", "m4"]);
-    assert_eq!((cluster.fetch(A, 1).await, cluster.fetch(A, 3).await), (Ok(Vec::new()), Err(ErrorCode::LeaderUnavailable)));
+    assert_eq!(
+        (cluster.fetch(A, 1).await, cluster.fetch(A, 3).await),
+        (Ok(Vec::new()), Err(ErrorCode::LeaderUnavailable))
+    );
     assert_eq!(cluster.converged().await, ["m1", "m2", "m3", "m4"]);
     assert_eq!(pending.wait(LONG).await.unwrap_err().code(), ErrorCode::WriteTimeout);
     cluster.stop().await;
 }
 
-/// A follower with old metadata calls the same leader in an earlier epoch. Its log is long enough, but has another record.
+/// A follower with old metadata calls the same leader in an earlier epoch. Its log is long enough, but has another
+/// record.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_of_an_earlier_epoch_does_not_count() {
     let cluster = Cluster::start(3, &[]).await;
@@ -97,7 +106,8 @@ async fn a_follower_of_an_earlier_epoch_does_not_count() {
     cluster.stop().await;
 }
 
-/// KIP-966: the last in-sync replica loses its unsynced records, or its disk, and returns first. The follower that left last is elected.
+/// KIP-966: the last in-sync replica loses its unsynced records, or its disk, and returns first. The follower that left
+/// last is elected.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_replica_standing_is_not_trusted_after_a_loss() {
     for (durability, is_wiped) in [("replicated", false), ("fsync", true)] {
@@ -114,8 +124,13 @@ async fn the_last_replica_standing_is_not_trusted_after_a_loss() {
             cluster.disks[A] = Faulty::new();
         }
         cluster.restart(A).await;
-        assert_eq!((cluster.partition(A, FIRST).marks().log_end, cluster.state().leader), (Offset::ZERO, None), "{durability}");
-        let faults = Vec::from_iter(cluster.brokers[A].health().faults.into_iter().map(|fault| (fault.kind, fault.detail)));
+        assert_eq!(
+            (cluster.partition(A, FIRST).marks().log_end, cluster.state().leader),
+            (Offset::ZERO, None),
+            "{durability}"
+        );
+        let faults =
+            Vec::from_iter(cluster.brokers[A].health().faults.into_iter().map(|fault| (fault.kind, fault.detail)));
         assert_eq!(faults, [(crate::FaultKind::NoLeader, "it waits for node 2".to_owned())]);
         assert_eq!(cluster.converged().await, ["m1", "m2"]);
         assert_eq!(cluster.state().leader, Some(id(B)));
@@ -132,7 +147,8 @@ async fn acknowledged_records_are_on_the_disks_of_the_followers() {
         cluster.disks[node].set_plan(FaultPlan { sync_delay: Duration::from_millis(300), ..FaultPlan::default() });
     }
     assert_eq!(cluster.write(A, "m2").await, Ok(1));
-    let disks = [Faulty::new(), cluster.disks[B].after_crash(Crash::LoseAll), cluster.disks[C].after_crash(Crash::LoseAll)];
+    let disks =
+        [Faulty::new(), cluster.disks[B].after_crash(Crash::LoseAll), cluster.disks[C].after_crash(Crash::LoseAll)];
     for node in [A, B, C] {
         cluster.crash(node).await;
     }
@@ -144,8 +160,8 @@ async fn acknowledged_records_are_on_the_disks_of_the_followers() {
     cluster.stop().await;
 }
 
-/// A follower leaves the in-sync replicas if its disk stalls, or if it does not reach the leader, although it reaches the controller. The
-/// high watermark then goes on. The follower joins again afterwards.
+/// A follower leaves the in-sync replicas if its disk stalls, or if it does not reach the leader, although it reaches
+/// the controller. The high watermark then goes on. The follower joins again afterwards.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_follower_that_stands_still_leaves() {
     for is_stalled in [true, false] {
@@ -173,14 +189,17 @@ async fn a_removed_replica_does_not_count() {
     let mut cluster = Cluster::start(3, &[]).await;
     assert_eq!(cluster.write(A, "m1").await, Ok(0));
     cluster.shared.isolate(&[C]);
-    cluster.shared.decide(Command::Reassign { moves: vec![((cluster.topic.id, FIRST), vec![id(A), id(B)])], throttle: None });
+    cluster
+        .shared
+        .decide(Command::Reassign { moves: vec![((cluster.topic.id, FIRST), vec![id(A), id(B)])], throttle: None });
     cluster.crash(B).await;
     cluster.until_in_sync(A, &[A]).await;
     assert_eq!(cluster.write(A, "m2").await, Err(ErrorCode::NotEnoughReplicas));
     cluster.stop().await;
 }
 
-/// A leader whose disk stalls resigns, although its node is online. The appends behind the stalled one go to the next leader.
+/// A leader whose disk stalls resigns, although its node is online. The appends behind the stalled one go to the next
+/// leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_stands_still_resigns() {
     let cluster = Cluster::start(3, &[]).await;
@@ -215,7 +234,8 @@ async fn a_stalled_follower_does_not_stay_leader() {
     cluster.stop().await;
 }
 
-/// A new replica copies an idle log before the leader knows of the move. It joins the in-sync replicas without another append.
+/// A new replica copies an idle log before the leader knows of the move. It joins the in-sync replicas without another
+/// append.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_replica_joins_a_leader_that_learns_of_it_late() {
     let cluster = Cluster::start(3, &[]).await;

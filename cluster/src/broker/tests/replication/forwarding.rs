@@ -5,7 +5,8 @@ use super::cluster::{Cluster, FIRST, offset_of, until};
 use super::world::{A, B, C, id};
 use crate::ProduceOptions;
 
-/// A node with old metadata calls the old leader, which writes nothing. The append reaches the new leader when the node knows of it.
+/// A node with old metadata calls the old leader, which writes nothing. The append reaches the new leader when the node
+/// knows of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_with_old_metadata_finds_the_new_leader() {
     let cluster = Cluster::start(3, &[]).await;
@@ -26,7 +27,8 @@ async fn an_append_without_an_answer_is_not_written_twice() {
         let cluster = Cluster::start(3, &[]).await;
         // The leader waits for C, and B has the record.
         cluster.cut(&[(C, A)]);
-        let sent = if is_numbered { cluster.submit_numbered(B, 0) } else { cluster.submit(B, "0", ProduceOptions::default()) };
+        let sent =
+            if is_numbered { cluster.submit_numbered(B, 0) } else { cluster.submit(B, "0", ProduceOptions::default()) };
         cluster.until(B, "B has the record", |now| now.log_end.get() == 1).await;
         cluster.elect(B).await;
         assert_eq!(offset_of(sent).await, if is_numbered { Ok(0) } else { Err(ErrorCode::WriteTimeout) });
@@ -57,7 +59,9 @@ async fn sequences_that_were_overtaken_are_forwarded_at_once() {
     let mut sent = Vec::new();
     for (calls, sequence) in (2..).zip([3, 2, 1]) {
         sent.push((sequence, cluster.submit_numbered(B, sequence)));
-        until("the append is forwarded", cluster.way(B, A).subscribe().wait_for(|way| way.forwarded >= calls)).await.unwrap();
+        until("the append is forwarded", cluster.way(B, A).subscribe().wait_for(|way| way.forwarded >= calls))
+            .await
+            .unwrap();
     }
     for (sequence, sent) in sent {
         assert_eq!(offset_of(sent).await, Ok(sequence.try_into().unwrap()));
@@ -65,14 +69,16 @@ async fn sequences_that_were_overtaken_are_forwarded_at_once() {
     cluster.stop().await;
 }
 
-/// An append that is queued when the leadership ends goes to the new leader, unless later requests could have passed it.
+/// An append that is queued when the leadership ends goes to the new leader, unless later requests could have passed
+/// it.
 #[tokio::test(flavor = "multi_thread")]
 async fn queued_appends_follow_the_leadership() {
     let cluster = Cluster::start(2, &[]).await;
     let (release, released) = std::sync::mpsc::channel::<()>();
     let (begin, begun) = tokio::sync::oneshot::channel();
     let partition = cluster.partition(A, FIRST);
-    let busy = tokio::spawn(async move { partition.with_log(move |_| (begin.send(()), released.recv())).await.map(|_| ()) });
+    let busy =
+        tokio::spawn(async move { partition.with_log(move |_| (begin.send(()), released.recv())).await.map(|_| ()) });
     begun.await.unwrap();
     let pipelined = cluster.submit(A, "pipelined", ProduceOptions { is_pipelined: true, ..ProduceOptions::default() });
     let unawaited = cluster.submit(A, "unawaited", ProduceOptions { acks: Acks::None, ..ProduceOptions::default() });
@@ -91,7 +97,9 @@ async fn queued_appends_follow_the_leadership() {
 #[tokio::test(flavor = "multi_thread")]
 async fn records_are_read_in_the_rack() {
     let cluster = Cluster::start(3, &[]).await;
-    cluster.shared.decide(Command::Reassign { moves: vec![((cluster.topic.id, FIRST), vec![id(A), id(B)])], throttle: None });
+    cluster
+        .shared
+        .decide(Command::Reassign { moves: vec![((cluster.topic.id, FIRST), vec![id(A), id(B)])], throttle: None });
     cluster.brokers[C].partitions().wait_for_version(cluster.brokers[C].metadata().version).await;
     assert_eq!(cluster.write(A, "m1").await, Ok(0));
     cluster.until(B, "B has the record", |now| now.is_matched).await;
@@ -137,7 +145,9 @@ async fn written_appends_outlast_a_planned_change() {
     cluster.disks[B].set_plan(FaultPlan::default());
     for (offset, pending) in (1..).zip([first, second]) {
         match pending.wait(LONG).await {
-            Ok(receipt) => assert_eq!((receipt.base_offset.get(), cluster.read(B, FIRST).len() as u64 > offset), (offset, true)),
+            Ok(receipt) => {
+                assert_eq!((receipt.base_offset.get(), cluster.read(B, FIRST).len() as u64 > offset), (offset, true))
+            }
             Err(error) => assert!(start.elapsed() >= crate::partition::HAND_OVER_MAX, "{error}"),
         }
     }

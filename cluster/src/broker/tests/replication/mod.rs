@@ -25,13 +25,16 @@ const RECORDS: u64 = 10;
 /// Two nodes with a lossy network.
 async fn start(seed: u64) -> Cluster {
     let cluster = Cluster::start_with(2, PARTITIONS, &[("segment.bytes", "1048576")], Some(seed)).await;
-    cluster.disks.iter().for_each(|disk| disk.set_plan(FaultPlan { sync_delay: Duration::from_micros(300), ..FaultPlan::default() }));
+    cluster
+        .disks
+        .iter()
+        .for_each(|disk| disk.set_plan(FaultPlan { sync_delay: Duration::from_micros(300), ..FaultPlan::default() }));
     cluster
 }
 
 impl Cluster {
-    /// Moves the leadership of a partition. The brokers learn of it at different times, so both or none of them may believe that they
-    /// lead.
+    /// Moves the leadership of a partition. The brokers learn of it at different times, so both or none of them may
+    /// believe that they lead.
     async fn move_leadership(&self, index: PartitionIndex, to: usize) {
         self.shared.isolate(&[usize::try_from(self.network.random.below(2)).unwrap()]);
         self.shared.move_leadership(index, to);
@@ -43,7 +46,10 @@ impl Cluster {
     async fn append(&self, node: usize, writer: usize, n: usize) -> Result<(), Error> {
         let producer = ProducerStamp { id: NAMED_IDS | writer as i64, epoch: 0, sequence: i32::try_from(n).unwrap() };
         let partition = self.brokers[node].partitions().get(self.topic.id, partition_of(writer))?;
-        send_to(&self.brokers[node], &partition, &format!("{writer} {n}"), Some(producer), Acks::All)?.wait(LONG).await.map(|_| ())
+        send_to(&self.brokers[node], &partition, &format!("{writer} {n}"), Some(producer), Acks::All)?
+            .wait(LONG)
+            .await
+            .map(|_| ())
     }
 }
 
@@ -51,8 +57,9 @@ fn partition_of(writer: usize) -> PartitionIndex {
     PartitionIndex::new(u32::try_from(writer).unwrap() % PARTITIONS)
 }
 
-/// While leadership moves back and forth, clients write to both brokers and repeat what was not acknowledged. In the end both brokers
-/// have the same log, in which each acknowledged record is exactly once and in order, and no leader has written after its epoch ended.
+/// While leadership moves back and forth, clients write to both brokers and repeat what was not acknowledged. In the
+/// end both brokers have the same log, in which each acknowledged record is exactly once and in order, and no leader
+/// has written after its epoch ended.
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_moves_under_load() {
     for seed in 0..4 {
@@ -100,7 +107,10 @@ async fn leadership_moves_under_load() {
                 let has_role = partition.watch().wait_for(|now| now.role.epoch() == Some(epoch)).await.is_ok();
                 assert!(has_role, "the partition is open");
             }
-            let leader = partitions.iter().position(|partition| matches!(partition.marks().role, RoleChange::Leading { .. })).unwrap();
+            let leader = partitions
+                .iter()
+                .position(|partition| matches!(partition.marks().role, RoleChange::Leading { .. }))
+                .unwrap();
             // All records are then on both brokers, and the follower has no others.
             let mut led = partitions[leader].watch();
             let mut copied = partitions[1 - leader].watch();
@@ -116,16 +126,22 @@ async fn leadership_moves_under_load() {
             for writer in (0..WRITERS).filter(|writer| partition_of(*writer) == index) {
                 let written: Vec<_> = values.iter().filter(|value| value.starts_with(&format!("{writer} "))).collect();
                 // The last record may have been written without an acknowledgement.
-                assert!((acknowledged[writer]..=acknowledged[writer] + 1).contains(&written.len()), "seed {seed}: {written:?}");
-                assert!(written.iter().enumerate().all(|(n, value)| ***value == format!("{writer} {n}")), "seed {seed}: {written:?}");
+                assert!(
+                    (acknowledged[writer]..=acknowledged[writer] + 1).contains(&written.len()),
+                    "seed {seed}: {written:?}"
+                );
+                assert!(
+                    written.iter().enumerate().all(|(n, value)| ***value == format!("{writer} {n}")),
+                    "seed {seed}: {written:?}"
+                );
             }
         }
         Arc::into_inner(cluster).unwrap().stop().await;
     }
 }
 
-/// A partition that has lost its leadership refuses appends that are not written yet, says of the others that they may have been written,
-/// and reports its new role. An older epoch changes nothing.
+/// A partition that has lost its leadership refuses appends that are not written yet, says of the others that they may
+/// have been written, and reports its new role. An older epoch changes nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_leader_refuses_appends() {
     let cluster = start(9).await;

@@ -1,5 +1,5 @@
-//! Scripts in which logs diverge or lose records, unless followers truncate by leader epochs. They follow the scenarios of Kafka's KIP-101
-//! and KIP-279, and the report KAFKA-20961.
+//! Scripts in which logs diverge or lose records, unless followers truncate by leader epochs. They follow the scenarios
+//! of Kafka's KIP-101 and KIP-279, and the report KAFKA-20961.
 
 use super::super::*;
 use super::cluster::{Cluster, FIRST};
@@ -9,7 +9,8 @@ use crate::metadata::command::RequestedElection;
 /// With two replicas, one of them can go on alone.
 const ALONE: (&str, &str) = ("min.insync.replicas", "1");
 
-/// KIP-101, first scenario: a follower restarts without knowing the high watermark, and the leader fails before they have talked.
+/// KIP-101, first scenario: a follower restarts without knowing the high watermark, and the leader fails before they
+/// have talked.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_follower_keeps_acknowledged_records() {
     let mut cluster = Cluster::start(2, &[]).await;
@@ -27,7 +28,8 @@ async fn a_restarted_follower_keeps_acknowledged_records() {
     cluster.stop().await;
 }
 
-/// KIP-101, second scenario: both nodes fail. The one without the last record returns first, and writes another record at its offset.
+/// KIP-101, second scenario: both nodes fail. The one without the last record returns first, and writes another record
+/// at its offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_returning_leader_removes_what_was_not_replicated() {
     let mut cluster = Cluster::start(2, &[ALONE]).await;
@@ -44,8 +46,8 @@ async fn a_returning_leader_removes_what_was_not_replicated() {
     cluster.stop().await;
 }
 
-/// KIP-279: the leadership changes again before the follower has truncated, so each log has epochs that the other one lacks. With more
-/// changes, the follower needs several rounds to find the last common one.
+/// KIP-279: the leadership changes again before the follower has truncated, so each log has epochs that the other one
+/// lacks. With more changes, the follower needs several rounds to find the last common one.
 #[tokio::test(flavor = "multi_thread")]
 async fn fast_failovers_do_not_leave_different_logs() {
     for changes in 2..6 {
@@ -68,7 +70,8 @@ async fn fast_failovers_do_not_leave_different_logs() {
     }
 }
 
-/// Epochs without records. A follower whose last epoch has none, and one without any epoch, find their place without a further write.
+/// Epochs without records. A follower whose last epoch has none, and one without any epoch, find their place without a
+/// further write.
 #[tokio::test(flavor = "multi_thread")]
 async fn epochs_without_records_are_kept() {
     let mut cluster = Cluster::start(3, &[]).await;
@@ -82,11 +85,15 @@ async fn epochs_without_records_are_kept() {
     cluster.restart(C).await;
     assert_eq!(cluster.converged().await, ["m1"]);
     cluster.elect(C).await;
-    assert_eq!((cluster.write(A, "m2").await, cluster.converged().await), (Ok(1), vec!["m1".to_owned(), "m2".to_owned()]));
+    assert_eq!(
+        (cluster.write(A, "m2").await, cluster.converged().await),
+        (Ok(1), vec!["m1".to_owned(), "m2".to_owned()])
+    );
     cluster.stop().await;
 }
 
-/// Files are read while they are sent. A leader is replaced in between, and copies another record of the same size to the same offset.
+/// Files are read while they are sent. A leader is replaced in between, and copies another record of the same size to
+/// the same offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn files_that_are_being_sent_get_no_other_records() {
     let cluster = Cluster::start(3, &[]).await;
@@ -115,7 +122,8 @@ async fn files_that_are_being_sent_get_no_other_records() {
 /// A node with an empty disk copies a log that has been trimmed and compacted, and can lead it.
 #[tokio::test(flavor = "multi_thread")]
 async fn compacted_and_trimmed_logs_are_copied() {
-    let config = [("cleanup.policy", "compact,delete"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0")];
+    let config =
+        [("cleanup.policy", "compact,delete"), ("segment.bytes", "1048576"), ("min.cleanable.dirty.ratio", "0")];
     let mut cluster = Cluster::start(3, &config).await;
     cluster.crash(C).await;
     for n in 0..40 {

@@ -54,7 +54,8 @@ pub(super) struct SharedMetadata {
 
 impl SharedMetadata {
     pub(super) fn new() -> Arc<Self> {
-        let shared = Self { state: Mutex::default(), published: Default::default(), isolated: watch::Sender::default() };
+        let shared =
+            Self { state: Mutex::default(), published: Default::default(), isolated: watch::Sender::default() };
         let cluster_id = ClusterId::new(Uuid::from_u128(3));
         let secret = ClusterSecret::new([1; 32]);
         shared.decide(Command::InitCluster { cluster_id, secret, version: Versions::SUPPORTED.max });
@@ -91,7 +92,9 @@ impl SharedMetadata {
 
     fn publish(&self) {
         let state = self.state.lock();
-        for (_, published) in self.published.iter().enumerate().filter(|(node, _)| !self.isolated.borrow().contains(node)) {
+        for (_, published) in
+            self.published.iter().enumerate().filter(|(node, _)| !self.isolated.borrow().contains(node))
+        {
             published.send_replace(VersionedImage { version: state.0, image: Arc::clone(state.1.image()) });
         }
     }
@@ -205,13 +208,21 @@ impl Network {
 impl Transport for Network {
     fn call<'a>(&'a self, to: &'a PeerAddress, request: Bytes) -> BoxFuture<'a, Result<Bytes, Unreachable>> {
         Box::pin(async move {
-            let lost = |failure| Unreachable { node_id: to.node_id, failure, reason: "the message was lost".to_owned() };
+            let lost =
+                |failure| Unreachable { node_id: to.node_id, failure, reason: "the message was lost".to_owned() };
             let request = PeerRequest::decode(&request).unwrap();
-            let [from, called] = [request.from.node_id, to.node_id].map(|node| usize::try_from(node.get() - 1).unwrap());
+            let [from, called] =
+                [request.from.node_id, to.node_id].map(|node| usize::try_from(node.get() - 1).unwrap());
             let way = &self.ways[from][called];
             way.send_modify(|way| way.begun += 1);
             let is_sent = self.passes(way).await;
-            let broker = self.brokers.lock().get(&to.node_id).filter(|_| is_sent).cloned().ok_or(lost(CallFailure::NotConnected))?;
+            let broker = self
+                .brokers
+                .lock()
+                .get(&to.node_id)
+                .filter(|_| is_sent)
+                .cloned()
+                .ok_or(lost(CallFailure::NotConnected))?;
             let response = if to.is_for_client {
                 way.send_modify(|way| way.forwarded += 1);
                 broker.answer_for_client(&request).await.encode().into()

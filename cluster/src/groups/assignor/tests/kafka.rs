@@ -1,7 +1,7 @@
 //! Our assignors beside those of Kafka 4.4.0.
 //!
-//! `kafka-4.4.0.ndjson` has groups and what Kafka assigned to them. `make test-outside` also asks Kafka about 1,000 random
-//! histories; `UPDATE=1` then writes the file anew.
+//! `kafka-4.4.0.ndjson` has groups and what Kafka assigned to them. `make test-outside` also asks Kafka about 1,000
+//! random histories; `UPDATE=1` then writes the file anew.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Write};
@@ -33,8 +33,8 @@ struct Costs {
 }
 
 impl Sample {
-    /// Checks that our assignment is as good: the same for `range`; otherwise as even, and if it is not more even, with as few moves.
-    /// Returns the group with both assignments.
+    /// Checks that our assignment is as good: the same for `range`; otherwise as even, and if it is not more even, with
+    /// as few moves. Returns the group with both assignments.
     fn check(&self) -> (Group, Group, Costs) {
         let mut ours = self.group.clone();
         let mut kafkas = self.group.clone();
@@ -55,12 +55,14 @@ impl Sample {
 /// Our assignments are as good as those that Kafka gave.
 #[test]
 fn as_good_as_kafka_was() {
-    let samples: Vec<Sample> = include_str!("kafka-4.4.0.ndjson").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let samples: Vec<Sample> =
+        include_str!("kafka-4.4.0.ndjson").lines().map(|line| serde_json::from_str(line).unwrap()).collect();
     samples.iter().for_each(|sample| drop(sample.check()));
     assert!(samples.len() >= 20, "{}", samples.len());
 }
 
-/// Our assignments are as good as those that Kafka gives in 1,000 random histories. Half of these go on with Kafka's assignments.
+/// Our assignments are as good as those that Kafka gives in 1,000 random histories. Half of these go on with Kafka's
+/// assignments.
 #[test]
 #[ignore = "needs Kafka's jars: make test-outside"]
 fn as_good_as_kafka_is() {

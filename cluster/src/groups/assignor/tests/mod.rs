@@ -25,7 +25,11 @@ const CASES: &[(&str, Assignor, &[Step])] = &[
     // Static members come first, so that a restart under another member id changes nothing.
     ("t:3", Assignor::Range, &[("+A +B#2 +C#1", "A t2 | B t1 | C t0"), ("-C +Z#1", "A t2 | B t1 | Z t0")]),
     // Kafka 4.4.0 assigns the same.
-    ("t:6", Assignor::Sticky, &[("+A", "A t0,1,2,3,4,5"), ("+B", "A t0,1,2 | B t3,4,5"), ("+C", "A t0,1 | B t3,4 | C t2,5")]),
+    (
+        "t:6",
+        Assignor::Sticky,
+        &[("+A", "A t0,1,2,3,4,5"), ("+B", "A t0,1,2 | B t3,4,5"), ("+C", "A t0,1 | B t3,4 | C t2,5")],
+    ),
     (
         "t:12",
         Assignor::CooperativeSticky,
@@ -38,10 +42,18 @@ const CASES: &[(&str, Assignor, &[Step])] = &[
     // Each topic is spread over the members.
     ("a:3 b:3", Assignor::CooperativeSticky, &[("+A", "A a0,1,2 b0,1,2"), ("+B", "A a0 b0,1 | B a1,2 b2")]),
     // A topic grows, and another one is deleted.
-    ("a:2 b:2", Assignor::CooperativeSticky, &[("+A +B", "A a0 b0 | B a1 b1"), ("a:4", "A a0,2 b0 | B a1,3 b1"), ("a:0", "A b0 | B b1")]),
+    (
+        "a:2 b:2",
+        Assignor::CooperativeSticky,
+        &[("+A +B", "A a0 b0 | B a1 b1"), ("a:4", "A a0,2 b0 | B a1,3 b1"), ("a:0", "A b0 | B b1")],
+    ),
     ("t:2", Assignor::CooperativeSticky, &[("+A +B +C +D", "A t0 | B t1 | C | D"), ("-A", "B t1 | C t0 | D")]),
     // C can only have partitions of b. So A gives one of a to B, and B gives one of b to C.
-    ("a:4 b:2", Assignor::CooperativeSticky, &[("+A=a +B", "A a0,1,2 | B a3 b0,1"), ("+C=b", "A a0,1 | B a2,3 | C b0,1")]),
+    (
+        "a:4 b:2",
+        Assignor::CooperativeSticky,
+        &[("+A=a +B", "A a0,1,2 | B a3 b0,1"), ("+C=b", "A a0,1 | B a2,3 | C b0,1")],
+    ),
     // The replicas of partitions 0, 3, … are in rack x, those of 1, 4, … in rack y, and so on.
     (
         "t:6@x,y,z",
@@ -81,7 +93,10 @@ fn a_wrong_history_does_no_harm() {
 #[test]
 fn names_lead_to_assignors() {
     assert!(Assignor::ALL.iter().all(|assignor| Assignor::from_name(assignor.name()) == Some(*assignor)));
-    assert_eq!((Assignor::from_name("uniform"), Assignor::from_name("Range")), (Some(Assignor::CooperativeSticky), None));
+    assert_eq!(
+        (Assignor::from_name("uniform"), Assignor::from_name("Range")),
+        (Some(Assignor::CooperativeSticky), None)
+    );
 }
 
 /// The lowest cost ([`Group::cost`]) of all assignments, by trying them.
@@ -109,8 +124,8 @@ fn lowest_cost(
 }
 
 proptest! {
-    /// After each change of a group, every partition has one owner that subscribes to its topic. No assignment is more even, and none that
-    /// is as even moves fewer partitions. If nothing changes, no partition moves.
+    /// After each change of a group, every partition has one owner that subscribes to its topic. No assignment is more
+    /// even, and none that is as even moves fewer partitions. If nothing changes, no partition moves.
     #[test]
     fn sticky_is_even_and_moves_little(changes in model::changes(&["A", "B", "C", "D"], 3, 8)) {
         let mut group = Group::new("a:3 b:2 c:3");

@@ -1,7 +1,7 @@
 //! Raft's calls between nodes, over [`crate::peer`]: the client, and the answers.
 //!
-//! Both nodes of a call must have the stores that the membership names. A node that has lost its store has lost its votes. Other nodes
-//! therefore ignore its messages and send it none until it is replaced.
+//! Both nodes of a call must have the stores that the membership names. A node that has lost its store has lost its
+//! votes. Other nodes therefore ignore its messages and send it none until it is replaced.
 
 use std::fmt;
 use std::future::Future;
@@ -10,11 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use openraft::error::{InstallSnapshotError, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::error::{
+    InstallSnapshotError, NetworkError, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+};
 use openraft::network::{Backoff, RPCOption, RaftNetwork, RaftNetworkFactory};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, SnapshotResponse, VoteRequest,
-    VoteResponse,
+    AppendEntriesRequest, AppendEntriesResponse, InstallSnapshotRequest, InstallSnapshotResponse, SnapshotResponse,
+    VoteRequest, VoteResponse,
 };
 use openraft::{Entry, LogId, OptionalSend, Raft, Snapshot, SnapshotMeta, Vote};
 use parking_lot::Mutex;
@@ -93,10 +95,15 @@ impl SnapshotInbox {
         if call.position == 0 {
             *inbox = Some((call.vote, call.snapshot.clone(), Vec::new()));
         }
-        let is_next =
-            |(vote, snapshot, data): &&mut (_, _, Vec<u8>)| (*vote, snapshot, data.len()) == (call.vote, &call.snapshot, call.position);
-        let Some((.., data)) = inbox.as_mut().filter(is_next).filter(|_| call.position + part.len() <= SNAPSHOT_BYTES_MAX) else {
-            return Err(PeerError::Malformed("the part does not continue the snapshot that is being received".to_owned()));
+        let is_next = |(vote, snapshot, data): &&mut (_, _, Vec<u8>)| {
+            (*vote, snapshot, data.len()) == (call.vote, &call.snapshot, call.position)
+        };
+        let Some((.., data)) =
+            inbox.as_mut().filter(is_next).filter(|_| call.position + part.len() <= SNAPSHOT_BYTES_MAX)
+        else {
+            return Err(PeerError::Malformed(
+                "the part does not continue the snapshot that is being received".to_owned(),
+            ));
         };
         data.extend_from_slice(part);
         Ok(inbox.take_if(|_| call.is_last).map(|(.., data)| data))
@@ -130,7 +137,11 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = MemberClient;
 
     async fn new_client(&mut self, target: u64, node: &Member) -> MemberClient {
-        MemberClient { peer: self.client(target, node), vote_timeout: self.vote_timeout, contacts: Arc::clone(&self.contacts) }
+        MemberClient {
+            peer: self.client(target, node),
+            vote_timeout: self.vote_timeout,
+            contacts: Arc::clone(&self.contacts),
+        }
     }
 }
 
@@ -144,15 +155,27 @@ pub(super) struct MemberClient {
 
 impl MemberClient {
     /// Sends a snapshot in parts. Returns the member's vote.
-    async fn send_snapshot(&self, vote: Vote<u64>, snapshot: Snapshot<TypeConfig>, timeout: Duration) -> Result<Vote<u64>, CallError> {
+    async fn send_snapshot(
+        &self,
+        vote: Vote<u64>,
+        snapshot: Snapshot<TypeConfig>,
+        timeout: Duration,
+    ) -> Result<Vote<u64>, CallError> {
         let data = snapshot.snapshot.get_ref();
         let mut position = 0;
         loop {
             let end = data.len().min(position + SNAPSHOT_PART_BYTES);
-            let head = SnapshotCall { vote: vote.into(), snapshot: (&snapshot.meta).into(), position, is_last: end == data.len() };
-            let reply = self.peer.call(Kind::RaftSnapshot, message::frame(&head, &data[position..end]), timeout).await?;
+            let head = SnapshotCall {
+                vote: vote.into(),
+                snapshot: (&snapshot.meta).into(),
+                position,
+                is_last: end == data.len(),
+            };
+            let reply =
+                self.peer.call(Kind::RaftSnapshot, message::frame(&head, &data[position..end]), timeout).await?;
             if head.is_last {
-                let reply: SnapshotReply = serde_json::from_slice(&reply).map_err(|error| CallError::Body(error.to_string()))?;
+                let reply: SnapshotReply =
+                    serde_json::from_slice(&reply).map_err(|error| CallError::Body(error.to_string()))?;
                 return Ok(reply.vote.into());
             }
             position = end;
@@ -161,7 +184,12 @@ impl MemberClient {
 }
 
 /// Asks a voter for its vote. Returns whether it has granted and stored it.
-pub(super) async fn ask_for_vote(voter: &PeerClient, vote: Vote<u64>, last: Option<LogId<u64>>, timeout: Duration) -> bool {
+pub(super) async fn ask_for_vote(
+    voter: &PeerClient,
+    vote: Vote<u64>,
+    last: Option<LogId<u64>>,
+    timeout: Duration,
+) -> bool {
     let call = VoteCall { vote: vote.into(), last: last.map(LogIdRecord::from) };
     voter.call_json::<VoteReply>(Kind::RaftVote, &call, timeout).await.is_ok_and(|reply| reply.granted)
 }
@@ -197,14 +225,17 @@ impl RaftNetwork<TypeConfig> for MemberClient {
             entries: rpc.entries.into_iter().map(EntryRecord::from).collect(),
         };
         let sent_at = Instant::now();
-        let reply = self.peer.call_json(Kind::RaftAppend, &call, option.hard_ttl()).await.map_err(|error| rpc_error(&error))?;
+        let reply =
+            self.peer.call_json(Kind::RaftAppend, &call, option.hard_ttl()).await.map_err(|error| rpc_error(&error))?;
         if !matches!(reply, AppendReply::HigherVote { .. }) {
             self.contacts.note_accepted(self.peer.to.node_id.get(), sent_at);
         }
 
         Ok(match reply {
             AppendReply::Success => AppendEntriesResponse::Success,
-            AppendReply::PartialSuccess { matching } => AppendEntriesResponse::PartialSuccess(matching.map(LogId::from)),
+            AppendReply::PartialSuccess { matching } => {
+                AppendEntriesResponse::PartialSuccess(matching.map(LogId::from))
+            }
             AppendReply::Conflict => AppendEntriesResponse::Conflict,
             AppendReply::HigherVote { vote } => AppendEntriesResponse::HigherVote(vote.into()),
         })
@@ -219,10 +250,19 @@ impl RaftNetwork<TypeConfig> for MemberClient {
         Err(rpc_error(&CallError::Body("snapshots are sent by `full_snapshot`".to_owned())))
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError<RaftError<u64>>> {
+    async fn vote(
+        &mut self,
+        rpc: VoteRequest<u64>,
+        _: RPCOption,
+    ) -> Result<VoteResponse<u64>, RpcError<RaftError<u64>>> {
         let call = VoteCall { vote: rpc.vote.into(), last: rpc.last_log_id.map(LogIdRecord::from) };
-        let reply: VoteReply = self.peer.call_json(Kind::RaftVote, &call, self.vote_timeout).await.map_err(|error| rpc_error(&error))?;
-        Ok(VoteResponse { vote: reply.vote.into(), vote_granted: reply.granted, last_log_id: reply.last.map(LogId::from) })
+        let reply: VoteReply =
+            self.peer.call_json(Kind::RaftVote, &call, self.vote_timeout).await.map_err(|error| rpc_error(&error))?;
+        Ok(VoteResponse {
+            vote: reply.vote.into(),
+            vote_granted: reply.granted,
+            last_log_id: reply.last.map(LogId::from),
+        })
     }
 
     async fn full_snapshot(
@@ -249,8 +289,8 @@ impl RaftNetwork<TypeConfig> for MemberClient {
 
 /// Answers a call of another node's [`MemberClient`].
 ///
-/// The store of a leader is not compared with the membership: a node that is behind may know an earlier store of the same node. A node
-/// without its store never becomes a leader, because it calls no election and gets no vote.
+/// The store of a leader is not compared with the membership: a node that is behind may know an earlier store of the
+/// same node. A node without its store never becomes a leader, because it calls no election and gets no vote.
 pub(super) async fn answer(
     raft: &Raft<TypeConfig>,
     contacts: &Contacts,
@@ -293,8 +333,8 @@ pub(super) async fn answer(
 /// Notes the call of a leader, with the ids of entries that it has. Returns whether this node knows of no later leader.
 ///
 /// # Errors
-/// [`PeerError::Stopped`] if the leader has replaced an entry that this node has applied. Only a majority that has lost entries elects such
-/// a leader. openraft does not expect that, and this node may have the last copy of those entries.
+/// [`PeerError::Stopped`] if the leader has replaced an entry that this node has applied. Only a majority that has lost
+/// entries elects such a leader. openraft does not expect that, and this node may have the last copy of those entries.
 fn hear_leader(
     raft: &Raft<TypeConfig>,
     contacts: &Contacts,
@@ -306,9 +346,12 @@ fn hear_leader(
     }
 
     let applied = raft.data_metrics().borrow().last_applied;
-    let replaces = |id: LogId<u64>| applied.is_some_and(|applied| id.index <= applied.index && id.leader_id > applied.leader_id);
+    let replaces =
+        |id: LogId<u64>| applied.is_some_and(|applied| id.index <= applied.index && id.leader_id > applied.leader_id);
     if ids.into_iter().any(replaces) && contacts.note_fork() {
-        tracing::error!("the controller lacks metadata that this node has applied; this node keeps it, and serves no requests");
+        tracing::error!(
+            "the controller lacks metadata that this node has applied; this node keeps it, and serves no requests"
+        );
     }
     if contacts.is_forked() {
         return Err(stopped("its metadata differs from that of the controller"));
@@ -316,9 +359,13 @@ fn hear_leader(
     Ok(contacts.hear(vote) <= vote)
 }
 
-/// Refuses a member that has another store than the membership says, unless its log is longer: it may then have been replaced. Other
-/// candidates are accepted, because this node may not know of a new voter yet.
-pub(super) fn check_candidate(raft: &Raft<TypeConfig>, from: NodeIdentity, last: Option<LogIdRecord>) -> Result<(), PeerError> {
+/// Refuses a member that has another store than the membership says, unless its log is longer: it may then have been
+/// replaced. Other candidates are accepted, because this node may not know of a new voter yet.
+pub(super) fn check_candidate(
+    raft: &Raft<TypeConfig>,
+    from: NodeIdentity,
+    last: Option<LogIdRecord>,
+) -> Result<(), PeerError> {
     let is_ahead = last.map(LogId::from) > raft.data_metrics().borrow().last_log;
     let metrics = raft.metrics();
     let metrics = metrics.borrow();
@@ -344,7 +391,9 @@ fn append_request(call: AppendCall) -> AppendEntriesRequest<TypeConfig> {
 fn append_reply(response: &AppendEntriesResponse<u64>) -> AppendReply {
     match response {
         AppendEntriesResponse::Success => AppendReply::Success,
-        AppendEntriesResponse::PartialSuccess(matching) => AppendReply::PartialSuccess { matching: matching.map(LogIdRecord::from) },
+        AppendEntriesResponse::PartialSuccess(matching) => {
+            AppendReply::PartialSuccess { matching: matching.map(LogIdRecord::from) }
+        }
         AppendEntriesResponse::Conflict => AppendReply::Conflict,
         AppendEntriesResponse::HigherVote(vote) => AppendReply::HigherVote { vote: (*vote).into() },
     }

@@ -26,7 +26,10 @@ impl Transport for Silent {
     }
 }
 
-async fn ask(transport: Arc<dyn Transport>, peer_address: Option<&str>) -> Result<VoteResponse<u64>, RpcError<RaftError<u64>>> {
+async fn ask(
+    transport: Arc<dyn Transport>,
+    peer_address: Option<&str>,
+) -> Result<VoteResponse<u64>, RpcError<RaftError<u64>>> {
     let me = NodeIdentity { node_id: NodeId::new(1), store_id: Uuid::from_u128(1) };
     let member = Member { peer_address: peer_address.map(str::to_owned), store_id: Uuid::from_u128(2) };
     let mut network = Network { me, transport, vote_timeout: Duration::from_millis(20), contacts: Arc::default() };

@@ -18,11 +18,16 @@ impl RaftQuorum {
         let metrics = metrics.borrow();
         let membership = metrics.membership_config.membership();
         let member = |(id, member): (&u64, &Member)| {
-            let matched_index = metrics.replication.as_ref().and_then(|matched| *matched.get(id)?).map(|entry| entry.index);
-            (NodeId::new(*id), QuorumMember { peer_address: member.peer_address.clone(), store_id: member.store_id, matched_index })
+            let matched_index =
+                metrics.replication.as_ref().and_then(|matched| *matched.get(id)?).map(|entry| entry.index);
+            (
+                NodeId::new(*id),
+                QuorumMember { peer_address: member.peer_address.clone(), store_id: member.store_id, matched_index },
+            )
         };
         let configs = membership.get_joint_config();
-        let of_change = |place: usize| (configs.len() > 1).then(|| configs[place].iter().copied().map(NodeId::new).collect());
+        let of_change =
+            |place: usize| (configs.len() > 1).then(|| configs[place].iter().copied().map(NodeId::new).collect());
         QuorumMembership {
             voters: membership.voter_ids().map(NodeId::new).collect(),
             learners: membership.learner_ids().map(NodeId::new).collect(),
@@ -55,7 +60,8 @@ impl RaftQuorum {
         self.change(ChangeMembers::RemoveNodes(BTreeSet::from([node.get()])), true).await
     }
 
-    /// Makes these members the voters, in one joint change. The other voters become learners, or with `keep_others` false are removed.
+    /// Makes these members the voters, in one joint change. The other voters become learners, or with `keep_others`
+    /// false are removed.
     pub(crate) async fn set_voters(&self, voters: &BTreeSet<NodeId>, keep_others: bool) -> Result<(), QuorumError> {
         self.change(ChangeMembers::ReplaceAllVoters(voters.iter().map(|node| node.get()).collect()), keep_others).await
     }
@@ -63,15 +69,17 @@ impl RaftQuorum {
     /// Returns when the change is committed and [`RaftQuorum::members`] shows it.
     async fn change(&self, change: ChangeMembers<u64, Member>, retain: bool) -> Result<(), QuorumError> {
         let change = async {
-            let response = Box::pin(self.raft.change_membership(change, retain)).await.map_err(|error| match error {
-                // The first half of a joint change may be in the log.
-                RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => QuorumError::Timeout,
-                // An earlier change is not committed yet.
-                RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) => QuorumError::Timeout,
-                RaftError::Fatal(fatal) => stopped(fatal),
-            })?;
+            let response =
+                Box::pin(self.raft.change_membership(change, retain)).await.map_err(|error| match error {
+                    // The first half of a joint change may be in the log.
+                    RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => QuorumError::Timeout,
+                    // An earlier change is not committed yet.
+                    RaftError::APIError(ClientWriteError::ChangeMembershipError(_)) => QuorumError::Timeout,
+                    RaftError::Fatal(fatal) => stopped(fatal),
+                })?;
             let wait = self.raft.wait(None);
-            let shown = wait.metrics(|metrics| *metrics.membership_config.log_id() >= Some(response.log_id), "the new membership");
+            let shown = wait
+                .metrics(|metrics| *metrics.membership_config.log_id() >= Some(response.log_id), "the new membership");
             shown.await.map(|_| ()).map_err(stopped)
         };
         tokio::time::timeout(self.config.timings.propose, change).await.map_err(|_| QuorumError::Timeout)?

@@ -1,7 +1,7 @@
 //! [`RaftQuorum`]: the cluster's metadata, replicated with openraft.
 //!
-//! When [`propose`](MetadataQuorum::propose) returns, the command is on the disks of a majority of the voters, applied on this node, and
-//! in the image that [`watch`](MetadataQuorum::watch) shows. A single node is a cluster of one voter.
+//! When [`propose`](MetadataQuorum::propose) returns, the command is on the disks of a majority of the voters, applied
+//! on this node, and in the image that [`watch`](MetadataQuorum::watch) shows. A single node is a cluster of one voter.
 
 mod members;
 mod propose;
@@ -55,13 +55,17 @@ impl fmt::Debug for RaftQuorum {
 }
 
 impl RaftQuorum {
-    /// Starts the quorum with the store `kv`. When this returns, a sole voter leads and has applied its whole log; a larger quorum may
-    /// still have no leader. After an error the store is closed.
+    /// Starts the quorum with the store `kv`. When this returns, a sole voter leads and has applied its whole log; a
+    /// larger quorum may still have no leader. After an error the store is closed.
     ///
     /// # Errors
-    /// [`QuorumError::Start`] or [`QuorumError::Stopped`] if the store cannot be read or written, [`QuorumError::Timeout`] if a sole voter
-    /// does not become the leader in time.
-    pub fn start(config: RaftConfig, kv: Arc<KvStore>, transport: Arc<dyn Transport>) -> BoxFuture<'static, Result<Self, QuorumError>> {
+    /// [`QuorumError::Start`] or [`QuorumError::Stopped`] if the store cannot be read or written,
+    /// [`QuorumError::Timeout`] if a sole voter does not become the leader in time.
+    pub fn start(
+        config: RaftConfig,
+        kv: Arc<KvStore>,
+        transport: Arc<dyn Transport>,
+    ) -> BoxFuture<'static, Result<Self, QuorumError>> {
         Box::pin(async move {
             let started = Self::assemble(&config, &kv, transport).await;
             if started.is_err() {
@@ -71,24 +75,33 @@ impl RaftQuorum {
         })
     }
 
-    async fn assemble(config: &RaftConfig, kv: &Arc<KvStore>, transport: Arc<dyn Transport>) -> Result<Self, QuorumError> {
+    async fn assemble(
+        config: &RaftConfig,
+        kv: &Arc<KvStore>,
+        transport: Arc<dyn Transport>,
+    ) -> Result<Self, QuorumError> {
         config.timings.validate()?;
         let me = NodeIdentity { node_id: kv.node_id(), store_id: kv.store_id() };
-        let state_machine = StateMachine::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
+        let state_machine =
+            StateMachine::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let published = state_machine.watch();
         let image_at_start = Arc::clone(&published.borrow().image);
-        let stamps = StampKeeper::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
+        let stamps =
+            StampKeeper::load(Arc::clone(kv)).await.map_err(|failure| QuorumError::Start(failure.to_string()))?;
         let log = LogStore::new(Arc::clone(kv));
-        let network = Network { me, transport, vote_timeout: config.timings.vote_call, contacts: Arc::clone(&log.contacts) };
+        let network =
+            Network { me, transport, vote_timeout: config.timings.vote_call, contacts: Arc::clone(&log.contacts) };
         let raft_config = Arc::new(config.to_openraft()?);
         let raft = Box::pin(Raft::new(me.node_id.get(), raft_config, network.clone(), log, state_machine));
         let raft = raft.await.map_err(|error| QuorumError::Start(error.to_string()))?;
-        let elections = Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone(), published.clone(), stamps));
+        let elections =
+            Arc::new(Elections::new(raft.clone(), network.clone(), config.timings.clone(), published.clone(), stamps));
         let _timers = AbortOnDropHandle::new(tokio::spawn(Arc::clone(&elections).run()));
         let kv = Arc::clone(kv);
         let config = config.clone();
         let snapshot_inbox = SnapshotInbox::default();
-        let quorum = Self { me, raft, kv, network, published, image_at_start, config, elections, snapshot_inbox, _timers };
+        let quorum =
+            Self { me, raft, kv, network, published, image_at_start, config, elections, snapshot_inbox, _timers };
         match quorum.resume().await {
             Ok(()) => Ok(quorum),
             Err(error) => {
@@ -184,11 +197,12 @@ impl RaftQuorum {
         Member { peer_address: self.config.peer_address.clone(), store_id: self.me.store_id }
     }
 
-    /// Makes a sole voter the leader. A node that has replaced another may find itself the sole voter in an old entry, with the other's
-    /// store: that does not count.
+    /// Makes a sole voter the leader. A node that has replaced another may find itself the sole voter in an old entry,
+    /// with the other's store: that does not count.
     async fn resume(&self) -> Result<(), QuorumError> {
         let (role, voters, known) = self.membership_state().await?;
-        let is_sole_voter = voters == [self.me.node_id.get()] && known.as_ref().is_some_and(|known| known.store_id == self.me.store_id);
+        let is_sole_voter =
+            voters == [self.me.node_id.get()] && known.as_ref().is_some_and(|known| known.store_id == self.me.store_id);
         if self.config.peer_address.is_none() && !self.is_empty().await? && !is_sole_voter {
             let reason = "the node is one of several in its cluster, but has no peer listener; add PEER://host:port to `listeners`";
             return Err(QuorumError::Start(reason.to_owned()));
@@ -204,13 +218,15 @@ impl RaftQuorum {
             }
         }
         match self.config.first_start {
-            Bootstrap::Found { cluster_id, secret } if is_sole_voter || voters.is_empty() => self.found(cluster_id, secret).await,
+            Bootstrap::Found { cluster_id, secret } if is_sole_voter || voters.is_empty() => {
+                self.found(cluster_id, secret).await
+            }
             Bootstrap::Found { .. } | Bootstrap::WaitToBeAdded => Ok(()),
         }
     }
 
-    /// The role of this node, the voters, and this node's entry in the membership. Raft's metrics lag behind at the start, so its state
-    /// is read.
+    /// The role of this node, the voters, and this node's entry in the membership. Raft's metrics lag behind at the
+    /// start, so its state is read.
     async fn membership_state(&self) -> Result<(ServerState, Vec<u64>, Option<Member>), QuorumError> {
         let id = self.me.node_id.get();
         let state = self.raft.with_raft_state(move |state| {

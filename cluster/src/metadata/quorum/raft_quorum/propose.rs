@@ -1,6 +1,7 @@
 //! Brings a command to the leader of the quorum, and waits for its result.
 //!
-//! A command is repeated only if it has certainly reached no log. Otherwise the caller gets [`QuorumError::Timeout`] and decides.
+//! A command is repeated only if it has certainly reached no log. Otherwise the caller gets [`QuorumError::Timeout`]
+//! and decides.
 
 use std::time::Duration;
 
@@ -30,7 +31,8 @@ impl RaftQuorum {
     pub(super) async fn write(&self, command: Command) -> Result<CommandResult, QuorumError> {
         let command = &command;
         let written = async {
-            // The leader may be an older program, which cannot read the command. This node may also lag behind an upgrade.
+            // The leader may be an older program, which cannot read the command. This node may also lag behind an
+            // upgrade.
             if self.refuse_too_new(command).is_some() {
                 self.catch_up().await?;
                 if let Some(refusal) = self.refuse_too_new(command) {
@@ -48,7 +50,11 @@ impl RaftQuorum {
     /// Gets the index of the last committed entry from the leader, and waits until this node has applied it.
     pub(super) async fn catch_up(&self) -> Result<u64, QuorumError> {
         let ask = |leader| async move {
-            if leader == self.me.node_id { self.read_barrier().await } else { self.pass_on(leader, Kind::Barrier, &()).await }
+            if leader == self.me.node_id {
+                self.read_barrier().await
+            } else {
+                self.pass_on(leader, Kind::Barrier, &()).await
+            }
         };
         let caught_up = async {
             let index = self.on_leader(ask).await?;
@@ -58,7 +64,8 @@ impl RaftQuorum {
         timeout(self.config.timings.propose, caught_up).await.map_err(|_| QuorumError::Timeout)?
     }
 
-    /// Runs `call` with the leader's id. Repeats it while it returns [`QuorumError::NotLeader`], for half of the time of a command.
+    /// Runs `call` with the leader's id. Repeats it while it returns [`QuorumError::NotLeader`], for half of the time
+    /// of a command.
     pub(crate) async fn on_leader<T, F>(&self, call: impl Fn(NodeId) -> F) -> Result<T, QuorumError>
     where
         F: Future<Output = Result<T, QuorumError>>,
@@ -122,11 +129,16 @@ impl RaftQuorum {
         let published = self.published.borrow();
         let needed = command.cluster_version();
         let result = CommandResult::Refused(CommandRejection::VersionTooLow { needed });
-        (needed > published.image.cluster_version.max(version::FIRST)).then_some(Decided { result, version: published.version })
+        (needed > published.image.cluster_version.max(version::FIRST))
+            .then_some(Decided { result, version: published.version })
     }
 
     async fn write_by(&self, leader: NodeId, command: &Command) -> Result<Decided, QuorumError> {
-        if leader == self.me.node_id { self.write_here(command.clone()).await } else { self.pass_on(leader, Kind::Propose, command).await }
+        if leader == self.me.node_id {
+            self.write_here(command.clone()).await
+        } else {
+            self.pass_on(leader, Kind::Propose, command).await
+        }
     }
 
     async fn write_here(&self, command: Command) -> Result<Decided, QuorumError> {

@@ -38,7 +38,11 @@ impl Cluster {
 
     pub(super) fn of_version(version: u8, racks: &[Option<String>]) -> Self {
         let mut cluster = Self { state: MetadataState::default(), index: 0, effects: Vec::new() };
-        cluster.must(&Command::InitCluster { cluster_id: ClusterId::new(Uuid::nil()), secret: ClusterSecret::new([1; 32]), version });
+        cluster.must(&Command::InitCluster {
+            cluster_id: ClusterId::new(Uuid::nil()),
+            secret: ClusterSecret::new([1; 32]),
+            version,
+        });
         for (id, rack) in (1..).zip(racks) {
             let mut command = cluster.registration(id, Start::Emptied);
             if let Command::RegisterNode { rack: own, .. } = &mut command {
@@ -83,7 +87,8 @@ impl Cluster {
     pub(super) fn registration(&self, id: u64, start: Start) -> Command {
         let known = self.state.image.nodes.get(&node(id));
         let fresh = Uuid::from_u128(self.index.into());
-        let boot_id = known.and_then(|known| known.process.as_ref()?.boot_id.clone()).filter(|_| start == Start::AfterKill);
+        let boot_id =
+            known.and_then(|known| known.process.as_ref()?.boot_id.clone()).filter(|_| start == Start::AfterKill);
         let process = NodeProcess {
             id: fresh,
             boot_id: boot_id.or(Some(fresh.to_string())),
@@ -170,10 +175,14 @@ impl Cluster {
     pub(super) fn shows(&self) -> String {
         let partition = self.partition();
         let ids = |nodes: &[NodeId]| nodes.iter().map(NodeId::to_string).collect::<String>();
-        let kind =
-            self.effects.iter().find_map(|effect| if let Effect::Elected { kind, .. } = effect { Some(kind.as_str()) } else { None });
+        let kind = self
+            .effects
+            .iter()
+            .find_map(|effect| if let Effect::Elected { kind, .. } = effect { Some(kind.as_str()) } else { None });
         let leader = partition.leader.map_or("-".to_owned(), |leader| leader.to_string());
-        format!("{leader} [{}] [{}] {}", ids(&partition.in_sync), ids(&partition.eligible), kind.unwrap_or_default()).trim_end().to_owned()
+        format!("{leader} [{}] [{}] {}", ids(&partition.in_sync), ids(&partition.eligible), kind.unwrap_or_default())
+            .trim_end()
+            .to_owned()
     }
 }
 
@@ -189,10 +198,14 @@ fn table(replicas: &[u64], rows: &[(Step, &str)]) -> Cluster {
     cluster
 }
 
-/// The first replica that is in sync takes over. A replica that lags never does. Eligible replicas bring a partition back.
+/// The first replica that is in sync takes over. A replica that lags never does. Eligible replicas bring a partition
+/// back.
 #[test]
 fn offline_elections() {
-    table(&[3, 1, 2], &[(|c| c.fence(3), "1 [12] [] offline"), (|c| c.fence(1), "2 [2] [1] offline"), (|c| c.fence(2), "- [] [12]")]);
+    table(
+        &[3, 1, 2],
+        &[(|c| c.fence(3), "1 [12] [] offline"), (|c| c.fence(1), "2 [2] [1] offline"), (|c| c.fence(2), "- [] [12]")],
+    );
     let cluster = table(
         &[1, 2, 3],
         &[
@@ -227,7 +240,12 @@ fn preferred_elections() {
 fn shutdown_elections() {
     table(
         &[1, 2, 3],
-        &[(|c| c.stop(1), "2 [23] [] shutdown"), (|c| c.stop(3), "2 [2] [3]"), (|c| c.stop(2), "2 [2] [3]"), (|c| c.fence(2), "- [] [32]")],
+        &[
+            (|c| c.stop(1), "2 [23] [] shutdown"),
+            (|c| c.stop(3), "2 [2] [3]"),
+            (|c| c.stop(2), "2 [2] [3]"),
+            (|c| c.fence(2), "- [] [32]"),
+        ],
     );
     table(
         &[1, 2, 3],
@@ -253,22 +271,34 @@ fn reassignment_elections() {
             (|c| c.reassign(&[1, 2]).catch_up(1), "4 [541] []"),
         ],
     );
-    assert_eq!((cluster.partition().replicas.clone(), cluster.state.image.topics["t"].replication_factor), (nodes(&[5, 4, 1, 2]), 2));
+    assert_eq!(
+        (cluster.partition().replicas.clone(), cluster.state.image.topics["t"].replication_factor),
+        (nodes(&[5, 4, 1, 2]), 2)
+    );
     let id = cluster.partition().moving.as_ref().unwrap().reassignment;
     let again = Command::Reassign { moves: vec![(FIRST, nodes(&[3]))], throttle: None };
     assert_eq!(cluster.apply(&again), Err(CommandRejection::ReassignmentInProgress { id }));
     let mut only_new = cluster.clone();
     only_new.set("min.insync.replicas", "1").fence(4).fence(5);
-    assert!(matches!(only_new.apply(&Command::CancelReassignment { id }), Err(CommandRejection::CancelLosesRecords { .. })));
+    assert!(matches!(
+        only_new.apply(&Command::CancelReassignment { id }),
+        Err(CommandRejection::CancelLosesRecords { .. })
+    ));
     assert_eq!(cluster.must(&Command::CancelReassignment { id }).shows(), "4 [54] []");
-    assert_eq!((cluster.partition().replicas.clone(), cluster.state.image.reassignments[&id].is_cancelled), (nodes(&[5, 4]), true));
+    assert_eq!(
+        (cluster.partition().replicas.clone(), cluster.state.image.reassignments[&id].is_cancelled),
+        (nodes(&[5, 4]), true)
+    );
 }
 
 /// Without a request or the config, a partition stays offline rather than lose records.
 #[test]
 fn unclean_elections() {
     let only_lagging: Step = |c| c.lag(3).fence(1).fence(2);
-    table(&[1, 2, 3], &[(only_lagging, "- [] [12]"), (|c| c.set("unclean.leader.election.enable", "true"), "3 [3] [] unclean")]);
+    table(
+        &[1, 2, 3],
+        &[(only_lagging, "- [] [12]"), (|c| c.set("unclean.leader.election.enable", "true"), "3 [3] [] unclean")],
+    );
     table(&[1, 2, 3], &[(only_lagging, "- [] [12]"), (|c| c.elect(RequestedElection::Unclean), "3 [3] [] unclean")]);
     table(&[1, 2, 3], &[(|c| c.lag(2).elect(RequestedElection::Unclean), "1 [13] []")]);
 }
@@ -292,8 +322,13 @@ fn restarts_and_lost_records() {
     cluster.fence(1).fence(2);
     assert_eq!(cluster.must(&cluster.unfencing(1, &[FIRST])).shows(), "- [] [2]");
     assert_eq!(cluster.restart(2, Start::Emptied).shows(), "- [] []", "not even the last one leads with an empty disk");
-    let all_cut: Step =
-        |c| c.set("durability", "replicated").fence(1).fence(2).restart(1, Start::AfterPowerCut).restart(2, Start::AfterPowerCut);
+    let all_cut: Step = |c| {
+        c.set("durability", "replicated")
+            .fence(1)
+            .fence(2)
+            .restart(1, Start::AfterPowerCut)
+            .restart(2, Start::AfterPowerCut)
+    };
     table(&[1, 2], &[(all_cut, "2 [2] [] offline")]);
     table(&[1], &[(|c| c.restart(1, Start::Emptied), "1 [1] [] offline")]);
 }
@@ -322,10 +357,14 @@ fn late_commands_change_nothing() {
 /// The version rises only when all nodes support it. Until then the stored form is that of version 1.
 #[test]
 fn the_cluster_version_gates_the_formats() {
-    let mut cluster =
-        Cluster { state: after(&[init(), register(1), register(2), create(1, "t", &[&[1, 2]])]), index: 4, effects: Vec::new() };
-    let format =
-        |cluster: &Cluster| (cluster.state.record(&MetadataKey::Cluster).unwrap()[0], MetadataState::snapshot_of(&cluster.state.image)[0]);
+    let mut cluster = Cluster {
+        state: after(&[init(), register(1), register(2), create(1, "t", &[&[1, 2]])]),
+        index: 4,
+        effects: Vec::new(),
+    };
+    let format = |cluster: &Cluster| {
+        (cluster.state.record(&MetadataKey::Cluster).unwrap()[0], MetadataState::snapshot_of(&cluster.state.image)[0])
+    };
     let finalize = Command::FinalizeVersion { version: 2 };
     let topic = cluster.state.record(&MetadataKey::Topic(topic_id(1)));
     cluster.must(&cluster.registration(1, Start::AfterKill));
@@ -344,14 +383,19 @@ fn the_cluster_version_gates_the_formats() {
 #[test]
 fn a_leader_resigns() {
     let resign: Step = |c| c.must(&c.resignation());
-    let mut cluster = table(&[1, 2, 3], &[(resign, "2 [23] [] offline"), (resign, "3 [3] [] offline"), (resign, "3 [3] [] offline")]);
+    let mut cluster =
+        table(&[1, 2, 3], &[(resign, "2 [23] [] offline"), (resign, "3 [3] [] offline"), (resign, "3 [3] [] offline")]);
     assert_eq!(cluster.partition().leader_epoch.get(), 3);
     let earlier = cluster.resignation();
-    assert_eq!(cluster.must(&earlier).must(&earlier).partition().leader_epoch.get(), 4, "a repeated command has no effect");
+    assert_eq!(
+        cluster.must(&earlier).must(&earlier).partition().leader_epoch.get(),
+        4,
+        "a repeated command has no effect"
+    );
 }
 
-/// After a power cut of all nodes, each replica of a topic with `durability=replicated` may find that it has lost records. The last one
-/// leads.
+/// After a power cut of all nodes, each replica of a topic with `durability=replicated` may find that it has lost
+/// records. The last one leads.
 #[test]
 fn replicas_that_all_lost_unsynced_records_have_a_leader() {
     let mut cluster = Cluster::with(&[1, 2, 3]);

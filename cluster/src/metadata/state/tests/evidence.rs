@@ -93,7 +93,10 @@ impl World {
             let is_unclean = |effect: &Effect| matches!(effect, Effect::Elected { kind: ElectionKind::Unclean, .. });
             assert!(!self.cluster.effects.iter().any(is_unclean), "an unclean election: {self:?}");
             // A dead leader writes nothing, and is replaced when it registers again.
-            assert!(self.dead.contains(&leader) || self.logs[&leader].starts_with(&self.acknowledged), "records are lost: {self:?}");
+            assert!(
+                self.dead.contains(&leader) || self.logs[&leader].starts_with(&self.acknowledged),
+                "records are lost: {self:?}"
+            );
             self.role_start = self.logs[&leader].len();
             self.reported.clear();
         }
@@ -106,11 +109,15 @@ impl World {
             Event::Copy(id, lacking) => self.copy(node(id), lacking)?,
             Event::Review(lagging) => self.review(lagging.map(node))?,
             Event::Acknowledge => self.acknowledge()?,
-            Event::Fence(id) => self.apply(&Command::FenceNode { node_id: node(id), since: self.cluster.node(id).since }),
+            Event::Fence(id) => {
+                self.apply(&Command::FenceNode { node_id: node(id), since: self.cluster.node(id).since })
+            }
             Event::Kill(id) => _ = self.dead.insert(node(id)),
             Event::KillAll => self.dead.extend(nodes(&[1, 2, 3, 4, 5])),
             Event::Return(id) => self.bring_back(id),
-            Event::Prefer => self.apply(&Command::ElectLeaders { kind: RequestedElection::Preferred, partitions: None }),
+            Event::Prefer => {
+                self.apply(&Command::ElectLeaders { kind: RequestedElection::Preferred, partitions: None })
+            }
             Event::Snapshot => self.snapshot = self.logs[&node(LIAR)].clone(),
             Event::Restore => {
                 self.dead.insert(node(LIAR));
@@ -128,7 +135,11 @@ impl World {
         self.apply(&self.cluster.unfencing(id, &[]));
 
         let leader_epoch = self.cluster.partition().leader_epoch;
-        let logs = Vec::from_iter(self.logs.get(&node(id)).map(|log| LogReport { partition: FIRST, leader_epoch, tip: Some(tip(log)) }));
+        let logs = Vec::from_iter(self.logs.get(&node(id)).map(|log| LogReport {
+            partition: FIRST,
+            leader_epoch,
+            tip: Some(tip(log)),
+        }));
         self.apply(&Command::ReportLogs { node_id: node(id), since: self.cluster.node(id).since, logs });
     }
 
@@ -151,13 +162,15 @@ impl World {
         let complete = self.role_start.max(self.acknowledged.len());
 
         let leaving = Vec::from_iter(lagging.filter(|node| *node != leader && partition.in_sync.contains(node)));
-        let may_join = |(node, (end, _)): &(&NodeId, &(usize, u64))| !partition.in_sync.contains(node) && *end >= complete;
+        let may_join =
+            |(node, (end, _)): &(&NodeId, &(usize, u64))| !partition.in_sync.contains(node) && *end >= complete;
         let joining = self.reported.iter().filter(may_join).map(|(node, (_, since))| (*node, *since)).collect();
         let mut staying = partition.in_sync.iter().filter(|node| **node != leader && !leaving.contains(node));
         let have_floor = staying.all(|node| self.reported.get(node).is_some_and(|(end, _)| *end >= self.role_start));
 
         let floor = have_floor.then(|| tip(&self.logs[&leader][..self.role_start]));
-        let change = InSyncChange { partition: FIRST, partition_epoch: partition.partition_epoch, leaving, joining, floor };
+        let change =
+            InSyncChange { partition: FIRST, partition_epoch: partition.partition_epoch, leaving, joining, floor };
         self.apply(&Command::AlterInSync { changes: vec![change] });
         Some(())
     }
@@ -207,7 +220,8 @@ proptest! {
     }
 }
 
-/// All three nodes die while they are in sync. Each row names the nodes that return, each with its start and the end of its log.
+/// All three nodes die while they are in sync. Each row names the nodes that return, each with its start and the end of
+/// its log.
 #[test]
 fn restarted_replicas_are_compared() {
     use Start::{AfterCleanReboot, AfterKill, AfterPowerCut, Emptied};
@@ -233,7 +247,8 @@ fn restarted_replicas_are_compared() {
     }
 }
 
-/// The only replica of a topic without syncs has lost all its records. It begins again by itself only after a power cut.
+/// The only replica of a topic without syncs has lost all its records. It begins again by itself only after a power
+/// cut.
 #[test]
 fn a_last_copy_that_is_gone_waits_for_a_person() {
     for (start, expected) in [(Start::AfterKill, "- [] [1]"), (Start::AfterPowerCut, "1 [1] []")] {
@@ -250,12 +265,18 @@ fn a_last_copy_that_is_gone_waits_for_a_person() {
 #[test]
 fn a_repeated_discard_changes_nothing() {
     let mut cluster = cluster(&[1, 2, 3]);
-    let discard = Command::DiscardReplicas { node_id: node(2), partitions: vec![(FIRST, cluster.partition().leader_epoch)] };
+    let discard =
+        Command::DiscardReplicas { node_id: node(2), partitions: vec![(FIRST, cluster.partition().leader_epoch)] };
     assert_eq!(cluster.must(&discard).shows(), "1 [13] [2]");
 
     let joining = vec![(node(2), cluster.node(2).since)];
-    let change =
-        InSyncChange { partition: FIRST, partition_epoch: cluster.partition().partition_epoch, leaving: Vec::new(), joining, floor: None };
+    let change = InSyncChange {
+        partition: FIRST,
+        partition_epoch: cluster.partition().partition_epoch,
+        leaving: Vec::new(),
+        joining,
+        floor: None,
+    };
     assert_eq!(cluster.must(&Command::AlterInSync { changes: vec![change] }).shows(), "1 [123] []");
     assert_eq!(cluster.must(&discard).shows(), "1 [123] []");
 }

@@ -22,7 +22,11 @@ fn topic_id(id: u8) -> TopicId {
 }
 
 fn init() -> Command {
-    Command::InitCluster { cluster_id: ClusterId::new(Uuid::from_u128(1)), secret: ClusterSecret::new([1; 32]), version: 1 }
+    Command::InitCluster {
+        cluster_id: ClusterId::new(Uuid::from_u128(1)),
+        secret: ClusterSecret::new([1; 32]),
+        version: 1,
+    }
 }
 
 fn register(id: u64) -> Command {
@@ -123,16 +127,23 @@ fn what_cannot_be_is_refused() {
     ] {
         assert_eq!(refusal_of(&base, &command), expected, "{command:?}");
     }
-    assert_eq!(refusal_of(&[register(1), create(1, "a", &[&[1]]), delete(1)], &delete(1)), CommandRejection::TopicNotFound);
+    assert_eq!(
+        refusal_of(&[register(1), create(1, "a", &[&[1]]), delete(1)], &delete(1)),
+        CommandRejection::TopicNotFound
+    );
 }
 
 /// New partitions follow the existing ones, which do not change. Configs are set and reset.
 #[test]
 fn a_topic_is_altered_as_told() {
     let base = [register(1), create(1, "a", &[&[1]])];
-    let state = after(&[&base[..], &[alter(1, 1, &[&[1], &[1]], &[("segment.bytes", "1048576")], &["retention.ms"])]].concat());
+    let state =
+        after(&[&base[..], &[alter(1, 1, &[&[1], &[1]], &[("segment.bytes", "1048576")], &["retention.ms"])]].concat());
     let topic = state.image().topic("a").unwrap();
-    assert_eq!((topic.partition_count(), topic.config.segment_bytes, topic.config.retention_ms), (3, 1_048_576, Some(604_800_000)));
+    assert_eq!(
+        (topic.partition_count(), topic.config.segment_bytes, topic.config.retention_ms),
+        (3, 1_048_576, Some(604_800_000))
+    );
     assert_eq!(topic.overrides, BTreeMap::from([("segment.bytes".to_owned(), "1048576".to_owned())]));
     assert_eq!(topic.partitions[0], after(&base).image().topic("a").unwrap().partitions[0]);
     // If only configs change, the number of partitions that the proposer has seen does not matter.
@@ -192,8 +203,8 @@ fn the_state_keeps_its_bytes() {
     assert_eq!(MetadataState::from_snapshot(snapshot.as_bytes()), Ok(state));
 }
 
-/// No number is claimed twice. Each binding of a name has the epoch after its last one, also if the name was unbound. Two names never share
-/// an id.
+/// No number is claimed twice. Each binding of a name has the epoch after its last one, also if the name was unbound.
+/// Two names never share an id.
 #[test]
 fn producers_get_ids_and_epochs_once() {
     let mut state = after(&[init()]);
@@ -204,23 +215,38 @@ fn producers_get_ids_and_epochs_once() {
     };
     let id = |number: i64| number << CHECK_BITS | 77;
     let claim = |first, count| Command::ClaimProducerIds { first, count };
-    let bind = |name: &str, number, epoch| Command::BindProducer { name: name.to_owned(), producer_id: id(number), epoch };
+    let bind =
+        |name: &str, number, epoch| Command::BindProducer { name: name.to_owned(), producer_id: id(number), epoch };
     let unbind = |name: &str, retired_epoch| Command::UnbindProducer { name: name.to_owned(), retired_epoch };
     let is_done = |outcome| matches!(outcome, CommandResult::Done { .. });
     const FIRST: i64 = FIRST_ASSIGNED_EPOCH;
-    assert_eq!(apply(bind("a", 1, FIRST)), CommandResult::Refused(CommandRejection::ProducerChanged), "the id is not claimed");
+    assert_eq!(
+        apply(bind("a", 1, FIRST)),
+        CommandResult::Refused(CommandRejection::ProducerChanged),
+        "the id is not claimed"
+    );
     assert!(is_done(apply(claim(0, 1_000))));
     assert_eq!(apply(claim(0, 1_000)), CommandResult::Refused(CommandRejection::ProducerIdsClaimed { next: 1_000 }));
     assert!(is_done(apply(claim(1_000, 1_000))));
-    for (number, nth, done) in
-        [(5, -1, false), (5, 1, false), (0, 0, false), (5, 0, true), (5, 0, false), (5, 2, false), (6, 1, false), (5, 1, true)]
-    {
+    for (number, nth, done) in [
+        (5, -1, false),
+        (5, 1, false),
+        (0, 0, false),
+        (5, 0, true),
+        (5, 0, false),
+        (5, 2, false),
+        (6, 1, false),
+        (5, 1, true),
+    ] {
         assert_eq!(is_done(apply(bind("a", number, FIRST + nth))), done, "{number} {nth}");
     }
     assert!(!is_done(apply(bind("b", 5, FIRST))), "it is the id of another name");
     assert!(!is_done(apply(unbind("a", FIRST))), "it has had a later epoch");
     assert!(is_done(apply(unbind("a", FIRST + 1))) && !is_done(apply(unbind("a", FIRST + 1))));
-    assert!(!is_done(apply(bind("a", 7, FIRST))) && !is_done(apply(bind("b", 7, FIRST))), "clients with these epochs may still exist");
+    assert!(
+        !is_done(apply(bind("a", 7, FIRST))) && !is_done(apply(bind("b", 7, FIRST))),
+        "clients with these epochs may still exist"
+    );
     for epoch in FIRST + 2..2 * FIRST {
         assert!(is_done(apply(bind("a", 7, epoch))));
     }
@@ -228,20 +254,27 @@ fn producers_get_ids_and_epochs_once() {
     assert!(is_done(apply(bind("a", 8, 2 * FIRST))) && is_done(apply(bind("a", 8, 2 * FIRST + 1))));
 }
 
-/// A binding fences the clients that use the name with an earlier epoch, or with one that they chose themselves, and no others.
+/// A binding fences the clients that use the name with an earlier epoch, or with one that they chose themselves, and no
+/// others.
 #[test]
 fn bindings_fence_by_what_stands_in_batches() {
     let mut state = after(&[init(), Command::ClaimProducerIds { first: 0, count: 9 }]);
-    let bind = |number: i64, epoch| Command::BindProducer { name: "a".to_owned(), producer_id: number << CHECK_BITS, epoch };
+    let bind =
+        |number: i64, epoch| Command::BindProducer { name: "a".to_owned(), producer_id: number << CHECK_BITS, epoch };
     let named = state.image().secret.unwrap().id_of_name("a");
-    let fence = |state: &MetadataState, id, epoch| state.image().producers.bound_epochs().fence(ProducerStamp { id, epoch, sequence: 0 });
+    let fence = |state: &MetadataState, id, epoch| {
+        state.image().producers.bound_epochs().fence(ProducerStamp { id, epoch, sequence: 0 })
+    };
     assert_eq!(fence(&state, named, 7), None);
     for epoch in [FIRST_ASSIGNED_EPOCH, FIRST_ASSIGNED_EPOCH + 1] {
         assert!(matches!(state.apply(9, &bind(5, epoch)).outcome, CommandResult::Done { .. }));
     }
     for state in [&state, &MetadataState::from_snapshot(&MetadataState::snapshot_of(state.image())).unwrap()] {
         assert_eq!([0, i16::MAX].map(|epoch| fence(state, named, epoch)), [Some(FIRST_ASSIGNED_EPOCH + 1); 2]);
-        assert_eq!([0, 1, 2].map(|epoch| fence(state, 5 << CHECK_BITS, epoch)), [Some(FIRST_ASSIGNED_EPOCH + 1), None, None]);
+        assert_eq!(
+            [0, 1, 2].map(|epoch| fence(state, 5 << CHECK_BITS, epoch)),
+            [Some(FIRST_ASSIGNED_EPOCH + 1), None, None]
+        );
     }
     let unbind = Command::UnbindProducer { name: "a".to_owned(), retired_epoch: FIRST_ASSIGNED_EPOCH + 1 };
     assert!(matches!(state.apply(10, &unbind).outcome, CommandResult::Done { .. }));
@@ -255,18 +288,28 @@ fn configure(set: &[(&str, &str)], unset: &[&str]) -> Command {
     }
 }
 
-/// A config of the cluster applies to every topic without a value of its own, existing topics included, until it is reset. Topics whose
-/// configs do not change are shared, not copied.
+/// A config of the cluster applies to every topic without a value of its own, existing topics included, until it is
+/// reset. Topics whose configs do not change are shared, not copied.
 #[test]
 fn topics_follow_the_clusters_configs() {
     let own = alter(2, 1, &[], &[("segment.bytes", "1048576")], &["retention.ms"]);
     let free = alter(1, 1, &[], &[], &["retention.ms"]);
     let seed = Command::SeedClusterConfig { config: BTreeMap::from([("num.partitions".to_owned(), "4".to_owned())]) };
-    let base = [init(), register(1), create(1, "a", &[&[1]]), free, create(2, "b", &[&[1]]), own, create(3, "c", &[&[1]]), seed.clone()];
+    let base = [
+        init(),
+        register(1),
+        create(1, "a", &[&[1]]),
+        free,
+        create(2, "b", &[&[1]]),
+        own,
+        create(3, "c", &[&[1]]),
+        seed.clone(),
+    ];
     let mut state = after(&base);
     assert_eq!(state.image().default_partitions(), 4);
     let before = Arc::clone(state.image());
-    let retention = |state: &MetadataState| ["a", "b", "c"].map(|name| state.image().topic(name).unwrap().config.retention_ms);
+    let retention =
+        |state: &MetadataState| ["a", "b", "c"].map(|name| state.image().topic(name).unwrap().config.retention_ms);
     assert_eq!(
         state.apply(20, &configure(&[("log.retention.ms", "7"), ("log.segment.bytes", "2097152")], &[])).changed,
         [MetadataKey::Cluster]
@@ -277,7 +320,10 @@ fn topics_follow_the_clusters_configs() {
     assert_eq!(after_restart, state);
     assert_eq!(refusal_of(&base, &seed), CommandRejection::ClusterConfigExists);
     assert_eq!(refusal_of(&[], &configure(&[], &[])), CommandRejection::ClusterNotFound);
-    assert!(matches!(state.apply(21, &configure(&[], &["log.retention.ms", "log.segment.bytes"])).outcome, CommandResult::Done { .. }));
+    assert!(matches!(
+        state.apply(21, &configure(&[], &["log.retention.ms", "log.segment.bytes"])).outcome,
+        CommandResult::Done { .. }
+    ));
     assert_eq!(retention(&state), [Some(604_800_000), Some(604_800_000), None]);
     let only_partitions = Arc::clone(state.image());
     assert!(matches!(state.apply(22, &configure(&[("num.partitions", "5")], &[])).outcome, CommandResult::Done { .. }));
@@ -300,50 +346,65 @@ fn older_clusters_have_no_configs_yet() {
 
 fn any_command() -> impl Strategy<Value = Command> {
     let replicas = || prop::collection::vec(prop::collection::vec(0u64..4, 0..3), 0..4);
-    let nodes = |ids: Vec<Vec<u64>>| ids.into_iter().map(|ids| ids.into_iter().map(node).collect()).collect::<Vec<Vec<_>>>();
+    let nodes =
+        |ids: Vec<Vec<u64>>| ids.into_iter().map(|ids| ids.into_iter().map(node).collect()).collect::<Vec<Vec<_>>>();
     let name = prop::sample::select(vec!["retention.ms", "segment.bytes", "retention.moons"]);
     prop_oneof![
         Just(init()),
         (0u64..4).prop_map(register),
-        (0u8..6, prop::sample::select(vec!["a", "b", "c"]), replicas()).prop_map(move |(id, name, ids)| match create(id, name, &[]) {
-            Command::CreateTopic { id, name, created_at, replication_factor, overrides, .. } => Command::CreateTopic {
-                id,
-                name,
-                created_at,
-                assignments: nodes(ids),
-                replication_factor,
-                overrides,
-                saved_id: None,
-                owner: None
-            },
-            other => other,
-        }),
-        (0u8..6, 0u32..6, replicas(), name.clone(), -2i64..3, name).prop_map(move |(id, partition_count, ids, set, value, unset)| {
-            Command::AlterTopic {
-                id: topic_id(id),
-                partition_count,
-                added: nodes(ids),
-                added_at: Some(Timestamp::from_millis(value)),
-                set: BTreeMap::from([(set.to_owned(), value.to_string())]),
-                unset: BTreeSet::from([unset.to_owned()]),
+        (0u8..6, prop::sample::select(vec!["a", "b", "c"]), replicas()).prop_map(move |(id, name, ids)| {
+            match create(id, name, &[]) {
+                Command::CreateTopic { id, name, created_at, replication_factor, overrides, .. } => {
+                    Command::CreateTopic {
+                        id,
+                        name,
+                        created_at,
+                        assignments: nodes(ids),
+                        replication_factor,
+                        overrides,
+                        saved_id: None,
+                        owner: None,
+                    }
+                }
+                other => other,
             }
         }),
+        (0u8..6, 0u32..6, replicas(), name.clone(), -2i64..3, name).prop_map(
+            move |(id, partition_count, ids, set, value, unset)| {
+                Command::AlterTopic {
+                    id: topic_id(id),
+                    partition_count,
+                    added: nodes(ids),
+                    added_at: Some(Timestamp::from_millis(value)),
+                    set: BTreeMap::from([(set.to_owned(), value.to_string())]),
+                    unset: BTreeSet::from([unset.to_owned()]),
+                }
+            }
+        ),
         (0u8..6).prop_map(delete),
-        prop::sample::select(vec!["1", "-1", "soon"]).prop_map(|value| configure(&[("log.retention.ms", value)], &["log.segment.bytes"])),
+        prop::sample::select(vec!["1", "-1", "soon"])
+            .prop_map(|value| configure(&[("log.retention.ms", value)], &["log.segment.bytes"])),
         Just(configure(&[("log.segment.bytes", "1048576")], &["log.retention.ms"])),
         Just(Command::SeedClusterConfig { config: BTreeMap::from([("log.roll.ms".to_owned(), "5".to_owned())]) }),
         (0i64..40, 0u32..20).prop_map(|(first, count)| Command::ClaimProducerIds { first, count }),
-        (0u8..3, 0i64..30, prop::sample::select(vec![1, FIRST_ASSIGNED_EPOCH, FIRST_ASSIGNED_EPOCH, FIRST_ASSIGNED_EPOCH + 1])).prop_map(
-            |(name, producer_id, epoch)| Command::BindProducer { name: format!("p{name}"), producer_id: producer_id << CHECK_BITS, epoch }
-        ),
+        (
+            0u8..3,
+            0i64..30,
+            prop::sample::select(vec![1, FIRST_ASSIGNED_EPOCH, FIRST_ASSIGNED_EPOCH, FIRST_ASSIGNED_EPOCH + 1])
+        )
+            .prop_map(|(name, producer_id, epoch)| Command::BindProducer {
+                name: format!("p{name}"),
+                producer_id: producer_id << CHECK_BITS,
+                epoch
+            }),
         (0u8..3, FIRST_ASSIGNED_EPOCH..FIRST_ASSIGNED_EPOCH + 3)
             .prop_map(|(name, retired_epoch)| Command::UnbindProducer { name: format!("p{name}"), retired_epoch }),
     ]
 }
 
 proptest! {
-    /// The whole log, a snapshot with the rest of the log, and the records of all changes lead to the same state, and each command has
-    /// the same result.
+    /// The whole log, a snapshot with the rest of the log, and the records of all changes lead to the same state, and
+    /// each command has the same result.
     #[test]
     fn every_way_leads_to_the_same_state(commands in prop::collection::vec(any_command(), 0..60), cut: prop::sample::Index) {
         let cut = cut.index(commands.len() + 1);

@@ -60,7 +60,9 @@ impl World {
         let partition = self.cluster.partition();
         Some(match event {
             Event::Write => {
-                if partition.leader.is_some() && partition.in_sync.len() >= partition.in_sync_min(&cluster.state.image.topics["t"].config) {
+                if partition.leader.is_some()
+                    && partition.in_sync.len() >= partition.in_sync_min(&cluster.state.image.topics["t"].config)
+                {
                     self.acknowledged += 1;
                     self.has.extend(partition.in_sync.iter().map(|node| (*node, self.acknowledged)));
                 }
@@ -94,21 +96,33 @@ impl World {
     fn check(&mut self, before: &PartitionState) -> Result<(), TestCaseError> {
         let now = self.cluster.partition();
         let image = self.cluster.state.image();
-        let is_unclean = self.cluster.effects.iter().any(|effect| matches!(effect, Effect::Elected { kind: ElectionKind::Unclean, .. }));
+        let is_unclean = self
+            .cluster
+            .effects
+            .iter()
+            .any(|effect| matches!(effect, Effect::Elected { kind: ElectionKind::Unclean, .. }));
         self.has.retain(|node, _| now.replicas.contains(node));
         let has = |node: &NodeId| self.has.get(node).copied().unwrap_or(0);
         if is_unclean {
             self.acknowledged = now.leader.as_ref().map_or(0, has).min(self.acknowledged);
         }
         let complete: Vec<_> = now.in_sync.iter().chain(&now.eligible).collect();
-        prop_assert!(complete.iter().all(|node| has(node) >= self.acknowledged), "a replica without all records can be elected");
-        prop_assert!(complete.iter().all(|node| now.replicas.contains(node)) && BTreeSet::from_iter(&complete).len() == complete.len());
+        prop_assert!(
+            complete.iter().all(|node| has(node) >= self.acknowledged),
+            "a replica without all records can be elected"
+        );
+        prop_assert!(
+            complete.iter().all(|node| now.replicas.contains(node))
+                && BTreeSet::from_iter(&complete).len() == complete.len()
+        );
         prop_assert_eq!(BTreeSet::from_iter(&now.replicas).len(), now.replicas.len());
         prop_assert!(now.in_sync.iter().all(|node| image.nodes[node].state != NodeState::Fenced));
         prop_assert!(now.eligible.is_empty() || now.in_sync.len() < now.in_sync_min(&image.topics["t"].config));
         match now.leader {
             Some(leader) => prop_assert!(now.in_sync.contains(&leader)),
-            None => prop_assert!(complete.iter().all(|node| image.online_since(**node).is_none()), "a replica could lead"),
+            None => {
+                prop_assert!(complete.iter().all(|node| image.online_since(**node).is_none()), "a replica could lead")
+            }
         }
         let is_elected = self.cluster.effects.iter().any(|effect| matches!(effect, Effect::Elected { .. }));
         let elected = now.leader.filter(|_| now.leader != before.leader || is_elected);
@@ -117,7 +131,10 @@ impl World {
         prop_assert_eq!(now.partition_epoch, before.partition_epoch + u32::from(now != before));
         if let Some(moving) = &now.moving {
             prop_assert_eq!(BTreeSet::from_iter(&now.replicas), moving.origin.iter().chain(&moving.target).collect());
-            prop_assert!(before.moving.as_ref().is_none_or(|earlier| earlier == moving), "a second move has replaced the first");
+            prop_assert!(
+                before.moving.as_ref().is_none_or(|earlier| earlier == moving),
+                "a second move has replaced the first"
+            );
             prop_assert!(image.reassignments.contains_key(&moving.reassignment));
         }
         Ok(())
@@ -127,8 +144,9 @@ impl World {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
-    /// Whatever happens in whatever order, only replicas with all acknowledged records are elected cleanly, and a partition has a leader
-    /// whenever one of them is online. The records that the commands report as changed restore the same state, and so does a snapshot.
+    /// Whatever happens in whatever order, only replicas with all acknowledged records are elected cleanly, and a
+    /// partition has a leader whenever one of them is online. The records that the commands report as changed restore
+    /// the same state, and so does a snapshot.
     #[test]
     fn the_controller_keeps_its_invariants(events in proptest::collection::vec(event(), 0..150)) {
         let mut world = World { cluster: Cluster::with(&[1, 2, 3]), acknowledged: 0, has: BTreeMap::new(), sent: Vec::new() };

@@ -5,7 +5,8 @@ use crate::metadata::version::{EVIDENCE, OWNERS};
 
 fn cluster(version: u8) -> MetadataState {
     let mut state = MetadataState::default();
-    for command in [init(), Command::FinalizeVersion { version }, Command::ClaimProducerIds { first: 0, count: 20_000 }] {
+    for command in [init(), Command::FinalizeVersion { version }, Command::ClaimProducerIds { first: 0, count: 20_000 }]
+    {
         assert!(is_done(&mut state, &command));
     }
     state
@@ -24,9 +25,15 @@ fn bind(state: &mut MetadataState, prefix: &str, number: i64) -> bool {
 /// From version 6 on a user leaves names for others. A name that is bound begins its next epoch, whatever the limit is.
 #[test]
 fn a_user_gets_a_share_of_the_names() {
-    for (version, prefix, expected) in [(OWNERS, "User:CN=a b ", 7_500), (OWNERS, "", 10_000), (EVIDENCE, "User:a ", 10_000)] {
+    for (version, prefix, expected) in
+        [(OWNERS, "User:CN=a b ", 7_500), (OWNERS, "", 10_000), (EVIDENCE, "User:a ", 10_000)]
+    {
         let mut state = cluster(version);
-        assert_eq!((1..=10_001).filter(|number| bind(&mut state, prefix, *number)).count(), expected, "{version} {prefix}");
+        assert_eq!(
+            (1..=10_001).filter(|number| bind(&mut state, prefix, *number)).count(),
+            expected,
+            "{version} {prefix}"
+        );
 
         assert!(is_done(&mut state, &Command::FinalizeVersion { version: OWNERS }));
         assert!(bind(&mut state, prefix, 1));
@@ -35,11 +42,13 @@ fn a_user_gets_a_share_of_the_names() {
     }
 }
 
-/// Names end with their user only from version 6 on, because an older node would keep them. Their epochs are not assigned again.
+/// Names end with their user only from version 6 on, because an older node would keep them. Their epochs are not
+/// assigned again.
 #[test]
 fn names_end_with_their_user() {
     let user = Principal::user("a").unwrap();
-    let put = AccountChange::PutUser { principal: user.clone(), groups: None, password: None, now: Timestamp::default() };
+    let put =
+        AccountChange::PutUser { principal: user.clone(), groups: None, password: None, now: Timestamp::default() };
     let delete = Command::Accounts(AccountChange::DeleteUser(user).into());
     let unbind: Command = serde_json::from_str(r#"{"unbind_producers":{"owner":"User:a"}}"#).unwrap();
     assert_eq!(unbind.cluster_version(), OWNERS);

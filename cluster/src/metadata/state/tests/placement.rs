@@ -33,8 +33,8 @@ fn spread(cluster: &Cluster, nodes: impl IntoIterator<Item = NodeId>) -> usize {
 }
 
 proptest! {
-    /// No partition has two replicas on a node, each is in as many racks as possible, and the leaders are even. Without racks, so are the
-    /// replicas.
+    /// No partition has two replicas on a node, each is in as many racks as possible, and the leaders are even. Without
+    /// racks, so are the replicas.
     #[test]
     fn replicas_are_spread(
         racks in proptest::collection::vec(0..4_u8, 1..10), has_racks: bool, partitions in 1..60_usize, factor in 1..5_usize,
@@ -65,8 +65,8 @@ fn small_topics_and_absent_nodes() {
     }
 }
 
-/// 100 brokers in five racks get even shares of 1,000 topics with 10 partitions. When a broker fails, many others share its partitions, and
-/// when a rack fails, every partition keeps a leader. `--nocapture` shows the times.
+/// 100 brokers in five racks get even shares of 1,000 topics with 10 partitions. When a broker fails, many others share
+/// its partitions, and when a rack fails, every partition keeps a leader. `--nocapture` shows the times.
 #[test]
 fn a_hundred_brokers() {
     let racks: Vec<_> = (0..100).map(|id| Some(format!("rack{}", id % 5))).collect();
@@ -80,12 +80,21 @@ fn a_hundred_brokers() {
     let start = Instant::now();
     cluster.fence(1);
     let fenced = start.elapsed();
-    let heirs: BTreeSet<_> =
-        cluster.effects.iter().filter_map(|effect| if let Effect::Elected { leader, .. } = effect { Some(leader) } else { None }).collect();
+    let heirs: BTreeSet<_> = cluster
+        .effects
+        .iter()
+        .filter_map(|effect| if let Effect::Elected { leader, .. } = effect { Some(leader) } else { None })
+        .collect();
     let heirs = heirs.len();
     assert!(heirs >= 20, "{heirs}");
     (6..=100).step_by(5).for_each(|id| _ = cluster.fence(id));
-    assert!(cluster.state.image.partitions().all(|(.., partition)| partition.leader.is_some() && partition.in_sync.len() >= 2));
+    assert!(
+        cluster
+            .state
+            .image
+            .partitions()
+            .all(|(.., partition)| partition.leader.is_some() && partition.in_sync.len() >= 2)
+    );
     eprintln!(
         "placed and created in {placed:?}; spreads {spreads:?}; snapshot {snapshot} bytes; one fencing {fenced:?}, {heirs} new leaders"
     );

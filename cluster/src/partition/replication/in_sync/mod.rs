@@ -1,10 +1,10 @@
 //! The followers of a leader: how much each has copied, and which should be in sync.
 //!
-//! The leader proposes a change, and the controller makes it. Until the metadata shows a new partition epoch, the high watermark waits for
-//! both the leaving and the joining followers: the controller may elect either.
+//! The leader proposes a change, and the controller makes it. Until the metadata shows a new partition epoch, the high
+//! watermark waits for both the leaving and the joining followers: the controller may elect either.
 //!
-//! After an election, and after the controller has taken a replica out, the leader confirms the others before it acknowledges anything.
-//! So the metadata knows which replicas were in sync when the partition last took writes.
+//! After an election, and after the controller has taken a replica out, the leader confirms the others before it
+//! acknowledges anything. So the metadata knows which replicas were in sync when the partition last took writes.
 
 use std::collections::BTreeMap;
 
@@ -69,7 +69,8 @@ struct Follower {
     is_joining: bool,
     /// The ends of its log, and the metadata entry that had put its node online when it reported them.
     reported: Option<(LogEnds, u64)>,
-    /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark that cannot move.
+    /// Whether it has made no progress since it was proposed to leave. Its last report may still reach a high watermark
+    /// that cannot move.
     is_stuck: bool,
     /// Whether its disk has no space for records.
     is_full: bool,
@@ -111,7 +112,14 @@ impl InSync {
         self.has_proposed &= assignment.partition_epoch == self.partition_epoch;
         let follower = |node: &NodeId| {
             let known = self.followers.get(node).copied().unwrap_or_default();
-            (*node, Follower { is_in_sync: assignment.in_sync.contains(node), is_joining: known.is_joining && self.has_proposed, ..known })
+            (
+                *node,
+                Follower {
+                    is_in_sync: assignment.in_sync.contains(node),
+                    is_joining: known.is_joining && self.has_proposed,
+                    ..known
+                },
+            )
         };
         self.followers = assignment.followers.iter().map(follower).collect();
         self.in_sync_min = assignment.in_sync_min;
@@ -120,7 +128,11 @@ impl InSync {
     }
 
     /// Takes the ends that a follower has reported. A node that is no replica changes nothing.
-    pub(crate) fn report(&mut self, (node, online_since): OnlineNode, FollowerReport { ends, log_start, is_full }: FollowerReport) {
+    pub(crate) fn report(
+        &mut self,
+        (node, online_since): OnlineNode,
+        FollowerReport { ends, log_start, is_full }: FollowerReport,
+    ) {
         if let Some(follower) = self.followers.get_mut(&node) {
             follower.is_stuck &= follower.reported == Some((ends, online_since)) && log_start <= follower.log_start;
             follower.reported = Some((ends, online_since));
@@ -133,7 +145,11 @@ impl InSync {
     pub(crate) fn marks(&self, durability: Durability, role_start: Offset) -> Option<FollowerMarks> {
         let end = |follower: &Follower| follower.reported.map_or(role_start, |(ends, _)| counted(ends, durability));
         let log_start = self.electable().map(|(_, follower)| follower.log_start).min().unwrap_or(u64::MAX);
-        Some(FollowerMarks { slowest_end: self.followers.values().map(end).min()?, log_start, partition_epoch: self.partition_epoch })
+        Some(FollowerMarks {
+            slowest_end: self.followers.values().map(end).min()?,
+            log_start,
+            partition_epoch: self.partition_epoch,
+        })
     }
 
     /// The followers that the high watermark waits for.
@@ -161,17 +177,24 @@ impl InSync {
         self.is_unconfirmed || self.shortage().is_some()
     }
 
-    /// The offset below which the leader and all followers that may be elected have the records; `None` if it must not be used.
+    /// The offset below which the leader and all followers that may be elected have the records; `None` if it must not
+    /// be used.
     pub(crate) fn replicated(&self, own: LogEnds, durability: Durability) -> Option<Offset> {
         let ends = self.electable().map(|(_, follower)| follower.end(durability));
         (!self.is_blocked()).then(|| ends.fold(counted(own, durability), Offset::min))
     }
 
-    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the leader's log. With a
-    /// full disk it leaves at once, if enough others stay. A follower joins if its node is online and it has all acknowledged records.
+    /// A follower leaves if it has not reached for `replica.lag.time.max.ms` what were the start and the end of the
+    /// leader's log. With a full disk it leaves at once, if enough others stay. A follower joins if its node is online
+    /// and it has all acknowledged records.
     ///
     /// Also returns when to ask again, unless something happens before.
-    pub(crate) fn review(&mut self, review: Review<'_>, durability: Durability, own: LeaderMarks) -> (Option<Proposal>, Option<Instant>) {
+    pub(crate) fn review(
+        &mut self,
+        review: Review<'_>,
+        durability: Durability,
+        own: LeaderMarks,
+    ) -> (Option<Proposal>, Option<Instant>) {
         if self.followers.is_empty() || self.has_proposed {
             return (None, None);
         }
@@ -180,18 +203,28 @@ impl InSync {
         let complete = own.high_watermark.max(own.role_start);
         let mut staying = 1 + self.followers.values().filter(|follower| follower.is_in_sync).count();
 
-        let mut proposal = Proposal { partition_epoch: self.partition_epoch, leaving: Vec::new(), joining: Vec::new(), confirmed: None };
+        let mut proposal = Proposal {
+            partition_epoch: self.partition_epoch,
+            leaving: Vec::new(),
+            joining: Vec::new(),
+            confirmed: None,
+        };
         let mut next = None::<Instant>;
         let mut have_floor = true;
         for (node, follower) in &mut self.followers {
             let end = follower.end(durability);
-            let lacks = |((log_start, log_end), _): &((u64, Offset), Instant)| follower.log_start < *log_start || end < *log_end;
+            let lacks = |((log_start, log_end), _): &((u64, Offset), Instant)| {
+                follower.log_start < *log_start || end < *log_end
+            };
             let behind = follower.behind.filter(lacks).or(Some(((self.log_start, own.log_end), now)).filter(lacks));
             follower.behind = behind.filter(|_| follower.is_in_sync);
 
             let deadline = follower.behind.map(|(_, since)| since + published.image.controller_config.replica_lag_max);
             let lags = deadline.is_some_and(|deadline| deadline <= now);
-            let online = follower.reported.map(|(_, since)| since).filter(|since| published.image.online_since(*node) == Some(*since));
+            let online = follower
+                .reported
+                .map(|(_, since)| since)
+                .filter(|since| published.image.online_since(*node) == Some(*since));
             if lags || (follower.is_in_sync && follower.is_full && staying > self.in_sync_min) {
                 follower.is_stuck = lags;
                 proposal.leaving.push(*node);

@@ -32,7 +32,12 @@ fn leader_of(in_sync: &[NodeId]) -> InSync {
 }
 
 /// Reviews with the leader's log ending at `log_end`, and all acknowledged records below `complete`.
-fn review(followers: &mut InSync, now: fn() -> Instant, complete: u64, log_end: u64) -> Option<(Vec<NodeId>, Vec<OnlineNode>)> {
+fn review(
+    followers: &mut InSync,
+    now: fn() -> Instant,
+    complete: u64,
+    log_end: u64,
+) -> Option<(Vec<NodeId>, Vec<OnlineNode>)> {
     let node = |node_id| Node {
         node_id,
         client_address: String::new(),
@@ -65,8 +70,8 @@ fn replicated(followers: &InSync) -> Option<u64> {
     followers.replicated(ends(100), Durability::Fsync).map(Offset::get)
 }
 
-/// A follower that does not reach an earlier end of the leader's log in time leaves, but counts until the controller has decided. One that
-/// is always a little behind stays.
+/// A follower that does not reach an earlier end of the leader's log in time leaves, but counts until the controller
+/// has decided. One that is always a little behind stays.
 #[test]
 fn lagging_followers_leave() {
     let mut followers = leader_of(&[TWO, THREE]);
@@ -81,7 +86,8 @@ fn lagging_followers_leave() {
     assert_eq!((replicated(&followers), followers.shortage()), (None, Some((1, 2))));
 }
 
-/// A follower joins when it has synced all acknowledged records, as the process that is online. It counts from the proposal on.
+/// A follower joins when it has synced all acknowledged records, as the process that is online. It counts from the
+/// proposal on.
 #[test]
 fn followers_join_when_they_have_caught_up() {
     let mut followers = leader_of(&[TWO]);

@@ -20,8 +20,8 @@ fn outcome(disk: &Faulty) -> Result<Vec<Option<u64>>, Error> {
     Ok((0..3).map(|n| open_log(&store, n).ok().as_ref().map(records_of)).collect())
 }
 
-/// With a changed bit in a frame before the last, a start refuses the node or the one log, and `log verify` finds it. In the last frame it
-/// passes for an incomplete write. No log has a wrong record, and after a repair all are opened.
+/// With a changed bit in a frame before the last, a start refuses the node or the one log, and `log verify` finds it.
+/// In the last frame it passes for an incomplete write. No log has a wrong record, and after a repair all are opened.
 #[test]
 fn a_changed_bit_in_the_journal_is_refused() {
     let whole = after_power_cut();
@@ -32,7 +32,9 @@ fn a_changed_bit_in_the_journal_is_refused() {
         disk.flip_bit(&path("journal/0"), frame * 4_096 + byte, u8::try_from(byte % 8).unwrap()).unwrap();
         let damaged = byte.checked_sub(data).map(|at| at / group);
         let expected = match (frame, damaged) {
-            (2, _) => Some((0..3).map(|n| Some(if damaged.is_none_or(|damaged| damaged == n) { 2 } else { 3 })).collect()),
+            (2, _) => {
+                Some((0..3).map(|n| Some(if damaged.is_none_or(|damaged| damaged == n) { 2 } else { 3 })).collect())
+            }
             (_, None) => None,
             (_, Some(damaged)) => Some((0..3).map(|n| (n != damaged).then_some(3)).collect()),
         };
@@ -64,7 +66,11 @@ fn a_journal_that_is_not_whole_is_refused() {
     }
     let rename = |disk: &Faulty, from: &str, to: &str| disk.rename(&path(from), &path(to)).unwrap();
     let changes: [&dyn Fn(&Faulty); 5] = [
-        &|disk| [("journal/0", "x"), ("journal/1", "journal/0"), ("x", "journal/1")].iter().for_each(|(from, to)| rename(disk, from, to)),
+        &|disk| {
+            [("journal/0", "x"), ("journal/1", "journal/0"), ("x", "journal/1")]
+                .iter()
+                .for_each(|(from, to)| rename(disk, from, to))
+        },
         &|disk| disk.open(&path("journal/1")).unwrap().set_len(4_096).unwrap(),
         &|disk| disk.remove_file(&path("journal/1")).unwrap(),
         &|disk| disk.remove_dir_all(&path("journal")).unwrap(),
@@ -80,7 +86,8 @@ fn a_journal_that_is_not_whole_is_refused() {
     }
 }
 
-/// Frames of an earlier use of the files are not replayed, although their numbers fit. A record that is a copy of a frame is no different.
+/// Frames of an earlier use of the files are not replayed, although their numbers fit. A record that is a copy of a
+/// frame is no different.
 #[test]
 fn foreign_frames_are_ignored() {
     let mut node = Node::start(&after_power_cut());
@@ -88,8 +95,8 @@ fn foreign_frames_are_ignored() {
     assert_eq!(records_after(&node.disk, Crash::LoseAll), [0, 3, 3]);
 }
 
-/// A log that cannot take its records at the start keeps them in the journal, while the others go on for longer than the journal lasts.
-/// It gets them when it is opened later, with or without a restart.
+/// A log that cannot take its records at the start keeps them in the journal, while the others go on for longer than
+/// the journal lasts. It gets them when it is opened later, with or without a restart.
 #[test]
 fn the_only_copy_is_not_overwritten() {
     for restarts in [false, true] {
@@ -122,11 +129,15 @@ fn a_lost_directory_is_refused() {
     disk.remove_dir_all(&path("t-2")).unwrap();
     assert_eq!((outcome(&disk).unwrap(), damage_found(&disk)), (vec![Some(3), Some(3), None], true));
     let store = open_store(&disk).unwrap();
-    store.retain_in_journal(|log| log.partition.get() < 2).and_then(|()| store.maintain_journal(JOURNAL_BYTES)).unwrap();
+    store
+        .retain_in_journal(|log| log.partition.get() < 2)
+        .and_then(|()| store.maintain_journal(JOURNAL_BYTES))
+        .unwrap();
     assert!(store.journal().status().is_accepting);
 }
 
-/// Zeros in synced records before the replayed ones are damage, not an incomplete write: the log is refused, also by the next start.
+/// Zeros in synced records before the replayed ones are damage, not an incomplete write: the log is refused, also by
+/// the next start.
 #[test]
 fn damage_before_replayed_records_is_refused() {
     let mut node = Node::start(&Faulty::new());
@@ -156,7 +167,12 @@ fn a_copied_directory_takes_no_records() {
     for copy in ["a-0", "z-0"] {
         disk.create_dir_all(&path(copy)).unwrap();
         for name in ["partition.metadata", "00000000000000000000.log"] {
-            write_atomically(&disk, &path(copy).join(name), &read_small(&disk, &path("t-0").join(name)).unwrap().unwrap()).unwrap();
+            write_atomically(
+                &disk,
+                &path(copy).join(name),
+                &read_small(&disk, &path("t-0").join(name)).unwrap().unwrap(),
+            )
+            .unwrap();
         }
     }
     assert_eq!(outcome(&disk).unwrap(), [Some(3); 3]);
@@ -166,7 +182,8 @@ fn a_copied_directory_takes_no_records() {
 #[test]
 fn a_repair_on_a_failing_disk_keeps_the_journal() {
     let whole = after_power_cut();
-    for (on, skip) in [Operation::Read, Operation::Write].into_iter().flat_map(|on| (0..30).map(move |skip| (on, skip))) {
+    for (on, skip) in [Operation::Read, Operation::Write].into_iter().flat_map(|on| (0..30).map(move |skip| (on, skip)))
+    {
         let disk = whole.after_crash(Crash::KeepAll);
         let repair = inspect::Repair::plan(Arc::new(disk.clone()), Path::new(ROOT), false).unwrap();
         let failure = Failure { on: Some(on), skip, times: 1, kind: std::io::ErrorKind::InvalidData };

@@ -24,7 +24,8 @@ fn open_store(disk: &Faulty) -> Result<Store, Error> {
 }
 
 fn open_log(store: &Store, n: usize) -> Result<PartitionLog, Error> {
-    let (mut log, _) = store.open_log(&partition(n), TopicId::new(Uuid::nil()), &TopicConfig::default(), Moment::default())?;
+    let (mut log, _) =
+        store.open_log(&partition(n), TopicId::new(Uuid::nil()), &TopicConfig::default(), Moment::default())?;
     log.begin_epoch(LeaderEpoch::ZERO).map(|()| log)
 }
 
@@ -54,7 +55,10 @@ impl Node {
     /// Settles the open logs that are due, and frees files.
     fn maintain(&mut self) {
         for due in self.store.journal().due() {
-            let log = self.logs.iter_mut().find(|log| log.directory().ends_with(partition(due.partition.get() as usize).to_string()));
+            let log = self
+                .logs
+                .iter_mut()
+                .find(|log| log.directory().ends_with(partition(due.partition.get() as usize).to_string()));
             log.into_iter().for_each(|log| log.sync().unwrap());
         }
         self.store.maintain_journal(JOURNAL_BYTES).unwrap();
@@ -100,7 +104,10 @@ fn one_sync_serves_all_logs() {
 #[test]
 fn large_groups_and_gaps_stay_out() {
     let mut node = Node::start(&Faulty::new());
-    assert!(!node.logs[0].is_quick_append(1, Offset::ZERO.next(), LeaderEpoch::ZERO), "the first append may wait for a checkpoint");
+    assert!(
+        !node.logs[0].is_quick_append(1, Offset::ZERO.next(), LeaderEpoch::ZERO),
+        "the first append may wait for a checkpoint"
+    );
     node.append_all();
 
     let log = &mut node.logs[0];
@@ -122,7 +129,10 @@ fn a_full_journal_refuses_groups() {
         assert_eq!(node.append_all(), 3);
         node.store.maintain_journal(JOURNAL_BYTES).unwrap();
     }
-    assert_eq!((node.append_all(), node.store.journal().status().is_accepting, node.store.journal().due().len()), (0, false, 3));
+    assert_eq!(
+        (node.append_all(), node.store.journal().status().is_accepting, node.store.journal().due().len()),
+        (0, false, 3)
+    );
     assert_eq!(records_after(&node.disk, Crash::LoseAll), [16; 3]);
     node.maintain();
     assert_eq!(node.append_all(), 3);
@@ -143,7 +153,8 @@ fn a_crash_at_every_step_of_a_replay_loses_nothing() {
     }
 }
 
-/// A start may be killed after it has emptied the journal and before that is durable. A truncation after the next start still holds.
+/// A start may be killed after it has emptied the journal and before that is durable. A truncation after the next start
+/// still holds.
 #[test]
 fn an_emptied_journal_stays_empty() {
     let before = after_power_cut();
@@ -159,7 +170,8 @@ fn an_emptied_journal_stays_empty() {
     }
 }
 
-/// If a sync of the journal fails, the pool syncs the segments: no append fails, and none is lost. The journal opens again later.
+/// If a sync of the journal fails, the pool syncs the segments: no append fails, and none is lost. The journal opens
+/// again later.
 #[test]
 fn a_failed_sync_of_the_journal_fails_no_append() {
     for seed in 1..20 {
@@ -184,7 +196,8 @@ fn a_failed_sync_of_the_journal_fails_no_append() {
     }
 }
 
-/// If the later sync of a segment fails and the system drops its pages, the repair takes the acknowledged records from the journal.
+/// If the later sync of a segment fails and the system drops its pages, the repair takes the acknowledged records from
+/// the journal.
 #[test]
 fn a_failed_sync_of_a_segment_loses_no_acknowledged_record() {
     let mut dropped = 0;
@@ -202,17 +215,21 @@ fn a_failed_sync_of_a_segment_loses_no_acknowledged_record() {
     assert!(dropped > 0);
 }
 
-/// Records that a full disk has refused are not in the journal, so no crash brings them back. Those that fit need no more space.
+/// Records that a full disk has refused are not in the journal, so no crash brings them back. Those that fit need no
+/// more space.
 #[test]
 fn refused_records_do_not_come_back() {
     let bytes = batch(Offset::ZERO, 1, 0).len() as u64;
     for room in 0..=3 * bytes {
         let mut node = Node::start(&Faulty::new());
         node.disk.set_plan(FaultPlan { capacity: Some(node.disk.used() + room), ..FaultPlan::default() });
-        let taken: Vec<_> = node.logs.iter_mut().map(|log| u64::from(log.append(&[batch(Offset::ZERO, 1, 0)]).is_ok())).collect();
+        let taken: Vec<_> =
+            node.logs.iter_mut().map(|log| u64::from(log.append(&[batch(Offset::ZERO, 1, 0)]).is_ok())).collect();
         PartitionLog::sync_in_journal(&mut node.logs);
         assert_eq!(taken.iter().sum::<u64>(), room / bytes);
-        [Crash::LoseAll, Crash::KeepAll].into_iter().for_each(|crash| assert_eq!(records_after(&node.disk, crash), taken));
+        [Crash::LoseAll, Crash::KeepAll]
+            .into_iter()
+            .for_each(|crash| assert_eq!(records_after(&node.disk, crash), taken));
     }
 }
 
@@ -231,11 +248,13 @@ fn a_full_disk_does_not_stop_a_start() {
     assert!(store.journal().status().is_accepting);
 }
 
-/// The format version rises with the first journal. After a clean stop the segments are whole without it, and 0 bytes remove its files.
+/// The format version rises with the first journal. After a clean stop the segments are whole without it, and 0 bytes
+/// remove its files.
 #[test]
 fn a_clean_stop_needs_no_journal() {
     let disk = Faulty::new();
-    let format = |disk: &Faulty| String::from_utf8(read_small(disk, &path("meta.properties")).unwrap().unwrap()).unwrap();
+    let format =
+        |disk: &Faulty| String::from_utf8(read_small(disk, &path("meta.properties")).unwrap().unwrap()).unwrap();
     open_store(&disk).unwrap().maintain_journal(0).unwrap();
     assert!(format(&disk).contains("tidegate.format=1\n") && disk.list(&path("journal")).is_err());
     let mut node = Node::start(&disk);
@@ -247,19 +266,34 @@ fn a_clean_stop_needs_no_journal() {
     copy.remove_dir_all(&path("journal")).unwrap();
     assert_eq!(records_after(&copy, Crash::KeepAll), [1; 3]);
     open_store(&off).unwrap().maintain_journal(0).unwrap();
-    assert_eq!(off.list(&path("journal")).unwrap().iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(), ["checkpoint"]);
+    assert_eq!(
+        off.list(&path("journal")).unwrap().iter().map(|entry| entry.name.as_str()).collect::<Vec<_>>(),
+        ["checkpoint"]
+    );
 }
 
-/// After a power cut `log verify` names the records that only the journal has, `log dump` lists them, and a repair writes them.
+/// After a power cut `log verify` names the records that only the journal has, `log dump` lists them, and a repair
+/// writes them.
 #[test]
 fn the_tools_know_the_journal() {
     let disk = after_power_cut();
     let notes = || {
         let report = inspect::verify_all(&disk, Path::new(ROOT), &mut |_| false).unwrap();
-        assert!(report.root.findings.is_empty() && report.partitions.iter().all(|checked| checked.summary.findings.is_empty()));
-        report.partitions.into_iter().flat_map(|checked| checked.summary.notes).map(|note| note.reason).collect::<Vec<_>>()
+        assert!(
+            report.root.findings.is_empty()
+                && report.partitions.iter().all(|checked| checked.summary.findings.is_empty())
+        );
+        report
+            .partitions
+            .into_iter()
+            .flat_map(|checked| checked.summary.notes)
+            .map(|note| note.reason)
+            .collect::<Vec<_>>()
     };
-    assert!(notes().len() == 3 && notes().iter().all(|note| note.starts_with("records below offset 3 are only in the journal")));
+    assert!(
+        notes().len() == 3
+            && notes().iter().all(|note| note.starts_with("records below offset 3 are only in the journal"))
+    );
     let mut groups = 0;
     let damage = inspect::show(&disk, &path("journal"), &mut |_| {
         groups += 1;

@@ -44,7 +44,8 @@ fn a_start_reads_only_what_is_new() {
 #[test]
 fn a_shorter_file_is_refused() {
     let whole = stopped(false);
-    let names: Vec<_> = whole.list(&directory()).unwrap().into_iter().filter(|entry| entry.name.ends_with(".log")).collect();
+    let names: Vec<_> =
+        whole.list(&directory()).unwrap().into_iter().filter(|entry| entry.name.ends_with(".log")).collect();
     assert!(names.len() > 3);
     for name in names {
         let disk = whole.after_crash(Crash::KeepAll);
@@ -96,7 +97,8 @@ fn epochs_are_read_from_the_log() {
     log.close().unwrap();
     let disk = disk.after_crash(Crash::KeepAll);
     let file = directory().join("leader-epoch-checkpoint");
-    let text = |disk: &Faulty| crate::io::read_small(disk, &file).unwrap().map(|bytes| String::from_utf8(bytes).unwrap());
+    let text =
+        |disk: &Faulty| crate::io::read_small(disk, &file).unwrap().map(|bytes| String::from_utf8(bytes).unwrap());
     let noted = text(&disk);
     assert_eq!(noted.as_deref(), Some("0\n3\n2 0\n5 4\n9 10\n"));
     disk.flip_bit(&file, 0, 3).unwrap();
@@ -111,7 +113,8 @@ fn epochs_are_saved() {
     let disk = Faulty::new();
     let mut log = filled(&disk, 4);
     let file = directory().join("leader-epoch-checkpoint");
-    let text = |disk: &Faulty| crate::io::read_small(disk, &file).unwrap().map(|bytes| String::from_utf8(bytes).unwrap());
+    let text =
+        |disk: &Faulty| crate::io::read_small(disk, &file).unwrap().map(|bytes| String::from_utf8(bytes).unwrap());
     assert_eq!(text(&disk).unwrap(), "0\n1\n0 0\n");
     log.begin_epoch(LeaderEpoch::new(3)).unwrap();
     let steps = disk.steps();
@@ -164,15 +167,18 @@ fn a_log_without_records_needs_no_epochs() {
     assert_eq!((report.scanned_bytes, log.last_epoch()), (0, None));
 }
 
-/// If a full disk stops a roll after the new file was created, no record is lost, also if the log grows past the file's offset and is
-/// trimmed there.
+/// If a full disk stops a roll after the new file was created, no record is lost, also if the log grows past the file's
+/// offset and is trimmed there.
 #[test]
 fn an_interrupted_roll_harms_nothing() {
     for (step, trim) in (0..25).flat_map(|step| [(step, None), (step, Some(5))]) {
         for crash in [Crash::KeepAll, Crash::Kill] {
             let disk = Faulty::new();
             let mut log = filled(&disk, 2);
-            disk.set_plan(FaultPlan { fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)), ..FaultPlan::default() });
+            disk.set_plan(FaultPlan {
+                fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)),
+                ..FaultPlan::default()
+            });
             let refused = log.append(&[batch(log.log_end(), 1, 550)]).is_err();
             disk.set_plan(FaultPlan::default());
             log.append(&[batch(log.log_end(), 2, 5)]).unwrap();
@@ -187,7 +193,10 @@ fn an_interrupted_roll_harms_nothing() {
             let io: Arc<dyn Io> = Arc::new(disk.after_crash(crash));
             let (log, _) = open(&io).unwrap();
             assert_eq!((log.log_start(), log.log_end()), (start, end), "step {step}, {crash:?}, trimmed {trim:?}");
-            let ReadResult::Batches { bytes, .. } = log.reader().read(start, end, 1, ReadMode::Blocking).unwrap() else { panic!() };
+            let ReadResult::Batches { bytes, .. } = log.reader().read(start, end, 1, ReadMode::Blocking).unwrap()
+            else {
+                panic!()
+            };
             assert!(values(bytes).iter().any(|(offset, _)| *offset == start.get()));
         }
     }
@@ -197,8 +206,12 @@ fn an_interrupted_roll_harms_nothing() {
 #[test]
 fn lost_segments_are_reported() {
     let whole = stopped(false);
-    let bases: Vec<_> =
-        whole.list(&directory()).unwrap().iter().filter_map(|entry| crate::files::segment_files::parse_file_name(&entry.name)).collect();
+    let bases: Vec<_> = whole
+        .list(&directory())
+        .unwrap()
+        .iter()
+        .filter_map(|entry| crate::files::segment_files::parse_file_name(&entry.name))
+        .collect();
     let last = *bases.iter().max().unwrap();
     for lost in [vec![last], vec![Offset::ZERO], bases.clone()] {
         let disk = whole.after_crash(Crash::KeepAll);

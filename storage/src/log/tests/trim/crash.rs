@@ -33,13 +33,15 @@ struct Played {
 }
 
 fn play_trims(io: &Arc<dyn Io>, history: &[Act]) -> Played {
-    let mut played = Played { end: Offset::ZERO, tried_end: Offset::ZERO, start: Offset::ZERO, tried_start: Offset::ZERO };
+    let mut played =
+        Played { end: Offset::ZERO, tried_end: Offset::ZERO, start: Offset::ZERO, tried_start: Offset::ZERO };
     let Ok((mut log, _)) = open(io) else { return played };
     for act in history {
         let done = match *act {
             Act::Write(Step::Append { batches, records, padding }) => {
                 let base = log.log_end();
-                let group: Vec<_> = (0..batches).map(|i| batch(base.checked_add(i * records).unwrap(), records, padding)).collect();
+                let group: Vec<_> =
+                    (0..batches).map(|i| batch(base.checked_add(i * records).unwrap(), records, padding)).collect();
                 played.tried_end = base.checked_add(batches * records).unwrap();
                 log.advance_producers(moment(base.get()), i64::MAX);
                 log.append(&group)
@@ -77,8 +79,8 @@ fn play_trims(io: &Arc<dyn Io>, history: &[Act]) -> Played {
     played
 }
 
-/// Checks a log after a crash: it starts at one of the two possible offsets, has all acknowledged records from there on, and no files
-/// before its first segment.
+/// Checks a log after a crash: it starts at one of the two possible offsets, has all acknowledged records from there
+/// on, and no files before its first segment.
 fn assert_found(io: &Arc<dyn Io>, log: &PartitionLog, played: &Played, why: &str) {
     let start = log.log_start();
     let end = log.log_end();
@@ -87,10 +89,14 @@ fn assert_found(io: &Arc<dyn Io>, log: &PartitionLog, played: &Played, why: &str
     assert_kept(log);
     let first = first_segment(log);
     assert!(first <= start.get() && bases_on_disk(io.as_ref()).iter().all(|base| *base >= first), "{why}: leftovers");
-    assert!(log.shared.segments.load().get(1).is_none_or(|second| second.base > start), "{why}: a whole segment lies before {start}");
+    assert!(
+        log.shared.segments.load().get(1).is_none_or(|second| second.base > start),
+        "{why}: a whole segment lies before {start}"
+    );
 }
 
-/// Plays a history, cuts the power at step `cut`, restarts with what `crash` leaves, writes again, and restarts once more.
+/// Plays a history, cuts the power at step `cut`, restarts with what `crash` leaves, writes again, and restarts once
+/// more.
 fn trim_crash_at(history: &[Act], cut: u64, crash: Crash) {
     let why = format!("cut at {cut}, {crash:?}");
     let disk = Faulty::new();
@@ -109,12 +115,16 @@ fn trim_crash_at(history: &[Act], cut: u64, crash: Crash) {
     drop(log);
     let io: Arc<dyn Io> = Arc::new(disk.after_crash(Crash::LoseAll));
     let (log, report) = open(&io).unwrap_or_else(|error| panic!("{why}, then all lost: {error}"));
-    assert_eq!((log.log_start(), log.log_end(), report.cut_bytes), (shown, next.checked_add(2).unwrap(), 0), "{why}: what was shown stays");
+    assert_eq!(
+        (log.log_start(), log.log_end(), report.cut_bytes),
+        (shown, next.checked_add(2).unwrap(), 0),
+        "{why}: what was shown stays"
+    );
     assert_kept(&log);
 }
 
-/// Groups of batches, syncs, rolls, and trims of each kind: within a batch, at the end of a segment, of unsynced records, of all records,
-/// and twice to the same offset.
+/// Groups of batches, syncs, rolls, and trims of each kind: within a batch, at the end of a segment, of unsynced
+/// records, of all records, and twice to the same offset.
 fn scripted_trims() -> Vec<Act> {
     let append = |batches, records, padding| Act::Write(Step::Append { batches, records, padding });
     let sync = Act::Write(Step::Sync);
@@ -139,8 +149,8 @@ fn scripted_trims() -> Vec<Act> {
     ]
 }
 
-/// After a power cut at any write, sync, rename or removal, the log starts where the last acknowledged trim or the interrupted one has set
-/// it, and has all acknowledged records from there on.
+/// After a power cut at any write, sync, rename or removal, the log starts where the last acknowledged trim or the
+/// interrupted one has set it, and has all acknowledged records from there on.
 #[test]
 fn a_crash_at_every_step_of_a_trim_leaves_the_old_start_or_the_new_one() {
     let whole = Faulty::new();
@@ -155,8 +165,8 @@ fn a_crash_at_every_step_of_a_trim_leaves_the_old_start_or_the_new_one() {
     }
 }
 
-/// Retention by size, by age, of all records (then the log rolls first) and of unsynced records, with trims in between. Some files are left
-/// to the next start.
+/// Retention by size, by age, of all records (then the log rolls first) and of unsynced records, with trims in between.
+/// Some files are left to the next start.
 fn scripted_retention() -> Vec<Act> {
     let append = |batches, records, padding| Act::Write(Step::Append { batches, records, padding });
     let sync = Act::Write(Step::Sync);

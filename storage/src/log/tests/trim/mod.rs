@@ -18,7 +18,8 @@ fn batch_at(base: Offset, timestamps: &[i64]) -> SequencedBatch {
     let mut set = RecordSetBuilder::with_capacity(&LIMITS, 0, 0);
     for (i, millis) in timestamps.iter().enumerate() {
         let value = format!("{:040}", base.get() + i as u64);
-        set.push(Timestamp::from_millis(*millis), Encoding::Text, None, Some(value.as_bytes()), [].into_iter()).unwrap();
+        set.push(Timestamp::from_millis(*millis), Encoding::Text, None, Some(value.as_bytes()), [].into_iter())
+            .unwrap();
     }
     let mut builder = BatchBuilder::with_capacity(0);
     builder.push(&set.finish());
@@ -60,9 +61,14 @@ fn trimmed_records_cannot_be_read() {
     assert_eq!((log.log_start(), reader.log_start(), first_segment(&log)), (offset(13), offset(13), 12));
     for mode in [ReadMode::Cached, ReadMode::Blocking] {
         for gone in 0..13 {
-            assert!(matches!(reader.read(offset(gone), log.log_end(), 1000, mode).unwrap(), ReadResult::Trimmed), "{gone}");
+            assert!(
+                matches!(reader.read(offset(gone), log.log_end(), 1000, mode).unwrap(), ReadResult::Trimmed),
+                "{gone}"
+            );
         }
-        let ReadResult::Batches { bytes, .. } = reader.read(offset(13), log.log_end(), 1, mode).unwrap() else { panic!("it is there") };
+        let ReadResult::Batches { bytes, .. } = reader.read(offset(13), log.log_end(), 1, mode).unwrap() else {
+            panic!("it is there")
+        };
         assert_eq!(values(bytes), [(12, 12), (13, 13)]);
     }
     assert_kept(&log);
@@ -113,7 +119,8 @@ fn any_turns() -> impl Strategy<Value = Vec<Turn>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
-    /// A trimmed log is the same as a list without its first elements: for reads, for lookups by time, and for `tidegate log`.
+    /// A trimmed log is the same as a list without its first elements: for reads, for lookups by time, and for
+    /// `tidegate log`.
     #[test]
     fn a_trimmed_log_is_a_shorter_list(turns in any_turns(), asked in 0_i64..60) {
         let disk = Faulty::new();
@@ -178,14 +185,18 @@ fn leftovers_are_no_damage() {
     assert_eq!(bases_on_disk(io.as_ref()).first(), Some(&first_kept.get()), "the start has removed them");
 }
 
-/// A trim on a full disk is refused and changes nothing. The log goes on, and the trim succeeds when there is space again.
+/// A trim on a full disk is refused and changes nothing. The log goes on, and the trim succeeds when there is space
+/// again.
 #[test]
 fn a_full_disk_refuses_a_trim() {
     let mut refused = 0;
     for step in 0..6 {
         let disk = Faulty::new();
         let mut log = filled(&disk, 5);
-        disk.set_plan(FaultPlan { fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)), ..FaultPlan::default() });
+        disk.set_plan(FaultPlan {
+            fail_at: Some((disk.steps() + step, std::io::ErrorKind::StorageFull)),
+            ..FaultPlan::default()
+        });
         match log.trim_to(offset(6)) {
             Ok(trimmed) => drop(trimmed),
             Err(error) => {
@@ -268,8 +279,8 @@ fn a_new_topic_with_an_old_name_starts_at_0() {
     }
 }
 
-/// A read while segments are trimmed and removed returns the requested records or reports that they were trimmed. It never fails, and never
-/// skips a record.
+/// A read while segments are trimmed and removed returns the requested records or reports that they were trimmed. It
+/// never fails, and never skips a record.
 #[test]
 fn reads_beside_trims_are_right() {
     let directory = tempfile::tempdir().unwrap();

@@ -40,7 +40,8 @@ async fn produce_beside(readers: u64) -> anyhow::Result<f64> {
     for (stream, number) in (0..readers).map(open).collect::<Result<Vec<_>, _>>()?.into_iter().zip(0..) {
         tasks.spawn(read(Arc::clone(&stream), Arc::clone(&received), false));
         tasks.spawn(async move {
-            let mut ticks = interval_at(tokio::time::Instant::now() + Duration::from_millis(number), Duration::from_secs(1));
+            let mut ticks =
+                interval_at(tokio::time::Instant::now() + Duration::from_millis(number), Duration::from_secs(1));
             loop {
                 ticks.tick().await;
                 // A text frame with a mask of zeros.
@@ -63,20 +64,28 @@ async fn produce_beside(readers: u64) -> anyhow::Result<f64> {
         }
     };
     let requests = (0..16).map(produce).collect::<JoinSet<_>>().join_all().await.into_iter().sum::<Result<f64, _>>()?;
-    ensure!(received.records.load(Ordering::SeqCst) >= readers * 9 * SPAN.as_secs(), "the readers did not keep their pace");
+    ensure!(
+        received.records.load(Ordering::SeqCst) >= readers * 9 * SPAN.as_secs(),
+        "the readers did not keep their pace"
+    );
     Ok(requests / SPAN.as_secs_f64())
 }
 
 pub(crate) async fn idle() -> anyhow::Result<()> {
     let server = Server::start(Kind::Batched)?;
     let before = resident_mib(server.process)?;
-    let sockets = (0..10_000).map(|_| Ok(server.open(Some(json!({})))?.into_inner())).collect::<anyhow::Result<Vec<_>>>()?;
+    let sockets =
+        (0..10_000).map(|_| Ok(server.open(Some(json!({})))?.into_inner())).collect::<anyhow::Result<Vec<_>>>()?;
     let cpu = cpu_seconds(server.process)?;
     // The time between two pings.
     sleep(Duration::from_secs(20)).await;
     let percent = (cpu_seconds(server.process)? - cpu) * 5.0;
     let mib = resident_mib(server.process)? - before;
-    println!("{} idle sockets with a subscription: {:.1} KiB each, {percent:.1} % of a core", sockets.len(), mib as f64 * 0.1024);
+    println!(
+        "{} idle sockets with a subscription: {:.1} KiB each, {percent:.1} % of a core",
+        sockets.len(),
+        mib as f64 * 0.1024
+    );
     Ok(())
 }
 
@@ -104,7 +113,9 @@ pub(crate) async fn stalled() -> anyhow::Result<()> {
         mib.extend((round % 1_000 == 0).then(|| resident_mib(server.process)).transpose()?);
     }
     reader.abort();
-    println!("60 stalled readers, 600 MB written: {mib:?} MiB resident every 10 s; another reader was at most {behind} records behind");
+    println!(
+        "60 stalled readers, 600 MB written: {mib:?} MiB resident every 10 s; another reader was at most {behind} records behind"
+    );
     Ok(())
 }
 
@@ -112,15 +123,22 @@ pub(crate) fn state() -> anyhow::Result<()> {
     let server = Server::start(Kind::Batched)?;
     let mut random = tidegate_tests::proxy::Random::new(1);
     for _ in 0..1_000 {
-        let records: Vec<_> = (0..10_000).map(|n| format!(r#"{{"key":"key-{}","text":"{n:050}"}}"#, random.below(10_000))).collect();
-        let answer = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{}]}}"#, records.join(","))).send(server.address)?;
+        let records: Vec<_> =
+            (0..10_000).map(|n| format!(r#"{{"key":"key-{}","text":"{n:050}"}}"#, random.below(10_000))).collect();
+        let answer = Request::json("/v1/topics/t/records", format!(r#"{{"records":[{}]}}"#, records.join(",")))
+            .send(server.address)?;
         ensure!(answer.status == 200, "{}", answer.text());
     }
     for reader in ["first", "second"] {
         let begun = Instant::now();
         let mut stream = Stream::open(server.address, "/v1/topics/t/stream?at=state&follow=false", "")?;
-        let records: usize = std::iter::from_fn(|| stream.frame().ok()).filter_map(|frame| frame["records"].as_array().map(Vec::len)).sum();
-        println!("10 M records over 10 k keys: the {reader} reader gets {records} records in {} ms", begun.elapsed().as_millis());
+        let records: usize = std::iter::from_fn(|| stream.frame().ok())
+            .filter_map(|frame| frame["records"].as_array().map(Vec::len))
+            .sum();
+        println!(
+            "10 M records over 10 k keys: the {reader} reader gets {records} records in {} ms",
+            begun.elapsed().as_millis()
+        );
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! One publisher and many subscribers. The same reader serves all servers: it counts a mark in the payloads and parses nothing else.
+//! One publisher and many subscribers. The same reader serves all servers: it counts a mark in the payloads and parses
+//! nothing else.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -37,7 +38,13 @@ pub(crate) struct Received {
 impl Received {
     pub(crate) fn new() -> Arc<Self> {
         let (records, latencies) = Default::default();
-        Arc::new(Self { begun: Instant::now(), records, latencies, publisher: std::thread::current(), awaited: u64::MAX.into() })
+        Arc::new(Self {
+            begun: Instant::now(),
+            records,
+            latencies,
+            publisher: std::thread::current(),
+            awaited: u64::MAX.into(),
+        })
     }
 
     fn micros(&self) -> u64 {
@@ -136,7 +143,8 @@ async fn measure(kind: Kind, subscribers: u64, rate: Option<u32>) -> anyhow::Res
     let cpu = cpu_seconds(server.process)?;
     let mut sent = 0_u64;
     while begun.elapsed() < SPAN {
-        // With a rate, the second bound keeps the requests in flight below the node's limit. A server that reaches it misses the rate.
+        // With a rate, the second bound keeps the requests in flight below the node's limit. A server that reaches it
+        // misses the rate.
         let (count, ahead) = if rate.is_some() { (1, 200) } else { (BURST, AHEAD) };
         received.wait_for(sent.saturating_sub(ahead) * subscribers)?;
         rate.inspect(|rate| std::thread::sleep((Duration::from_secs(sent) / *rate).saturating_sub(begun.elapsed())));
@@ -164,7 +172,10 @@ pub(crate) fn median(values: impl Iterator<Item = f64>) -> f64 {
 pub(crate) async fn compare(rate: Option<u32>) -> anyhow::Result<()> {
     let mut kinds = vec![Kind::Tidegate, Kind::Batched, Kind::Plain];
     kinds.extend(Server::start(Kind::Nats).ok().map(|server| server.kind));
-    println!("\n| subscribers | server | deliveries/s | CPU s a million | p50 ms | p99 ms | Tidegate to this |\n{}|", "|---".repeat(7));
+    println!(
+        "\n| subscribers | server | deliveries/s | CPU s a million | p50 ms | p99 ms | Tidegate to this |\n{}|",
+        "|---".repeat(7)
+    );
     for subscribers in [1, 100, 1_000] {
         // Each round starts a new server, so this only shows that the peer's rate is steady.
         if kinds.contains(&Kind::Nats) {
@@ -179,7 +190,10 @@ pub(crate) async fn compare(rate: Option<u32>) -> anyhow::Result<()> {
         for (kind, rounds) in kinds.iter().zip(&results) {
             let [rate, cpu, p50, p99] = [0, 1, 2, 3].map(|figure| median(rounds.iter().map(|round| round[figure])));
             let ratio = median(results[0].iter().zip(rounds).map(|(ours, theirs)| ours[0] / theirs[0]));
-            println!("| {subscribers} | {kind:?} | {:.0} k | {cpu:.2} | {p50:.2} | {p99:.1} | {ratio:.2} |", rate / 1e3);
+            println!(
+                "| {subscribers} | {kind:?} | {:.0} k | {cpu:.2} | {p50:.2} | {p99:.1} | {ratio:.2} |",
+                rate / 1e3
+            );
         }
     }
     Ok(())

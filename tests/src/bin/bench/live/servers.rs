@@ -53,11 +53,19 @@ impl Server {
                 // Few partitions leave more open files to connections.
                 let node = Process::start_measured(data.path(), &[("TIDEGATE_LIMIT_PARTITIONS", "100")])?;
                 Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address())?;
-                return Ok(Self { kind, address: node.address(), process: node.id(), child: None, _node: Some(node), _data: data });
+                return Ok(Self {
+                    kind,
+                    address: node.address(),
+                    process: node.id(),
+                    child: None,
+                    _node: Some(node),
+                    _data: data,
+                });
             }
-            Kind::Plain => {
-                Command::new(std::env::current_exe()?).args(["live", "plain-server"]).env("LISTEN", address.to_string()).spawn()?
-            }
+            Kind::Plain => Command::new(std::env::current_exe()?)
+                .args(["live", "plain-server"])
+                .env("LISTEN", address.to_string())
+                .spawn()?,
             Kind::Nats => {
                 let config = data.path().join("nats.conf");
                 let websocket = format!("websocket {{ listen: \"{address}\", no_tls: true }}");
@@ -66,7 +74,8 @@ impl Server {
             }
         };
         let server = Self { kind, address, process: child.id(), child: Some(child), _node: None, _data: data };
-        let is_up = |_| TcpStream::connect(address).inspect_err(|_| std::thread::sleep(Duration::from_millis(10))).is_ok();
+        let is_up =
+            |_| TcpStream::connect(address).inspect_err(|_| std::thread::sleep(Duration::from_millis(10))).is_ok();
         ensure!((0..1_000).any(is_up), "{kind:?} does not listen");
         Ok(server)
     }
@@ -75,14 +84,17 @@ impl Server {
     pub(crate) fn open(&self, credit: Option<Value>) -> anyhow::Result<WebSocket<TcpStream>> {
         let (first, last) = match (self.kind, credit) {
             (Kind::Plain, credit) => (credit.map_or("publish", |_| "subscribe").to_owned(), "ready"),
-            (Kind::Nats, credit) => (format!("CONNECT {{\"verbose\":false}}\r\n{}PING\r\n", credit.map_or("", |_| "SUB t 1\r\n")), "PONG"),
+            (Kind::Nats, credit) => {
+                (format!("CONNECT {{\"verbose\":false}}\r\n{}PING\r\n", credit.map_or("", |_| "SUB t 1\r\n")), "PONG")
+            }
             (_, None) => (json!({"op": "hello"}).to_string(), "ready"),
             (kind, Some(credit)) => {
                 let sub = json!({"sub": 1, "topic": "t", "credit": credit, "max_records": (kind == Kind::Tidegate).then_some(1)});
                 (json!({"op": "hello", "subs": [sub]}).to_string(), "caught_up")
             }
         };
-        let (mut socket, _) = client(format!("ws://{}/v1/ws", self.address), connect(self.address)?).map_err(|error| anyhow!("{error}"))?;
+        let (mut socket, _) = client(format!("ws://{}/v1/ws", self.address), connect(self.address)?)
+            .map_err(|error| anyhow!("{error}"))?;
         socket.send(Message::text(first))?;
         while !socket.read()?.to_text()?.contains(last) {}
         Ok(socket)
@@ -120,7 +132,8 @@ async fn pass_on(stream: tokio::net::TcpStream, published: broadcast::Sender<Arc
     socket.send("ready".into()).await?;
     let Some(mut frames) = frames else {
         loop {
-            published.send(socket.next().await.context("closed")??.to_text()?.lines().map(Utf8Bytes::from).collect())?;
+            published
+                .send(socket.next().await.context("closed")??.to_text()?.lines().map(Utf8Bytes::from).collect())?;
         }
     };
     loop {

@@ -25,9 +25,15 @@ pub(crate) fn all(flights: &[Flight], sent: &Sent, read: &Read) -> Vec<Check> {
     let values = Multiset::of(records(read).map(|r| r.value.as_bytes().unwrap_or_default()));
     let misplaced = misplaced(flights, sent, read);
     let (keys, disorder) = disorder(flights, sent, read);
-    let astray = records(read).filter(|r| r.key.as_ref().is_some_and(|k| partition_for_key(k, PARTITIONS).get() != r.partition)).count();
+    let astray = records(read)
+        .filter(|r| r.key.as_ref().is_some_and(|k| partition_for_key(k, PARTITIONS).get() != r.partition))
+        .count();
     vec![
-        Check { promise: "the values are the file's rows, each once", holds: rows == values, seen: format!("{rows} in, {values} out") },
+        Check {
+            promise: "the values are the file's rows, each once",
+            holds: rows == values,
+            seen: format!("{rows} in, {values} out"),
+        },
         Check {
             promise: "each stands at its acknowledged offset, byte for byte",
             holds: misplaced == 0,
@@ -78,7 +84,8 @@ fn hash(value: &[u8]) -> u128 {
     half(1) << 64 | half(2)
 }
 
-/// The number of records that are not at the position of their response, have another key or value there, or were not sent.
+/// The number of records that are not at the position of their response, have another key or value there, or were not
+/// sent.
 fn misplaced(flights: &[Flight], sent: &Sent, read: &Read) -> usize {
     let mut found: HashMap<(u32, u64), &Record> = records(read).map(|r| ((r.partition, r.offset), r)).collect();
     let mut misplaced = 0;
@@ -98,12 +105,15 @@ fn disorder(flights: &[Flight], sent: &Sent, read: &Read) -> (usize, usize) {
     let mut last_row: HashMap<&[u8], usize> = HashMap::new();
     let mut disordered: HashMap<&[u8], ()> = HashMap::new();
     for record in records(read) {
-        let (Some(key), Some(row)) = (record.key.as_deref(), rows.get(&(record.partition, record.offset))) else { continue };
+        let (Some(key), Some(row)) = (record.key.as_deref(), rows.get(&(record.partition, record.offset))) else {
+            continue;
+        };
         if last_row.insert(key, *row).is_some_and(|before| before >= *row) {
             disordered.insert(key, ());
         }
     }
-    let expected = flights.iter().filter_map(|f| f.tail_number.as_deref()).collect::<std::collections::HashSet<_>>().len();
+    let expected =
+        flights.iter().filter_map(|f| f.tail_number.as_deref()).collect::<std::collections::HashSet<_>>().len();
     // A missing tail number counts as out of order.
     (expected, disordered.len() + expected.abs_diff(last_row.len()))
 }

@@ -1,8 +1,9 @@
 //! `make demo`: writes real flights to a node over HTTP, reads them back, checks everything and prints a summary.
 //!
-//! It starts the real binary on a temporary directory, creates the topic `flights` (4 partitions, unlimited retention), sends every flight
-//! with its tail number as the key, reads all records and compares them. Flights without a tail number have no key. `NA`, the data's word
-//! for an unknown number, is a key like any other. The exit code is 0 only if all checks succeed.
+//! It starts the real binary on a temporary directory, creates the topic `flights` (4 partitions, unlimited retention),
+//! sends every flight with its tail number as the key, reads all records and compares them. Flights without a tail
+//! number have no key. `NA`, the data's word for an unknown number, is a key like any other. The exit code is 0 only if
+//! all checks succeed.
 //!
 //! `demo` uses the sample in the repository, `demo path/to/flights.csv.zip` all 336,776 flights.
 
@@ -27,7 +28,10 @@ const PARTITIONS: u32 = 4;
 pub(crate) fn run(archive: Option<&Path>) -> anyhow::Result<bool> {
     let flights = load(archive)?;
     let directory = tempfile::tempdir()?;
-    say(&format!("\n  Starting a node on an empty directory, and sending it {} flights …", report::grouped(flights.len())))?;
+    say(&format!(
+        "\n  Starting a node on an empty directory, and sending it {} flights …",
+        report::grouped(flights.len())
+    ))?;
     let node = Process::start(directory.path())?;
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let (sent, read) = runtime.block_on(there_and_back(&node.url(), &flights))?;

@@ -1,7 +1,7 @@
 //! Sends every flight with its tail number as the key, and reads all records.
 //!
-//! One task for each partition sends the keys of that partition, one request after the other. So requests to all partitions are in progress
-//! at the same time, and the flights of each tail number keep their order.
+//! One task for each partition sends the keys of that partition, one request after the other. So requests to all
+//! partitions are in progress at the same time, and the flights of each tail number keep their order.
 
 use std::time::{Duration, Instant};
 
@@ -61,7 +61,8 @@ pub(crate) async fn send(client: &Client, flights: &[Flight]) -> anyhow::Result<
     Ok(Sent { positions, durability, took: start.elapsed() })
 }
 
-/// The task that sends a flight: that of its key's partition, so the order of each key is kept. Without a key, any task.
+/// The task that sends a flight: that of its key's partition, so the order of each key is kept. Without a key, any
+/// task.
 fn lane(place: usize, flight: &Flight, lanes: u32) -> anyhow::Result<usize> {
     match &flight.tail_number {
         Some(tail) => Ok(usize::try_from(partition_for_key(tail.as_bytes(), lanes).get())?),
@@ -79,13 +80,22 @@ fn record(flight: &Flight) -> anyhow::Result<NewRecord> {
 
 type Placed = Vec<(usize, RecordPosition)>;
 
-async fn send_lane(client: Client, lane: Vec<(usize, NewRecord)>, bar: ProgressBar) -> anyhow::Result<(Placed, Option<String>)> {
+async fn send_lane(
+    client: Client,
+    lane: Vec<(usize, NewRecord)>,
+    bar: ProgressBar,
+) -> anyhow::Result<(Placed, Option<String>)> {
     let (places, records): (Vec<_>, Vec<_>) = lane.into_iter().unzip();
     let mut placed = Vec::with_capacity(places.len());
     let mut durability = None;
     for (places, records) in places.chunks(CHUNK).zip(records.chunks(CHUNK)) {
         let produced = client.produce(TOPIC, records, &ProduceOptions::default()).await?;
-        ensure!(produced.results.len() == records.len(), "{} records were sent, {} answered", records.len(), produced.results.len());
+        ensure!(
+            produced.results.len() == records.len(),
+            "{} records were sent, {} answered",
+            records.len(),
+            produced.results.len()
+        );
         placed.extend(places.iter().copied().zip(produced.results));
         durability = Some(produced.durability);
         bar.inc(u64::try_from(records.len())?);
@@ -115,7 +125,11 @@ async fn read_partition(client: &Client, partition: u32) -> anyhow::Result<Vec<R
     loop {
         let fetched = client.fetch(TOPIC, partition, &fetch).await?;
         let is_stuck = fetched.records.is_empty() && !fetched.caught_up;
-        ensure!(!is_stuck, "partition {partition} gives nothing at offset {} and is not at its end", fetched.next_offset);
+        ensure!(
+            !is_stuck,
+            "partition {partition} gives nothing at offset {} and is not at its end",
+            fetched.next_offset
+        );
         records.extend(fetched.records);
         if fetched.caught_up {
             return Ok(records);

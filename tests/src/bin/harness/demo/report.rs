@@ -56,7 +56,12 @@ impl Counts {
     fn top(self) -> String {
         let mut counts: Vec<_> = self.0.into_iter().collect();
         counts.sort_by(|a, b| b.1.cmp(&a.1).then_with(|| a.0.cmp(&b.0)));
-        counts.iter().take(TOP).map(|(what, count)| format!("{what} ({})", grouped(*count))).collect::<Vec<_>>().join(", ")
+        counts
+            .iter()
+            .take(TOP)
+            .map(|(what, count)| format!("{what} ({})", grouped(*count)))
+            .collect::<Vec<_>>()
+            .join(", ")
     }
 }
 
@@ -106,7 +111,14 @@ pub(crate) fn summary(flights: &[Flight], sent: &Sent, read: &Read, checks: &[Ch
     line("out", &rate(read_records, read_bytes, read.took));
     for (partition, records) in read.partitions.iter().enumerate() {
         let name = if partition == 0 { "partitions" } else { "" };
-        line(name, &format!("{partition}: {:>7} records, {:>5} kB", grouped(records.len()), grouped(value_bytes(records) / 1000)));
+        line(
+            name,
+            &format!(
+                "{partition}: {:>7} records, {:>5} kB",
+                grouped(records.len()),
+                grouped(value_bytes(records) / 1000)
+            ),
+        );
     }
     let (aircraft, airlines, routes) = busiest(read);
     line("aircraft", &aircraft.top());
@@ -152,6 +164,9 @@ mod tests {
     /// A rate is the amount divided by the duration.
     #[test]
     fn rates_are_computed() {
-        assert_eq!(rate(3_000, 2_500_000, Duration::from_millis(1_500)), "3,000 records, 2.5 MB in 1.50 s: 2,000 records/s, 1.6 MB/s");
+        assert_eq!(
+            rate(3_000, 2_500_000, Duration::from_millis(1_500)),
+            "3,000 records, 2.5 MB in 1.50 s: 2,000 records/s, 1.6 MB/s"
+        );
     }
 }

@@ -24,7 +24,12 @@ pub(super) struct Page {
 ///
 /// # Errors
 /// As [`PageWriter::write_partition`].
-pub(super) fn write(fetched: &Fetched, limits: &PageLimits, poll_after_ms: u32, admission: &Admission) -> Result<Page, ApiError> {
+pub(super) fn write(
+    fetched: &Fetched,
+    limits: &PageLimits,
+    poll_after_ms: u32,
+    admission: &Admission,
+) -> Result<Page, ApiError> {
     let mut writer = PageWriter::new(fetched.batches.len(), limits, admission)?;
     let (next_offset, _) = writer.write_partition(None, fetched, admission)?;
     let records = writer.records();

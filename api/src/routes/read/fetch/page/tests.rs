@@ -5,8 +5,12 @@ use super::*;
 use crate::records::fixtures::{TestRecord, batch, control, ones, packed, with_gap};
 use crate::records::write_json::{ValueFormat, ValueShape};
 
-const LIMITS: PageLimits =
-    PageLimits { max_records: 500, max_bytes: 1 << 20, format: ValueFormat { shape: ValueShape::Auto, json_depth: 128 }, filter: None };
+const LIMITS: PageLimits = PageLimits {
+    max_records: 500,
+    max_bytes: 1 << 20,
+    format: ValueFormat { shape: ValueShape::Auto, json_depth: 128 },
+    filter: None,
+};
 
 fn fetched(start: u64, next: u64, batches: Vec<u8>) -> Fetched {
     let offset = |n| Offset::new(n).unwrap();
@@ -29,7 +33,10 @@ fn write(fetched: &Fetched, limits: &PageLimits) -> Result<Page, ApiError> {
 
 fn offsets(page: &Page) -> Vec<u64> {
     let body: Value = serde_json::from_slice(&page.body).unwrap();
-    assert_eq!((&body["next_offset"], &body["high_watermark"]), (&Value::from(page.next_offset.get()), &Value::from(100)));
+    assert_eq!(
+        (&body["next_offset"], &body["high_watermark"]),
+        (&Value::from(page.next_offset.get()), &Value::from(100))
+    );
     body["records"].as_array().unwrap().iter().map(|record| record["offset"].as_u64().unwrap()).collect()
 }
 
@@ -43,7 +50,8 @@ fn pages_join_without_a_gap() {
         let mut next = 12;
         let mut seen = Vec::new();
         while next < 30 {
-            let page = write(&fetched(next, 30, log.clone()), &PageLimits { max_records, max_bytes, ..LIMITS }).unwrap();
+            let page =
+                write(&fetched(next, 30, log.clone()), &PageLimits { max_records, max_bytes, ..LIMITS }).unwrap();
             assert!(page.next_offset.get() > next, "{max_records} {max_bytes}");
             seen.extend(offsets(&page));
             next = page.next_offset.get();
@@ -98,7 +106,9 @@ fn memory_is_counted_before_it_is_used() {
     for (room, is_enough) in [(5_000, false), (400_000, false), (600_000, false), (2_000_000, true)] {
         let admission = Admission::new("test", room);
         match super::write(&one, &LIMITS, 0, &admission) {
-            Ok(page) => assert!(is_enough && admission.used() == page.permit.amount() && page.permit.amount() >= page.body.capacity()),
+            Ok(page) => assert!(
+                is_enough && admission.used() == page.permit.amount() && page.permit.amount() >= page.body.capacity()
+            ),
             Err(error) => assert!(!is_enough && error.code() == ErrorCode::Overloaded, "{room}: {error:?}"),
         }
         assert_eq!(admission.used(), 0);

@@ -28,7 +28,10 @@ fn founding(n: u128) -> RaftConfig {
 }
 
 fn open(directory: &TempDir, node: u64) -> Arc<KvStore> {
-    Arc::new(KvStore::open(&directory.path().join("metadata"), NodeId::new(node), Uuid::from_u128(u128::from(node))).unwrap())
+    Arc::new(
+        KvStore::open(&directory.path().join("metadata"), NodeId::new(node), Uuid::from_u128(u128::from(node)))
+            .unwrap(),
+    )
 }
 
 async fn start_alone(directory: &TempDir, config: RaftConfig) -> RaftQuorum {
@@ -87,7 +90,10 @@ async fn an_answer_is_in_the_image() {
         assert!(image(&quorum).topic(&format!("topic{n}")).is_some());
         assert!(quorum.watch().borrow().version >= version);
     }
-    assert_eq!(quorum.propose(create(99, "topic7")).await.unwrap(), CommandResult::Refused(CommandRejection::TopicExists));
+    assert_eq!(
+        quorum.propose(create(99, "topic7")).await.unwrap(),
+        CommandResult::Refused(CommandRejection::TopicExists)
+    );
     assert_eq!(quorum.barrier().await.unwrap(), quorum.metrics().last_log_index.unwrap());
     assert_eq!((quorum.membership().voters, quorum.membership().learners), (vec![NodeId::new(1)], vec![]));
     assert_eq!((quorum.metrics().role, quorum.metrics().leader), (QuorumRole::Leader, Some(NodeId::new(1))));
@@ -130,7 +136,11 @@ async fn the_membership_learns_a_new_address() {
     quorum.shutdown().await;
     let quorum = start_alone(&directory, RaftConfig { peer_address: Some("h:1".to_owned()), ..founding(1) }).await;
     // Each start begins a term, with a blank entry.
-    assert_eq!(quorum.metrics().last_log_index, last.map(|last| last + 1), "an address that stays is not written again");
+    assert_eq!(
+        quorum.metrics().last_log_index,
+        last.map(|last| last + 1),
+        "an address that stays is not written again"
+    );
     quorum.shutdown().await;
 }
 
@@ -147,7 +157,12 @@ async fn a_compacted_log_gives_the_same_state() {
             done(&quorum, delete(n - 20)).await;
         }
     }
-    quorum.raft.wait(Some(Duration::from_secs(20))).metrics(|m| m.purged.is_some_and(|id| id.index > 1_000), "purged").await.unwrap();
+    quorum
+        .raft
+        .wait(Some(Duration::from_secs(20)))
+        .metrics(|m| m.purged.is_some_and(|id| id.index > 1_000), "purged")
+        .await
+        .unwrap();
     let before = quorum.watch().borrow().clone();
     assert_eq!(before.image.topics.len(), 20);
     assert!(quorum.metrics().snapshot_index.unwrap() > 1_000);
@@ -171,13 +186,23 @@ async fn what_the_log_has_is_applied_at_the_start() {
     let mut log = LogStore::new(Arc::clone(&kv));
     let member = Member { peer_address: None, store_id: kv.store_id() };
     let membership = Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, member)]));
-    let payloads = [EntryPayload::Membership(membership), EntryPayload::Normal(register(1)), EntryPayload::Normal(create(5, "flights"))];
-    let entries = (0..).zip(payloads).map(|(index, payload)| Entry { log_id: LogId::new(CommittedLeaderId::new(1, 1), index), payload });
+    let payloads = [
+        EntryPayload::Membership(membership),
+        EntryPayload::Normal(register(1)),
+        EntryPayload::Normal(create(5, "flights")),
+    ];
+    let entries = (0..)
+        .zip(payloads)
+        .map(|(index, payload)| Entry { log_id: LogId::new(CommittedLeaderId::new(1, 1), index), payload });
     log.save_vote(&Vote::new_committed(1, 1)).await.unwrap();
     log.blocking_append(entries.collect::<Vec<_>>()).await.unwrap();
     let quorum = RaftQuorum::start(founding(1), kv, Arc::new(NoPeers)).await.unwrap();
     assert!(image(&quorum).topic("flights").is_some());
-    assert_eq!(image(&quorum).cluster_id, Some(cluster_id(1)), "the first start was cut short before it had founded the cluster");
+    assert_eq!(
+        image(&quorum).cluster_id,
+        Some(cluster_id(1)),
+        "the first start was cut short before it had founded the cluster"
+    );
     quorum.shutdown().await;
 }
 

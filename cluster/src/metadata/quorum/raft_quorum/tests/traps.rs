@@ -1,5 +1,5 @@
-//! Quorums of several nodes in this process. A test named `trap_…` covers a known weakness of openraft 0.9.25, or a duty that it
-//! leaves to its user.
+//! Quorums of several nodes in this process. A test named `trap_…` covers a known weakness of openraft 0.9.25, or a
+//! duty that it leaves to its user.
 
 use parking_lot::Mutex;
 
@@ -40,7 +40,11 @@ impl Transport for InMemory {
                 self.snapshot_parts.lock().push(request.body.len());
                 node.take_if(|_| fault == Some(Fault::CutSnapshots) && request.body.len() < 1 << 20);
             }
-            let node = node.ok_or_else(|| Unreachable { node_id: to.node_id, failure: CallFailure::Refused, reason: String::new() })?;
+            let node = node.ok_or_else(|| Unreachable {
+                node_id: to.node_id,
+                failure: CallFailure::Refused,
+                reason: String::new(),
+            })?;
             let result = if fault == Some(Fault::Hang) { Ok(Bytes::new()) } else { node.answer(&request).await };
             if matches!(fault, Some(Fault::Hang | Fault::LoseResponses)) {
                 std::future::pending::<()>().await;
@@ -118,7 +122,10 @@ impl Quorum {
     async fn all_have(&self, version: u64) {
         for id in self.directories.keys() {
             let mut watch = self.node(*id).watch();
-            tokio::time::timeout(PATIENCE, watch.wait_for(|published| published.version >= version)).await.unwrap().unwrap();
+            tokio::time::timeout(PATIENCE, watch.wait_for(|published| published.version >= version))
+                .await
+                .unwrap()
+                .unwrap();
         }
     }
 
@@ -139,13 +146,17 @@ async fn three() -> Quorum {
     Quorum::of(3, founding(1)).await
 }
 
-/// A follower passes a command to the leader, and shows its result when it returns. Without a leader it waits for the next one.
+/// A follower passes a command to the leader, and shows its result when it returns. Without a leader it waits for the
+/// next one.
 #[tokio::test(flavor = "multi_thread")]
 async fn any_member_proposes() {
     let quorum = three().await;
     for n in 0..20 {
         done(&quorum.node(2), create(n, &format!("t{n}"))).await;
-        assert_eq!(quorum.node(3).propose(create(99, &format!("t{n}"))).await, Ok(CommandResult::Refused(CommandRejection::TopicExists)));
+        assert_eq!(
+            quorum.node(3).propose(create(99, &format!("t{n}"))).await,
+            Ok(CommandResult::Refused(CommandRejection::TopicExists))
+        );
         assert!([2, 3].iter().all(|id| image(&quorum.node(*id)).topic(&format!("t{n}")).is_some()));
     }
     let leader = quorum.network.nodes.lock().remove(&1).unwrap();
@@ -171,8 +182,8 @@ async fn trap_a_returning_voter_does_not_disturb_the_leader() {
     quorum.stop().await;
 }
 
-/// openraft's leader stays one without a majority. Here it stops being the controller and refuses commands. It also stops sending, or the
-/// voters that still hear it would never elect another one.
+/// openraft's leader stays one without a majority. Here it stops being the controller and refuses commands. It also
+/// stops sending, or the voters that still hear it would never elect another one.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_leader_without_a_majority_steps_down() {
     let quorum = three().await;
@@ -201,8 +212,8 @@ async fn a_leader_that_stepped_down_returns() {
     quorum.stop().await;
 }
 
-/// Before 0.9.25, a call to a follower that hangs could stop the leader (openraft #1810), and five voters could commit without a majority
-/// (#1802). A new controller has all committed commands applied before it acts.
+/// Before 0.9.25, a call to a follower that hangs could stop the leader (openraft #1810), and five voters could commit
+/// without a majority (#1802). A new controller has all committed commands applied before it acts.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_five_voters_commit_with_three_and_not_with_two() {
     let quorum = Quorum::of(5, founding(1)).await;
@@ -212,7 +223,11 @@ async fn trap_five_voters_commit_with_three_and_not_with_two() {
     quorum.split(&[1, 2], &[3, 4, 5]);
     let node = quorum.node(1);
     let minority = tokio::spawn(async move { node.propose(create(2, "lost")).await });
-    assert_eq!(quorum.sees(3, |leader| leader.is_some_and(|id| id != 1)).await, Some(3), "only node 3 has the whole log");
+    assert_eq!(
+        quorum.sees(3, |leader| leader.is_some_and(|id| id != 1)).await,
+        Some(3),
+        "only node 3 has the whole log"
+    );
     assert!(image(&quorum.node(3)).topic("committed").is_some());
     let version = done(&quorum.node(4), create(3, "after")).await;
     quorum.heal();
@@ -222,10 +237,12 @@ async fn trap_five_voters_commit_with_three_and_not_with_two() {
     quorum.stop().await;
 }
 
-/// A snapshot is sent in parts, and changes nothing before its last part. It brings the membership with it (openraft #1808).
+/// A snapshot is sent in parts, and changes nothing before its last part. It brings the membership with it (openraft
+/// #1808).
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_snapshots_are_streamed_and_atomic() {
-    // On a busy machine, code without optimisation takes longer for these entries than the default timeout of an election.
+    // On a busy machine, code without optimisation takes longer for these entries than the default timeout of an
+    // election.
     let timings = RaftTimeouts::with_election(Duration::from_secs(5));
     let compaction = RaftSnapshotPolicy { snapshot_after: 4, keep: 0 };
     let mut quorum = Quorum::of(3, RaftConfig { timings, compaction, ..founding(1) }).await;
@@ -258,7 +275,8 @@ async fn trap_snapshots_are_streamed_and_atomic() {
     quorum.stop().await;
 }
 
-/// openraft does not notice a voter that has lost its store. Here such a node gets no entry, gives no vote, and gets none.
+/// openraft does not notice a voter that has lost its store. Here such a node gets no entry, gives no vote, and gets
+/// none.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_voter_that_forgot_does_not_count() {
     let mut quorum = three().await;
@@ -278,7 +296,8 @@ async fn trap_a_voter_that_forgot_does_not_count() {
     quorum.stop().await;
 }
 
-/// A node that replaces the founder reads the old log, in which its id is the only voter. It must not elect itself then.
+/// A node that replaces the founder reads the old log, in which its id is the only voter. It must not elect itself
+/// then.
 #[tokio::test(flavor = "multi_thread")]
 async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
     let mut quorum = Quorum::of(1, founding(1)).await;
@@ -287,9 +306,14 @@ async fn trap_a_replacement_does_not_take_the_place_of_an_old_voter() {
     let membership = format!(r#"{{"voters":[[1]],"nodes":{{"1":{{"store_id":"{}"}}}}}}"#, old.store_id);
     let first = format!(r#"{{"id":{{"term":0,"leader":0,"index":0}},"payload":{{"membership":{membership}}}}}"#);
     let body = format!(r#"{{"vote":{{"term":5,"node":2,"committed":true}},"entries":[{first}]}}"#).into();
-    new.answer(&PeerRequest { kind: Kind::RaftAppend, from: NodeIdentity { node_id: NodeId::new(2), ..old }, to: new.me, body })
-        .await
-        .unwrap();
+    new.answer(&PeerRequest {
+        kind: Kind::RaftAppend,
+        from: NodeIdentity { node_id: NodeId::new(2), ..old },
+        to: new.me,
+        body,
+    })
+    .await
+    .unwrap();
     quorum.idle().await;
     assert_eq!((new.membership().voters, new.metrics().term, new.metrics().leader), (vec![NodeId::new(1)], 5, None));
     quorum.stop().await;
@@ -322,9 +346,16 @@ async fn newer_commands_stay_out_of_the_log() {
     let mut quorum = Quorum { network: Arc::default(), directories: BTreeMap::new(), config: founding(1) };
     let node = quorum.start(1, Bootstrap::WaitToBeAdded).await;
     node.raft.initialize(BTreeMap::from([(1, node.member())])).await.unwrap();
-    let version = done(&node, Command::InitCluster { cluster_id: cluster_id(1), secret: ClusterSecret::new([1; 32]), version: 1 }).await;
+    let version = done(
+        &node,
+        Command::InitCluster { cluster_id: cluster_id(1), secret: ClusterSecret::new([1; 32]), version: 1 },
+    )
+    .await;
     let elect = Command::ElectLeaders { kind: RequestedElection::Preferred, partitions: None };
-    assert_eq!(node.propose(elect.clone()).await, Ok(CommandResult::Refused(CommandRejection::VersionTooLow { needed: 2 })));
+    assert_eq!(
+        node.propose(elect.clone()).await,
+        Ok(CommandResult::Refused(CommandRejection::VersionTooLow { needed: 2 }))
+    );
     assert_eq!(done(&node, Command::FinalizeVersion { version: 2 }).await, version + 1);
     done(&node, elect).await;
     quorum.stop().await;
