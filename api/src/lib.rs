@@ -47,6 +47,7 @@ mod middleware;
 pub mod openapi;
 pub mod peer;
 mod produce;
+mod proxies;
 mod records;
 mod refusal_log;
 pub mod request;
@@ -75,9 +76,9 @@ use listener::ListenerConfig;
 use middleware::MiddlewareLayer;
 
 pub use auth::jwt::{IssuerConfig, IssuerFile, Issuers, JwtError, Verified};
-pub use auth::proxies::TrustedProxies;
 pub use error::ApiError;
 pub use listener::listen;
+pub use proxies::TrustedProxies;
 pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};
 
 /// The server of all routes, with the middleware around them.

@@ -15,9 +15,9 @@ use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, Limits};
 
 use crate::auth::jwt::Issuers;
-use crate::auth::proxies::TrustedProxies;
 use crate::error::ApiError;
 use crate::live::cache::LiveCache;
+use crate::proxies::TrustedProxies;
 use crate::tls::Tls;
 
 /// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway.

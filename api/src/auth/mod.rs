@@ -5,7 +5,7 @@
 //! | [`credential`] | the credential in a request |
 //! | [`authenticate`] | verifying it |
 //! | [`jwt`] | tokens of identity providers |
-//! | [`proxies`] | the client's address behind trusted proxies |
+//! | [`crate::proxies`] | the client's address behind trusted proxies |
 //! | [`rules`] | the right that each route needs |
 //! | [`metered`] | bodies that count in quotas |
 //! | [`audit`] | events for the audit topic |
@@ -15,6 +15,5 @@ pub(crate) mod authenticate;
 pub(crate) mod credential;
 pub(crate) mod jwt;
 pub(crate) mod metered;
-pub(crate) mod proxies;
 pub(crate) mod rights;
 pub(crate) mod rules;

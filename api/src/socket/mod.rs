@@ -4,14 +4,14 @@
 //! |---|---|
 //! | [`wire`] | messages: their limits, slow clients, closing |
 //! | [`requests`] | the frames of clients |
-//! | [`session`] | the rules of the protocol and the credit, without I/O |
+//! | [`protocol`] | the rules of the protocol and the credit, without I/O |
 //! | [`subscribe`], [`produce`] | carrying out requests |
 //! | [`task`] | the loop |
 
 mod access;
 mod produce;
+mod protocol;
 pub(crate) mod requests;
-mod session;
 mod subscribe;
 pub(crate) mod task;
 pub(crate) mod wire;

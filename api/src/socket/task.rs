@@ -18,8 +18,8 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use super::access::Access;
 use super::produce::{self, Producing};
+use super::protocol::{Flow, IN_FLIGHT_MAX, Refusal, SUBSCRIPTIONS_MAX, Session, Subscription};
 use super::requests::{HelloFrame, Request, invalid_frame};
-use super::session::{Flow, IN_FLIGHT_MAX, Refusal, SUBSCRIPTIONS_MAX, Session, Subscription};
 use super::subscribe::Terms;
 use super::wire::{End, Received, Wire};
 use crate::connection::Client;

@@ -29,8 +29,8 @@ use tidegate_types::{ErrorCode, SideEffects, TopicConfig};
 use tokio::time::Instant;
 
 use super::line_form::LineForm;
+use super::progress::Tally;
 use super::records::AckOptions;
-use super::tally::Tally;
 use crate::connection::{IdleAllowed, RequestConnection};
 use crate::error::ApiError;
 use crate::produce::problem::produce_problem;

@@ -6,8 +6,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use tidegate_cluster::{Gateway, PendingProduce, ProduceError, ProduceOptions, Topic, Work};
 
+use super::progress::Tally;
 use super::records::{AckOptions, utf8};
-use super::tally::Tally;
 use crate::error::ApiError;
 use crate::produce::hints;
 use crate::produce::problem::{Form, produce_problem, read_problem};
