@@ -9,12 +9,13 @@ COPY types/Cargo.toml types/
 COPY storage/Cargo.toml storage/
 COPY cluster/Cargo.toml cluster/
 COPY api/Cargo.toml api/
+COPY api/listener/Cargo.toml api/listener/
 COPY client/Cargo.toml client/
 COPY client/cli/Cargo.toml client/cli/
 COPY server/Cargo.toml server/
 COPY tests/Cargo.toml tests/
 # Cargo reads no manifest without a source beside it.
-RUN for crate in types storage cluster api client client/cli server tests; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+RUN for crate in types storage cluster api api/listener client client/cli server tests; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && .ci/setup
 
 COPY . .

@@ -41,7 +41,6 @@ pub mod connection;
 pub mod error;
 mod filter;
 mod headers;
-mod listener;
 mod live;
 mod middleware;
 pub mod openapi;
@@ -49,7 +48,6 @@ pub mod peer;
 mod produce;
 mod proxies;
 mod records;
-mod refusal_log;
 pub mod request;
 mod response;
 mod routes;
@@ -57,7 +55,6 @@ mod schemas;
 mod search;
 mod socket;
 pub mod state;
-pub mod tls;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -68,18 +65,19 @@ use axum::http::header::CONTENT_TYPE;
 use axum::http::{Method, Uri};
 use axum::response::IntoResponse;
 use futures_util::future::BoxFuture;
+use tidegate_listener::accept::{self, ListenerConfig};
 use tidegate_types::ErrorCode;
 use tokio::net::TcpListener;
 
 use connection::HttpServer;
-use listener::ListenerConfig;
 use middleware::MiddlewareLayer;
 
-pub use auth::jwt::{IssuerConfig, IssuerFile, Issuers, JwtError, Verified};
 pub use error::ApiError;
-pub use listener::listen;
 pub use proxies::TrustedProxies;
 pub use state::{ApiConfig, ApiState, AuthConfig, RenderMetrics};
+pub use tidegate_listener::accept::listen;
+pub use tidegate_listener::jwt::{IssuerConfig, IssuerFile, Issuers};
+pub use tidegate_listener::tls;
 
 /// The server of all routes, with the middleware around them.
 fn http_server(state: &ApiState) -> HttpServer {
@@ -142,7 +140,7 @@ async fn serve_until(listener: TcpListener, state: ApiState, shutdown: BoxFuture
         shutdown.await;
         state.close_connections();
     };
-    listener::run(listener, &config, shutdown, |stream, guard| {
+    accept::run(listener, &config, shutdown, |stream, guard| {
         let server = Arc::clone(&server);
         async move { server.serve(stream, guard).await }
     })

@@ -11,14 +11,14 @@ use axum::http::request::Parts;
 use parking_lot::Mutex;
 use tidegate_cluster::security::CredentialFault;
 use tidegate_cluster::{Gateway, GroupStats};
+use tidegate_listener::jwt::Issuers;
+use tidegate_listener::tls::Tls;
 use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, Limits};
 
-use crate::auth::jwt::Issuers;
 use crate::error::ApiError;
 use crate::live::cache::LiveCache;
 use crate::proxies::TrustedProxies;
-use crate::tls::Tls;
 
 /// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway.
 pub type RenderMetrics = Arc<dyn Fn(Option<&Gateway>, &GroupStats) -> String + Send + Sync>;

@@ -37,7 +37,7 @@ const REFUSAL_WAIT: Duration = Duration::from_secs(1);
 const REFUSAL_READ_BYTES: usize = 16 << 10;
 
 /// Chooses the answer to a connection beyond the limit by its first bytes.
-pub(crate) type Refusal = fn(&[u8]) -> &'static [u8];
+pub type Refusal = fn(&[u8]) -> &'static [u8];
 
 /// Binds an address with a long queue for new connections.
 ///
@@ -64,24 +64,24 @@ fn listen_at(address: SocketAddr) -> io::Result<TcpListener> {
 
 /// Limits of a listener.
 #[derive(Debug)]
-pub(crate) struct ListenerConfig {
+pub struct ListenerConfig {
     /// Connections at a time.
-    pub(crate) connections_max: usize,
+    pub connections_max: usize,
     /// `None` closes a connection beyond the limit at once.
-    pub(crate) refusal: Option<Refusal>,
+    pub refusal: Option<Refusal>,
     /// Counts the open connections.
-    pub(crate) open: Gauge,
+    pub open: Gauge,
     /// Counts the connections beyond the limit.
-    pub(crate) refused: Counter,
+    pub refused: Counter,
     /// How long idle connections stay open after a shutdown has begun.
-    pub(crate) linger: Duration,
+    pub linger: Duration,
     /// How long connections may take to finish after that.
-    pub(crate) drain_timeout: Duration,
+    pub drain_timeout: Duration,
 }
 
 /// How far a shutdown has come.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum ShutdownStage {
+pub enum ShutdownStage {
     Serving,
     /// Idle connections close. Others finish their work first.
     Finishing,
@@ -91,9 +91,9 @@ pub(crate) enum ShutdownStage {
 
 /// One connection's place within the limits. The connection counts as open until all clones are dropped, so whatever
 /// keeps the socket open must hold one.
-#[derive(Clone)]
-pub(crate) struct ConnectionGuard {
-    _place: Arc<Place>,
+#[derive(Debug, Clone)]
+pub struct ConnectionGuard {
+    _slot: Arc<Slot>,
     stages: watch::Receiver<ShutdownStage>,
     /// The last stage that [`ConnectionGuard::shutdown`] has returned.
     seen: ShutdownStage,
@@ -101,7 +101,7 @@ pub(crate) struct ConnectionGuard {
 
 impl ConnectionGuard {
     /// Waits until a shutdown begins or enters a later stage than at the last call. Returns the current stage.
-    pub(crate) async fn shutdown(&mut self) -> ShutdownStage {
+    pub async fn shutdown(&mut self) -> ShutdownStage {
         let seen = self.seen;
         // The sender outlives all guards; without it there would be nothing left to serve.
         self.seen = self.stages.wait_for(|stage| *stage > seen).await.map_or(ShutdownStage::Aborting, |stage| *stage);
@@ -109,14 +109,15 @@ impl ConnectionGuard {
     }
 }
 
-struct Place {
+#[derive(Debug)]
+struct Slot {
     _permit: OwnedSemaphorePermit,
     _token: TaskTrackerToken,
     ended: Arc<Notify>,
     open: Gauge,
 }
 
-impl Drop for Place {
+impl Drop for Slot {
     fn drop(&mut self) {
         self.open.decrement(1.0);
         self.ended.notify_one();
@@ -125,7 +126,7 @@ impl Drop for Place {
 
 /// Accepts connections and spawns `serve` for each, until `shutdown` completes. Then returns as soon as no connection
 /// is open.
-pub(crate) async fn run<F: Future<Output = ()> + Send + 'static>(
+pub async fn run<F: Future<Output = ()> + Send + 'static>(
     listener: TcpListener,
     config: &ListenerConfig,
     shutdown: impl Future<Output = ()>,
@@ -215,14 +216,14 @@ impl<F: Future<Output = ()> + Send + 'static, S: Fn(TcpStream, ConnectionGuard) 
             .with_retries(KEEPALIVE_PROBES);
         let _ = SockRef::from(&stream).set_tcp_keepalive(&keepalive);
         self.open.increment(1.0);
-        let place = Place {
+        let slot = Slot {
             _permit: permit,
             _token: self.tracker.token(),
             ended: Arc::clone(&self.ended),
             open: self.open.clone(),
         };
         let guard =
-            ConnectionGuard { _place: Arc::new(place), stages: self.stages.clone(), seen: ShutdownStage::Serving };
+            ConnectionGuard { _slot: Arc::new(slot), stages: self.stages.clone(), seen: ShutdownStage::Serving };
         tokio::spawn((self.serve)(stream, guard));
     }
 }

@@ -14,7 +14,7 @@ const LINE_CHARS_MAX: usize = 500;
 
 /// The lines about one kind of refusal. A flood of one kind does not hide the others.
 #[derive(Debug, Default)]
-pub(crate) struct RefusalLog(Mutex<Vec<Written>>);
+pub struct RefusalLog(Mutex<Vec<Written>>);
 
 #[derive(Debug)]
 struct Written {
@@ -24,7 +24,7 @@ struct Written {
 
 impl RefusalLog {
     /// Logs a warning, unless it was logged lately or too many others were. Text of a client in `line` must be escaped.
-    pub(crate) fn warn(&self, line: &str) {
+    pub fn warn(&self, line: &str) {
         if let Some(line) = self.admit(line, Instant::now()) {
             tracing::warn!("{line}");
         }

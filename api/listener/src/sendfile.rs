@@ -6,7 +6,6 @@
 
 use std::io;
 use std::pin::Pin;
-use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
@@ -18,17 +17,15 @@ use tokio::io::Interest;
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 
-use super::placeholders::SendfileQueue;
-
 /// How long a part that was found in the page cache is expected to stay there.
 const FRESH: Duration = Duration::from_millis(200);
 
 /// Sends the files of one connection.
-pub(super) struct FileSender {
-    queue: Arc<SendfileQueue>,
-    /// When the range at the front was last known to be in the page cache.
+#[derive(Debug)]
+pub struct FileSender {
+    /// When the current range was last known to be in the page cache.
     cached_at: Option<Instant>,
-    /// Reads the range at the front into the page cache.
+    /// Reads the current range into the page cache.
     loading: Option<JoinHandle<io::Result<()>>>,
     counter: fn() -> Counter,
     /// Looked up when the connection sends its first file.
@@ -37,16 +34,12 @@ pub(super) struct FileSender {
 
 impl FileSender {
     /// `counter` counts the bytes that are sent.
-    pub(super) fn new(queue: Arc<SendfileQueue>, counter: fn() -> Counter) -> Self {
-        Self { queue, counter, cached_at: None, loading: None, sent_bytes: None }
+    pub fn new(counter: fn() -> Counter) -> Self {
+        Self { counter, cached_at: None, loading: None, sent_bytes: None }
     }
 
-    pub(super) fn queue(&self) -> &SendfileQueue {
-        &self.queue
-    }
-
-    /// Sends bytes of `range`, which is the front of the queue. Returns their number.
-    pub(super) fn poll_send(
+    /// Sends bytes of `range`, and returns their number. Later calls must pass the rest of the range until it is sent.
+    pub fn poll_send(
         &mut self,
         stream: &TcpStream,
         context: &mut Context<'_>,
@@ -68,7 +61,6 @@ impl FileSender {
                     return Poll::Ready(Err(error));
                 }
                 Ok(sent) => {
-                    self.queue.sent(sent as u64);
                     if sent == length {
                         self.cached_at = None; // The next range has to be checked.
                     }

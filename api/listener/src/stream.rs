@@ -12,31 +12,38 @@ use tokio_rustls::server::TlsStream;
 use crate::tls::{self, Tls};
 
 /// An accepted connection.
-pub(crate) enum Stream {
+#[derive(Debug)]
+pub enum Stream {
     Plain(TcpStream),
     /// Boxed, so that plain connections do not have its size.
     Tls(Box<TlsStream<TcpStream>>),
 }
 
 impl Stream {
-    /// Does the handshake if the listener has TLS. The results are those of [`Tls::accept`].
-    pub(crate) async fn accept(stream: TcpStream, tls: Option<&Tls>, advice: &str) -> io::Result<Option<Self>> {
+    /// Does the handshake if the listener has TLS. Returns `None` if the other side closes the connection before the
+    /// handshake, as health checks do. The caller limits the time.
+    ///
+    /// # Errors
+    /// The handshake fails, or the other side does not speak TLS. In the second case it is sent what `refusal` returns.
+    pub async fn accept(stream: TcpStream, tls: Option<&Tls>, refusal: fn() -> String) -> io::Result<Option<Self>> {
         let Some(tls) = tls else { return Ok(Some(Self::Plain(stream))) };
-        Box::pin(async { Ok(tls.accept(stream, advice).await?.map(|stream| Self::Tls(Box::new(stream)))) }).await
+        Box::pin(async { Ok(tls.accept(stream, refusal).await?.map(|stream| Self::Tls(Box::new(stream)))) }).await
     }
 
-    pub(crate) const fn is_tls(&self) -> bool {
+    #[inline]
+    pub const fn is_tls(&self) -> bool {
         matches!(self, Self::Tls(_))
     }
 
     /// The subject and the end of the certificate that the other side has proved in the handshake.
-    pub(super) fn subject(&self) -> Option<(String, Timestamp)> {
+    pub(crate) fn subject(&self) -> Option<(String, Timestamp)> {
         let Self::Tls(stream) = self else { return None };
         tls::subject_of(stream.get_ref().1.peer_certificates()?.first()?)
     }
 
     /// The socket, for its options and addresses. Bytes that are written to it are not encrypted.
-    pub(super) fn tcp(&self) -> &TcpStream {
+    #[inline]
+    pub fn tcp(&self) -> &TcpStream {
         match self {
             Self::Plain(stream) => stream,
             Self::Tls(stream) => stream.get_ref().0,
@@ -45,6 +52,7 @@ impl Stream {
 }
 
 impl AsyncRead for Stream {
+    #[inline]
     fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
@@ -54,6 +62,7 @@ impl AsyncRead for Stream {
 }
 
 impl AsyncWrite for Stream {
+    #[inline]
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_write(context, bytes),
@@ -61,6 +70,7 @@ impl AsyncWrite for Stream {
         }
     }
 
+    #[inline]
     fn poll_write_vectored(
         self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -72,10 +82,12 @@ impl AsyncWrite for Stream {
         }
     }
 
+    #[inline]
     fn is_write_vectored(&self) -> bool {
         true
     }
 
+    #[inline]
     fn poll_flush(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_flush(context),
@@ -83,6 +95,7 @@ impl AsyncWrite for Stream {
         }
     }
 
+    #[inline]
     fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self.get_mut() {
             Self::Plain(stream) => Pin::new(stream).poll_shutdown(context),

@@ -6,14 +6,15 @@ use axum::http::{HeaderMap, Uri};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD_NO_PAD;
 use tidegate_cluster::security::CredentialFault;
+use tidegate_listener::client::CredentialKey;
 
 /// The subprotocol that carries a token begins with this.
 const BEARER_PROTOCOL: &str = "bearer.";
 const TICKET_PARAMETER: &str = "ticket=";
 
-/// A credential. It has no `Debug`, so that it cannot reach a log.
+/// A credential as a request carries it. It has no `Debug`, so that it cannot reach a log.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Credential<'r> {
+pub(crate) enum HttpCredential<'r> {
     /// A token or a JWT in a header, a subprotocol or a frame.
     Bearer(&'r str),
     /// A user and a password, as base64.
@@ -24,7 +25,7 @@ pub(crate) enum Credential<'r> {
     Certificate(&'r str),
 }
 
-impl<'r> Credential<'r> {
+impl<'r> HttpCredential<'r> {
     /// The first of `Authorization`, the subprotocol, the cookie and the certificate that a request has.
     ///
     /// # Errors
@@ -57,12 +58,11 @@ impl<'r> Credential<'r> {
         !matches!(self, Self::Bearer(_))
     }
 
-    /// What is equal for equal credentials, and only for those.
-    pub(crate) const fn key(self) -> (u8, &'r [u8]) {
+    pub(crate) const fn key(self) -> CredentialKey<'r> {
         match self {
-            Self::Bearer(text) | Self::Cookie(text) => (0, text.as_bytes()),
-            Self::Basic(text) => (1, text.as_bytes()),
-            Self::Certificate(text) => (2, text.as_bytes()),
+            Self::Bearer(text) | Self::Cookie(text) => CredentialKey { kind: 0, bytes: text.as_bytes() },
+            Self::Basic(text) => CredentialKey { kind: 1, bytes: text.as_bytes() },
+            Self::Certificate(text) => CredentialKey { kind: 2, bytes: text.as_bytes() },
         }
     }
 }
@@ -119,17 +119,17 @@ mod tests {
         let cookie = ("cookie", "as=0; a=1; s=c");
         let protocol = ("sec-websocket-protocol", "tidegate.v1.json, bearer.p");
         for (headers, expected) in [
-            (&[("authorization", "bEARER  h"), protocol, cookie][..], Ok(Credential::Bearer("h"))),
-            (&[("authorization", "Basic b")], Ok(Credential::Basic("b"))),
+            (&[("authorization", "bEARER  h"), protocol, cookie][..], Ok(HttpCredential::Bearer("h"))),
+            (&[("authorization", "Basic b")], Ok(HttpCredential::Basic("b"))),
             (&[("authorization", "Digest d"), cookie], Err(CredentialFault::Invalid)),
             (&[("authorization", "Bearer a"), ("authorization", "Bearer b")], Err(CredentialFault::Invalid)),
-            (&[protocol, cookie], Ok(Credential::Bearer("p"))),
-            (&[cookie], Ok(Credential::Cookie("c"))),
-            (&[("cookie", "s=; ss=1")], Ok(Credential::Certificate("CN=a"))),
+            (&[protocol, cookie], Ok(HttpCredential::Bearer("p"))),
+            (&[cookie], Ok(HttpCredential::Cookie("c"))),
+            (&[("cookie", "s=; ss=1")], Ok(HttpCredential::Certificate("CN=a"))),
         ] {
-            assert!(Credential::of(request("/", headers).headers(), "s", Some("CN=a")) == expected, "{headers:?}");
+            assert!(HttpCredential::of(request("/", headers).headers(), "s", Some("CN=a")) == expected, "{headers:?}");
         }
-        assert!(Credential::of(&HeaderMap::new(), "s", None) == Err(CredentialFault::Missing));
+        assert!(HttpCredential::of(&HeaderMap::new(), "s", None) == Err(CredentialFault::Missing));
     }
 
     /// Only the ticket leaves the query.

@@ -4,16 +4,14 @@
 //! |---|---|
 //! | [`credential`] | the credential in a request |
 //! | [`authenticate`] | verifying it |
-//! | [`jwt`] | tokens of identity providers |
-//! | [`crate::proxies`] | the client's address behind trusted proxies |
 //! | [`rules`] | the right that each route needs |
+//! | [`rights`] | when a stream checks the rights again |
 //! | [`metered`] | bodies that count in quotas |
 //! | [`audit`] | events for the audit topic |
 
 pub(crate) mod audit;
 pub(crate) mod authenticate;
 pub(crate) mod credential;
-pub(crate) mod jwt;
 pub(crate) mod metered;
 pub(crate) mod rights;
 pub(crate) mod rules;

@@ -14,12 +14,9 @@
 //! Heads between the limit and its double reach the middleware and are answered with a problem.
 
 mod activity;
-mod client;
 mod placeholders;
-mod sendfile;
 mod service;
 mod socket;
-mod stream;
 
 use std::io;
 use std::ops::ControlFlow;
@@ -33,22 +30,22 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use hyper::server::conn::{http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
+use tidegate_listener::accept::{ConnectionGuard, ShutdownStage};
+use tidegate_listener::client::Client;
+use tidegate_listener::stream::Stream;
+use tidegate_listener::tls::Tls;
 use tidegate_types::Limits;
 use tokio::io::AsyncReadExt;
 use tokio::net::TcpStream;
 
 use self::activity::Activity;
 pub(crate) use self::activity::{IdleAllowed, RequestConnection};
-pub(crate) use self::client::Client;
 pub(crate) use self::placeholders::{PlaceholderBody, SendfileQueue};
 use self::service::HttpService;
 pub(crate) use self::service::Shortcut;
 use self::socket::Socket;
-pub(crate) use self::stream::Stream;
 use crate::headers::EVENT_STREAM;
-use crate::listener::{ConnectionGuard, ShutdownStage};
 use crate::response::stored_batches::sendfile_bytes;
-use crate::tls::Tls;
 
 /// A connection without traffic for this long is closed: between requests, or because its client stopped reading. This
 /// is longer than any request may wait for new records.
@@ -87,6 +84,12 @@ pub(crate) fn refusal(first_bytes: &[u8]) -> &'static [u8] {
     let asks_for_events =
         first_bytes.starts_with(b"GET ") && memchr::memmem::find(first_bytes, EVENT_STREAM.as_bytes()).is_some();
     if asks_for_events { b"" } else { TOO_MANY }
+}
+
+/// The response to plain HTTP on a listener with TLS.
+pub(crate) fn tls_required(body: &str) -> String {
+    let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain";
+    format!("{head}\r\ncontent-length: {}\r\n\r\n{body}", body.len())
 }
 
 /// Serves the connections of one listener.
@@ -155,7 +158,7 @@ impl HttpServer {
 
     /// Returns the connection after its handshake with its first bytes, or `None` if the client disconnected.
     async fn begin(&self, stream: TcpStream) -> io::Result<Option<(Stream, Bytes)>> {
-        let accepted = Stream::accept(stream, self.tls.as_ref(), USE_HTTPS).await;
+        let accepted = Stream::accept(stream, self.tls.as_ref(), || tls_required(USE_HTTPS)).await;
         let Some(mut stream) =
             accepted.inspect_err(|_| metrics::counter!("tidegate_tls_handshake_failures_total").increment(1))?
         else {
@@ -171,7 +174,7 @@ impl HttpServer {
             _ = guard.shutdown() => return Ok(()), // There is no request yet.
         };
         let Some((stream, prefix)) = begun else { return Ok(()) };
-        let client = Arc::new(Client::new(stream.tcp().peer_addr()?.ip(), stream.is_tls(), stream.subject()));
+        let client = Arc::new(Client::of(&stream)?);
         let activity = Arc::new(Activity::new(self.idle_timeout));
         let is_http2 = prefix.starts_with(H2_PREFACE_START);
         let head_timeout = (!is_http2).then_some(self.head_timeout);

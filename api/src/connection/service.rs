@@ -19,11 +19,11 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either};
 use http_body::{Body as HttpBody, Frame, SizeHint};
 use hyper::body::Incoming;
+use tidegate_listener::accept::ConnectionGuard;
+use tidegate_listener::client::Client;
 
 use super::activity::{Activity, BUSY, IDLE, RequestConnection, UPGRADED};
-use super::client::Client;
 use super::placeholders::{PlaceholderBody, SendfileQueue};
-use crate::listener::ConnectionGuard;
 use crate::response::stored_batches;
 
 /// Answers a request without the router, or returns it unchanged.

@@ -10,17 +10,17 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use hyper::rt::{Read, ReadBuf, ReadBufCursor, Write};
 use hyper_util::rt::TokioIo;
+use tidegate_listener::accept::{ConnectionGuard, ShutdownStage};
+use tidegate_listener::sendfile::FileSender;
+use tidegate_listener::stream::Stream;
 use tokio::time::{Instant, Sleep};
 
 use super::activity::{Activity, IDLE, IN_HEAD, UPGRADED};
 use super::placeholders::{Next, SendfileQueue};
-use super::sendfile::FileSender;
-use super::stream::Stream;
-use crate::listener::{ConnectionGuard, ShutdownStage};
 
 /// A client that is silent for this long after the last response has read it. Closing earlier could reset the
 /// connection, and a slow client would lose the response: it could not know then that nothing was written.
-const LINGER_SILENCE_MAX: Duration = Duration::from_secs(5);
+const LINGER_IDLE_MAX: Duration = Duration::from_secs(5);
 /// How long bytes are read from a client that does not stop sending after the last response.
 const LINGER_MAX: Duration = Duration::from_secs(30);
 
@@ -47,24 +47,30 @@ pub(super) struct Socket {
     /// Set once the last response is written.
     linger: Option<Linger>,
     /// Sends stored batches; `None` if responses are only bytes.
-    files: Option<FileSender>,
+    files: Option<Files>,
     /// Completes when the upgraded connection must close. Created when it first waits.
     cutoff: Option<Pin<Box<dyn Future<Output = io::Error> + Send>>>,
+}
+
+/// The files that wait for the socket, and their sender.
+struct Files {
+    queue: Arc<SendfileQueue>,
+    sender: FileSender,
 }
 
 /// The time between the last response and the close.
 struct Linger {
     ends: Instant,
-    silence: Pin<Box<Sleep>>,
+    idle_timer: Pin<Box<Sleep>>,
 }
 
 impl Linger {
     fn new() -> Self {
-        Self { ends: Instant::now() + LINGER_MAX, silence: Box::pin(tokio::time::sleep(LINGER_SILENCE_MAX)) }
+        Self { ends: Instant::now() + LINGER_MAX, idle_timer: Box::pin(tokio::time::sleep(LINGER_IDLE_MAX)) }
     }
 
     fn received(&mut self) {
-        self.silence.as_mut().reset((Instant::now() + LINGER_SILENCE_MAX).min(self.ends));
+        self.idle_timer.as_mut().reset((Instant::now() + LINGER_IDLE_MAX).min(self.ends));
     }
 }
 
@@ -85,7 +91,7 @@ impl Socket {
     /// `sendfile` does not encrypt. Only a queue makes placeholders, so such a connection has none.
     pub(super) fn enable_sendfile(&mut self, counter: fn() -> metrics::Counter) -> Option<Arc<SendfileQueue>> {
         let queue = (!self.io.inner().is_tls()).then(Arc::<SendfileQueue>::default)?;
-        self.files = Some(FileSender::new(Arc::clone(&queue), counter));
+        self.files = Some(Files { queue: Arc::clone(&queue), sender: FileSender::new(counter) });
         Some(queue)
     }
 
@@ -185,7 +191,7 @@ impl Write for Socket {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         if let Some(files) = &self.files {
             // These bytes may be a copy of several slices, and placeholders among them could not be recognized.
-            files.queue().check_empty()?;
+            files.queue.check_empty()?;
         }
         let polled = Pin::new(&mut self.io).poll_write(context, bytes);
         self.wrote(polled, context)
@@ -194,7 +200,7 @@ impl Write for Socket {
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         if let Some(files) = &self.files {
             // Hyper flushes only after it has written all placeholders.
-            files.queue().check_empty()?;
+            files.queue.check_empty()?;
         }
         // With TLS, a flush waits for the client.
         let polled = Pin::new(&mut self.io).poll_flush(context);
@@ -210,7 +216,7 @@ impl Write for Socket {
         }
         let linger = this.linger.get_or_insert_with(Linger::new);
         loop {
-            if linger.silence.as_mut().poll(context).is_ready() {
+            if linger.idle_timer.as_mut().poll(context).is_ready() {
                 return Poll::Ready(Ok(()));
             }
             let mut space = [0; 4 << 10];
@@ -235,9 +241,15 @@ impl Write for Socket {
         let this = &mut *self;
         let polled = match &mut this.files {
             None => poll_write_slices(&mut this.io, context, slices),
-            Some(files) => match files.queue().next(slices)? {
+            Some(files) => match files.queue.next(slices)? {
                 Next::Slices(count) => poll_write_slices(&mut this.io, context, &slices[..count]),
-                Next::File(piece) => files.poll_send(this.io.inner().tcp(), context, &piece),
+                Next::File(piece) => {
+                    let polled = files.sender.poll_send(this.io.inner().tcp(), context, &piece);
+                    if let Poll::Ready(Ok(sent)) = polled {
+                        files.queue.sent(sent as u64);
+                    }
+                    polled
+                }
             },
         };
         this.wrote(polled, context)

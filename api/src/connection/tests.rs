@@ -3,13 +3,13 @@ use axum::http::header::{CONNECTION, UPGRADE};
 use axum::http::{HeaderValue, StatusCode};
 use axum::routing::{get, post};
 use http_body_util::BodyExt;
+use tidegate_listener::accept::{self, ListenerConfig};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
 use super::*;
-use crate::listener::{self, ListenerConfig};
 
 /// A listener with routes of a test. It stops when the sender is dropped.
 async fn start(app: Router, idle_timeout: Duration) -> (std::net::SocketAddr, oneshot::Sender<()>, JoinHandle<()>) {
@@ -32,7 +32,7 @@ async fn start(app: Router, idle_timeout: Duration) -> (std::net::SocketAddr, on
             let server = Arc::clone(&server);
             async move { server.serve(stream, guard).await }
         };
-        listener::run(listener, &config, async { drop(stopped.await) }, serve).await;
+        accept::run(listener, &config, async { drop(stopped.await) }, serve).await;
     });
     (address, stop, served)
 }

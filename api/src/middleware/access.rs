@@ -11,15 +11,15 @@ use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::Response;
 use tidegate_cluster::Gateway;
 use tidegate_cluster::security::{AuditKind, AuditedRequest, CredentialFault, InFlight};
+use tidegate_listener::client::Client;
 use tidegate_types::{ErrorCode, SideEffects};
 
 use super::host_check::HostAndOriginCheck;
 use crate::auth::audit::{Audited, AuditedBody, CreatedToken, NothingChanged, is_refusal};
 use crate::auth::authenticate::{authenticate, redeem};
-use crate::auth::credential::{Credential, has_token_parameter, take_ticket};
+use crate::auth::credential::{HttpCredential, has_token_parameter, take_ticket};
 use crate::auth::metered;
 use crate::auth::rules::{Need, Rule, Rules};
-use crate::connection::Client;
 use crate::error::ApiError;
 use crate::state::{ApiState, AuthConfig};
 
@@ -162,8 +162,8 @@ impl AccessControl {
     }
 
     /// The credential of a request, if its page may use it.
-    fn credential<'r>(&self, visit: &'r Visit, head: Head<'r>) -> Result<Credential<'r>, ApiError> {
-        let credential = Credential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;
+    fn credential<'r>(&self, visit: &'r Visit, head: Head<'r>) -> Result<HttpCredential<'r>, ApiError> {
+        let credential = HttpCredential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;
         if credential.is_ambient()
             && !visit.has_listed_origin
             && !self.pages.is_from_own_page(head.uri, head.headers, visit.client.is_tls)
@@ -199,8 +199,8 @@ impl AccessControl {
         };
         // A socket can present its token in `hello`, whatever its browser has added to the handshake. Readiness needs a
         // caller only for its details.
-        let found = Credential::of(head.headers, &self.config.cookie_name, None);
-        let is_explicit = !matches!(found, Err(CredentialFault::Missing) | Ok(Credential::Cookie(_)));
+        let found = HttpCredential::of(head.headers, &self.config.cookie_name, None);
+        let is_explicit = !matches!(found, Err(CredentialFault::Missing) | Ok(HttpCredential::Cookie(_)));
         let may_go_on = head.uri.path() == "/readyz" || (head.headers.contains_key(UPGRADE) && !is_explicit);
         match verified {
             Err(error) if has_token_parameter(head.uri) => Err(explained(error)),

@@ -21,11 +21,11 @@ use axum::extract::Request;
 use axum::http::header::{HOST, ORIGIN, UPGRADE};
 use axum::http::uri::Authority;
 use axum::http::{HeaderMap, Method, Uri, Version};
+use tidegate_listener::refusal_log::RefusalLog;
 use tidegate_types::ErrorCode;
 
 use super::cors::Cors;
 use crate::error::ApiError;
-use crate::refusal_log::RefusalLog;
 use crate::state::ApiConfig;
 
 /// Domains that private networks use and public DNS does not have (RFC 6762 with its appendix G, RFC 8375), and those

@@ -16,6 +16,9 @@ use hyper_util::server::conn::auto;
 use parking_lot::Mutex;
 use tidegate_cluster::broker::peer_service::PeerService;
 use tidegate_cluster::peer::body::BodyPart;
+use tidegate_listener::accept::{self, ConnectionGuard, ListenerConfig};
+use tidegate_listener::stream::Stream;
+use tidegate_listener::tls::Tls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
@@ -24,9 +27,7 @@ use super::handshake::{
     self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, Nonces, PROOF_HEADER, PeerSecret, Side,
     VERSIONS, WINDOW_BYTES,
 };
-use crate::connection::{SendfileQueue, Stream, sendfile_socket};
-use crate::listener::{self, ConnectionGuard, ListenerConfig};
-use crate::tls::Tls;
+use crate::connection::{SendfileQueue, sendfile_socket, tls_required};
 
 /// Open connections. A node needs about five to each other node.
 const CONNECTIONS_MAX: usize = 1_024;
@@ -63,8 +64,7 @@ pub fn serve(
             stage: Mutex::new(Stage::New),
             files: None,
         };
-        listener::run(listener, &config, shutdown, |stream, guard| connection().accept(stream, tls.clone(), guard))
-            .await;
+        accept::run(listener, &config, shutdown, |stream, guard| connection().accept(stream, tls.clone(), guard)).await;
     })
 }
 
@@ -87,8 +87,9 @@ struct Connection {
 
 impl Connection {
     async fn accept(self, stream: TcpStream, tls: Option<Tls>, mut guard: ConnectionGuard) {
+        let handshake = Stream::accept(stream, tls.as_ref(), || tls_required(USE_TLS));
         let accepted = tokio::select! {
-            accepted = timeout(HANDSHAKE_TIMEOUT, Stream::accept(stream, tls.as_ref(), USE_TLS)) => accepted,
+            accepted = timeout(HANDSHAKE_TIMEOUT, handshake) => accepted,
             _ = guard.shutdown() => return,
         };
         match accepted.unwrap_or_else(|late| Err(late.into())) {

@@ -19,6 +19,7 @@ use hyper::client::conn::{TrySendError, http1, http2};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tidegate_cluster::peer::{CallFailure, PeerAddress, Transport, Unreachable};
+use tidegate_listener::tls::Tls;
 use tidegate_types::NodeId;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
@@ -29,7 +30,6 @@ use super::handshake::{
     self, FRAME_BYTES, HANDSHAKE_TIMEOUT, IDLE_MAX, MESSAGE_BYTES_MAX, PROOF_HEADER, PeerSecret, Side, VERSIONS,
     WINDOW_BYTES,
 };
-use crate::tls::Tls;
 
 /// Idle connections that are kept for one address.
 const IDLE_CONNECTIONS_MAX: usize = 8;

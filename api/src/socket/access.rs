@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use tidegate_cluster::Gateway;
 use tidegate_cluster::security::{AuditKind, Direction, InFlight};
+use tidegate_listener::client::Client;
 
 use crate::auth::audit::{Audited, is_refusal};
 use crate::auth::authenticate::authenticate;
-use crate::auth::credential::Credential;
+use crate::auth::credential::HttpCredential;
 use crate::auth::metered::Pause;
 use crate::auth::rights::RightsWatch;
-use crate::connection::Client;
 use crate::error::ApiError;
 use crate::state::ApiState;
 
@@ -54,7 +54,7 @@ impl Access {
             return Ok(state.clone());
         }
         let caller = match (token, state.gateway_of_admitted()) {
-            (Some(token), _) => authenticate(state, &self.client, Credential::Bearer(token)).await?,
+            (Some(token), _) => authenticate(state, &self.client, HttpCredential::Bearer(token)).await?,
             // The socket gets a gateway of its own, because `auth` changes it.
             (None, known) => known.map(|known| known.on_behalf_of((*known.identity()).clone(), self.client.address))?,
         };
@@ -69,7 +69,7 @@ impl Access {
     /// As [`authenticate`]; 403 `forbidden` for another principal; 429 `quota-exceeded`. The old credential stays.
     pub(super) async fn renew(&mut self, state: &ApiState, token: &str) -> Result<(), ApiError> {
         let Some(caller) = self.caller.clone() else { return Ok(()) };
-        let new = authenticate(state, &self.client, Credential::Bearer(token)).await?;
+        let new = authenticate(state, &self.client, HttpCredential::Bearer(token)).await?;
         // Both credentials usually count in the same quota, so the socket gives up its place first.
         self.in_flight = InFlight::default();
         let renewed = new.admit(true).and_then(|in_flight| caller.renew(&new).map(|()| in_flight));

@@ -13,6 +13,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use serde::Serialize;
 use tidegate_cluster::{Gateway, Permit};
+use tidegate_listener::client::Client;
 use tidegate_types::ErrorCode;
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -22,7 +23,6 @@ use super::protocol::{Flow, IN_FLIGHT_MAX, Refusal, SUBSCRIPTIONS_MAX, Session, 
 use super::requests::{HelloFrame, Request, invalid_frame};
 use super::subscribe::Terms;
 use super::wire::{End, Received, Wire};
-use crate::connection::Client;
 use crate::error::ApiError;
 use crate::live::cache::admit_message;
 use crate::live::feed::{Effect, Feed};

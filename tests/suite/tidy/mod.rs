@@ -19,11 +19,12 @@ use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, count_complaints, large, ra
 use source::Code;
 
 /// The folder of each crate, and which others it may use. A crate is called after the last part of its folder.
-const CRATES: [(&str, &[&str]); 8] = [
+const CRATES: [(&str, &[&str]); 9] = [
     ("types", &[]),
     ("storage", &["types"]),
     ("cluster", &["storage", "types"]),
-    ("api", &["cluster", "types"]),
+    ("api/listener", &["cluster", "types"]),
+    ("api", &["listener", "cluster", "types"]),
     ("client", &["types"]),
     ("client/cli", &["client", "types"]),
     ("server", &["api", "cluster", "storage", "cli", "client", "types"]),
@@ -31,10 +32,11 @@ const CRATES: [(&str, &[&str]); 8] = [
 ];
 
 /// External crates that a crate must not use.
-const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 5] = [
+const FORBIDDEN_DEPENDENCIES: [(&str, &[&str]); 6] = [
     ("types", &["tokio", "axum", "hyper", "rocksdb", "openraft", "serde_json"]),
     ("storage", &["tokio", "axum", "hyper", "openraft", "reqwest"]),
     ("cluster", &["axum", "hyper", "rocksdb", "reqwest", "utoipa"]),
+    ("api/listener", &["hyper", "utoipa", "rocksdb", "openraft"]),
     ("api", &["rocksdb", "openraft"]),
     ("client", &["axum", "rocksdb", "openraft"]),
 ];

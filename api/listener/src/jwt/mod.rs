@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!   cache ─ miss ─> token: shape ─> issuer by `iss` ─> algorithm ─> claims ─> signature ─> time
-//!                                                                                └─ unknown key: one fetch, then once more
+//!                                                                                └─ unknown key: fetch, try again
 //! ```
 //!
 //! | module | subject |

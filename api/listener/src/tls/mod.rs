@@ -1,4 +1,4 @@
-//! TLS of both listeners and of the calls to other nodes: settings from PEM, and the handshakes.
+//! TLS of the listeners and of the calls to other nodes: settings from PEM, and the handshakes.
 //!
 //! Each handshake takes the current [`TlsSettings`]. A connection keeps those of its handshake when they are replaced.
 
@@ -59,25 +59,18 @@ impl Tls {
         TlsReplacer(Arc::downgrade(&self.settings))
     }
 
-    /// The handshake of a listener. Returns `None` if the other side closes the connection without a byte, as health
-    /// checks do. The caller limits the time.
-    ///
-    /// # Errors
-    /// The handshake fails, or the other side does not speak TLS. In the second case it gets `advice` as the body of
-    /// a 400.
+    /// The handshake of a listener, as [`Stream::accept`](crate::stream::Stream::accept) describes it.
     pub(crate) async fn accept(
         &self,
         stream: TcpStream,
-        advice: &str,
+        refusal: fn() -> String,
     ) -> io::Result<Option<server::TlsStream<TcpStream>>> {
         let mut first = [0];
         if stream.peek(&mut first).await.unwrap_or(0) == 0 {
             return Ok(None);
         }
         if first != [HANDSHAKE_RECORD] {
-            let head = "HTTP/1.1 400 Bad Request\r\nconnection: close\r\ncontent-type: text/plain";
-            let _ =
-                close(stream, format!("{head}\r\ncontent-length: {}\r\n\r\n{advice}", advice.len()).as_bytes()).await;
+            let _ = close(stream, refusal().as_bytes()).await;
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the other side does not speak TLS"));
         }
         let caller = stream.peer_addr()?.ip();
@@ -96,7 +89,7 @@ impl Tls {
     ///
     /// # Errors
     /// The host is no valid name, or the handshake fails.
-    pub(crate) async fn connect(&self, stream: TcpStream, address: &str) -> io::Result<client::TlsStream<TcpStream>> {
+    pub async fn connect(&self, stream: TcpStream, address: &str) -> io::Result<client::TlsStream<TcpStream>> {
         let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
         let name = ServerName::try_from(host.to_owned())
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidInput, error))?;

@@ -9,11 +9,11 @@ use axum::http::header::{
 };
 use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, Version};
 use axum::response::{IntoResponse, Response};
+use tidegate_listener::client::Client;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use crate::connection::Client;
 use crate::error::ApiError;
 use crate::headers::REQUEST_ID;
 use crate::request::{NoParameters, Query};

@@ -10,6 +10,7 @@ use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
 use tidegate_cluster::security::{AccessError, Token, TokenId, TokenSecret};
 use tidegate_cluster::{Error, NewToken};
+use tidegate_listener::client::Client;
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
@@ -17,8 +18,7 @@ use utoipa_axum::routes;
 use super::requests::{CreateToken, end_page, read_limit, read_principal, wrong_page_token};
 use super::responses::{ScopeDetail, TokenDetail};
 use crate::auth::audit::{CreatedToken, NothingChanged};
-use crate::auth::credential::{Credential, cookie};
-use crate::connection::Client;
+use crate::auth::credential::{HttpCredential, cookie};
 use crate::error::ApiError;
 use crate::request::{Json, NoParameters, Query, TokenPath};
 use crate::response::json::JsonBody;
@@ -242,9 +242,9 @@ async fn create_ticket(
 }
 
 fn presented_token(state: &ApiState, headers: &HeaderMap) -> Option<TokenSecret> {
-    match Credential::of(headers, &state.config().auth.as_ref()?.cookie_name, None).ok()? {
-        Credential::Bearer(text) | Credential::Cookie(text) => TokenSecret::parse(text),
-        Credential::Basic(_) | Credential::Certificate(_) => None,
+    match HttpCredential::of(headers, &state.config().auth.as_ref()?.cookie_name, None).ok()? {
+        HttpCredential::Bearer(text) | HttpCredential::Cookie(text) => TokenSecret::parse(text),
+        HttpCredential::Basic(_) | HttpCredential::Certificate(_) => None,
     }
 }
 

@@ -4,7 +4,7 @@ use super::*;
 
 /// Replays a rotation: the keys and a token before it, with both keys, and after the old key was removed.
 async fn replay(name: &str, config: IssuerConfig, caller: &str) {
-    let folder = format!("{}/../tests/fixtures/identity-providers/{name}", env!("CARGO_MANIFEST_DIR"));
+    let folder = format!("{}/../../tests/fixtures/identity-providers/{name}", env!("CARGO_MANIFEST_DIR"));
     let read = |file: &str| std::fs::read_to_string(format!("{folder}/{file}")).unwrap().trim().to_owned();
     let [before, rotated, after] = ["before", "rotated", "after"].map(|stage| read(&format!("token-{stage}.jwt")));
     let payload = token::parse(&before).unwrap().1;

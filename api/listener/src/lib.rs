@@ -1,0 +1,23 @@
+//! What the listeners of all protocols share: connections, TLS and the verification of credentials.
+//!
+//! This crate serves no protocol. Each module uses only those below it.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`auth`] | verifying a token, a password or a certificate |
+//! | [`jwt`] | tokens of identity providers |
+//! | [`client`] | the other end of a connection, and its last verified credential |
+//! | [`stream`] | the bytes of a connection, with or without TLS |
+//! | [`tls`] | settings, handshakes, the subjects of certificates |
+//! | [`sendfile`] | sending parts of files without a copy |
+//! | [`accept`] | accepting connections up to a limit, and ending them at a shutdown |
+//! | [`refusal_log`] | a limited number of warnings about refused clients |
+
+pub mod accept;
+pub mod auth;
+pub mod client;
+pub mod jwt;
+pub mod refusal_log;
+pub mod sendfile;
+pub mod stream;
+pub mod tls;
