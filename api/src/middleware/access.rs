@@ -10,12 +10,12 @@ use axum::http::header::{
 use axum::http::{HeaderMap, HeaderValue, Method, Uri};
 use axum::response::Response;
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{AuditKind, AuditedRequest, CredentialFault, InFlight};
+use tidegate_cluster::security::{AuditKind, AuditedCall, AuditedRequest, CredentialFault, InFlight};
 use tidegate_listener::client::Client;
 use tidegate_types::{ErrorCode, SideEffects};
 
 use super::host_check::HostAndOriginCheck;
-use crate::auth::audit::{Audited, AuditedBody, CreatedToken, NothingChanged, is_refusal};
+use crate::auth::audit::{AuditedBody, CreatedToken, NothingChanged, is_refusal};
 use crate::auth::authenticate::{authenticate, redeem};
 use crate::auth::credential::{HttpCredential, has_token_parameter, take_ticket};
 use crate::auth::metered;
@@ -64,17 +64,18 @@ impl Visit {
         let host = self.client.address;
         let body = self.body.clone();
         let request = AuditedRequest::new(kind, move |created| {
-            let event = Audited {
+            let identity = caller.identity();
+            let call = AuditedCall {
                 operation: &operation,
                 path: &path,
                 request_id: &request_id,
                 host,
-                caller: Some(&caller),
+                caller: Some(&identity),
                 error: None,
-                body: body.as_ref(),
-                created: created.map(CreatedToken),
+                body: body.as_ref().and_then(AuditedBody::get),
+                created,
             };
-            serde_json::json!(event.fields())
+            serde_json::json!(call.fields())
         });
 
         let request = self.audited.insert(Arc::new(request));
@@ -214,7 +215,9 @@ impl AccessControl {
         &self,
         visit: &Visit,
         response: &Response,
-        (operation, uri, request_id): (&str, &Uri, &HeaderValue),
+        operation: &str,
+        uri: &Uri,
+        request_id: &HeaderValue,
     ) {
         if !visit.is_audited() && !response.status().is_client_error() {
             return;
@@ -229,12 +232,19 @@ impl AccessControl {
             _ => (visit.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
         };
         let Some((kind, node)) = kind.zip(self.state.started()) else { return };
-        let request_id = request_id.to_str().unwrap_or_default();
-        let host = visit.client.address;
-        let body = visit.body.as_ref().filter(|_| kind != AuditKind::Refusal);
-        let created = response.extensions().get().copied();
-        Audited { operation, path, request_id, host, caller: visit.caller.as_ref(), error, body, created }
-            .record(node, kind);
+
+        let identity = visit.caller.as_ref().map(Gateway::identity);
+        let call = AuditedCall {
+            operation,
+            path,
+            request_id: request_id.to_str().unwrap_or_default(),
+            host: visit.client.address,
+            caller: identity.as_deref(),
+            error: error.map(Into::into),
+            body: visit.body.as_ref().filter(|_| kind != AuditKind::Refusal).and_then(AuditedBody::get),
+            created: response.extensions().get().map(|CreatedToken(id)| *id),
+        };
+        node.audit(kind, &call);
     }
 }
 

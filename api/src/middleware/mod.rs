@@ -133,7 +133,7 @@ impl MiddlewareLayer {
                 Err(refusal) => *refusal,
             };
             if let Some((access, visit)) = config.access.as_ref().zip(visit.as_ref()) {
-                access.audit(visit, &response, (context.metrics.api(), &context.uri, &context.id));
+                access.audit(visit, &response, context.metrics.api(), &context.uri, &context.id);
             }
             let is_over_quota = response.status() == StatusCode::TOO_MANY_REQUESTS;
             if !response.status().is_success() || !response.extensions().is_empty() || compress::applies_to(&response) {

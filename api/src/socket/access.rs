@@ -5,10 +5,10 @@ use std::task::Context;
 use std::time::Duration;
 
 use tidegate_cluster::Gateway;
-use tidegate_cluster::security::{AuditKind, Direction, InFlight};
+use tidegate_cluster::security::{AuditKind, AuditedCall, Direction, InFlight};
 use tidegate_listener::client::Client;
 
-use crate::auth::audit::{Audited, is_refusal};
+use crate::auth::audit::is_refusal;
 use crate::auth::authenticate::authenticate;
 use crate::auth::credential::HttpCredential;
 use crate::auth::metered::Pause;
@@ -129,20 +129,18 @@ impl Access {
     /// Records an error of the socket with this request id, if it is a refusal.
     pub(super) fn audit(&self, state: &ApiState, request_id: &str, error: &ApiError) {
         if let Some(node) = state.started().filter(|_| is_refusal(error)) {
-            let host = self.client.address;
-            let caller = self.caller.as_ref();
-            let error = Some(error);
-            let event = Audited {
+            let identity = self.caller.as_ref().map(Gateway::identity);
+            let call = AuditedCall {
                 operation: "openSocket",
                 path: "/v1/ws",
                 request_id,
-                host,
-                caller,
-                error,
+                host: self.client.address,
+                caller: identity.as_deref(),
+                error: Some(error.into()),
                 body: None,
                 created: None,
             };
-            event.record(node, AuditKind::Refusal);
+            node.audit(AuditKind::Refusal, &call);
         }
     }
 }

@@ -1,16 +1,19 @@
-//! The events that wait in memory to be written to the audit topic. Requests never wait for them.
+//! The fields of audit events, and the events that wait in memory for the audit topic. Requests never wait for them.
 
 use std::collections::{HashMap, VecDeque};
 use std::fmt;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use tidegate_types::ErrorCode;
 use tokio::sync::Notify;
 
-use super::token::TokenId;
+use super::identity::Identity;
+use super::token::{TokenId, TokenSecret};
 use crate::share::share;
 
 /// The internal topic with the events, as JSON.
@@ -21,6 +24,8 @@ const QUEUED_BYTES_MAX: usize = 16 << 20;
 const WRITE_BYTES_MAX: usize = 256 << 10;
 /// Anybody can cause refusals, so only this many in a second are recorded.
 const REFUSALS_PER_SECOND: usize = 100;
+/// Anybody can choose the path of a refusal, so it is cut off.
+const PATH_CHARACTERS_MAX: usize = 600;
 
 /// The kind of an event. Each has its own partition, so that a flood of refusals pushes out no change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -44,6 +49,68 @@ impl AuditKind {
             Self::Change => "change",
             Self::Refusal => "refusal",
             Self::Token => "token",
+        }
+    }
+}
+
+/// A request of any protocol and its outcome, as its audit event describes them.
+#[derive(Debug, Clone, Copy)]
+pub struct AuditedCall<'r> {
+    /// The protocol's name for the operation.
+    pub operation: &'r str,
+    /// What the request addresses. The event leaves out tokens in it.
+    pub path: &'r str,
+    pub request_id: &'r str,
+    /// The client's address.
+    pub host: IpAddr,
+    /// `None` without a valid credential.
+    pub caller: Option<&'r Identity>,
+    /// `None` for a success.
+    pub error: Option<AuditedError<'r>>,
+    /// The request's content. The protocol has removed its secrets.
+    pub body: Option<&'r Value>,
+    /// The token that the request has made.
+    pub created: Option<TokenId>,
+}
+
+/// Why an audited request has failed.
+#[derive(Debug, Clone, Copy)]
+pub struct AuditedError<'r> {
+    pub code: ErrorCode,
+    /// The message for the client. The event leaves out tokens in it.
+    pub detail: &'r str,
+}
+
+#[derive(Serialize)]
+struct Fields<'r> {
+    operation: &'r str,
+    path: String,
+    request_id: &'r str,
+    host: IpAddr,
+    /// `ok`, or the code of the error.
+    outcome: &'static str,
+    #[serde(flatten)]
+    others: serde_json::Map<String, Value>,
+}
+
+impl AuditedCall<'_> {
+    /// The fields of the event.
+    pub fn fields(&self) -> impl Serialize {
+        let others = [
+            ("principal", self.caller.map(|it| it.principal.name().into())),
+            ("credential", self.caller.map(|it| it.method.as_str().into())),
+            ("token_id", self.caller.and_then(|it| Some(it.token?.to_string().into()))),
+            ("detail", self.error.map(|error| TokenSecret::redact(error.detail).into())),
+            ("body", self.body.cloned()),
+            ("created_token_id", self.created.map(|id| id.to_string().into())),
+        ];
+        Fields {
+            operation: self.operation,
+            path: TokenSecret::redact(self.path).chars().take(PATH_CHARACTERS_MAX).collect(),
+            request_id: self.request_id,
+            host: self.host,
+            outcome: self.error.map_or("ok", |error| error.code.as_str()),
+            others: others.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect(),
         }
     }
 }
@@ -87,9 +154,14 @@ pub(crate) struct AuditQueue {
 
 #[derive(Debug, Default)]
 struct State {
-    /// By kind, with their bytes.
-    events: [(VecDeque<Vec<u8>>, usize); 3],
+    by_kind: [Queued; 3],
     refusals: Refusals,
+}
+
+#[derive(Debug, Default)]
+struct Queued {
+    events: VecDeque<Vec<u8>>,
+    bytes: usize,
 }
 
 /// The refusals that were recorded in one second of the monotonic clock.
@@ -121,7 +193,7 @@ impl AuditQueue {
     pub(crate) fn push(&self, kind: AuditKind, source: &str, now: Duration, encode: impl FnOnce() -> Vec<u8>) {
         let mut state = self.state.lock();
         let is_flood = kind == AuditKind::Refusal && !state.refusals.admit(source, now);
-        let (events, bytes) = &mut state.events[kind as usize];
+        let Queued { events, bytes } = &mut state.by_kind[kind as usize];
         if is_flood || *bytes >= QUEUED_BYTES_MAX {
             return count_dropped(kind, 1);
         }
@@ -134,8 +206,8 @@ impl AuditQueue {
     /// Takes the oldest events for one write; changes come first.
     pub(crate) fn take(&self) -> Option<(AuditKind, Vec<Vec<u8>>)> {
         let mut state = self.state.lock();
-        let kind = AuditKind::ALL.into_iter().find(|kind| !state.events[*kind as usize].0.is_empty())?;
-        let (events, bytes) = &mut state.events[kind as usize];
+        let kind = AuditKind::ALL.into_iter().find(|kind| !state.by_kind[*kind as usize].events.is_empty())?;
+        let Queued { events, bytes } = &mut state.by_kind[kind as usize];
         let mut taken = Vec::new();
         let mut size = 0;
         while let Some(event) = events.pop_front_if(|event| size == 0 || size + event.len() <= WRITE_BYTES_MAX) {

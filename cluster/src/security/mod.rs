@@ -39,7 +39,7 @@ pub mod token;
 
 pub use accounts::{AccountChange, AccountRejection, Accounts};
 pub use acl::{Acl, Operation, PatternType, Permission, Resource, ResourceType, Template};
-pub use audit::{AUDIT_TOPIC, AuditKind, AuditedRequest};
+pub use audit::{AUDIT_TOPIC, AuditKind, AuditedCall, AuditedError, AuditedRequest};
 pub use entry::{AccountEntry, ImportPart, User};
 pub use error::{AccessError, CredentialFault};
 pub use identity::{Explanation, Identity, Method, Verdict};

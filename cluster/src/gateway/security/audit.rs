@@ -20,7 +20,7 @@ use crate::gateway::produce::topic_rules::NewRecord;
 use crate::gateway::{Gateway, PendingProduce, ProduceError};
 use crate::metadata::image::Topic;
 use crate::security::audit::count_dropped;
-use crate::security::{AUDIT_TOPIC, AuditKind};
+use crate::security::{AUDIT_TOPIC, AuditKind, AuditedCall};
 
 pub(super) const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -49,11 +49,15 @@ struct Event<E> {
 }
 
 impl Gateway {
-    /// Queues an event for the audit topic. `fields` returns a struct; it is not called if the event is dropped.
-    /// `source` names the user, or the address of a caller without one.
-    pub fn audit<E: Serialize>(&self, kind: AuditKind, source: &str, fields: impl FnOnce() -> E) {
-        let encode = || self.encode_event(kind, Uuid::new_v4(), fields()).into_bytes();
-        self.broker.audit_queue().push(kind, source, self.broker.fetch_context().clock.monotonic(), encode);
+    /// Queues the event of a request for the audit topic. A refusal also counts in the metrics.
+    pub fn audit(&self, kind: AuditKind, call: &AuditedCall<'_>) {
+        if let Some(error) = call.error.filter(|_| kind == AuditKind::Refusal) {
+            metrics::counter!("tidegate_access_refusals_total", "code" => error.code.as_str()).increment(1);
+        }
+
+        let source = call.caller.map_or_else(|| call.host.to_string(), |caller| caller.principal.to_string());
+        let encode = || self.encode_event(kind, Uuid::new_v4(), call.fields()).into_bytes();
+        self.broker.audit_queue().push(kind, &source, self.broker.fetch_context().clock.monotonic(), encode);
     }
 
     /// Writes events until `stop` completes, and then those that are left in the queue. The caller must be the node.
@@ -70,7 +74,7 @@ impl Gateway {
         let queue = self.broker.audit_queue();
         let write_all = async || {
             while let Some((kind, events)) = queue.take() {
-                self.write_patiently(kind, &events).await;
+                self.write_with_retries(kind, &events).await;
             }
         };
         loop {
@@ -86,7 +90,7 @@ impl Gateway {
         }
     }
 
-    async fn write_patiently(&self, kind: AuditKind, events: &[Vec<u8>]) {
+    async fn write_with_retries(&self, kind: AuditKind, events: &[Vec<u8>]) {
         let key = Uuid::new_v4().to_string();
         let write = async |topic: &Arc<Topic>| {
             self.submit_events(topic, kind, events, &key)?.wait(WRITE_TIMEOUT).await.map(drop)
