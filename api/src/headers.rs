@@ -4,6 +4,10 @@ use axum::http::{HeaderMap, HeaderName};
 
 /// The media type of problems.
 pub(crate) const PROBLEM_JSON: &str = "application/problem+json";
+/// The media type of server-sent events.
+pub(crate) const EVENT_STREAM: &str = "text/event-stream";
+/// The media type of stored batches.
+pub(crate) const BATCHES: &str = "application/vnd.tidegate.batches";
 
 /// The request's id, in requests and responses.
 pub(crate) const REQUEST_ID: HeaderName = HeaderName::from_static("request-id");
@@ -19,5 +23,3 @@ pub(crate) const PRODUCER_RECEIVED_SEQ: HeaderName = HeaderName::from_static("pr
 pub(crate) fn has_any(headers: &HeaderMap, names: &[HeaderName]) -> bool {
     headers.keys().any(|name| names.contains(name))
 }
-/// The media type of server-sent events.
-pub(crate) const EVENT_STREAM: &str = "text/event-stream";

@@ -7,37 +7,40 @@
 //! problem that says whether repeating the request can help and whether it may have changed something.
 //!
 //! ```text
-//!   listener ── connection ── middleware ── routes ── tidegate_cluster::Gateway
-//!   number of   HTTP/1.1,     request id,   one file
-//!   connections HTTP/2, idle  host, CORS,   for each
-//!               and slow ones problems      resource
+//!   tidegate_listener ── connection ── middleware ── routes ── tidegate_cluster::Gateway
+//!   accepting, TLS       HTTP/1.1,     request id,   one file
+//!                        HTTP/2, idle  host, CORS,   for each
+//!                        and slow ones problems      resource
 //! ```
+//!
+//! Each module uses only those below it.
 //!
 //! | module | subject |
 //! |---|---|
-//! | [`listener`] | accepting connections of any protocol, and shutting down |
-//! | [`connection`] | one HTTP connection: time limits, `sendfile`, upgrades |
-//! | [`tls`] | TLS of both listeners: settings, handshakes, the subjects of certificates |
-//! | [`peer`] | calls between nodes: their listener and their transport |
-//! | [`middleware`] | what applies to every request and response |
-//! | [`auth`] | credentials, the right that each route needs, audit events |
-//! | [`routes`] | handlers, each with its entry in the OpenAPI document |
-//! | [`routes::shortcut`] | produces that reach their handlers without the router |
-//! | [`request`] | reading paths, queries and bodies |
-//! | [`records`] | reading and writing records as JSON and as raw values |
-//! | [`filter`] | selecting records by key, headers, text and expression |
-//! | [`search`] | searching all partitions of a topic, in either direction |
-//! | [`live`] | following logs: positions, shared encoding, frames |
-//! | [`socket`] | the WebSocket protocol |
-//! | [`response`] | writing responses: JSON, bodies that count in the memory limit, stored batches |
-//! | [`produce::idempotency_headers`] | headers that make a produce safe to repeat |
-//! | [`error`] | problems, and the status of each error code |
-//! | [`produce::hints`] | hints in problems for common mistakes |
 //! | [`openapi`] | the OpenAPI document, generated from the routes |
-//! | [`state`] | what all handlers share |
+//! | [`routes`] | handlers, each with its entry in that document |
+//! | [`middleware`] | what applies to every request and response |
+//! | [`socket`] | the WebSocket protocol |
+//! | [`live`] | following logs: positions, shared encoding, frames |
+//! | [`search`] | searching all partitions of a topic, in either direction |
+//! | [`produce`] | what produces over HTTP and on a socket share: submitting, responses, problems, hints |
+//! | [`schemas`] | JSON types that routes and frames share |
+//! | [`peer`] | calls between nodes: their listener and their transport |
+//! | [`connection`] | one HTTP connection: time limits, files among its bytes, upgrades |
+//! | [`response`] | writing responses: JSON, bodies that count in the memory limit, stored batches |
+//! | [`records`] | reading and writing records as JSON, as raw values and as events |
+//! | [`filter`] | selecting records by key, headers, text and expression |
+//! | [`request`] | reading paths, queries and bodies |
+//! | [`auth`] | credentials in requests, the right that each route needs, quotas of bodies |
+//! | [`state`] | the configuration, and the gateway of a request |
+//! | [`proxies`] | the client's address behind trusted proxies |
+//! | [`mod@endpoints`] | the list of a document's operations |
+//! | [`error`] | problems, and the status of each error code |
+//! | [`headers`] | names of headers and media types |
 
 mod auth;
 pub mod connection;
+mod endpoints;
 pub mod error;
 mod filter;
 mod headers;
@@ -70,6 +73,7 @@ use tidegate_types::ErrorCode;
 use tokio::net::TcpListener;
 
 use connection::HttpServer;
+use endpoints::{Endpoint, endpoints};
 use middleware::MiddlewareLayer;
 
 pub use error::ApiError;
@@ -84,13 +88,13 @@ fn http_server(state: &ApiState) -> HttpServer {
     let (routes, document) = openapi::routes().split_for_parts();
     let layer = MiddlewareLayer::new(state, &document);
     let mut methods: BTreeMap<String, Vec<&str>> = BTreeMap::new();
-    for (method, path, _) in openapi::operations(&document) {
+    for Endpoint { method, path, .. } in endpoints(&document) {
         methods.entry(path.to_owned()).or_default().push(method);
     }
     let methods = Arc::new(methods);
     let router: Router = routes
-        .merge(routes::node::docs::router(openapi::page_document_json))
-        .merge(routes::node::console::router())
+        .merge(routes::node::docs::pages(openapi::page_document_json))
+        .merge(routes::node::console::pages())
         .route(
             "/asyncapi.json",
             axum::routing::get(async || ([(CONTENT_TYPE, "application/json")], openapi::async_api_json())),

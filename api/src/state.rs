@@ -17,7 +17,6 @@ use tidegate_types::time::SystemClock;
 use tidegate_types::{Clock, ErrorCode, Limits};
 
 use crate::error::ApiError;
-use crate::live::cache::LiveCache;
 use crate::proxies::TrustedProxies;
 
 /// Renders the metrics page in Prometheus' text format. While the node starts, there is no gateway.
@@ -130,7 +129,6 @@ struct Inner {
     /// What the start waits for, if that is something outside the node.
     waits_for: Mutex<Option<String>>,
     closing: AtomicBool,
-    live: Arc<LiveCache>,
 }
 
 impl ApiState {
@@ -142,7 +140,6 @@ impl ApiState {
                 gateway: OnceLock::new(),
                 waits_for: Mutex::default(),
                 closing: AtomicBool::new(false),
-                live: Arc::default(),
             }),
             caller: None,
         }
@@ -233,11 +230,6 @@ impl ApiState {
     /// Limits on what clients send and hold.
     pub fn limits(&self) -> &Limits {
         &self.inner.config.limits
-    }
-
-    /// What live readers share.
-    pub(crate) fn live(&self) -> &Arc<LiveCache> {
-        &self.inner.live
     }
 
     /// The configuration of the API.

@@ -10,6 +10,9 @@ use axum::http::Method;
 use percent_encoding::percent_decode_str;
 use tidegate_cluster::security::{AuditKind, Operation, Resource, ResourceType};
 use tidegate_cluster::{Error, Gateway};
+use utoipa::openapi::OpenApi;
+
+use crate::endpoints::{Endpoint, endpoints};
 
 /// What a request needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -177,10 +180,10 @@ fn decoded_segment(path: &str, index: usize) -> Cow<'_, str> {
 pub(crate) struct Rules(HashMap<String, Vec<(&'static str, Rule)>>);
 
 impl Rules {
-    /// `operations` are the method, the path template and the id of each operation.
-    pub(crate) fn new<'o>(operations: impl Iterator<Item = (&'static str, &'o str, &'o str)>) -> Self {
+    pub(crate) fn new(document: &OpenApi) -> Self {
         let mut rules: HashMap<_, Vec<_>> = HashMap::new();
-        for (method, template, id) in operations {
+        for Endpoint { method, path: template, operation } in endpoints(document) {
+            let id = operation.operation_id.as_deref().unwrap_or_default();
             let (need, audit) = Need::of(id).unwrap_or((Need::Administrator, None));
             let segment = template.split('/').position(|segment| matches!(segment, "{topic}" | "{group}"));
             rules.entry(template.to_owned()).or_default().push((method, Rule { need, audit, segment }));
@@ -207,6 +210,8 @@ impl Rules {
 
 #[cfg(test)]
 mod tests {
+    use utoipa::openapi::path::{HttpMethod, OperationBuilder};
+
     use super::*;
 
     /// Each operation has exactly one rule, and each rule has its operation.
@@ -214,7 +219,7 @@ mod tests {
     fn rules_and_operations_agree() {
         let document = crate::openapi::document();
         let mut operations: Vec<_> =
-            crate::openapi::operations(&document).into_iter().map(|it| it.2.operation_id.clone().unwrap()).collect();
+            endpoints(&document).into_iter().map(|it| it.operation.operation_id.clone().unwrap()).collect();
         let mut ruled: Vec<_> = RULES.iter().flat_map(|(.., ids)| ids.split(' ')).collect();
         operations.sort_unstable();
         ruled.sort_unstable();
@@ -233,7 +238,11 @@ mod tests {
     /// A route that nobody has given a rule is closed.
     #[test]
     fn forgotten_routes_are_for_administrators() {
-        let rules = Rules::new([("GET", "/v1/new", "getNew")].into_iter());
+        let mut document = OpenApi::default();
+        let operation = OperationBuilder::new().operation_id(Some("getNew"));
+        document.paths.add_path_operation("/v1/new", vec![HttpMethod::Get], operation);
+
+        let rules = Rules::new(&document);
         for template in ["/v1/new", "/undocumented"] {
             assert_eq!(rules.of(&Method::HEAD, Some(template), template).need, Need::Administrator);
         }

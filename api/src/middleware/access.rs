@@ -86,12 +86,8 @@ impl Visit {
 impl AccessControl {
     /// `None` if the node needs no credentials.
     pub(super) fn new(state: &ApiState, document: &utoipa::openapi::OpenApi) -> Option<Self> {
-        let operations = crate::openapi::operations(document).into_iter();
-        let rules = Rules::new(
-            operations.map(|(method, path, it)| (method, path, it.operation_id.as_deref().unwrap_or_default())),
-        );
         Some(Self {
-            rules,
+            rules: Rules::new(document),
             config: state.config().auth.clone()?,
             pages: HostAndOriginCheck::new(state.config()),
             state: state.clone(),

@@ -48,7 +48,7 @@ use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
 use crate::produce::hints;
 use crate::request::{ContentCoding, IgnoredFields, accepted_coding};
-use crate::routes::read::stream::{is_from_event_source, reconnect_later};
+use crate::response::event_stream::{is_from_event_source, reconnect_later};
 use crate::state::ApiState;
 
 const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-origin-resource-policy");

@@ -9,6 +9,8 @@ use std::time::Duration;
 use axum::http::{Method, StatusCode};
 use metrics::{Counter, Histogram};
 
+use crate::endpoints::{Endpoint, endpoints};
+
 const UNMATCHED: &str = "unmatched";
 const UNDOCUMENTED: &str = "docs";
 
@@ -34,7 +36,7 @@ pub(super) struct RequestMetrics {
 impl RequestMetrics {
     pub(super) fn new(document: &utoipa::openapi::OpenApi) -> Self {
         let mut operations: HashMap<String, Vec<(Method, OperationMetrics)>> = HashMap::new();
-        for (method, path, operation) in crate::openapi::operations(document) {
+        for Endpoint { method, path, operation } in endpoints(document) {
             let name = operation.operation_id.clone().unwrap_or_else(|| UNDOCUMENTED.to_owned());
             let method = Method::from_bytes(method.as_bytes()).unwrap_or(Method::GET);
             let metrics = OperationMetrics::new(name);

@@ -8,7 +8,6 @@ mod frames;
 mod generator_rules;
 
 use utoipa::OpenApi;
-use utoipa::openapi::path::Operation;
 use utoipa_axum::router::OpenApiRouter;
 
 use crate::routes;
@@ -39,43 +38,7 @@ struct Base;
 
 /// All documented routes.
 pub(crate) fn routes() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::with_openapi(Base::openapi())
-        .merge(routes::node::health::router())
-        .merge(routes::node::docs::documented(document_json))
-        .merge(routes::topics::router())
-        .merge(routes::produce::records::router())
-        .merge(routes::produce::raw::router())
-        .merge(routes::produce::batches::router())
-        .merge(routes::produce::producers::router())
-        .merge(routes::produce::lines::router())
-        .merge(routes::produce::values::router())
-        .merge(routes::read::fetch::router())
-        .merge(routes::read::fetch::partitions::router())
-        .merge(routes::read::search::router())
-        .merge(routes::read::export::router())
-        .merge(routes::read::stream::router())
-        .merge(routes::read::websocket::router())
-        .merge(routes::read::offsets::router())
-        .merge(routes::groups::members::router())
-        .merge(routes::groups::admin::router())
-        .merge(routes::groups::offsets::router())
-        .merge(routes::topics::trim::router())
-        .merge(routes::security::backup::router())
-        .merge(routes::topics::restore::router())
-        .merge(routes::cluster::nodes::router())
-        .merge(routes::cluster::config::router())
-        .merge(routes::cluster::members::router())
-        .merge(routes::cluster::quorum::router())
-        .merge(routes::cluster::reassignments::router())
-        .merge(routes::cluster::elections::router())
-        .merge(routes::security::tokens::router())
-        .merge(routes::security::usage::router())
-        .merge(routes::security::users::router())
-        .merge(routes::security::logins::router())
-        .merge(routes::security::acls::router())
-        .merge(routes::node::stats::router())
-        .merge(routes::node::limits::router())
-        .merge(routes::produce::kafka_rest::router())
+    OpenApiRouter::with_openapi(Base::openapi()).merge(routes::router(document_json))
 }
 
 /// The document.
@@ -84,25 +47,6 @@ pub fn document() -> utoipa::openapi::OpenApi {
     frames::add_to(&mut document);
     common::apply(&mut document);
     document
-}
-
-/// All operations with their methods and paths.
-pub(crate) fn operations(document: &utoipa::openapi::OpenApi) -> Vec<(&'static str, &str, &Operation)> {
-    let mut all = Vec::new();
-    for (path, item) in &document.paths.paths {
-        let methods = [
-            ("GET", &item.get),
-            ("PUT", &item.put),
-            ("POST", &item.post),
-            ("DELETE", &item.delete),
-            ("PATCH", &item.patch),
-            ("HEAD", &item.head),
-        ];
-        all.extend(
-            methods.into_iter().filter_map(|(method, operation)| Some((method, path.as_str(), operation.as_ref()?))),
-        );
-    }
-    all
 }
 
 /// The document as JSON, indented and with a line feed at its end.
@@ -138,6 +82,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
+    use crate::endpoints::{Endpoint, endpoints};
 
     /// The committed document is the generated one.
     #[test]
@@ -156,7 +101,7 @@ mod tests {
         let document = document();
         let tags: BTreeSet<_> = document.tags.iter().flatten().map(|tag| tag.name.as_str()).collect();
         let mut names = BTreeSet::new();
-        for (method, path, operation) in operations(&document) {
+        for Endpoint { method, path, operation } in endpoints(&document) {
             let name =
                 operation.operation_id.as_deref().unwrap_or_else(|| panic!("{method} {path} has no operationId"));
             assert!(names.insert(name), "{name} names two operations");

@@ -17,6 +17,7 @@ use utoipa::IntoParams;
 
 use crate::error::ApiError;
 use crate::headers::{PRODUCER_EPOCH, has_any};
+use crate::request::is_producer_name;
 
 pub(crate) const IDEMPOTENCY_KEY: HeaderName = HeaderName::from_static("idempotency-key");
 const IDEMPOTENCY_WINDOW: HeaderName = HeaderName::from_static("idempotency-window");
@@ -258,11 +259,6 @@ fn only<'h>(headers: &'h HeaderMap, name: &HeaderName) -> Result<Option<&'h Head
         return Err(ApiError::malformed_header(name.as_str(), "it stands more than once"));
     }
     Ok(first)
-}
-
-/// Whether this is a valid name for a producer.
-pub(crate) fn is_producer_name(name: &[u8]) -> bool {
-    (1..=PRODUCER_NAME_BYTES_MAX).contains(&name.len()) && name.iter().all(u8::is_ascii_graphic)
 }
 
 /// Reads a value of 1 to 128 visible ASCII characters.

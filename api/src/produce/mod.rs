@@ -4,3 +4,4 @@ pub(crate) mod hints;
 pub(crate) mod idempotency_headers;
 pub(crate) mod problem;
 pub(crate) mod response;
+pub(crate) mod submit;

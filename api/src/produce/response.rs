@@ -11,6 +11,7 @@ use utoipa::ToSchema;
 
 use super::idempotency_headers::IdempotencyHeaders;
 use crate::records::json_text::{put_integer, put_string};
+use crate::schemas::offsets::LastOffset;
 
 /// The result of a produce.
 #[derive(Debug, ToSchema)]
@@ -67,18 +68,6 @@ pub(crate) struct StreamResponse {
     pub(crate) committed_records: u64,
     /// The last record that the stream wrote to each partition.
     pub(crate) last: Vec<LastOffset>,
-}
-
-/// The last record that a stream wrote to a partition.
-#[derive(Debug, Clone, Copy, serde::Serialize, ToSchema)]
-#[schema(example = json!({"partition": 0, "offset": 1041}))]
-pub(crate) struct LastOffset {
-    /// The partition.
-    pub(crate) partition: u32,
-    /// The record's offset. Absent with `acks=none`.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) offset: Option<u64>,
 }
 
 /// What a produce waited for, and the weakest durability of its partitions. The receipts tell it, because the topic's

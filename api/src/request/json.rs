@@ -11,8 +11,9 @@ use serde_json::error::Category;
 use tidegate_cluster::Permit;
 use tidegate_types::ErrorCode;
 
+use super::body::read_body;
+use super::negotiation::require_json;
 use super::strict::{FieldTracker, Tracked};
-use super::{read_body, require_json};
 use crate::auth::audit::AuditedBody;
 use crate::error::ApiError;
 use crate::state::ApiState;

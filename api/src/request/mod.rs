@@ -25,11 +25,11 @@ pub use lines::{BodyLines, Cut, Lines};
 pub(crate) use lines::{ROOM_WAIT_MAX, ROOM_WAIT_STEP};
 pub(crate) use negotiation::{accepted_coding, accepts_coding};
 pub use negotiation::{content_type, etag_matches, is_json, is_json_lines, require_json};
-pub(crate) use path::number as path_number;
 pub use path::{
     GroupMemberPath, GroupPath, NodePath, PartitionPath, ProducerPath, ReassignmentPath, RecordPath, TokenPath,
     TopicPath, UserPath,
 };
+pub(crate) use path::{is_producer_name, number as path_number, partition_of, require_partition};
 pub use query::Query;
 pub(crate) use query::{NoParameters, parse as parse_query, require_range};
 pub use text_start::{JsonStart, is_utf16, without_mark};

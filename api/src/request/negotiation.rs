@@ -4,7 +4,7 @@ use axum::http::header::{ACCEPT_ENCODING, CONTENT_TYPE, IF_NONE_MATCH};
 use axum::http::{HeaderMap, HeaderValue};
 use tidegate_types::ErrorCode;
 
-use super::ContentCoding;
+use super::decode::ContentCoding;
 use crate::error::ApiError;
 
 /// The media type of the body in lower case and without parameters. `None` if there is no `Content-Type`, or only the

@@ -1,18 +1,19 @@
 //! Reads the parameters of paths. A value that cannot be valid names nothing, so its error is 404, not 400.
 
 use std::str::FromStr;
+use std::sync::Arc;
 
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use tidegate_cluster::security::TokenId;
-use tidegate_cluster::{Error, GroupCursor, InvalidCursor};
+use tidegate_cluster::{Error, Gateway, GroupCursor, InvalidCursor, Topic};
+use tidegate_types::limits::PRODUCER_NAME_BYTES_MAX;
 use tidegate_types::{ErrorCode, GroupId, MemberId, NodeId, PartitionIndex, TopicName};
 use utoipa::IntoParams;
 
 use crate::error::ApiError;
-use crate::produce::idempotency_headers::is_producer_name;
 
 /// `{topic}` of the path.
 #[derive(Debug, Clone, IntoParams)]
@@ -277,6 +278,28 @@ fn partition(params: &RawPathParams) -> Result<PartitionIndex, ApiError> {
 pub(crate) fn number<N: FromStr>(text: &str) -> Option<N> {
     let is_plain = text.bytes().all(|b| b.is_ascii_digit()) && (text.len() == 1 || !text.starts_with('0'));
     text.parse().ok().filter(|_| is_plain)
+}
+
+/// The topic in a path, after a check that it has the partition in the path.
+pub(crate) fn partition_of(gateway: &Gateway, topic: &str, partition: PartitionIndex) -> Result<Arc<Topic>, ApiError> {
+    let topic = gateway.topic(topic)?;
+    require_partition(&topic, partition)?;
+    Ok(topic)
+}
+
+/// # Errors
+/// 404 `partition-not-found`.
+pub(crate) fn require_partition(topic: &Topic, partition: PartitionIndex) -> Result<(), ApiError> {
+    if topic.partition(partition).is_none() {
+        let partitions = topic.partition_count();
+        return Err(Error::PartitionNotFound { topic: topic.name.clone(), partition, partitions }.into());
+    }
+    Ok(())
+}
+
+/// Whether this is a valid name for a producer.
+pub(crate) fn is_producer_name(name: &[u8]) -> bool {
+    (1..=PRODUCER_NAME_BYTES_MAX).contains(&name.len()) && name.iter().all(u8::is_ascii_graphic)
 }
 
 #[cfg(test)]

@@ -1,35 +1,38 @@
 //! Handlers, each with its entry in the OpenAPI document. A handler reads the request, calls the gateway, and writes
-//! the response.
+//! the response. Each folder has one `router()`, which merges the routers of its files.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`produce`] | writing records |
+//! | [`read`] | fetching, following, searching and exporting records; the handshake of the WebSocket |
+//! | [`topics`] | topics, trimming, restores |
+//! | [`groups`] | consumer groups: members, offsets, administration |
+//! | [`cluster`] | nodes, configs, the quorum, elections, reassignments |
+//! | [`security`] | users, tokens, ACLs, quotas |
+//! | [`node`] | health, limits, rates, documentation, the console |
+//! | [`shortcut`] | produces that reach their handlers without the router |
 
-pub(crate) mod cluster;
-pub(crate) mod groups;
+mod cluster;
+mod groups;
 pub(crate) mod node;
-pub(crate) mod produce;
-pub(crate) mod read;
-pub(crate) mod security;
+mod produce;
+mod read;
+mod security;
 pub(crate) mod shortcut;
-pub(crate) mod topics;
+mod topics;
 
-use std::sync::Arc;
+use utoipa_axum::router::OpenApiRouter;
 
-use tidegate_cluster::{Error, Gateway, Topic};
-use tidegate_types::PartitionIndex;
+use crate::state::ApiState;
 
-use crate::error::ApiError;
-
-/// The topic in a path, after a check that it has the partition in the path.
-fn partition_of(gateway: &Gateway, topic: &str, partition: PartitionIndex) -> Result<Arc<Topic>, ApiError> {
-    let topic = gateway.topic(topic)?;
-    require_partition(&topic, partition)?;
-    Ok(topic)
-}
-
-/// # Errors
-/// 404 `partition-not-found`.
-pub(crate) fn require_partition(topic: &Topic, partition: PartitionIndex) -> Result<(), ApiError> {
-    if topic.partition(partition).is_none() {
-        let partitions = topic.partition_count();
-        return Err(Error::PartitionNotFound { topic: topic.name.clone(), partition, partitions }.into());
-    }
-    Ok(())
+/// All documented routes. `render_document` returns their OpenAPI document as JSON.
+pub(crate) fn router(render_document: fn() -> String) -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .merge(node::router(render_document))
+        .merge(produce::router())
+        .merge(read::router())
+        .merge(groups::router())
+        .merge(topics::router())
+        .merge(cluster::router())
+        .merge(security::router())
 }

@@ -2,4 +2,5 @@
 
 pub(crate) mod groups;
 pub(crate) mod health;
+pub(crate) mod offsets;
 pub(crate) mod problem;

@@ -3,8 +3,7 @@
 
 use utoipa::ToSchema;
 
-use crate::produce::response::LastOffset;
-use crate::routes::produce::kafka_rest::KafkaRestOffset;
+use super::offsets::{KafkaRestOffset, LastOffset};
 
 /// The body of an error response (RFC 9457). Which optional fields are present depends on `code`. Later versions may
 /// add fields.

@@ -14,10 +14,8 @@ use crate::live::schemas::ProducedFrame;
 use crate::produce::idempotency_headers::frame_identity;
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{ProduceResult, RESULT_BYTES, durability, places};
-use crate::request::Handling;
-use crate::routes::produce::batches::{self, BatchKind};
-use crate::routes::produce::records::{AckOptions, submit_json};
-use crate::routes::require_partition;
+use crate::produce::submit::{AckOptions, BatchKind, submit_batches, submit_json};
+use crate::request::{Handling, require_partition};
 
 /// The fields of a [`ProducedFrame`] without its results take less than this.
 const ENVELOPE_BYTES: usize = 256;
@@ -75,7 +73,7 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
     let own_topic = Arc::clone(&topic);
     let depth = limits.json_depth;
     let submit = move || match has_batches {
-        true => batches::submit(&own, &own_topic, options, &body, BatchKind::Own { keeps_producers: true }, depth),
+        true => submit_batches(&own, &own_topic, options, &body, BatchKind::Own { keeps_producers: true }, depth),
         false => submit_json(&own, &own_topic, options, &body, Handling::Strict, depth).map(|(pending, _)| pending),
     };
     let pending = gateway.compute(work, submit).await??;

@@ -11,10 +11,10 @@ use utoipa::ToSchema;
 use crate::error::ApiError;
 use crate::live::frames::split;
 use crate::live::start::LiveStart;
+use crate::produce::submit::AcksName;
 use crate::records::schemas::ProduceRecord;
 use crate::records::write_json::ValueShape;
 use crate::request::parse_json;
-use crate::routes::produce::records::AcksName;
 use crate::schemas::groups::{AssignorName, GroupReset};
 
 const OPS: [&str; 13] = [

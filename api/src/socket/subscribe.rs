@@ -8,6 +8,7 @@ use tidegate_types::{Codec, GroupId, MemberId};
 use super::requests::{HelloFrame, JoinFrame, SubscribeFrame};
 use crate::error::ApiError;
 use crate::filter::FilterFields;
+use crate::live::cache::LiveCache;
 use crate::live::chunk::Format;
 use crate::live::feed::{Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
 use crate::live::member::Member;
@@ -20,14 +21,15 @@ use crate::state::ApiState;
 /// What applies to all subscriptions of a socket.
 pub(super) struct Terms {
     pub(super) state: ApiState,
+    cache: Arc<LiveCache>,
     pub(super) is_binary: bool,
     pub(super) max_message_bytes: usize,
     accepted: Vec<Codec>,
 }
 
 impl Terms {
-    pub(super) fn new(state: ApiState, is_binary: bool) -> Self {
-        Self { state, is_binary, max_message_bytes: MESSAGE_BYTES_MIN, accepted: Vec::new() }
+    pub(super) fn new(state: ApiState, cache: Arc<LiveCache>, is_binary: bool) -> Self {
+        Self { state, cache, is_binary, max_message_bytes: MESSAGE_BYTES_MIN, accepted: Vec::new() }
     }
 
     pub(super) fn agree(&mut self, hello: &HelloFrame) -> Result<(), ApiError> {
@@ -42,7 +44,7 @@ impl Terms {
             Format::Json(ValueFormat { shape: shape.unwrap_or_default(), json_depth: self.state.limits().json_depth });
         Ok(ReadOptions {
             gateway: self.state.gateway()?.clone(),
-            cache: Arc::clone(self.state.live()),
+            cache: Arc::clone(&self.cache),
             format: if self.is_binary { Format::Batches } else { json },
             filter: filter.compile('/')?,
             accepted: self.accepted.clone(),

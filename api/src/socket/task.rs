@@ -24,7 +24,7 @@ use super::requests::{HelloFrame, Request, invalid_frame};
 use super::subscribe::Terms;
 use super::wire::{End, Received, Wire};
 use crate::error::ApiError;
-use crate::live::cache::admit_message;
+use crate::live::cache::{LiveCache, admit_message};
 use crate::live::feed::{Effect, Feed};
 use crate::live::frames;
 use crate::live::schemas::{
@@ -56,11 +56,18 @@ struct Task {
 }
 
 /// Serves a socket to its end.
-pub(crate) async fn serve(mut wire: Wire, state: ApiState, client: Arc<Client>, id: String, is_binary: bool) {
+pub(crate) async fn serve(
+    mut wire: Wire,
+    state: ApiState,
+    cache: Arc<LiveCache>,
+    client: Arc<Client>,
+    id: String,
+    is_binary: bool,
+) {
     // The handshake was accepted, so the node has started.
     let Some(gateway) = state.started().cloned() else { return };
     wire.set_caller(state.gateway_of_admitted().ok());
-    let terms = Terms::new(state, is_binary);
+    let terms = Terms::new(state, cache, is_binary);
     let timer = Box::pin(sleep(HELLO_TIME));
     let access = Access::new(client);
     let session = Session::new();

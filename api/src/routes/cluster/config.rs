@@ -16,7 +16,7 @@ use crate::response::json::JsonBody;
 use crate::routes::topics::json::{AlterQuery, ConfigValue, config_change};
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_cluster_config, alter_cluster_config))
 }
 

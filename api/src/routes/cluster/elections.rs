@@ -14,7 +14,7 @@ use crate::request::{Json, NoParameters, Query};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(elect_leaders))
 }
 

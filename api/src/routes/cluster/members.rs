@@ -16,7 +16,7 @@ use crate::request::{Json, NoParameters, NodePath, Query};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     let members =
         OpenApiRouter::new().routes(routes!(add_node)).routes(routes!(remove_node)).routes(routes!(replace_node));
     members.routes(routes!(drain_node)).routes(routes!(undrain_node))

@@ -1,8 +1,22 @@
 //! The routes of nodes, the quorum and replicas.
 
-pub(crate) mod config;
-pub(crate) mod elections;
-pub(crate) mod members;
-pub(crate) mod nodes;
-pub(crate) mod quorum;
-pub(crate) mod reassignments;
+mod config;
+mod elections;
+mod members;
+mod nodes;
+mod quorum;
+mod reassignments;
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::state::ApiState;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .merge(nodes::router())
+        .merge(config::router())
+        .merge(members::router())
+        .merge(quorum::router())
+        .merge(reassignments::router())
+        .merge(elections::router())
+}

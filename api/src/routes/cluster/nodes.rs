@@ -15,7 +15,7 @@ use crate::schemas::groups::PartitionName;
 use crate::schemas::health::Health;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_cluster)).routes(routes!(list_nodes)).routes(routes!(get_node))
 }
 

@@ -18,7 +18,7 @@ use crate::state::ApiState;
 /// The range of `throttle_bytes_per_second`.
 const THROTTLES: std::ops::RangeInclusive<u64> = 1_024..=9_007_199_254_740_991;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(create_reassignment, list_reassignments))
         .routes(routes!(get_reassignment, cancel_reassignment))

@@ -15,7 +15,7 @@ use crate::response::json::JsonBody;
 use crate::schemas::groups::PartitionName;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(list_groups))
         .routes(routes!(get_group, delete_group))

@@ -32,7 +32,7 @@ use crate::state::ApiState;
 /// How long a poll and a heartbeat wait, unless the request says. Most proxies end requests after 30 seconds or more.
 const MAX_WAIT_MS_DEFAULT: u64 = 25_000;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(join_group, leave_group))
         .routes(routes!(poll_group))

@@ -1,5 +1,13 @@
 //! The routes of consumer groups.
 
-pub(crate) mod admin;
-pub(crate) mod members;
-pub(crate) mod offsets;
+pub(super) mod admin;
+mod members;
+mod offsets;
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::state::ApiState;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new().merge(members::router()).merge(admin::router()).merge(offsets::router())
+}

@@ -26,7 +26,7 @@ const ALL_METADATA_BYTES_MAX: usize = 1 << 20;
 /// As Kafka's `offset.metadata.max.bytes`.
 const METADATA_BYTES_MAX: usize = 4_096;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(get_group_offsets, commit_offsets, delete_offsets))
         .routes(routes!(commit_member_offsets))

@@ -24,7 +24,7 @@ const BASE: &str = r#"<base href="./""#;
 const CONTENT_TYPES: [(&str, &str); 3] =
     [(".js", "text/javascript; charset=utf-8"), (".css", "text/css; charset=utf-8"), (".svg", "image/svg+xml")];
 
-pub(crate) fn router() -> Router<ApiState> {
+pub(crate) fn pages() -> Router<ApiState> {
     Router::new()
         .route("/console", get(async || Redirect::permanent("console/")))
         .route("/console/", get(serve))

@@ -29,13 +29,13 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
 struct RenderDocument(fn() -> String);
 
 /// The route of the document, which `render` returns as JSON.
-pub(crate) fn documented(render: fn() -> String) -> OpenApiRouter<ApiState> {
+pub(super) fn router(render: fn() -> String) -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_open_api)).layer(Extension(RenderDocument(render)))
 }
 
 /// The pages for people, which are not in the document. `render` returns the document for them. All their links are
 /// relative, because a proxy may have put a prefix before the paths.
-pub(crate) fn router(render: fn() -> String) -> Router<ApiState> {
+pub(crate) fn pages(render: fn() -> String) -> Router<ApiState> {
     Router::new()
         .route("/docs", get(async || Redirect::permanent("docs/")))
         .route("/docs/", get(async || page("index.html")))

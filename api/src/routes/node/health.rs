@@ -21,7 +21,7 @@ use crate::state::ApiState;
 const NO_STORE: &str = "no-store";
 const METHODS: &str = "GET, HEAD, OPTIONS";
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_liveness)).routes(routes!(get_readiness)).routes(routes!(get_metrics))
 }
 

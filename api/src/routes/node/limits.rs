@@ -11,7 +11,7 @@ use crate::request::{NoParameters, Query};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_limits))
 }
 

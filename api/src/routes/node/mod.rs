@@ -3,6 +3,18 @@
 pub(crate) mod console;
 pub(crate) mod docs;
 pub(crate) mod health;
-pub(crate) mod limits;
-pub(crate) mod stats;
+mod limits;
+mod stats;
 mod stats_json;
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::state::ApiState;
+
+pub(super) fn router(render_document: fn() -> String) -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .merge(health::router())
+        .merge(docs::router(render_document))
+        .merge(stats::router())
+        .merge(limits::router())
+}

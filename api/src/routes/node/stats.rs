@@ -15,7 +15,7 @@ use crate::request::{GroupPath, NoParameters, Query, TopicPath, require_range};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(get_cluster_stats))
         .routes(routes!(list_topic_stats))

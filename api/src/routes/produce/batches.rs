@@ -5,33 +5,27 @@
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
-use bytes::Bytes;
 use serde::Deserialize;
-use tidegate_cluster::{Acks, DuplicateStatus, Gateway, PendingProduce, ProduceOptions, Topic, Work};
-use tidegate_types::record::Record;
+use tidegate_cluster::{Acks, DuplicateStatus, ProduceOptions, Work};
 use tidegate_types::{ErrorCode, Offset};
 use utoipa::{IntoParams, ToSchema};
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::records::{AckOptions, AcksName};
 use crate::error::ApiError;
+use crate::headers::BATCHES;
 use crate::produce::idempotency_headers::{
     IDEMPOTENCY_KEY, IdempotencyHeaders, KeyHeader, RequestTarget, read_identity,
 };
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{BatchesResponse, durability, status};
-use crate::records::read_raw::check_stored_value;
+use crate::produce::submit::{AckOptions, AcksName, BatchKind, submit_batches};
 use crate::records::schemas::RawBytes;
-use crate::request::{PartitionPath, Query, content_type, read_body};
+use crate::request::{PartitionPath, Query, content_type, partition_of, read_body};
 use crate::response::json::JsonBody;
-use crate::routes::partition_of;
 use crate::state::ApiState;
 
-/// The media type of stored batches.
-pub(crate) const BATCHES: &str = "application/vnd.tidegate.batches";
-
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_batches))
 }
 
@@ -67,13 +61,6 @@ pub(crate) enum Producers {
     Keep,
     /// The ids are removed: they identify the sender of an earlier request.
     Drop,
-}
-
-/// How the batches of a request are written.
-#[derive(Debug, Clone, Copy)]
-pub(crate) enum BatchKind {
-    Own { keeps_producers: bool },
-    Copies { expected: Offset },
 }
 
 /// Produce stored batches
@@ -119,7 +106,7 @@ async fn produce_batches(
         let work = Work::on_batches(&body);
         let own_gateway = gateway.clone();
         let json_depth = state.limits().json_depth;
-        gateway.compute(work, move || submit(&own_gateway, &topic, options, &body, kind, json_depth)).await??
+        gateway.compute(work, move || submit_batches(&own_gateway, &topic, options, &body, kind, json_depth)).await??
     };
     let retry_by = pending.retry_by();
     let produced = pending.wait(timeout).await;
@@ -160,40 +147,4 @@ impl ProduceBatchesQuery {
         let out_of_range = || ApiError::invalid("?expected_offset", "out-of-range", "offsets lie below 2^53");
         Ok(BatchKind::Copies { expected: Offset::new(expected).ok_or_else(out_of_range)? })
     }
-}
-
-/// Validates the batches of a request and submits them.
-pub(crate) fn submit(
-    gateway: &Gateway,
-    topic: &Topic,
-    options: ProduceOptions,
-    body: &Bytes,
-    kind: BatchKind,
-    json_depth: usize,
-) -> Result<PendingProduce, ApiError> {
-    if body.is_empty() {
-        return Err(ApiError::new(ErrorCode::CorruptBatch, "at least one batch is needed"));
-    }
-    let acks = options.acks;
-    let mut produce = gateway.produce(topic, options)?;
-    let check_value = |record: &Record<'_>| check_stored_value(record, json_depth);
-    match kind {
-        BatchKind::Own { keeps_producers } => {
-            produce
-                .push_batches(body, keeps_producers, check_value)
-                .map_err(|error| produce_problem(error, Form::Record))?;
-        }
-        BatchKind::Copies { expected } => produce.push_copies(body, expected, check_value).map_err(|error| {
-            let is_long = error.code() == ErrorCode::BodyTooLarge;
-            let problem = produce_problem(error, Form::Record);
-            if is_long { problem.rephrased(|detail| format!("{detail}: send fewer at a time")) } else { problem }
-        })?,
-    }
-    if acks == Acks::None && produce.is_numbered_batch() {
-        return Err(ApiError::malformed_parameter(
-            "acks",
-            "with 'none' nobody learns whether a numbered batch is to be sent again",
-        ));
-    }
-    produce.submit().map_err(|error| produce_problem(error, Form::Record))
 }

@@ -2,10 +2,10 @@
 
 use tidegate_cluster::Produce;
 
-use super::records::utf8;
 use crate::error::ApiError;
 use crate::produce::hints;
 use crate::produce::problem::{Form, produce_problem, read_problem};
+use crate::produce::submit::utf8;
 use crate::records::event_fields::{Event, EventFields};
 use crate::records::json_scanner::Scanner;
 use crate::records::read_error::{ReadError, UnknownFields};

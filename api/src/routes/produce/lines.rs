@@ -10,11 +10,12 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use super::line_form::LineForm;
-use super::records::{AckOptions, ProduceQuery};
+use super::records::ProduceQuery;
 use super::write_lines::{LineStream, read_lines, write_lines};
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
 use crate::produce::response::StreamResponse;
+use crate::produce::submit::AckOptions;
 use crate::records::event_fields::EventFields;
 use crate::records::read_error::UnknownFields;
 use crate::records::schemas::RawBytes;
@@ -25,7 +26,7 @@ const JSON_LINES: &str = "application/x-ndjson";
 /// The media type of lines that are values, not JSON records.
 const TEXT: &str = "text/plain";
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_stream))
 }
 

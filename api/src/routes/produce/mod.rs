@@ -1,13 +1,28 @@
 //! The routes that write records.
 
-pub(crate) mod batches;
-pub(crate) mod kafka_rest;
+mod batches;
+mod kafka_rest;
 mod line_form;
-pub(crate) mod lines;
-pub(crate) mod producers;
+mod lines;
+mod producers;
 mod progress;
-pub(crate) mod raw;
-pub(crate) mod records;
-pub(crate) mod values;
+pub(super) mod raw;
+pub(super) mod records;
+mod values;
 mod write_lines;
 mod write_values;
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::state::ApiState;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .merge(records::router())
+        .merge(raw::router())
+        .merge(batches::router())
+        .merge(producers::router())
+        .merge(lines::router())
+        .merge(values::router())
+        .merge(kafka_rest::router())
+}

@@ -12,7 +12,7 @@ use crate::request::ProducerPath;
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(init_producer)).routes(routes!(bind_producer, unbind_producer))
 }
 

@@ -8,8 +8,9 @@ use tidegate_types::SideEffects;
 
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::IdempotencyHeaders;
-use crate::produce::response::{LastOffset, StreamResponse, status};
+use crate::produce::response::{StreamResponse, status};
 use crate::response::json::JsonBody;
+use crate::schemas::offsets::LastOffset;
 
 /// The pieces that are written.
 #[derive(Debug, Default)]

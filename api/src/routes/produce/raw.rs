@@ -13,22 +13,22 @@ use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::records::{AckOptions, AcksName, finish, utf8};
+use super::records::finish;
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{ProduceResponse, respond};
+use crate::produce::submit::{AckOptions, AcksName, utf8};
 use crate::records::cloud_events::Batch;
 use crate::records::kept_headers::KeptHeaders;
 use crate::records::read_raw::{RawRecord, RawValue};
 use crate::records::schemas::RawBytes;
-use crate::request::{Query, TopicPath, read_body};
-use crate::routes::require_partition;
+use crate::request::{Query, TopicPath, read_body, require_partition};
 use crate::state::ApiState;
 
 const PREFER: HeaderName = HeaderName::from_static("prefer");
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_raw))
 }
 

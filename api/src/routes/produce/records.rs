@@ -1,36 +1,26 @@
 //! Producing records as JSON.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};
 use serde::Deserialize;
-use tidegate_cluster::{Acks, Gateway, PendingProduce, ProduceOptions, Topic, Work};
-use tidegate_types::{Limits, PartitionIndex};
-use utoipa::{IntoParams, ToSchema};
+use tidegate_cluster::{Gateway, PendingProduce, ProduceOptions, Topic, Work};
+use tidegate_types::PartitionIndex;
+use utoipa::IntoParams;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::error::ApiError;
-use crate::produce::hints;
 use crate::produce::idempotency_headers::{KeyHeader, ProducerHeaders, RequestTarget, read_identity};
-use crate::produce::problem::{Form, InputError, produce_problem, read_problem};
+use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{ProduceResponse, respond};
-use crate::records::read_error::UnknownFields;
-use crate::records::read_json::read_records;
+use crate::produce::submit::{AckOptions, AcksName, submit_json};
 use crate::records::schemas::ProduceRequest;
-use crate::request::{
-    Handling, IgnoredFields, PartitionPath, Query, TopicPath, is_utf16, read_body, require_json, require_range,
-    without_mark,
-};
-use crate::routes::partition_of;
+use crate::request::{Handling, PartitionPath, Query, TopicPath, partition_of, read_body, require_json};
 use crate::state::ApiState;
 
-/// How long a produce waits for its acknowledgement, unless the request says.
-const TIMEOUT_MS_DEFAULT: u64 = 30_000;
-
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_records)).routes(routes!(produce_to_partition))
 }
 
@@ -46,48 +36,6 @@ pub(crate) struct ProduceQuery {
     /// Maximum time to wait for the acknowledgement, in ms.
     #[param(nullable = false, minimum = 1, maximum = 120_000, default = 30_000)]
     pub(crate) timeout_ms: Option<u64>,
-}
-
-/// The acknowledgement that a produce waits for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Deserialize, ToSchema)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum AcksName {
-    /// The durability that the topic promises.
-    #[default]
-    All,
-    /// The leader's write.
-    Leader,
-    /// Nothing.
-    None,
-}
-
-/// The acknowledgement that a produce waits for, and how long it waits.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct AckOptions {
-    pub(crate) acks: Acks,
-    pub(crate) timeout: Duration,
-}
-
-impl AckOptions {
-    /// Reads the query parameters.
-    ///
-    /// # Errors
-    /// 422 `validation-failed` if the timeout is out of range.
-    pub(crate) fn new(acks: Option<AcksName>, timeout_ms: Option<u64>, limits: &Limits) -> Result<Self, ApiError> {
-        let timeout_ms = timeout_ms.unwrap_or(TIMEOUT_MS_DEFAULT.min(limits.produce_timeout_ms));
-        require_range("?timeout_ms", timeout_ms, 1, limits.produce_timeout_ms)?;
-        let acks = match acks.unwrap_or_default() {
-            AcksName::All => Acks::All,
-            AcksName::Leader => Acks::Leader,
-            AcksName::None => Acks::None,
-        };
-        Ok(Self { acks, timeout: Duration::from_millis(timeout_ms) })
-    }
-
-    /// The options of a produce that waits so.
-    pub(crate) fn options(&self) -> ProduceOptions {
-        ProduceOptions { acks: self.acks, timeout: Some(self.timeout), ..ProduceOptions::default() }
-    }
 }
 
 /// Produce records
@@ -167,53 +115,6 @@ async fn produce_json(
     Ok((ignored, response).into_response())
 }
 
-/// Reads `{"records":[…]}` and submits its records.
-pub(crate) fn submit_json(
-    gateway: &Gateway,
-    topic: &Topic,
-    options: ProduceOptions,
-    body: &[u8],
-    handling: Handling,
-    json_depth: usize,
-) -> Result<(PendingProduce, IgnoredFields), ApiError> {
-    let text = utf8(body)?;
-    let partition = options.partition;
-    let mut produce = gateway.produce(topic, options)?;
-    produce.add_content(body);
-    if let Some(partition) = partition {
-        // The same records for another partition are another request.
-        produce.add_content(&partition.get().to_be_bytes());
-    }
-    let mut unknown = UnknownFields::new(handling);
-    let read = read_records(text, json_depth, &mut unknown, |record| match record.as_new(&record.headers()) {
-        Ok(record) => produce.push(&record).map_err(InputError::from),
-        Err(error) => {
-            produce.reject(error);
-            Ok(())
-        }
-    });
-    read.map_err(|error| match error {
-        InputError::Read(error) => {
-            hints::on_body(read_problem(error, text, Form::Envelope, json_depth), text, topic.name.as_str())
-        }
-        InputError::Produce(error) => produce_problem(error, Form::Envelope),
-    })?;
-    let pending = produce.submit().map_err(|error| produce_problem(error, Form::Envelope))?;
-    Ok((pending, unknown.into_ignored()))
-}
-
-/// JSON is UTF-8. A byte order mark before it is skipped.
-pub(crate) fn utf8(body: &[u8]) -> Result<&str, ApiError> {
-    std::str::from_utf8(without_mark(body)).map_err(|error| {
-        let reason = if is_utf16(body) {
-            "it is UTF-16".to_owned()
-        } else {
-            format!("it is no UTF-8 from byte {} on", error.valid_up_to())
-        };
-        ApiError::malformed_body(reason)
-    })
-}
-
 /// Waits for the acknowledgement and writes the response.
 pub(crate) async fn finish(
     gateway: &Gateway,
@@ -227,26 +128,4 @@ pub(crate) async fn finish(
         pending.wait(timeout).await.map_err(|error| produce_problem(error, form).with_retry_advice(retry_by))?;
     gateway.add_written_timestamps(topic, &mut produced).await;
     Ok(respond(acks, &produced))
-}
-
-#[cfg(test)]
-mod tests {
-    use tidegate_types::ErrorCode;
-
-    use super::*;
-
-    /// A produce waits for what the request asks for, within the limits.
-    #[test]
-    fn timeouts_are_bounded() {
-        let limits = Limits::default();
-        let waiting = AckOptions::new(None, None, &limits).unwrap();
-        assert_eq!((waiting.acks, waiting.timeout), (Acks::All, Duration::from_secs(30)));
-        assert_eq!(AckOptions::new(Some(AcksName::None), Some(1), &limits).unwrap().acks, Acks::None);
-        for out_of_range in [0, limits.produce_timeout_ms + 1] {
-            let error = AckOptions::new(None, Some(out_of_range), &limits).unwrap_err();
-            assert_eq!(error.code(), ErrorCode::ValidationFailed);
-        }
-        let short = Limits { produce_timeout_ms: 5, ..limits };
-        assert_eq!(AckOptions::new(None, None, &short).unwrap().timeout, Duration::from_millis(5));
-    }
 }

@@ -26,24 +26,24 @@ use utoipa_axum::routes;
 
 use super::line_form::LineForm;
 use super::raw::{ProduceRawQuery, produce_body};
-use super::records::{AckOptions, AcksName};
 use super::write_lines::{LineStream, read_lines, write_lines};
 use super::write_values::{Layout, ValueBody, write_values};
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
 use crate::produce::response::StreamResponse;
+use crate::produce::submit::{AckOptions, AcksName};
 use crate::records::event_fields::EventFields;
 use crate::records::kept_headers::KeptHeaders;
 use crate::records::schemas::RawBytes;
 use crate::request::{
-    BodyLines, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body, without_mark,
+    BodyLines, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body, require_partition,
+    without_mark,
 };
-use crate::routes::require_partition;
 use crate::state::ApiState;
 
 const SUPPORTED: [&str; 3] = ["application/json", "application/x-ndjson", "text/plain"];
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(produce_values))
 }
 

@@ -30,10 +30,10 @@ use tokio::time::Instant;
 
 use super::line_form::LineForm;
 use super::progress::Tally;
-use super::records::AckOptions;
 use crate::connection::{IdleAllowed, RequestConnection};
 use crate::error::ApiError;
 use crate::produce::problem::produce_problem;
+use crate::produce::submit::AckOptions;
 use crate::request::{BodyLines, Cut, Lines, ROOM_WAIT_MAX, ROOM_WAIT_STEP, is_utf16, without_mark};
 use crate::state::ApiState;
 

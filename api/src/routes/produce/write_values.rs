@@ -7,10 +7,10 @@ use bytes::Bytes;
 use tidegate_cluster::{Gateway, PendingProduce, ProduceError, ProduceOptions, Topic, Work};
 
 use super::progress::Tally;
-use super::records::{AckOptions, utf8};
 use crate::error::ApiError;
 use crate::produce::hints;
 use crate::produce::problem::{Form, produce_problem, read_problem};
+use crate::produce::submit::{AckOptions, utf8};
 use crate::records::event_fields::EventFields;
 use crate::records::read_error::ReadError;
 use crate::records::read_values::Values;

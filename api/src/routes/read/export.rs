@@ -28,7 +28,7 @@ use crate::state::ApiState;
 /// tiny.
 const PAGE_RECORDS: usize = 50_000;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(export_ndjson)).routes(routes!(export_csv))
 }
 

@@ -8,12 +8,11 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::error::ApiError;
-use crate::request::{PartitionPath, Query};
+use crate::request::{PartitionPath, Query, partition_of};
 use crate::response::json::JsonBody;
-use crate::routes::partition_of;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(get_offsets))
 }
 

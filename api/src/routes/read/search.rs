@@ -23,7 +23,7 @@ use crate::search::layout::Layout;
 use crate::search::{Conditions, Order, Search, Stop};
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(search_topic))
 }
 

@@ -9,10 +9,10 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use axum::body::Body;
-use axum::extract::Request;
-use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, VARY};
-use axum::http::{HeaderMap, HeaderName, Method, Uri, Version};
+use axum::http::header::ACCEPT;
+use axum::http::{HeaderMap, Uri, Version};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use futures_util::stream;
@@ -25,8 +25,8 @@ use utoipa_axum::routes;
 use crate::auth::rights::RightsWatch;
 use crate::error::ApiError;
 use crate::filter::FilterFields;
-use crate::headers::{EVENT_STREAM, REQUEST_ID};
-use crate::live::cache::admit_message;
+use crate::headers::REQUEST_ID;
+use crate::live::cache::{LiveCache, admit_message};
 use crate::live::chunk::{Credit, Format};
 use crate::live::feed::{Effect, Feed, Framing, MESSAGE_BYTES_MAX, MESSAGE_BYTES_MIN};
 use crate::live::frames;
@@ -36,17 +36,17 @@ use crate::live::start::{LiveStart, Place};
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::{Query, TopicPath, is_json_lines, require_range};
 use crate::response::counted_body::counted;
+use crate::response::event_stream::{RETRY_MS, head};
 use crate::state::ApiState;
 
 const EVENT_BYTES_DEFAULT: usize = 60_000;
 const HEARTBEAT: Duration = Duration::from_secs(3);
 /// Some clients count comments as part of the next event. After so many, a blank line ends that event.
 const COMMENTS_MAX: u32 = 1_000;
-const RETRY_MS: u64 = 1_000;
 /// TCP is the flow control: hyper asks for a frame only when it can write.
 const UNLIMITED: Credit = Credit { records: u64::MAX, bytes: u64::MAX };
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(follow_topic))
 }
 
@@ -134,6 +134,7 @@ struct FollowQuery {
 )]
 async fn follow_topic(
     state: ApiState,
+    Extension(cache): Extension<Arc<LiveCache>>,
     path: TopicPath,
     Query(query): Query<FollowQuery>,
     uri: Uri,
@@ -147,7 +148,7 @@ async fn follow_topic(
     let is_event = query.format.map_or(!accepts_lines, |syntax| syntax == Syntax::Sse);
     let follows = query.follow != Some(false);
     let head = head(is_event);
-    let mut feed = query.open(&state, &path, header("last-event-id"), is_event).await?;
+    let mut feed = query.open(&state, cache, &path, header("last-event-id"), is_event).await?;
     let gateway = state.gateway_of_admitted()?.clone();
     let request_id = header(REQUEST_ID.as_str());
     let cursor = feed.cursor(false);
@@ -175,33 +176,11 @@ async fn follow_topic(
     Ok((head, Body::from_stream(frames)).into_response())
 }
 
-fn head(is_event: bool) -> [(HeaderName, &'static str); 4] {
-    [
-        (CONTENT_TYPE, if is_event { EVENT_STREAM } else { "application/x-ndjson" }),
-        (CACHE_CONTROL, "no-store, no-transform"),
-        (VARY, "accept"),
-        (HeaderName::from_static("x-accel-buffering"), "no"),
-    ]
-}
-
-/// Whether a request is from a client of server-sent events. `template` is the path of its route.
-pub(crate) fn is_from_event_source(request: &Request, template: Option<&str>) -> bool {
-    let accepts_events =
-        || request.headers().get_all(ACCEPT).iter().any(|it| it.to_str().is_ok_and(|it| it.contains(EVENT_STREAM)));
-    template == Some("/v1/topics/{topic}/stream") && request.method() == Method::GET && accepts_events()
-}
-
-/// What such a client gets in place of a retryable error. After any status but 200, an `EventSource` never connects
-/// again (HTML Standard, "Server-sent events"). The comment names the error for people.
-pub(crate) fn reconnect_later(error: &ApiError) -> Response {
-    let wait_ms = error.extras().get("retry_after_ms").and_then(serde_json::Value::as_u64).unwrap_or(0).max(RETRY_MS);
-    (head(true), format!("retry: {wait_ms}\n: {}\n\n", error.code().as_str())).into_response()
-}
-
 impl FollowQuery {
     async fn open(
         self,
         state: &ApiState,
+        cache: Arc<LiveCache>,
         path: &TopicPath,
         last_event_id: String,
         is_event: bool,
@@ -231,7 +210,7 @@ impl FollowQuery {
             }
             .compile('?')?,
             gateway: state.gateway()?.clone(),
-            cache: Arc::clone(state.live()),
+            cache,
             format: Format::Line(ValueFormat {
                 shape: self.encoding.unwrap_or_default(),
                 json_depth: state.limits().json_depth,

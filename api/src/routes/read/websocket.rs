@@ -16,6 +16,7 @@ use utoipa_axum::routes;
 
 use crate::error::ApiError;
 use crate::headers::REQUEST_ID;
+use crate::live::cache::LiveCache;
 use crate::request::{NoParameters, Query};
 use crate::socket::task::serve;
 use crate::socket::wire::Wire;
@@ -24,7 +25,7 @@ use crate::state::ApiState;
 const JSON: &str = "tidegate.v1.json";
 const BINARY: &str = "tidegate.v1.bin";
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     let router = OpenApiRouter::new().routes(routes!(open_socket));
     #[cfg(feature = "echo")]
     let router = router.route(
@@ -48,6 +49,7 @@ pub(crate) fn router() -> OpenApiRouter<ApiState> {
 )]
 async fn open_socket(
     state: ApiState,
+    Extension(cache): Extension<Arc<LiveCache>>,
     Extension(client): Extension<Arc<Client>>,
     _: Query<NoParameters>,
     request: Request,
@@ -63,7 +65,8 @@ async fn open_socket(
     }
     let id = headers.get(REQUEST_ID).and_then(|id| id.to_str().ok()).unwrap_or_default().to_owned();
     let own = state.node().map(|_| state.clone())?;
-    let mut response = upgrade(&state, request, move |wire| serve(wire, own, client, id, protocol == Some(BINARY)))?;
+    let mut response =
+        upgrade(&state, request, move |wire| serve(wire, own, cache, client, id, protocol == Some(BINARY)))?;
     response.headers_mut().extend(protocol.map(|name| (SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static(name))));
     Ok(response)
 }

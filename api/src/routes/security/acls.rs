@@ -23,7 +23,7 @@ use crate::state::ApiState;
 
 const CHANGES_MAX: usize = 1_000;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list_acls, alter_acls)).routes(routes!(check_acl))
 }
 

@@ -20,7 +20,7 @@ use crate::state::ApiState;
 /// The entries of one request are one entry of the metadata log.
 const PART_BYTES_MAX: usize = 1 << 20;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(export_accounts)).routes(routes!(import_accounts))
 }
 

@@ -1,10 +1,24 @@
 //! The routes of users, tokens, ACLs and quotas.
 
-pub(crate) mod acls;
-pub(crate) mod backup;
-pub(crate) mod logins;
+mod acls;
+mod backup;
+mod logins;
 mod requests;
 mod responses;
-pub(crate) mod tokens;
-pub(crate) mod usage;
-pub(crate) mod users;
+mod tokens;
+mod usage;
+mod users;
+
+use utoipa_axum::router::OpenApiRouter;
+
+use crate::state::ApiState;
+
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .merge(backup::router())
+        .merge(tokens::router())
+        .merge(usage::router())
+        .merge(users::router())
+        .merge(logins::router())
+        .merge(acls::router())
+}

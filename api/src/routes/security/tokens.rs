@@ -29,7 +29,7 @@ const LIFETIME_MAX_MS: u64 = 30 * 86_400_000;
 const SESSION_LIFETIME: Duration = Duration::from_secs(12 * 3_600);
 const TICKET_PATH_BYTES_MAX: usize = 1_024;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(get_caller))
         .routes(routes!(create_token, list_tokens))

@@ -10,12 +10,11 @@ use utoipa_axum::routes;
 
 use super::requests::{end_page, read_limit, read_principal, wrong_page_token};
 use crate::error::ApiError;
-use crate::produce::idempotency_headers::is_producer_name;
-use crate::request::Query;
+use crate::request::{Query, is_producer_name};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(list_usage)).routes(routes!(list_producer_names, unbind_producer_names))
 }
 

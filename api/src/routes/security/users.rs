@@ -21,7 +21,7 @@ const GROUPS_MAX: usize = 64;
 /// Ten years.
 const KEY_LIFETIME_MAX_MS: u64 = 3_650 * 86_400_000;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(list_users))
         .routes(routes!(get_user, put_user, delete_user))

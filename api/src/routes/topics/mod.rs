@@ -1,8 +1,8 @@
 //! Creating, listing, describing, changing and deleting topics.
 
 pub(super) mod json;
-pub(crate) mod restore;
-pub(crate) mod trim;
+mod restore;
+mod trim;
 
 use std::ops::Bound;
 
@@ -24,13 +24,12 @@ use crate::request::{Json, NoParameters, Query, TopicPath, require_range};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(create_topic, list_topics)).routes(routes!(
-        get_topic,
-        ensure_topic,
-        alter_topic,
-        delete_topic
-    ))
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(create_topic, list_topics))
+        .routes(routes!(get_topic, ensure_topic, alter_topic, delete_topic))
+        .merge(trim::router())
+        .merge(restore::router())
 }
 
 /// Create a topic

@@ -18,7 +18,7 @@ use crate::request::{Json, NoParameters, Query, TopicPath, Unaudited};
 use crate::response::json::JsonBody;
 use crate::state::ApiState;
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(get_topic_history))
         .routes(routes!(begin_restore))

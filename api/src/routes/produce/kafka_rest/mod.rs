@@ -22,13 +22,13 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use self::write::{ANSWER, Arrived, finish};
-use super::records::AckOptions;
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, ProducerHeaders, RequestTarget, read_identity};
+use crate::produce::submit::AckOptions;
 use crate::records::read_kafka_rest::EmbeddedForm;
-use crate::request::{Handling, NoParameters, PartitionPath, Query, TopicPath, content_type, read_body};
+use crate::request::{Handling, NoParameters, PartitionPath, Query, TopicPath, content_type, partition_of, read_body};
 use crate::response::json::JsonBody;
-use crate::routes::partition_of;
+use crate::schemas::offsets::KafkaRestOffset;
 use crate::state::ApiState;
 
 const JSON: &str = "application/vnd.kafka.json.v2+json";
@@ -46,7 +46,7 @@ const FORMS: [(&str, EmbeddedForm); 8] = [
     ("application/json", EmbeddedForm::Unstated),
 ];
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     let documented =
         OpenApiRouter::new().routes(routes!(list_names)).routes(routes!(produce)).routes(routes!(produce_to_partition));
     // Fleet asks for `/topics/?topic=…` when it starts.
@@ -110,22 +110,6 @@ struct KafkaRestResponse {
     key_schema_id: Value,
     /// Always `null`, because the node has no schemas.
     value_schema_id: Value,
-}
-
-/// The position of a record, or why it has none.
-#[derive(Debug, ToSchema)]
-#[schema(example = json!({"partition": 1, "offset": 1042, "error_code": null, "error": null}))]
-#[expect(dead_code, reason = "written by hand; the struct is its schema")]
-pub(crate) struct KafkaRestOffset {
-    /// The record's partition, or `null` if the record is not known to be written.
-    partition: Value,
-    /// The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no longer
-    /// stored.
-    offset: Value,
-    /// `null`, or 50003 in the problem `partial-write`: the record can be sent again.
-    error_code: Value,
-    /// `null`, or whether the record may have been written.
-    error: Value,
 }
 
 /// The names of topics.

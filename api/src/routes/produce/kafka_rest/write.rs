@@ -16,11 +16,11 @@ use tidegate_types::{PartitionIndex, SideEffects};
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::IdempotencyHeaders;
 use crate::produce::problem::{Form, InputError, produce_problem, read_problem};
+use crate::produce::submit::utf8;
 use crate::records::json_text::{put_integer, put_string};
 use crate::records::read_error::UnknownFields;
 use crate::records::read_kafka_rest::{EmbeddedForm, read_kafka_rest_records};
 use crate::request::{Handling, IgnoredFields};
-use crate::routes::produce::records::utf8;
 
 /// The media type of responses.
 pub(super) const ANSWER: HeaderValue = HeaderValue::from_static("application/vnd.kafka.v2+json");

@@ -23,12 +23,11 @@ use utoipa_axum::routes;
 use self::cursor::CursorStart;
 use self::query::{FetchBatchesQuery, FetchQuery};
 use crate::error::ApiError;
+use crate::headers::BATCHES;
 use crate::records::schemas::{FetchResponse, RawBytes};
 use crate::records::write_value;
-use crate::request::{NoParameters, PartitionPath, Query, RecordPath, etag_matches};
+use crate::request::{NoParameters, PartitionPath, Query, RecordPath, etag_matches, partition_of};
 use crate::response::{counted_body, stored_batches};
-use crate::routes::partition_of;
-use crate::routes::produce::batches::BATCHES;
 use crate::state::ApiState;
 
 const NEXT_OFFSET: HeaderName = HeaderName::from_static("next-offset");
@@ -42,8 +41,12 @@ const PREFERRED_REPLICA: HeaderName = HeaderName::from_static("preferred-replica
 const REVALIDATE: HeaderValue = HeaderValue::from_static("private, no-cache");
 const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
-    OpenApiRouter::new().routes(routes!(fetch_records)).routes(routes!(fetch_value)).routes(routes!(fetch_batches))
+pub(super) fn router() -> OpenApiRouter<ApiState> {
+    OpenApiRouter::new()
+        .routes(routes!(fetch_records))
+        .routes(routes!(fetch_value))
+        .routes(routes!(fetch_batches))
+        .merge(partitions::router())
 }
 
 /// Fetch records
@@ -94,7 +97,7 @@ async fn fetch_records(
     let work = page_limits.work(Work::on_batches(&fetched.batches));
     let write = {
         let fetched = fetched.clone();
-        let poll_after_ms = poll_after_ms(gateway);
+        let poll_after_ms = page::poll_after_ms(gateway);
         let in_flight = gateway.in_flight().clone();
         move || page::write(&fetched, &page_limits, poll_after_ms, &in_flight)
     };
@@ -298,13 +301,4 @@ fn tag(topic: &Topic, epoch: LeaderEpoch, records: &str) -> HeaderValue {
 /// Whether the client already has the response with this tag.
 fn is_known(request: &HeaderMap, response: &HeaderMap) -> bool {
     response.get(ETAG).is_some_and(|tag| etag_matches(request, tag))
-}
-
-/// How long the client should wait before the next request, in ms. A stopping node answers all waiting requests at
-/// once, so it spreads their return over a second.
-fn poll_after_ms(gateway: &Gateway) -> u32 {
-    if !gateway.is_draining() {
-        return 0;
-    }
-    u32::try_from(gateway.now().millis().rem_euclid(1_000)).unwrap_or(0) + 1
 }

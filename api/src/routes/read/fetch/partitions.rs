@@ -11,7 +11,7 @@ use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
-use super::poll_after_ms;
+use super::page::poll_after_ms;
 use super::query::{End, MAX_BYTES_DEFAULT, MAX_RECORDS_DEFAULT, RESETS, parse_reset};
 use crate::error::ApiError;
 use crate::filter::FilterFields;
@@ -29,7 +29,7 @@ pub(in crate::routes) const PARTITIONS_MAX: usize = 10_000;
 /// The longest wait of a request that has left out a partition. The next request may find that it has a leader again.
 const OFFLINE_WAIT: Duration = Duration::from_secs(1);
 
-pub(crate) fn router() -> OpenApiRouter<ApiState> {
+pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(fetch_partitions))
 }
 

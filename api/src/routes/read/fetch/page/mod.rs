@@ -1,6 +1,6 @@
 //! A page of records as JSON, made from the stored batches of one partition.
 
-use tidegate_cluster::{Admission, Fetched, Permit};
+use tidegate_cluster::{Admission, Fetched, Gateway, Permit};
 use tidegate_types::Offset;
 
 use crate::error::ApiError;
@@ -47,6 +47,15 @@ pub(super) fn write(
     put_integer(&mut out, poll_after_ms);
     out.extend_from_slice(b"}\n");
     Ok(Page { body: out, records, next_offset, permit })
+}
+
+/// How long the client should wait before the next request, in ms. A stopping node answers all waiting requests at
+/// once, so it spreads their return over a second.
+pub(super) fn poll_after_ms(gateway: &Gateway) -> u32 {
+    if !gateway.is_draining() {
+        return 0;
+    }
+    u32::try_from(gateway.now().millis().rem_euclid(1_000)).unwrap_or(0) + 1
 }
 
 #[cfg(test)]

@@ -1,0 +1,32 @@
+//! The offsets of written records. Responses and the problems of partial writes both have them.
+
+use serde_json::Value;
+use utoipa::ToSchema;
+
+/// The last record that a stream wrote to a partition.
+#[derive(Debug, Clone, Copy, serde::Serialize, ToSchema)]
+#[schema(example = json!({"partition": 0, "offset": 1041}))]
+pub(crate) struct LastOffset {
+    /// The partition.
+    pub(crate) partition: u32,
+    /// The record's offset. Absent with `acks=none`.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) offset: Option<u64>,
+}
+
+/// The position of a record, or why it has none.
+#[derive(Debug, ToSchema)]
+#[schema(example = json!({"partition": 1, "offset": 1042, "error_code": null, "error": null}))]
+#[expect(dead_code, reason = "written by hand; the struct is its schema")]
+pub(crate) struct KafkaRestOffset {
+    /// The record's partition, or `null` if the record is not known to be written.
+    partition: Value,
+    /// The offset, or `null` if the record is not known to be written, or is an old duplicate whose offset is no longer
+    /// stored.
+    offset: Value,
+    /// `null`, or 50003 in the problem `partial-write`: the record can be sent again.
+    error_code: Value,
+    /// `null`, or whether the record may have been written.
+    error: Value,
+}
