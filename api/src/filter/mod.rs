@@ -32,6 +32,57 @@ pub(crate) struct FilterFields {
     pub(crate) filter: Option<String>,
 }
 
+/// Declares a request type that has the fields of [`FilterFields`] in the place of `..FilterFields`. The first argument
+/// is utoipa's attribute: `param` for a query, `schema` for JSON.
+///
+/// `#[serde(flatten)]` would hide unknown fields and parameters from the checks that refuse them.
+macro_rules! with_filter_fields {
+    (
+        $utoipa:ident;
+        $(#[$($attribute:tt)*])*
+        $visibility:vis struct $name:ident {
+            $($(#[$($field_attribute:tt)*])* $field_visibility:vis $field:ident: $field_type:ty,)*
+            ..FilterFields,
+            $($later_fields:tt)*
+        }
+    ) => {
+        $(#[$($attribute)*])*
+        $visibility struct $name {
+            $($(#[$($field_attribute)*])* $field_visibility $field: $field_type,)*
+            /// Only records with this key.
+            #[$utoipa(nullable = false)]
+            key: Option<String>,
+            /// Only records whose key begins with this text.
+            #[$utoipa(nullable = false)]
+            key_prefix: Option<String>,
+            /// Only records whose key, value or header values contain this text, in any case.
+            #[$utoipa(nullable = false, max_length = 256)]
+            contains: Option<String>,
+            /// Only records with all of these headers, each given as `name:value`.
+            #[$utoipa(nullable = false, max_items = 32)]
+            header: Option<Vec<String>>,
+            /// Only records for which this CEL expression is true, such as `value.total > 100`.
+            #[$utoipa(nullable = false, max_length = 2000)]
+            filter: Option<String>,
+            $($later_fields)*
+        }
+
+        impl $name {
+            /// Takes the conditions of the filter out of the request.
+            $visibility fn take_filter(&mut self) -> $crate::filter::FilterFields {
+                $crate::filter::FilterFields {
+                    key: self.key.take(),
+                    key_prefix: self.key_prefix.take(),
+                    contains: self.contains.take(),
+                    header: self.header.take(),
+                    filter: self.filter.take(),
+                }
+            }
+        }
+    };
+}
+pub(crate) use with_filter_fields;
+
 /// How many records a filter has seen.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(crate) struct Tally {

@@ -9,6 +9,7 @@ use tidegate_types::suggest::nearest;
 use utoipa::ToSchema;
 
 use crate::error::ApiError;
+use crate::filter::with_filter_fields;
 use crate::live::frames::split;
 use crate::live::start::LiveStart;
 use crate::produce::submit::AcksName;
@@ -157,121 +158,99 @@ pub(crate) struct LiveCredit {
     pub(super) bytes: Option<u64>,
 }
 
-/// Follows a topic. The answer is `ok` with the first cursor.
-#[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct SubscribeFrame {
-    #[serde(default, rename = "op")]
-    #[schema(ignore, value_type = String)]
-    _op: IgnoredAny,
-    /// A number that the answer repeats.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    pub(super) id: Option<u64>,
-    /// A number for the subscription that no other one on the socket has.
-    pub(super) sub: u32,
-    /// The topic.
-    pub(super) topic: String,
-    /// Only these partitions. The default is all, also those that are added later.
-    #[schema(nullable = false)]
-    pub(super) partitions: Option<Vec<u32>>,
-    #[schema(value_type = LiveStart, required = false)]
-    pub(super) from: Option<LiveStart>,
-    #[schema(value_type = LiveCredit, required = false)]
-    pub(super) credit: Option<LiveCredit>,
-    /// The most records in one frame.
-    #[schema(nullable = false, minimum = 1)]
-    pub(super) max_records: Option<u32>,
-    /// The shape of the values, as in `fetchRecords`.
-    #[schema(nullable = false, value_type = Option<String>, pattern = "^(auto|json|text|base64)$")]
-    pub(super) encoding: Option<ValueShape>,
-    /// Only records with this key.
-    #[schema(nullable = false)]
-    pub(super) key: Option<String>,
-    /// Only records whose key begins with this text.
-    #[schema(nullable = false)]
-    pub(super) key_prefix: Option<String>,
-    /// Only records whose key, value or header values contain this text, in any case.
-    #[schema(nullable = false, max_length = 256)]
-    pub(super) contains: Option<String>,
-    /// Only records with all of these headers, each given as `name:value`.
-    #[schema(nullable = false, max_items = 32)]
-    pub(super) header: Option<Vec<String>>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`.
-    #[schema(nullable = false, max_length = 2000)]
-    pub(super) filter: Option<String>,
+with_filter_fields! {
+    schema;
+    /// Follows a topic. The answer is `ok` with the first cursor.
+    #[derive(Debug, Deserialize, ToSchema)]
+    pub(crate) struct SubscribeFrame {
+        #[serde(default, rename = "op")]
+        #[schema(ignore, value_type = String)]
+        _op: IgnoredAny,
+        /// A number that the answer repeats.
+        #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        pub(super) id: Option<u64>,
+        /// A number for the subscription that no other one on the socket has.
+        pub(super) sub: u32,
+        /// The topic.
+        pub(super) topic: String,
+        /// Only these partitions. The default is all, also those that are added later.
+        #[schema(nullable = false)]
+        pub(super) partitions: Option<Vec<u32>>,
+        #[schema(value_type = LiveStart, required = false)]
+        pub(super) from: Option<LiveStart>,
+        #[schema(value_type = LiveCredit, required = false)]
+        pub(super) credit: Option<LiveCredit>,
+        /// The most records in one frame.
+        #[schema(nullable = false, minimum = 1)]
+        pub(super) max_records: Option<u32>,
+        /// The shape of the values, as in `fetchRecords`.
+        #[schema(nullable = false, value_type = Option<String>, pattern = "^(auto|json|text|base64)$")]
+        pub(super) encoding: Option<ValueShape>,
+        ..FilterFields,
+    }
 }
 
-/// Joins a consumer group, and follows the partitions of the member. The answer is `ok`, then `assign`.
-#[derive(Debug, Deserialize, ToSchema)]
-pub(crate) struct JoinFrame {
-    #[serde(default, rename = "op")]
-    #[schema(ignore, value_type = String)]
-    _op: IgnoredAny,
-    /// A number that the answer repeats.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    pub(super) id: Option<u64>,
-    /// A number for the subscription that no other one on the socket has.
-    pub(super) sub: u32,
-    /// The group's name.
-    pub(super) group: String,
-    /// The member's name, such as a UUID.
-    pub(super) member_id: String,
-    /// The last cursor that the member has processed, from a socket or a poll. It is committed, and the member keeps
-    /// its partitions.
-    #[schema(nullable = false)]
-    pub(super) cursor: Option<String>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false)]
-    pub(super) topics: Option<Vec<String>>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false)]
-    pub(super) topic_regex: Option<String>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false, value_type = Option<String>)]
-    pub(super) offset_reset: Option<GroupReset>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false, value_type = Option<String>)]
-    pub(super) assignor: Option<AssignorName>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false)]
-    pub(super) rack: Option<String>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false)]
-    pub(super) instance_id: Option<String>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false)]
-    pub(super) takeover: Option<bool>,
-    /// As in `joinGroup`.
-    #[schema(nullable = false)]
-    pub(super) client_id: Option<String>,
-    /// How long the member keeps its partitions without a socket, in ms.
-    #[schema(nullable = false)]
-    pub(super) session_timeout_ms: Option<i32>,
-    /// How long the member may process records without an `ack`, in ms.
-    #[schema(nullable = false)]
-    pub(super) max_poll_interval_ms: Option<i32>,
-    #[schema(value_type = LiveCredit, required = false)]
-    pub(super) credit: Option<LiveCredit>,
-    /// The most records in one frame.
-    #[schema(nullable = false, minimum = 1)]
-    pub(super) max_records: Option<u32>,
-    /// The shape of the values, as in `fetchRecords`.
-    #[schema(nullable = false, value_type = Option<String>, pattern = "^(auto|json|text|base64)$")]
-    pub(super) encoding: Option<ValueShape>,
-    /// Only records with this key.
-    #[schema(nullable = false)]
-    pub(super) key: Option<String>,
-    /// Only records whose key begins with this text.
-    #[schema(nullable = false)]
-    pub(super) key_prefix: Option<String>,
-    /// Only records whose key, value or header values contain this text, in any case.
-    #[schema(nullable = false, max_length = 256)]
-    pub(super) contains: Option<String>,
-    /// Only records with all of these headers, each given as `name:value`.
-    #[schema(nullable = false, max_items = 32)]
-    pub(super) header: Option<Vec<String>>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`.
-    #[schema(nullable = false, max_length = 2000)]
-    pub(super) filter: Option<String>,
+with_filter_fields! {
+    schema;
+    /// Joins a consumer group, and follows the partitions of the member. The answer is `ok`, then `assign`.
+    #[derive(Debug, Deserialize, ToSchema)]
+    pub(crate) struct JoinFrame {
+        #[serde(default, rename = "op")]
+        #[schema(ignore, value_type = String)]
+        _op: IgnoredAny,
+        /// A number that the answer repeats.
+        #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        pub(super) id: Option<u64>,
+        /// A number for the subscription that no other one on the socket has.
+        pub(super) sub: u32,
+        /// The group's name.
+        pub(super) group: String,
+        /// The member's name, such as a UUID.
+        pub(super) member_id: String,
+        /// The last cursor that the member has processed, from a socket or a poll. It is committed, and the member keeps
+        /// its partitions.
+        #[schema(nullable = false)]
+        pub(super) cursor: Option<String>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false)]
+        pub(super) topics: Option<Vec<String>>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false)]
+        pub(super) topic_regex: Option<String>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false, value_type = Option<String>)]
+        pub(super) offset_reset: Option<GroupReset>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false, value_type = Option<String>)]
+        pub(super) assignor: Option<AssignorName>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false)]
+        pub(super) rack: Option<String>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false)]
+        pub(super) instance_id: Option<String>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false)]
+        pub(super) takeover: Option<bool>,
+        /// As in `joinGroup`.
+        #[schema(nullable = false)]
+        pub(super) client_id: Option<String>,
+        /// How long the member keeps its partitions without a socket, in ms.
+        #[schema(nullable = false)]
+        pub(super) session_timeout_ms: Option<i32>,
+        /// How long the member may process records without an `ack`, in ms.
+        #[schema(nullable = false)]
+        pub(super) max_poll_interval_ms: Option<i32>,
+        #[schema(value_type = LiveCredit, required = false)]
+        pub(super) credit: Option<LiveCredit>,
+        /// The most records in one frame.
+        #[schema(nullable = false, minimum = 1)]
+        pub(super) max_records: Option<u32>,
+        /// The shape of the values, as in `fetchRecords`.
+        #[schema(nullable = false, value_type = Option<String>, pattern = "^(auto|json|text|base64)$")]
+        pub(super) encoding: Option<ValueShape>,
+        ..FilterFields,
+    }
 }
 
 /// Adds to the credit of a subscription. It has no answer.

@@ -62,17 +62,15 @@ impl Terms {
         })
     }
 
-    pub(super) async fn subscribe(&self, frame: SubscribeFrame) -> Result<Feed, ApiError> {
-        let SubscribeFrame { key, key_prefix, contains, header, filter, .. } = frame;
-        let options = self.options(FilterFields { key, key_prefix, contains, header, filter }, frame.encoding)?;
+    pub(super) async fn subscribe(&self, mut frame: SubscribeFrame) -> Result<Feed, ApiError> {
+        let options = self.options(frame.take_filter(), frame.encoding)?;
         let framing = self.framing(frame.sub, frame.max_records)?;
         let chosen = frame.partitions.map(|all| all.into_iter().collect());
         Feed::of_topic(options, framing, &frame.topic, chosen, frame.from.unwrap_or_default()).await
     }
 
-    pub(super) async fn join(&self, frame: JoinFrame) -> Result<Feed, ApiError> {
-        let JoinFrame { key, key_prefix, contains, header, filter, .. } = frame;
-        let options = self.options(FilterFields { key, key_prefix, contains, header, filter }, frame.encoding)?;
+    pub(super) async fn join(&self, mut frame: JoinFrame) -> Result<Feed, ApiError> {
+        let options = self.options(frame.take_filter(), frame.encoding)?;
         let framing = self.framing(frame.sub, frame.max_records)?;
         let path = GroupMemberPath {
             group: GroupId::new(&frame.group)

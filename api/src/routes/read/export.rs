@@ -15,7 +15,7 @@ use utoipa_axum::routes;
 use super::search::{SearchRange, choose_ranges, key_partition};
 use super::stream::read_partitions;
 use crate::error::ApiError;
-use crate::filter::FilterFields;
+use crate::filter::with_filter_fields;
 use crate::live::cache::admit_message;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::{Query, TopicPath};
@@ -37,47 +37,36 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
 #[schema(value_type = String)]
 struct ExportedRecords(#[expect(dead_code, reason = "it is a schema")] String);
 
-/// Which records to export. All given conditions must hold.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(default)]
-struct ExportQuery {
-    /// Which records come first: the `oldest` (the default) or the `newest`.
-    #[param(nullable = false, inline)]
-    order: Option<Order>,
-    /// Only these partitions, such as `0,4-7`.
-    #[param(nullable = false)]
-    partitions: Option<String>,
-    /// Only the partition that the node chooses for `key`, as in `searchTopic`.
-    #[param(nullable = false, default = false)]
-    key_partition_only: Option<bool>,
-    /// Only records with at least this offset.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    from_offset: Option<u64>,
-    /// Only records before this offset.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    to_offset: Option<u64>,
-    /// Only records with at least this timestamp, in ms since 1970-01-01 UTC.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    from_timestamp: Option<i64>,
-    /// Only records with a timestamp before this one.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    to_timestamp: Option<i64>,
-    /// Only records with this key.
-    #[param(nullable = false)]
-    key: Option<String>,
-    /// Only records whose key begins with this text.
-    #[param(nullable = false)]
-    key_prefix: Option<String>,
-    /// Only records whose key, value or header values contain this text, in any case.
-    #[param(nullable = false, max_length = 256)]
-    contains: Option<String>,
-    /// Only records with all of these headers, each given as `name:value`.
-    #[param(nullable = false, max_items = 32)]
-    header: Option<Vec<String>>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`.
-    #[param(nullable = false, max_length = 2000)]
-    filter: Option<String>,
+with_filter_fields! {
+    param;
+    /// Which records to export. All given conditions must hold.
+    #[derive(Debug, Default, Deserialize, IntoParams)]
+    #[into_params(parameter_in = Query)]
+    #[serde(default)]
+    struct ExportQuery {
+        /// Which records come first: the `oldest` (the default) or the `newest`.
+        #[param(nullable = false, inline)]
+        order: Option<Order>,
+        /// Only these partitions, such as `0,4-7`.
+        #[param(nullable = false)]
+        partitions: Option<String>,
+        /// Only the partition that the node chooses for `key`, as in `searchTopic`.
+        #[param(nullable = false, default = false)]
+        key_partition_only: Option<bool>,
+        /// Only records with at least this offset.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        from_offset: Option<u64>,
+        /// Only records before this offset.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        to_offset: Option<u64>,
+        /// Only records with at least this timestamp, in ms since 1970-01-01 UTC.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        from_timestamp: Option<i64>,
+        /// Only records with a timestamp before this one.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        to_timestamp: Option<i64>,
+        ..FilterFields,
+    }
 }
 
 /// Export records as NDJSON
@@ -142,7 +131,7 @@ async fn next_page(state: &ApiState, search: &mut Search, layout: Layout) -> Res
 }
 
 impl ExportQuery {
-    async fn open(self, state: &ApiState, path: &TopicPath) -> Result<Search, ApiError> {
+    async fn open(mut self, state: &ApiState, path: &TopicPath) -> Result<Search, ApiError> {
         let gateway = state.gateway()?;
         let topic = gateway.topic(path.topic.as_str())?;
         let partitions =
@@ -150,10 +139,9 @@ impl ExportQuery {
         let range = |partition| SearchRange { partition, from_offset: self.from_offset, to_offset: self.to_offset };
         let only = key_partition(&topic, self.key_partition_only, self.key.as_deref(), '?')?;
         let ranges = choose_ranges(&topic, Some(partitions.into_iter().map(range).collect()), only)?;
-        let Self { key, key_prefix, contains, header, filter, .. } = self;
         let conditions = Conditions {
             order: self.order.unwrap_or_default(),
-            filter: FilterFields { key, key_prefix, contains, header, filter }.compile('?')?,
+            filter: self.take_filter().compile('?')?,
             from: self.from_timestamp.map(Timestamp::from_millis),
             to: self.to_timestamp.map(Timestamp::from_millis),
         };

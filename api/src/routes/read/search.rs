@@ -14,7 +14,7 @@ use utoipa_axum::router::OpenApiRouter;
 use utoipa_axum::routes;
 
 use crate::error::ApiError;
-use crate::filter::FilterFields;
+use crate::filter::with_filter_fields;
 use crate::records::schemas::FetchedRecord;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::request::{Json, NoParameters, Query, TopicPath, require_range};
@@ -27,51 +27,40 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(search_topic))
 }
 
-/// What to search for. All given conditions must hold.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"order": "newest", "key": "N14228", "max_records": 20}))]
-struct SearchTopic {
-    /// Which records come first: the `oldest` (the default) or the `newest`.
-    #[schema(value_type = Option<String>, nullable = false, pattern = "^(oldest|newest)$")]
-    order: Option<Order>,
-    /// The partitions and their offsets. The default is all. To continue a search, send the `ranges` of its last
-    /// answer.
-    #[schema(nullable = false, max_items = 10_000)]
-    ranges: Option<Vec<SearchRange>>,
-    /// Whether only the partition that the node chooses for `key` is searched. The search then misses records whose
-    /// producer chose the partition, and records from before partitions were added.
-    #[schema(nullable = false, default = false)]
-    key_partition_only: Option<bool>,
-    /// Only records with at least this timestamp, in ms since 1970-01-01 UTC.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    from_timestamp: Option<i64>,
-    /// Only records with a timestamp before this one.
-    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    to_timestamp: Option<i64>,
-    /// Only records with this key.
-    #[schema(nullable = false)]
-    key: Option<String>,
-    /// Only records whose key begins with this text.
-    #[schema(nullable = false)]
-    key_prefix: Option<String>,
-    /// Only records whose key, value or header values contain this text, in any case.
-    #[schema(nullable = false, max_length = 256)]
-    contains: Option<String>,
-    /// Only records with all of these headers, each given as `name:value`.
-    #[schema(nullable = false, max_items = 32)]
-    header: Option<Vec<String>>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`.
-    #[schema(nullable = false, max_length = 2000)]
-    filter: Option<String>,
-    /// Maximum number of records in the answer. It also ends after 4 MiB.
-    #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 100)]
-    max_records: Option<u32>,
-    /// A record whose key, value and headers are larger is returned as `omitted`. The default is no limit.
-    #[schema(nullable = false)]
-    max_record_bytes: Option<u32>,
-    /// The shape of the values, as in `fetchRecords`.
-    #[schema(value_type = Option<String>, nullable = false, pattern = "^(auto|json|text|base64)$")]
-    encoding: Option<ValueShape>,
+with_filter_fields! {
+    schema;
+    /// What to search for. All given conditions must hold.
+    #[derive(Debug, Deserialize, ToSchema)]
+    #[schema(example = json!({"order": "newest", "key": "N14228", "max_records": 20}))]
+    struct SearchTopic {
+        /// Which records come first: the `oldest` (the default) or the `newest`.
+        #[schema(value_type = Option<String>, nullable = false, pattern = "^(oldest|newest)$")]
+        order: Option<Order>,
+        /// The partitions and their offsets. The default is all. To continue a search, send the `ranges` of its last
+        /// answer.
+        #[schema(nullable = false, max_items = 10_000)]
+        ranges: Option<Vec<SearchRange>>,
+        /// Whether only the partition that the node chooses for `key` is searched. The search then misses records whose
+        /// producer chose the partition, and records from before partitions were added.
+        #[schema(nullable = false, default = false)]
+        key_partition_only: Option<bool>,
+        /// Only records with at least this timestamp, in ms since 1970-01-01 UTC.
+        #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        from_timestamp: Option<i64>,
+        /// Only records with a timestamp before this one.
+        #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        to_timestamp: Option<i64>,
+        ..FilterFields,
+        /// Maximum number of records in the answer. It also ends after 4 MiB.
+        #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 100)]
+        max_records: Option<u32>,
+        /// A record whose key, value and headers are larger is returned as `omitted`. The default is no limit.
+        #[schema(nullable = false)]
+        max_record_bytes: Option<u32>,
+        /// The shape of the values, as in `fetchRecords`.
+        #[schema(value_type = Option<String>, nullable = false, pattern = "^(auto|json|text|base64)$")]
+        encoding: Option<ValueShape>,
+    }
 }
 
 /// The offsets to search in a partition.
@@ -145,17 +134,16 @@ async fn search_topic(
     _: Query<NoParameters>,
     body: Json<SearchTopic>,
 ) -> Result<Response, ApiError> {
-    let request = body.value;
+    let mut request = body.value;
     let gateway = state.gateway()?;
     let topic = gateway.topic(path.topic.as_str())?;
     let limit = request.max_records.unwrap_or(100);
     require_range("/max_records", limit, 1, 10_000)?;
     let key_partition = key_partition(&topic, request.key_partition_only, request.key.as_deref(), '/')?;
-    let ranges = choose_ranges(&topic, request.ranges, key_partition)?;
-    let SearchTopic { key, key_prefix, contains, header, filter, .. } = request;
+    let ranges = choose_ranges(&topic, request.ranges.take(), key_partition)?;
     let conditions = Conditions {
         order: request.order.unwrap_or_default(),
-        filter: FilterFields { key, key_prefix, contains, header, filter }.compile('/')?,
+        filter: request.take_filter().compile('/')?,
         from: request.from_timestamp.map(Timestamp::from_millis),
         to: request.to_timestamp.map(Timestamp::from_millis),
     };

@@ -24,7 +24,7 @@ use utoipa_axum::routes;
 
 use crate::auth::rights::RightsWatch;
 use crate::error::ApiError;
-use crate::filter::FilterFields;
+use crate::filter::with_filter_fields;
 use crate::headers::REQUEST_ID;
 use crate::live::cache::{LiveCache, admit_message};
 use crate::live::chunk::{Credit, Format};
@@ -62,59 +62,48 @@ enum Syntax {
 #[schema(value_type = String)]
 struct FrameStream(#[expect(dead_code, reason = "it is a schema")] String);
 
-/// What to follow.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(default)]
-struct FollowQuery {
-    /// Begin at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key
-    /// (`state`).
-    #[param(nullable = false, inline)]
-    at: Option<Place>,
-    /// Begin after the frame that had this cursor.
-    #[param(nullable = false)]
-    cursor: Option<String>,
-    /// Begin at this offset in each partition.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    offset: Option<u64>,
-    /// Begin at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    timestamp: Option<i64>,
-    /// Begin this number of records before the end of each partition.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    tail: Option<u64>,
-    /// Only these partitions, such as `0,4-7`. The default is all, also those that are added later. Events hold 256
-    /// partitions.
-    #[param(nullable = false)]
-    partitions: Option<String>,
-    /// `sse` or `ndjson`. The default is `ndjson` with `Accept: application/x-ndjson`, otherwise `sse`.
-    #[param(nullable = false, inline)]
-    format: Option<Syntax>,
-    /// With `false`, the response ends after `caught_up`.
-    #[param(nullable = false, default = true)]
-    follow: Option<bool>,
-    /// The size of an event (default 60,000) or of a line (default 4 MiB). A record that does not fit is sent as
-    /// `omitted`.
-    #[param(nullable = false, minimum = 32_768, maximum = 4_194_304)]
-    max_event_bytes: Option<usize>,
-    /// The shape of the values, as in `fetchRecords`.
-    #[param(nullable = false, inline)]
-    encoding: Option<ValueShape>,
-    /// Only records with this key.
-    #[param(nullable = false)]
-    key: Option<String>,
-    /// Only records whose key begins with this text.
-    #[param(nullable = false)]
-    key_prefix: Option<String>,
-    /// Only records whose key, value or header values contain this text, in any case.
-    #[param(nullable = false, max_length = 256)]
-    contains: Option<String>,
-    /// Only records with all of these headers, each given as `name:value`.
-    #[param(nullable = false, max_items = 32)]
-    header: Option<Vec<String>>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`.
-    #[param(nullable = false, max_length = 2000)]
-    filter: Option<String>,
+with_filter_fields! {
+    param;
+    /// What to follow.
+    #[derive(Debug, Default, Deserialize, IntoParams)]
+    #[into_params(parameter_in = Query)]
+    #[serde(default)]
+    struct FollowQuery {
+        /// Begin at the `earliest` record, at the end (`latest`, the default), or with the latest record of each key
+        /// (`state`).
+        #[param(nullable = false, inline)]
+        at: Option<Place>,
+        /// Begin after the frame that had this cursor.
+        #[param(nullable = false)]
+        cursor: Option<String>,
+        /// Begin at this offset in each partition.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        offset: Option<u64>,
+        /// Begin at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        timestamp: Option<i64>,
+        /// Begin this number of records before the end of each partition.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        tail: Option<u64>,
+        /// Only these partitions, such as `0,4-7`. The default is all, also those that are added later. Events hold 256
+        /// partitions.
+        #[param(nullable = false)]
+        partitions: Option<String>,
+        /// `sse` or `ndjson`. The default is `ndjson` with `Accept: application/x-ndjson`, otherwise `sse`.
+        #[param(nullable = false, inline)]
+        format: Option<Syntax>,
+        /// With `false`, the response ends after `caught_up`.
+        #[param(nullable = false, default = true)]
+        follow: Option<bool>,
+        /// The size of an event (default 60,000) or of a line (default 4 MiB). A record that does not fit is sent as
+        /// `omitted`.
+        #[param(nullable = false, minimum = 32_768, maximum = 4_194_304)]
+        max_event_bytes: Option<usize>,
+        /// The shape of the values, as in `fetchRecords`.
+        #[param(nullable = false, inline)]
+        encoding: Option<ValueShape>,
+        ..FilterFields,
+    }
 }
 
 /// Follow a topic
@@ -178,7 +167,7 @@ async fn follow_topic(
 
 impl FollowQuery {
     async fn open(
-        self,
+        mut self,
         state: &ApiState,
         cache: Arc<LiveCache>,
         path: &TopicPath,
@@ -191,7 +180,7 @@ impl FollowQuery {
         let from = if last_event_id.is_empty() {
             LiveStart {
                 at: self.at,
-                cursor: self.cursor,
+                cursor: self.cursor.take(),
                 offset: self.offset,
                 offsets: None,
                 timestamp: self.timestamp,
@@ -201,14 +190,7 @@ impl FollowQuery {
             LiveStart { cursor: Some(last_event_id), ..LiveStart::default() }
         };
         let options = ReadOptions {
-            filter: FilterFields {
-                key: self.key,
-                key_prefix: self.key_prefix,
-                contains: self.contains,
-                header: self.header,
-                filter: self.filter,
-            }
-            .compile('?')?,
+            filter: self.take_filter().compile('?')?,
             gateway: state.gateway()?.clone(),
             cache,
             format: Format::Line(ValueFormat {

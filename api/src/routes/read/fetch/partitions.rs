@@ -14,7 +14,7 @@ use utoipa_axum::routes;
 use super::page::poll_after_ms;
 use super::query::{End, MAX_BYTES_DEFAULT, MAX_RECORDS_DEFAULT, RESETS, parse_reset};
 use crate::error::ApiError;
-use crate::filter::FilterFields;
+use crate::filter::with_filter_fields;
 use crate::records::schemas::FetchedRecord;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::records::write_page::PageLimits;
@@ -33,46 +33,35 @@ pub(super) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new().routes(routes!(fetch_partitions))
 }
 
-/// The partitions to read, and how much to return.
-#[derive(Debug, Deserialize, ToSchema)]
-#[schema(example = json!({"partitions": [{"topic": "orders", "partition": 3, "next_offset": 1042}], "max_wait_ms": 25000}))]
-struct FetchPartitions {
-    /// The partitions, each at most once. To continue, send the `partitions` of the last response.
-    #[schema(min_items = 1, max_items = 10_000)]
-    partitions: Vec<PartitionStart>,
-    /// The reaction to an offset that is out of range, as in `fetchRecords`.
-    #[schema(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
-    offset_reset: Option<String>,
-    /// Maximum number of records.
-    #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
-    max_records: Option<usize>,
-    /// Maximum size of the records in the response, in bytes. The first record is returned even if it is larger.
-    #[schema(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
-    max_bytes: Option<usize>,
-    /// Number of bytes to wait for, in all partitions together.
-    #[schema(nullable = false, minimum = 0, maximum = 67_108_864, default = 1)]
-    min_bytes: Option<usize>,
-    /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
-    #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
-    max_wait_ms: Option<u64>,
-    /// The shape of the values, as in `fetchRecords`.
-    #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
-    encoding: Option<ValueShape>,
-    /// Only records with this key.
-    #[schema(nullable = false)]
-    key: Option<String>,
-    /// Only records whose key begins with this text.
-    #[schema(nullable = false)]
-    key_prefix: Option<String>,
-    /// Only records whose key, value or header values contain this text, in any case.
-    #[schema(nullable = false, max_length = 256)]
-    contains: Option<String>,
-    /// Only records with all of these headers, each given as `name:value`.
-    #[schema(nullable = false, max_items = 32)]
-    header: Option<Vec<String>>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`.
-    #[schema(nullable = false, max_length = 2000)]
-    filter: Option<String>,
+with_filter_fields! {
+    schema;
+    /// The partitions to read, and how much to return.
+    #[derive(Debug, Deserialize, ToSchema)]
+    #[schema(example = json!({"partitions": [{"topic": "orders", "partition": 3, "next_offset": 1042}], "max_wait_ms": 25000}))]
+    struct FetchPartitions {
+        /// The partitions, each at most once. To continue, send the `partitions` of the last response.
+        #[schema(min_items = 1, max_items = 10_000)]
+        partitions: Vec<PartitionStart>,
+        /// The reaction to an offset that is out of range, as in `fetchRecords`.
+        #[schema(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
+        offset_reset: Option<String>,
+        /// Maximum number of records.
+        #[schema(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
+        max_records: Option<usize>,
+        /// Maximum size of the records in the response, in bytes. The first record is returned even if it is larger.
+        #[schema(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
+        max_bytes: Option<usize>,
+        /// Number of bytes to wait for, in all partitions together.
+        #[schema(nullable = false, minimum = 0, maximum = 67_108_864, default = 1)]
+        min_bytes: Option<usize>,
+        /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
+        #[schema(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
+        max_wait_ms: Option<u64>,
+        /// The shape of the values, as in `fetchRecords`.
+        #[schema(value_type = Option<String>, nullable = false, default = "auto", pattern = "^(auto|json|text|base64)$")]
+        encoding: Option<ValueShape>,
+        ..FilterFields,
+    }
 }
 
 /// Where to begin in a partition. At most one of `next_offset` and `at` is given; the default is `"at": "earliest"`.
@@ -197,18 +186,11 @@ fn take_offline(gateway: &Gateway, from: &mut Vec<(TopicPartition, StartPosition
 }
 
 impl FetchPartitions {
-    fn into_limits(self, limits: &Limits) -> Result<(FetchLimits, PageLimits), ApiError> {
+    fn into_limits(mut self, limits: &Limits) -> Result<(FetchLimits, PageLimits), ApiError> {
         let max_bytes = self.max_bytes.unwrap_or(MAX_BYTES_DEFAULT.min(limits.max_bytes));
         let min_bytes = self.min_bytes.unwrap_or(1);
         require_range("/min_bytes", min_bytes, 0, limits.max_bytes)?;
-        let filter = FilterFields {
-            key: self.key,
-            key_prefix: self.key_prefix,
-            contains: self.contains,
-            header: self.header,
-            filter: self.filter,
-        }
-        .compile('/')?;
+        let filter = self.take_filter().compile('/')?;
         let page = PageLimits { filter, ..body_page_limits(self.max_records, max_bytes, self.encoding, limits)? };
         let max_wait = body_wait(self.max_wait_ms.unwrap_or(0), limits)?;
         // A wait for more than `max_bytes` would gain nothing.

@@ -8,7 +8,7 @@ use tidegate_types::{Limits, Offset};
 use utoipa::{IntoParams, ToSchema};
 
 use crate::error::ApiError;
-use crate::filter::FilterFields;
+use crate::filter::with_filter_fields;
 use crate::records::write_json::{ValueFormat, ValueShape};
 use crate::records::write_page::PageLimits;
 use crate::request::require_range;
@@ -32,65 +32,54 @@ impl From<End> for StartPosition {
     }
 }
 
-/// The records to fetch. At most one of `offset`, `timestamp`, `tail`, `at` and `cursor` sets the start; the default is
-/// `at=earliest`.
-#[derive(Debug, Default, Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-#[serde(default)]
-pub(super) struct FetchQuery {
-    /// Begin at this offset.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    offset: Option<u64>,
-    /// Begin at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    timestamp: Option<i64>,
-    /// Begin this number of records before the end.
-    #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
-    tail: Option<u64>,
-    /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
-    #[param(inline, nullable = false)]
-    at: Option<End>,
-    /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end
-    /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
-    #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
-    offset_reset: Option<String>,
-    /// Maximum number of records.
-    #[param(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
-    max_records: Option<usize>,
-    /// Maximum size of the response in bytes. The first record is returned even if it is larger.
-    #[param(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
-    max_bytes: Option<usize>,
-    /// Number of bytes to wait for.
-    #[param(nullable = false, minimum = 0, maximum = 67_108_864, default = 1)]
-    min_bytes: Option<usize>,
-    /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
-    #[param(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
-    max_wait_ms: Option<u64>,
-    /// The shape of the values: `auto` (default) as they were produced, or `json`, `text` or `base64` where the value
-    /// allows it.
-    #[param(inline, nullable = false)]
-    encoding: Option<ValueShape>,
-    /// Begin where this cursor of a live stream is in the partition.
-    #[param(nullable = false)]
-    pub(super) cursor: Option<String>,
-    /// Only records with this key.
-    #[param(nullable = false)]
-    key: Option<String>,
-    /// Only records whose key begins with this text.
-    #[param(nullable = false)]
-    key_prefix: Option<String>,
-    /// Only records whose key, value or header values contain this text, in any case.
-    #[param(nullable = false, max_length = 256)]
-    contains: Option<String>,
-    /// Only records with all of these headers, each given as `name:value`.
-    #[param(nullable = false, max_items = 32)]
-    header: Option<Vec<String>>,
-    /// Only records for which this CEL expression is true, such as `value.total > 100`.
-    #[param(nullable = false, max_length = 2000)]
-    filter: Option<String>,
-    /// The rack of the client. If an in-sync replica is there, the response names its node in `Preferred-Replica`.
-    #[param(nullable = false)]
-    pub(super) rack: Option<String>,
+with_filter_fields! {
+    param;
+    /// The records to fetch. At most one of `offset`, `timestamp`, `tail`, `at` and `cursor` sets the start; the default is
+    /// `at=earliest`.
+    #[derive(Debug, Default, Deserialize, IntoParams)]
+    #[into_params(parameter_in = Query)]
+    #[serde(default)]
+    pub(super) struct FetchQuery {
+        /// Begin at this offset.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        offset: Option<u64>,
+        /// Begin at the first record with at least this timestamp, in ms since 1970-01-01 UTC.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        timestamp: Option<i64>,
+        /// Begin this number of records before the end.
+        #[param(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+        tail: Option<u64>,
+        /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
+        #[param(inline, nullable = false)]
+        at: Option<End>,
+        /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end
+        /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
+        #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
+        offset_reset: Option<String>,
+        /// Maximum number of records.
+        #[param(nullable = false, minimum = 1, maximum = 10_000, default = 500)]
+        max_records: Option<usize>,
+        /// Maximum size of the response in bytes. The first record is returned even if it is larger.
+        #[param(nullable = false, minimum = 1, maximum = 67_108_864, default = 1_048_576)]
+        max_bytes: Option<usize>,
+        /// Number of bytes to wait for.
+        #[param(nullable = false, minimum = 0, maximum = 67_108_864, default = 1)]
+        min_bytes: Option<usize>,
+        /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
+        #[param(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
+        max_wait_ms: Option<u64>,
+        /// The shape of the values: `auto` (default) as they were produced, or `json`, `text` or `base64` where the value
+        /// allows it.
+        #[param(inline, nullable = false)]
+        encoding: Option<ValueShape>,
+        /// Begin where this cursor of a live stream is in the partition.
+        #[param(nullable = false)]
+        pub(super) cursor: Option<String>,
+        ..FilterFields,
+        /// The rack of the client. If an in-sync replica is there, the response names its node in `Preferred-Replica`.
+        #[param(nullable = false)]
+        pub(super) rack: Option<String>,
+    }
 }
 
 /// The batches to fetch. At most one of `offset`, `timestamp`, `tail` and `at` sets the start; the default is
@@ -137,7 +126,7 @@ impl FetchQuery {
     ///
     /// # Errors
     /// 400 `malformed-parameter`, 422 `validation-failed`.
-    pub(super) fn into_request(self, limits: &Limits) -> Result<(FetchRequest, PageLimits), ApiError> {
+    pub(super) fn into_request(mut self, limits: &Limits) -> Result<(FetchRequest, PageLimits), ApiError> {
         let max_records = self.max_records.unwrap_or(MAX_RECORDS_DEFAULT);
         require_range("?max_records", max_records, 1, limits.records_per_request)?;
         let format = ValueFormat { shape: self.encoding.unwrap_or_default(), json_depth: limits.json_depth };
@@ -150,14 +139,7 @@ impl FetchQuery {
                 "a cursor is given without offset, timestamp, tail and at",
             ));
         }
-        let filter = FilterFields {
-            key: self.key,
-            key_prefix: self.key_prefix,
-            contains: self.contains,
-            header: self.header,
-            filter: self.filter,
-        }
-        .compile('?')?;
+        let filter = self.take_filter().compile('?')?;
         let batches = FetchBatchesQuery {
             offset: self.offset,
             timestamp: self.timestamp,
