@@ -27,9 +27,10 @@ use super::placeholders::{PlaceholderBody, SendfileQueue};
 use crate::response::stored_batches;
 
 /// Answers a request without the router, or returns it unchanged.
-pub(crate) type Shortcut = Arc<dyn Fn(Request<Body>, &Arc<Client>) -> ControlFlow<Answer, Request<Body>> + Send + Sync>;
+pub(crate) type Shortcut =
+    Arc<dyn Fn(Request<Body>, &Arc<Client>) -> ControlFlow<ShortcutFuture, Request<Body>> + Send + Sync>;
 
-type Answer = BoxFuture<'static, Result<Response<Body>, Infallible>>;
+type ShortcutFuture = BoxFuture<'static, Result<Response<Body>, Infallible>>;
 
 /// The routes for one connection.
 pub(super) struct HttpService {
@@ -72,7 +73,7 @@ impl hyper::service::Service<Request<Incoming>> for HttpService {
 
 /// A response that the routes are working on.
 pub(super) struct ResponseFuture {
-    response: Either<Answer, RouteFuture<Infallible>>,
+    response: Either<ShortcutFuture, RouteFuture<Infallible>>,
     activity: Arc<Activity>,
     sendfile_queue: Option<Arc<SendfileQueue>>,
 }

@@ -25,10 +25,10 @@ const TYPE_PREFIX: &str = "https://tidegate.dev/problems/";
 
 /// The reason why a request failed.
 #[derive(Debug, Clone)]
-pub struct ApiError(Box<Problem>);
+pub struct ApiError(Box<ProblemFields>);
 
 #[derive(Debug, Clone)]
-struct Problem {
+struct ProblemFields {
     code: ErrorCode,
     detail: String,
     extras: Map<String, Value>,
@@ -45,7 +45,7 @@ impl ApiError {
         let extras = Map::new();
         let headers = Vec::new();
         let side_effects = code.side_effects();
-        Self(Box::new(Problem { code, detail: detail.into(), extras, headers, side_effects, inner: None }))
+        Self(Box::new(ProblemFields { code, detail: detail.into(), extras, headers, side_effects, inner: None }))
     }
 
     /// An internal fault. The client gets the general description of `code`; the log gets `inner` with the request's

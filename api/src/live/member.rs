@@ -28,7 +28,7 @@ pub(super) enum MemberEvent {
 }
 
 /// An answer of the coordinator, with the logs of the member's partitions.
-struct Answer {
+struct CoordinatorReply {
     member: GroupMember,
     logs: Vec<LogStart>,
 }
@@ -49,7 +49,7 @@ pub(crate) struct Member {
     presented: Option<GroupCursor>,
     /// The last positions in partitions that the member has to give up. The `ack` that confirms that also commits them.
     pub(super) revoked: Vec<LogPosition>,
-    call: Job<Answer>,
+    call: Job<CoordinatorReply>,
     committing: Option<Acks>,
     waiting: Option<Acks>,
     events: VecDeque<MemberEvent>,
@@ -216,7 +216,11 @@ impl Member {
         });
     }
 
-    fn accept(&mut self, Answer { member, mut logs }: Answer, reader: &mut Reader) -> Result<(), ApiError> {
+    fn accept(
+        &mut self,
+        CoordinatorReply { member, mut logs }: CoordinatorReply,
+        reader: &mut Reader,
+    ) -> Result<(), ApiError> {
         if let Some(Acks { ids, text, .. }) = self.committing.take() {
             let ids = ids.iter().copied().map(Some).chain(ids.is_empty().then_some(None));
             self.events.extend(ids.map(|id| MemberEvent::Acked { id, cursor: text.clone() }));
@@ -254,7 +258,7 @@ impl Member {
 
 const GAP_PAUSE: Duration = Duration::from_millis(200);
 
-async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<Answer, ApiError> {
+async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<CoordinatorReply, ApiError> {
     let mut logs = Vec::with_capacity(member.assignment.len());
     for at in &member.assignment {
         // The next answer lacks a deleted topic.
@@ -270,7 +274,7 @@ async fn open_logs(gateway: Gateway, member: GroupMember) -> Result<Answer, ApiE
         let position = at.before_gaps(&log);
         logs.push(LogStart::resumed(log, position).map_err(named)?);
     }
-    Ok(Answer { member, logs })
+    Ok(CoordinatorReply { member, logs })
 }
 
 fn millis(millis: i32) -> Duration {

@@ -11,6 +11,7 @@
 //! | [`chunk`], [`cache`] | encoded records, shared by readers |
 //! | [`start`] | where a subscription begins |
 //! | [`reader`], [`snapshot`] | reading partitions in turn; the latest record of each key |
+//! | [`part`] | the position in one partition |
 //! | [`member`] | the membership of a socket in a group |
 //! | [`feed`] | one subscription |
 //! | [`frames`], [`schemas`] | what the node sends |

@@ -8,7 +8,7 @@ use tidegate_types::Offset;
 use super::cache::Source;
 use super::start::LogStart;
 
-pub(super) struct Part {
+pub(super) struct PartitionReader {
     pub(super) source: Arc<Source>,
     pub(super) next: Offset,
     /// As [`LogPosition::tombstone_floor`].
@@ -24,7 +24,7 @@ pub(super) struct Part {
     pub(super) is_queued: bool,
 }
 
-impl Part {
+impl PartitionReader {
     /// A partition that is in the queue of its reader.
     pub(super) fn new(source: Arc<Source>, start: LogStart) -> Result<Self, Error> {
         let LogStart { log, next, tombstone_floor, rewound_from, awaited } = start;

@@ -13,7 +13,7 @@ use tokio::time::{Sleep, sleep_until};
 use super::cache::{LiveCache, Source};
 use super::chunk::{Chunk, Credit, Entry, Format, Run, Selection};
 use super::job::{Job, pause_on_overload};
-use super::part::Part;
+use super::part::PartitionReader;
 use super::snapshot::{Snapshot, SnapshotStep, Window};
 use super::start::LogStart;
 use crate::error::ApiError;
@@ -67,7 +67,7 @@ enum Loaded {
 
 pub(super) struct Reader {
     pub(super) options: ReadOptions,
-    parts: Vec<Part>,
+    parts: Vec<PartitionReader>,
     changes: LogChanges,
     /// Partitions that may have records. It is the first one's turn.
     queue: VecDeque<usize>,
@@ -102,7 +102,7 @@ impl Reader {
 
     pub(super) fn add(&mut self, start: LogStart) -> Result<(), ApiError> {
         // A shared source may have another handle of the log. Only that one stays open.
-        let part = Part::new(self.source(start.log.clone(), None), start)?;
+        let part = PartitionReader::new(self.source(start.log.clone(), None), start)?;
         self.changes.add(self.parts.len(), &part.source.log);
         self.queue.push_back(self.parts.len());
         self.parts.push(part);
@@ -120,7 +120,7 @@ impl Reader {
     }
 
     pub(super) fn positions(&self) -> impl ExactSizeIterator<Item = LogPosition> {
-        self.parts.iter().map(Part::position)
+        self.parts.iter().map(PartitionReader::position)
     }
 
     /// The start with which another reader continues this one in a partition.
@@ -246,8 +246,11 @@ impl Reader {
     fn catch_up(&mut self) -> Result<Option<Event>, ApiError> {
         self.snapshot.take_if(|snapshot| snapshot.part == self.parts.len());
         let Some(behind) = self.behind.as_mut().filter(|_| self.snapshot.is_none()) else { return Ok(None) };
-        *behind +=
-            self.parts[*behind..].iter_mut().map(Part::is_caught_up).take_while(|is_caught_up| *is_caught_up).count();
+        *behind += self.parts[*behind..]
+            .iter_mut()
+            .map(PartitionReader::is_caught_up)
+            .take_while(|is_caught_up| *is_caught_up)
+            .count();
         if *behind < self.parts.len() {
             return Ok(None);
         }

@@ -34,8 +34,8 @@ pub(super) struct AccessControl {
     state: ApiState,
 }
 
-/// What is known of the access of one request.
-pub(super) struct Visit {
+/// The state of access control for one request.
+pub(super) struct RequestAccess {
     rule: Rule,
     client: Arc<Client>,
     ticket: Option<String>,
@@ -47,7 +47,7 @@ pub(super) struct Visit {
     has_listed_origin: bool,
 }
 
-impl Visit {
+impl RequestAccess {
     /// Whether its outcome has to be recorded.
     pub(super) fn is_audited(&self) -> bool {
         self.rule.audit.is_some()
@@ -95,7 +95,7 @@ impl AccessControl {
     }
 
     /// Finds the rule of a request, and takes its ticket out of it.
-    pub(super) fn begin(&self, request: &mut Request, template: Option<&str>, client: &Arc<Client>) -> Visit {
+    pub(super) fn begin(&self, request: &mut Request, template: Option<&str>, client: &Arc<Client>) -> RequestAccess {
         let rule = self.rules.of(request.method(), template, request.uri().path());
         let body = rule.audit.map(|_| AuditedBody::new(rule.is_for_operators()));
         if let Some(body) = &body {
@@ -108,7 +108,7 @@ impl AccessControl {
             !self.config.cookie_origins.is_empty() && request.headers().get(ORIGIN).is_some_and(is_listed);
         let client = Arc::clone(client);
         let ticket = take_ticket(request);
-        Visit {
+        RequestAccess {
             rule,
             client,
             ticket,
@@ -125,45 +125,50 @@ impl AccessControl {
     /// # Errors
     /// 401 `unauthenticated`, 403 `forbidden`, 403 `origin-not-allowed`, 429 `quota-exceeded`, 503 if the caller cannot
     /// be verified now.
-    pub(super) async fn admit(&self, visit: &mut Visit, request: &mut Request, now: Instant) -> Result<(), ApiError> {
-        if visit.rule.need == Need::Public || (visit.rule.need == Need::Optional && self.state.started().is_none()) {
+    pub(super) async fn admit(
+        &self,
+        access: &mut RequestAccess,
+        request: &mut Request,
+        now: Instant,
+    ) -> Result<(), ApiError> {
+        if access.rule.need == Need::Public || (access.rule.need == Need::Optional && self.state.started().is_none()) {
             return Ok(());
         }
         let head = Head { method: request.method(), uri: request.uri(), headers: request.headers() };
-        let identified = match self.recall(visit, head, now) {
+        let identified = match self.recall(access, head, now) {
             Some(known) => Ok(Some(known)),
             // This step is boxed. Otherwise each request would copy its large future.
-            None => Box::pin(self.identify(visit, head, now)).await,
+            None => Box::pin(self.identify(access, head, now)).await,
         };
         let Some(caller) = identified.map_err(|error| with_challenge(error, request.headers()))? else { return Ok(()) };
-        let caller = visit.caller.insert(caller);
-        visit.in_flight = caller.admit(true)?;
-        visit.rule.check(caller, request.uri().path())?;
-        metered::count_request(request.body_mut(), caller, &visit.in_flight, self.state.limits().body_bytes as u64);
+        let caller = access.caller.insert(caller);
+        access.in_flight = caller.admit(true)?;
+        access.rule.check(caller, request.uri().path())?;
+        metered::count_request(request.body_mut(), caller, &access.in_flight, self.state.limits().body_bytes as u64);
         Ok(())
     }
 
-    /// Replaces the address of a trusted proxy by that of its client, for the visit and for the handler.
+    /// Replaces the address of a trusted proxy by its client's address, for the checks and for the handler.
     ///
     /// # Errors
     /// 400 `malformed-header`.
-    pub(super) fn find_address(&self, visit: &mut Visit, request: &mut Request) -> Result<(), ApiError> {
-        let address = self.config.trusted_proxies.client_of(visit.client.address, request.headers())?;
-        if address != visit.client.address {
-            visit.client = Arc::new(visit.client.forwarded_for(address));
+    pub(super) fn find_address(&self, access: &mut RequestAccess, request: &mut Request) -> Result<(), ApiError> {
+        let address = self.config.trusted_proxies.client_of(access.client.address, request.headers())?;
+        if address != access.client.address {
+            access.client = Arc::new(access.client.forwarded_for(address));
             if let Some(client) = request.extensions_mut().get_mut::<Arc<Client>>() {
-                client.clone_from(&visit.client);
+                client.clone_from(&access.client);
             }
         }
         Ok(())
     }
 
     /// The credential of a request, if its page may use it.
-    fn credential<'r>(&self, visit: &'r Visit, head: Head<'r>) -> Result<HttpCredential<'r>, ApiError> {
-        let credential = HttpCredential::of(head.headers, &self.config.cookie_name, visit.client.subject.as_deref())?;
+    fn credential<'r>(&self, access: &'r RequestAccess, head: Head<'r>) -> Result<HttpCredential<'r>, ApiError> {
+        let credential = HttpCredential::of(head.headers, &self.config.cookie_name, access.client.subject.as_deref())?;
         if credential.is_ambient()
-            && !visit.has_listed_origin
-            && !self.pages.is_from_own_page(head.uri, head.headers, visit.client.is_tls)
+            && !access.has_listed_origin
+            && !self.pages.is_from_own_page(head.uri, head.headers, access.client.is_tls)
         {
             self.pages.log_refused_origin(head.headers, "auth.cookie.origins");
             let detail = "pages of this origin need a bearer token; `auth.cookie.origins` lists those that may use other credentials";
@@ -173,24 +178,29 @@ impl AccessControl {
     }
 
     /// The caller, if the connection has just presented the same credential and that is still valid.
-    fn recall(&self, visit: &Visit, head: Head<'_>, now: Instant) -> Option<Gateway> {
-        let credential = self.credential(visit, head).ok().filter(|_| visit.ticket.is_none())?;
-        visit.client.recall(credential.key(), now).filter(|known| known.check_credential().is_ok())
+    fn recall(&self, access: &RequestAccess, head: Head<'_>, now: Instant) -> Option<Gateway> {
+        let credential = self.credential(access, head).ok().filter(|_| access.ticket.is_none())?;
+        access.client.recall(credential.key(), now).filter(|known| known.check_credential().is_ok())
     }
 
     /// `None` if the request may go on without a caller.
-    async fn identify(&self, visit: &Visit, head: Head<'_>, now: Instant) -> Result<Option<Gateway>, ApiError> {
+    async fn identify(
+        &self,
+        access: &RequestAccess,
+        head: Head<'_>,
+        now: Instant,
+    ) -> Result<Option<Gateway>, ApiError> {
         let explained = |error: ApiError| match error.code() {
             ErrorCode::Unauthenticated => error.rephrased(|detail| format!("{detail}; {NO_TOKEN_IN_URL}")),
             _ => error,
         };
-        if let Some(ticket) = &visit.ticket {
+        if let Some(ticket) = &access.ticket {
             let ticket = if head.method == Method::GET { ticket.as_str() } else { "" };
-            return redeem(&self.state, &visit.client, ticket, head.uri.path()).await.map(Some).map_err(explained);
+            return redeem(&self.state, &access.client, ticket, head.uri.path()).await.map(Some).map_err(explained);
         }
-        let verified = match self.credential(visit, head) {
-            Ok(credential) => authenticate(&self.state, &visit.client, credential).await.inspect(|caller| {
-                visit.client.remember(credential.key(), caller.clone(), now);
+        let verified = match self.credential(access, head) {
+            Ok(credential) => authenticate(&self.state, &access.client, credential).await.inspect(|caller| {
+                access.client.remember(credential.key(), caller.clone(), now);
             }),
             Err(error) => Err(error),
         };
@@ -201,7 +211,7 @@ impl AccessControl {
         let may_go_on = head.uri.path() == "/readyz" || (head.headers.contains_key(UPGRADE) && !is_explicit);
         match verified {
             Err(error) if has_token_parameter(head.uri) => Err(explained(error)),
-            Err(_) if visit.rule.need == Need::Optional && may_go_on => Ok(None),
+            Err(_) if access.rule.need == Need::Optional && may_go_on => Ok(None),
             verified => verified.map(Some),
         }
     }
@@ -209,13 +219,13 @@ impl AccessControl {
     /// Records the outcome if it is a refusal, or if the request may have changed something.
     pub(super) fn audit(
         &self,
-        visit: &Visit,
+        access: &RequestAccess,
         response: &Response,
         operation: &str,
         uri: &Uri,
         request_id: &HeaderValue,
     ) {
-        if !visit.is_audited() && !response.status().is_client_error() {
+        if !access.is_audited() && !response.status().is_client_error() {
             return;
         }
         let error = response.extensions().get::<ApiError>();
@@ -223,21 +233,21 @@ impl AccessControl {
             Some(error) if is_refusal(error) => (Some(AuditKind::Refusal), uri.path()),
             Some(error) if error.side_effects() == SideEffects::None => (None, ""),
             None if response.extensions().get::<NothingChanged>().is_some() => (None, ""),
-            None if visit.audited.as_ref().is_some_and(|request| request.is_recorded()) => (None, ""),
+            None if access.audited.as_ref().is_some_and(|request| request.is_recorded()) => (None, ""),
             // The query says whether it was a dry run. That of a refusal could hold a token.
-            _ => (visit.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
+            _ => (access.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
         };
         let Some((kind, node)) = kind.zip(self.state.started()) else { return };
 
-        let identity = visit.caller.as_ref().map(Gateway::identity);
+        let identity = access.caller.as_ref().map(Gateway::identity);
         let call = AuditedCall {
             operation,
             path,
             request_id: request_id.to_str().unwrap_or_default(),
-            host: visit.client.address,
+            host: access.client.address,
             caller: identity.as_deref(),
             error: error.map(Into::into),
-            body: visit.body.as_ref().filter(|_| kind != AuditKind::Refusal).and_then(AuditedBody::get),
+            body: access.body.as_ref().filter(|_| kind != AuditKind::Refusal).and_then(AuditedBody::get),
             created: response.extensions().get().map(|CreatedToken(id)| *id),
         };
         node.audit(kind, &call);
@@ -262,7 +272,7 @@ fn with_challenge(error: ApiError, headers: &HeaderMap) -> ApiError {
     error.header(WWW_AUTHENTICATE, HeaderValue::from_static("Basic realm=\"tidegate\", charset=\"UTF-8\""))
 }
 
-impl Visit {
+impl RequestAccess {
     /// Counts the response in the caller's quota unless that has refused it, and keeps it out of shared caches.
     pub(super) fn finish(self, response: &mut Response, method: &Method, is_over_quota: bool) {
         if self.has_listed_origin {

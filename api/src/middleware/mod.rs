@@ -36,13 +36,13 @@ use tidegate_types::ErrorCode;
 use tower::{Layer, Service};
 use tracing::Instrument;
 
-use self::access::{AccessControl, Visit};
+use self::access::{AccessControl, RequestAccess};
 use self::body_watcher::BodyWatcher;
 use self::cors::Cors;
 use self::host_check::HostAndOriginCheck;
 use self::request_id::RequestIds;
 use self::request_metrics::{OperationMetrics, RequestMetrics};
-use self::routing::Demands;
+use self::routing::RoutingHeaders;
 use crate::auth::credential::take_ticket;
 use crate::error::ApiError;
 use crate::headers::{PROBLEM_JSON, REQUEST_ID};
@@ -56,7 +56,7 @@ const CROSS_ORIGIN_RESOURCE_POLICY: HeaderName = HeaderName::from_static("cross-
 const URI_BYTES_MAX: usize = 8 << 10;
 
 /// A response that the middleware and a handler are working on.
-type Answer = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
+type PendingResponse = Pin<Box<dyn Future<Output = Result<Response, Infallible>> + Send>>;
 
 /// Adds [`Middleware`] to a service.
 #[derive(Debug, Clone)]
@@ -69,7 +69,7 @@ impl MiddlewareLayer {
         let api = state.config();
         let config = MiddlewareConfig {
             host_and_origin: HostAndOriginCheck::new(api),
-            access: AccessControl::new(state, document),
+            access_control: AccessControl::new(state, document),
             cors: Cors::new(&api.cors_origins),
             ids: RequestIds::new(Arc::clone(&api.clock)),
             metrics: RequestMetrics::new(document),
@@ -87,15 +87,15 @@ impl MiddlewareLayer {
         template: Option<&str>,
         client: &Arc<Client>,
         handle: H,
-    ) -> Answer
+    ) -> PendingResponse
     where
         H: FnOnce(Request, Option<Gateway>) -> F + Send + 'static,
         F: Future<Output = Result<Response, Infallible>> + Send + 'static,
     {
         let config = Arc::clone(&self.config);
         let (mut request, body) = body_watcher::watch(request);
-        let mut visit = config.access.as_ref().map(|access| access.begin(&mut request, template, client));
-        if visit.is_none() && request.method() == Method::GET {
+        let mut access = config.access_control.as_ref().map(|control| control.begin(&mut request, template, client));
+        if access.is_none() && request.method() == Method::GET {
             // A node without accounts ignores a ticket as it ignores other credentials.
             take_ticket(&mut request);
         }
@@ -109,47 +109,48 @@ impl MiddlewareLayer {
         let span =
             tracing::debug_span!("request", id = context.id.to_str().unwrap_or_default(), api = context.metrics.api());
         // Rare steps are boxed, here and below. Otherwise each request would copy their large futures.
-        let demands = match config.refuse(&mut request, visit.as_mut()) {
+        let routing = match config.refuse(&mut request, access.as_mut()) {
             Some(refusal) => Err(Box::new(refusal)),
-            None => Demands::of(&request, template)
+            None => RoutingHeaders::of(&request, template)
                 .map(|it| it.map(Box::new))
                 .map_err(|error| Box::new(error.into_response())),
         };
-        let is_audited = visit.as_ref().is_some_and(Visit::is_audited);
+        let is_audited = access.as_ref().is_some_and(RequestAccess::is_audited);
         let in_doubt =
-            config.state.started().filter(|gateway| !gateway.is_confirmed_at(context.started) && demands.is_ok());
+            config.state.started().filter(|gateway| !gateway.is_confirmed_at(context.started) && routing.is_ok());
         let doubted = in_doubt.filter(|gateway| standing::needs_confirmation(&request, gateway)).cloned();
         let finished = async move {
-            let demands = match doubted {
-                Some(gateway) => Box::pin(standing::confirm(gateway)).await.and(demands),
-                None => demands,
+            let routing = match doubted {
+                Some(gateway) => Box::pin(standing::confirm(gateway)).await.and(routing),
+                None => routing,
             };
-            let mut response = match demands {
-                Ok(None) if visit.is_none() => context.measure(handle(request, None)).await,
-                Ok(demands) => match config.admit(demands, visit.as_mut(), &mut request, &context).await {
+            let mut response = match routing {
+                Ok(None) if access.is_none() => context.measure(handle(request, None)).await,
+                Ok(routing) => match config.admit(routing, access.as_mut(), &mut request, &context).await {
                     Ok(caller) => context.measure(handle(request, caller)).await,
                     Err(error) => error.into_response(),
                 },
                 Err(refusal) => *refusal,
             };
-            if let Some((access, visit)) = config.access.as_ref().zip(visit.as_ref()) {
-                access.audit(visit, &response, context.metrics.api(), &context.uri, &context.id);
+            if let Some((control, access)) = config.access_control.as_ref().zip(access.as_ref()) {
+                control.audit(access, &response, context.metrics.api(), &context.uri, &context.id);
             }
             let is_over_quota = response.status() == StatusCode::TOO_MANY_REQUESTS;
             if !response.status().is_success() || !response.extensions().is_empty() || compress::applies_to(&response) {
                 response = Box::pin(finish_body(response, &context)).await;
             }
-            visit.into_iter().for_each(|visit| visit.finish(&mut response, &context.method, is_over_quota));
+            access.into_iter().for_each(|access| access.finish(&mut response, &context.method, is_over_quota));
             config.finish(context, &mut response);
             Ok(response)
         };
-        let answer: Answer = if span.is_disabled() { Box::pin(finished) } else { Box::pin(finished.instrument(span)) };
+        let answer: PendingResponse =
+            if span.is_disabled() { Box::pin(finished) } else { Box::pin(finished.instrument(span)) };
         if is_audited { detached(answer) } else { answer }
     }
 }
 
 /// Completes a request in a task. Otherwise a client that disconnects could make a change without its audit event.
-fn detached(answer: Answer) -> Answer {
+fn detached(answer: PendingResponse) -> PendingResponse {
     let task = tokio::spawn(answer);
     Box::pin(async {
         task.await.unwrap_or_else(|error| Ok(ApiError::fault(ErrorCode::Internal, error).into_response()))
@@ -174,7 +175,7 @@ pub(crate) struct Middleware<S> {
 #[derive(Debug)]
 struct MiddlewareConfig {
     host_and_origin: HostAndOriginCheck,
-    access: Option<AccessControl>,
+    access_control: Option<AccessControl>,
     cors: Cors,
     ids: RequestIds,
     metrics: RequestMetrics,
@@ -189,13 +190,13 @@ where
 {
     type Response = Response;
     type Error = Infallible;
-    type Future = Answer;
+    type Future = PendingResponse;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Infallible>> {
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, request: Request) -> Answer {
+    fn call(&mut self, request: Request) -> PendingResponse {
         let template = request.extensions().get::<MatchedPath>().cloned();
         let Some(client) = request.extensions().get::<Arc<Client>>().cloned() else {
             return Box::pin(async {
@@ -245,21 +246,21 @@ impl MiddlewareConfig {
     /// Returns the caller of a request that may go on to its handler, if it has one.
     async fn admit(
         &self,
-        demands: Option<Box<Demands>>,
-        visit: Option<&mut Visit>,
+        routing: Option<Box<RoutingHeaders>>,
+        access: Option<&mut RequestAccess>,
         request: &mut Request,
         context: &RequestContext,
     ) -> Result<Option<Gateway>, ApiError> {
         // The demanded version may have the caller's token or ACL.
-        if let Some(demands) = &demands {
-            Box::pin(demands.catch_up(&self.state)).await?;
+        if let Some(routing) = &routing {
+            Box::pin(routing.catch_up(&self.state)).await?;
         }
         let mut caller = None;
-        if let Some((access, visit)) = self.access.as_ref().zip(visit) {
-            access.admit(visit, request, context.started).await?;
-            caller = visit.gateway(context.metrics.api(), &context.uri, &context.id);
+        if let Some((control, access)) = self.access_control.as_ref().zip(access) {
+            control.admit(access, request, context.started).await?;
+            caller = access.gateway(context.metrics.api(), &context.uri, &context.id);
         }
-        demands.map_or(Ok(()), |demands| demands.check_leader(caller.as_ref().or(self.state.started())))?;
+        routing.map_or(Ok(()), |routing| routing.check_leader(caller.as_ref().or(self.state.started())))?;
         Ok(caller)
     }
 
@@ -281,10 +282,13 @@ impl MiddlewareConfig {
     }
 
     /// The response to a request that is not passed to a handler.
-    fn refuse(&self, request: &mut Request, visit: Option<&mut Visit>) -> Option<Response> {
+    fn refuse(&self, request: &mut Request, access: Option<&mut RequestAccess>) -> Option<Response> {
         // The address comes first, because the audit event of a refused origin names it.
-        let addressed =
-            self.access.as_ref().zip(visit).map_or(Ok(()), |(access, visit)| access.find_address(visit, request));
+        let addressed = self
+            .access_control
+            .as_ref()
+            .zip(access)
+            .map_or(Ok(()), |(control, access)| control.find_address(access, request));
         let checked = addressed
             .and_then(|()| self.check_head(request))
             .and_then(|()| self.host_and_origin.check(request, &self.cors));

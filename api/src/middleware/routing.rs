@@ -14,35 +14,35 @@ use crate::state::ApiState;
 const METADATA_VERSION: HeaderName = HeaderName::from_static("metadata-version");
 /// With the value `direct`, a request for one partition is refused unless the node leads it.
 const ROUTE: HeaderName = HeaderName::from_static("route");
-static DEMANDS: [HeaderName; 2] = [METADATA_VERSION, ROUTE];
+static ROUTING_HEADERS: [HeaderName; 2] = [METADATA_VERSION, ROUTE];
 
-/// What a request demands of the node.
+/// The conditions that these headers set.
 #[derive(Debug)]
-pub(super) struct Demands {
+pub(super) struct RoutingHeaders {
     version: Option<u64>,
     /// The partition that the node has to lead.
     led: Option<(String, PartitionIndex)>,
 }
 
-impl Demands {
-    /// `None` if the request demands nothing. `template` is the path of its route.
+impl RoutingHeaders {
+    /// `None` if the request sets no condition. `template` is the path of its route.
     ///
     /// # Errors
     /// 400 `malformed-header`.
     pub(super) fn of(request: &Request, template: Option<&str>) -> Result<Option<Self>, ApiError> {
         let headers = request.headers();
-        if !has_any(headers, &DEMANDS) {
+        if !has_any(headers, &ROUTING_HEADERS) {
             return Ok(None);
         }
         let version = headers.get(METADATA_VERSION).map(|value| value.to_str().ok().and_then(|text| text.parse().ok()));
         let version = version
             .map(|read| read.ok_or_else(|| ApiError::malformed_header("Metadata-Version", "it is not a number")));
         let is_direct = headers.get(ROUTE).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"direct"));
-        let demands = Self {
+        let routing = Self {
             version: version.transpose()?,
             led: is_direct.then(|| partition_in_path(request.uri().path(), template?)).flatten(),
         };
-        Ok((demands.version.is_some() || demands.led.is_some()).then_some(demands))
+        Ok((routing.version.is_some() || routing.led.is_some()).then_some(routing))
     }
 
     /// Waits for the metadata. A node that is starting leaves the answer to the handler.

@@ -1,4 +1,4 @@
-//! The door of the node: it begins no request, and checks no credential, unless the voters confirm it.
+//! The node begins no request, and checks no credential, unless the voters confirm it.
 
 use axum::extract::Request;
 use axum::response::{IntoResponse, Response};

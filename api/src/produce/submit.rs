@@ -14,7 +14,7 @@ use crate::error::ApiError;
 use crate::records::read_error::UnknownFields;
 use crate::records::read_json::read_records;
 use crate::records::read_raw::check_stored_value;
-use crate::request::{Handling, IgnoredFields, is_utf16, require_range, without_mark};
+use crate::request::{Handling, IgnoredFields, is_utf16, require_range, without_bom};
 
 /// How long a produce waits for its acknowledgement, unless the request says.
 const TIMEOUT_MS_DEFAULT: u64 = 30_000;
@@ -98,7 +98,7 @@ pub(crate) fn submit_json(
 
 /// JSON is UTF-8. A byte order mark before it is skipped.
 pub(crate) fn utf8(body: &[u8]) -> Result<&str, ApiError> {
-    std::str::from_utf8(without_mark(body)).map_err(|error| {
+    std::str::from_utf8(without_bom(body)).map_err(|error| {
         let reason = if is_utf16(body) {
             "it is UTF-16".to_owned()
         } else {

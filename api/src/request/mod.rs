@@ -32,4 +32,4 @@ pub use path::{
 pub(crate) use path::{is_producer_name, number as path_number, partition_of, require_partition};
 pub use query::Query;
 pub(crate) use query::{NoParameters, parse as parse_query, require_range};
-pub use text_start::{JsonStart, is_utf16, without_mark};
+pub use text_start::{JsonStart, is_utf16, without_bom};

@@ -1,10 +1,10 @@
-//! How texts begin: marks of their encoding, and whether they look like JSON.
+//! How texts begin: byte order marks, and whether they look like JSON.
 
 /// The mark that programs for Windows write before UTF-8. It is not part of the text.
 const BYTE_ORDER_MARK: &[u8] = "\u{feff}".as_bytes();
 
 /// The text behind its byte order mark, if it has one.
-pub fn without_mark(text: &[u8]) -> &[u8] {
+pub fn without_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix(BYTE_ORDER_MARK).unwrap_or(text)
 }
 
@@ -30,7 +30,7 @@ impl JsonStart {
         if text.len() < BYTE_ORDER_MARK.len() && BYTE_ORDER_MARK.starts_with(text) {
             return Self::Unclear;
         }
-        let mut bytes = without_mark(text).iter().copied().filter(|byte| !byte.is_ascii_whitespace());
+        let mut bytes = without_bom(text).iter().copied().filter(|byte| !byte.is_ascii_whitespace());
         match (bytes.next(), bytes.next()) {
             (Some(b'{'), Some(b'"' | b'}')) => Self::Json(b'{'),
             (Some(b'['), Some(b'{' | b'[' | b'"' | b']')) => Self::Json(b'['),

@@ -58,7 +58,7 @@ pub(super) enum Step {
 }
 
 #[derive(Debug)]
-struct Part {
+struct PartitionScan {
     unscanned: Range<Offset>,
     hits: VecDeque<Hit>,
     /// The records after the last hit.
@@ -70,7 +70,7 @@ struct Part {
 #[derive(Debug)]
 pub(super) struct Merge {
     order: Order,
-    parts: Vec<Part>,
+    parts: Vec<PartitionScan>,
     /// The partitions that are not finished, by their rank.
     turns: BinaryHeap<(i128, Reverse<usize>)>,
     /// The records up to the hits that were taken.
@@ -79,8 +79,13 @@ pub(super) struct Merge {
 
 impl Merge {
     pub(super) fn new(order: Order, ranges: Vec<Range<Offset>>) -> Self {
-        let part =
-            |unscanned| Part { unscanned, hits: VecDeque::new(), passed: Tally::default(), last: None, is_new: true };
+        let part = |unscanned| PartitionScan {
+            unscanned,
+            hits: VecDeque::new(),
+            passed: Tally::default(),
+            last: None,
+            is_new: true,
+        };
         let mut merge = Self {
             order,
             parts: ranges.into_iter().map(part).collect(),
@@ -134,7 +139,7 @@ impl Merge {
 
     /// For each partition, the offsets with which another search continues this one; and the records before them.
     pub(super) fn rest(&self) -> (Vec<Range<Offset>>, Tally) {
-        let range = |part: &Part| match (part.hits.front(), self.order) {
+        let range = |part: &PartitionScan| match (part.hits.front(), self.order) {
             (None, _) => part.unscanned.clone(),
             (Some(hit), Order::Oldest) => hit.offset..part.unscanned.end,
             (Some(hit), Order::Newest) => part.unscanned.start..hit.offset.next(),

@@ -24,8 +24,8 @@ use tidegate_types::{Offset, PartitionIndex, StoredBatches};
 use self::layout::{Layout, PageEncoder};
 pub(crate) use self::merge::Order;
 use self::merge::{Hit, Merge, Step};
+use self::scan::BatchScanner;
 pub(crate) use self::scan::Conditions;
-use self::scan::Scanner;
 use crate::error::ApiError;
 use crate::filter::Tally;
 
@@ -57,7 +57,7 @@ pub(crate) struct Page {
 pub(crate) struct Search {
     gateway: Gateway,
     topic: Arc<Topic>,
-    scanner: Arc<Scanner>,
+    scanner: Arc<BatchScanner>,
     logs: Vec<LogHandle>,
     /// For each log, an estimate of the number of offsets in one read.
     spans: Vec<u64>,
@@ -99,7 +99,7 @@ impl Search {
             gateway: gateway.clone(),
             topic,
             merge: Merge::new(conditions.order, unscanned),
-            scanner: Arc::new(Scanner {
+            scanner: Arc::new(BatchScanner {
                 conditions,
                 hits_max: (HITS_MAX / count).min(limit),
                 memory: gateway.in_flight().clone(),

@@ -27,13 +27,13 @@ pub(crate) struct Conditions {
 }
 
 #[derive(Debug)]
-pub(super) struct Scanner {
+pub(super) struct BatchScanner {
     pub(super) conditions: Conditions,
     pub(super) hits_max: usize,
     pub(super) memory: Admission,
 }
 
-impl Scanner {
+impl BatchScanner {
     /// Scans `offsets` in the order of the search: all of them, or up to `hits_max` hits, or until [`SCAN_TIME`] is
     /// over.
     ///

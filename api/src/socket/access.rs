@@ -21,7 +21,7 @@ const WARNING_TIME: Duration = Duration::from_secs(60);
 /// A shorter time is of no use to a client. It also ends the exchange with a client that answers with the same token.
 const WARNING_TIME_MIN: Duration = Duration::from_millis(100);
 
-pub(super) struct Access {
+pub(super) struct SocketAccess {
     client: Arc<Client>,
     /// `None` until `hello`, and on a node that needs no credentials.
     caller: Option<Gateway>,
@@ -33,7 +33,7 @@ pub(super) struct Access {
     in_flight: InFlight,
 }
 
-impl Access {
+impl SocketAccess {
     pub(super) fn new(client: Arc<Client>) -> Self {
         Self {
             client,

@@ -6,6 +6,7 @@
 //! | [`requests`] | the frames of clients |
 //! | [`protocol`] | the rules of the protocol and the credit, without I/O |
 //! | [`subscribe`], [`produce`] | carrying out requests |
+//! | [`access`] | the caller: its credential, its quota, its refusals |
 //! | [`task`] | the loop |
 
 mod access;

@@ -8,7 +8,7 @@ use tidegate_cluster::{Acks, DuplicateStatus, ProduceOptions, ProduceResponse, W
 use tidegate_types::PartitionIndex;
 
 use super::requests::ProduceFrame;
-use super::subscribe::Terms;
+use super::subscribe::SocketSettings;
 use crate::error::ApiError;
 use crate::live::schemas::ProducedFrame;
 use crate::produce::idempotency_headers::frame_identity;
@@ -27,9 +27,13 @@ pub(super) type Producing = BoxFuture<'static, (u64, Result<Vec<ProducedFrame>, 
 ///
 /// # Errors
 /// As over HTTP. Nothing was written.
-pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -> Result<Producing, ApiError> {
-    let gateway = terms.state.gateway()?.clone();
-    let limits = terms.state.limits();
+pub(super) async fn submit(
+    settings: &SocketSettings,
+    frame: ProduceFrame,
+    batches: Bytes,
+) -> Result<Producing, ApiError> {
+    let gateway = settings.state.gateway()?.clone();
+    let limits = settings.state.limits();
     let AckOptions { acks, timeout } = AckOptions::new(frame.acks, frame.timeout_ms, limits)?;
     let topic = gateway.topic(&frame.topic)?;
     let partition = frame.partition.map(PartitionIndex::new);
@@ -78,7 +82,7 @@ pub(super) async fn submit(terms: &Terms, frame: ProduceFrame, batches: Bytes) -
     };
     let pending = gateway.compute(work, submit).await??;
     let id = frame.id;
-    let results_max = (terms.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES;
+    let results_max = (settings.max_message_bytes - ENVELOPE_BYTES) / RESULT_BYTES;
     let answer = async move {
         let retry_by = pending.retry_by();
         let _memory = memory;

@@ -87,7 +87,7 @@ impl Flow {
 }
 
 #[derive(Debug)]
-pub(super) struct Subscription<F> {
+pub(super) struct SocketSubscription<F> {
     pub(super) number: u32,
     pub(super) flow: Flow,
     pub(super) feed: F,
@@ -95,15 +95,15 @@ pub(super) struct Subscription<F> {
 
 /// The state of a socket. `F` produces the frames of a subscription.
 #[derive(Debug)]
-pub(super) struct Session<F> {
+pub(super) struct ProtocolState<F> {
     pub(super) is_greeted: bool,
     /// It is the first one's turn to send.
-    pub(super) subscriptions: VecDeque<Subscription<F>>,
+    pub(super) subscriptions: VecDeque<SocketSubscription<F>>,
     /// The ids of requests whose answer comes later.
     pub(super) in_flight: HashSet<u64>,
 }
 
-impl<F> Session<F> {
+impl<F> ProtocolState<F> {
     pub(super) fn new() -> Self {
         Self { is_greeted: false, subscriptions: VecDeque::new(), in_flight: HashSet::new() }
     }
@@ -157,7 +157,7 @@ impl<F> Session<F> {
 
     /// # Errors
     /// 422 `validation-failed`.
-    pub(super) fn get(&mut self, number: u32) -> Result<&mut Subscription<F>, ApiError> {
+    pub(super) fn get(&mut self, number: u32) -> Result<&mut SocketSubscription<F>, ApiError> {
         let found = self.subscriptions.iter_mut().find(|it| it.number == number);
         found.ok_or_else(|| ApiError::invalid("/sub", "not-subscribed", "the socket has no such subscription"))
     }
@@ -174,28 +174,32 @@ mod tests {
 
     use super::*;
 
-    fn admit(session: &mut Session<()>, frame: &Value) -> Result<(), Refusal> {
-        session.admit(&Request::parse(&frame.to_string().into(), false).unwrap())
+    fn admit(protocol: &mut ProtocolState<()>, frame: &Value) -> Result<(), Refusal> {
+        protocol.admit(&Request::parse(&frame.to_string().into(), false).unwrap())
     }
 
-    fn subscribed() -> Session<()> {
-        let mut session = Session::new();
-        admit(&mut session, &json!({"op": "hello"})).unwrap();
-        session.subscriptions.extend((0..2).map(|number| Subscription { number, flow: Flow::default(), feed: () }));
-        session
+    fn subscribed() -> ProtocolState<()> {
+        let mut protocol = ProtocolState::new();
+        admit(&mut protocol, &json!({"op": "hello"})).unwrap();
+        protocol.subscriptions.extend((0..2).map(|number| SocketSubscription {
+            number,
+            flow: Flow::default(),
+            feed: (),
+        }));
+        protocol
     }
 
     /// An id in use closes the socket. Too many requests fail only the last one.
     #[test]
     fn requests_in_flight_are_limited() {
-        let mut session = subscribed();
+        let mut protocol = subscribed();
         let produce = |id: usize| json!({"op": "produce", "id": id, "topic": "t"});
         for id in 0..IN_FLIGHT_MAX {
-            admit(&mut session, &produce(id)).unwrap();
-            session.in_flight.insert(id as u64);
+            admit(&mut protocol, &produce(id)).unwrap();
+            protocol.in_flight.insert(id as u64);
         }
-        assert!(matches!(admit(&mut session, &produce(IN_FLIGHT_MAX)), Err(Refusal::Failure(_))));
-        assert!(matches!(admit(&mut session, &produce(0)), Err(Refusal::Violation(_))));
+        assert!(matches!(admit(&mut protocol, &produce(IN_FLIGHT_MAX)), Err(Refusal::Failure(_))));
+        assert!(matches!(admit(&mut protocol, &produce(0)), Err(Refusal::Violation(_))));
     }
 
     proptest! {
@@ -203,18 +207,18 @@ mod tests {
         /// paused.
         #[test]
         fn credit_is_never_exceeded(steps in prop::collection::vec((0..5_u8, 0..2_u8, 0..9_u64, 0..900_u64), 0..80)) {
-            let mut session = subscribed();
+            let mut protocol = subscribed();
             let mut clients = [(Credit::default(), false); 2];
             for (kind, sub, records, bytes) in steps {
                 let (owed, is_paused) = &mut clients[usize::from(sub)];
                 if kind == 0 {
                     *is_paused = records < 3;
-                    admit(&mut session, &json!({"op": if *is_paused { "pause" } else { "resume" }, "sub": sub})).unwrap();
+                    admit(&mut protocol, &json!({"op": if *is_paused { "pause" } else { "resume" }, "sub": sub})).unwrap();
                 } else if kind < 3 {
                     *owed = Credit { records: owed.records + records, bytes: owed.bytes + bytes };
-                    admit(&mut session, &json!({"op": "credit", "sub": sub, "records": records, "bytes": bytes})).unwrap();
+                    admit(&mut protocol, &json!({"op": "credit", "sub": sub, "records": records, "bytes": bytes})).unwrap();
                 } else {
-                    let flow = &mut session.get(sub.into()).unwrap().flow;
+                    let flow = &mut protocol.get(sub.into()).unwrap().flow;
                     let allowed = flow.allowed();
                     prop_assert_eq!(allowed, if *is_paused || owed.bytes == 0 { Credit { records: 0, ..*owed } } else { *owed });
                     let cost = Credit { records: records.min(allowed.records), bytes: bytes.min(allowed.bytes) };

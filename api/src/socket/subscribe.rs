@@ -19,7 +19,7 @@ use crate::schemas::groups::JoinGroup;
 use crate::state::ApiState;
 
 /// What applies to all subscriptions of a socket.
-pub(super) struct Terms {
+pub(super) struct SocketSettings {
     pub(super) state: ApiState,
     cache: Arc<LiveCache>,
     pub(super) is_binary: bool,
@@ -27,7 +27,7 @@ pub(super) struct Terms {
     accepted: Vec<Codec>,
 }
 
-impl Terms {
+impl SocketSettings {
     pub(super) fn new(state: ApiState, cache: Arc<LiveCache>, is_binary: bool) -> Self {
         Self { state, cache, is_binary, max_message_bytes: MESSAGE_BYTES_MIN, accepted: Vec::new() }
     }

@@ -17,12 +17,12 @@ use tidegate_listener::client::Client;
 use tidegate_types::ErrorCode;
 use tokio::time::{Instant, Sleep, sleep};
 
-use super::access::Access;
+use super::access::SocketAccess;
 use super::produce::{self, Producing};
-use super::protocol::{Flow, IN_FLIGHT_MAX, Refusal, SUBSCRIPTIONS_MAX, Session, Subscription};
+use super::protocol::{Flow, IN_FLIGHT_MAX, ProtocolState, Refusal, SUBSCRIPTIONS_MAX, SocketSubscription};
 use super::requests::{HelloFrame, Request, invalid_frame};
-use super::subscribe::Terms;
-use super::wire::{End, Received, Wire};
+use super::subscribe::SocketSettings;
+use super::wire::{Received, SocketEnd, Wire};
 use crate::error::ApiError;
 use crate::live::cache::{LiveCache, admit_message};
 use crate::live::feed::{Effect, Feed};
@@ -41,13 +41,13 @@ const ROUND_MESSAGES: usize = 64;
 
 struct Task {
     wire: Wire,
-    terms: Terms,
-    /// The trusted gateway, for the node's time and its stop. Requests use that of `terms`.
+    settings: SocketSettings,
+    /// The trusted gateway, for the node's time and its stop. Requests use the gateway in `settings`.
     gateway: Gateway,
-    access: Access,
+    access: SocketAccess,
     /// The id of the request that opened the socket.
     id: String,
-    session: Session<Box<Feed>>,
+    protocol: ProtocolState<Box<Feed>>,
     producing: FuturesUnordered<Producing>,
     /// The end of the time for `hello`, then the next ping.
     timer: Pin<Box<Sleep>>,
@@ -67,12 +67,12 @@ pub(crate) async fn serve(
     // The handshake was accepted, so the node has started.
     let Some(gateway) = state.started().cloned() else { return };
     wire.set_caller(state.gateway_of_admitted().ok());
-    let terms = Terms::new(state, cache, is_binary);
+    let settings = SocketSettings::new(state, cache, is_binary);
     let timer = Box::pin(sleep(HELLO_TIME));
-    let access = Access::new(client);
-    let session = Session::new();
+    let access = SocketAccess::new(client);
+    let protocol = ProtocolState::new();
     let producing = FuturesUnordered::new();
-    let mut task = Task { wire, terms, gateway, access, id, session, producing, timer, sending: None };
+    let mut task = Task { wire, settings, gateway, access, id, protocol, producing, timer, sending: None };
     let Err(end) = task.run().await;
     tracing::debug!(request_id = task.id, ?end, "the socket ends");
     // Rare steps are boxed, so that an idle socket does not hold their memory.
@@ -80,15 +80,17 @@ pub(crate) async fn serve(
 }
 
 impl Task {
-    async fn run(&mut self) -> Result<Infallible, End> {
+    async fn run(&mut self) -> Result<Infallible, SocketEnd> {
         let gateway = self.gateway.clone();
         let mut draining = pin!(gateway.until_draining());
         let mut unconfirmed = pin!(gateway.until_unconfirmed());
         loop {
             let mut messages = 0;
             while let Some(received) = poll_fn(|context| match draining.as_mut().poll(context) {
-                Poll::Ready(()) => Poll::Ready(Err(End::DRAINING)),
-                Poll::Pending if unconfirmed.as_mut().poll(context).is_ready() => Poll::Ready(Err(End::UNCONFIRMED)),
+                Poll::Ready(()) => Poll::Ready(Err(SocketEnd::DRAINING)),
+                Poll::Pending if unconfirmed.as_mut().poll(context).is_ready() => {
+                    Poll::Ready(Err(SocketEnd::UNCONFIRMED))
+                }
                 Poll::Pending => self.poll_round(context, messages),
             })
             .await?
@@ -97,11 +99,11 @@ impl Task {
                 Box::pin(self.receive(received)).await?;
             }
             let is_busy = self.wire.queued_bytes >= ROUND_BYTES || messages >= ROUND_MESSAGES;
-            let caller = self.terms.state.gateway_of_admitted().unwrap_or(&self.gateway);
+            let caller = self.settings.state.gateway_of_admitted().unwrap_or(&self.gateway);
             self.sending = admit_message(caller, self.wire.queued_bytes, Version::HTTP_11).ok();
             if self.sending.is_none() {
                 self.wire.discard();
-                return Err(End::OVERLOADED);
+                return Err(SocketEnd::OVERLOADED);
             }
             self.access.sent(self.wire.queued_bytes);
             self.wire.flush().await?;
@@ -113,15 +115,15 @@ impl Task {
     }
 
     /// The next message of the client, or `None` when the round has something to write.
-    fn poll_round(&mut self, context: &mut Context<'_>, messages: usize) -> Poll<Result<Option<Received>, End>> {
+    fn poll_round(&mut self, context: &mut Context<'_>, messages: usize) -> Poll<Result<Option<Received>, SocketEnd>> {
         self.poll_access(context)?;
         let has_room = messages < ROUND_MESSAGES && self.wire.queued_bytes < ROUND_BYTES;
         if has_room && let Poll::Ready(received) = self.wire.poll_receive(context) {
             return Poll::Ready(received.map(Some));
         }
         if self.timer.as_mut().poll(context).is_ready() {
-            if !self.session.is_greeted {
-                return Poll::Ready(Err(End::SLOW));
+            if !self.protocol.is_greeted {
+                return Poll::Ready(Err(SocketEnd::SLOW));
             }
             self.wire.queue_ping();
             self.send(&PingFrame { t: self.gateway.now().millis() });
@@ -140,17 +142,17 @@ impl Task {
     }
 
     /// Ends the socket with its credential, and each subscription with its right.
-    fn poll_access(&mut self, context: &mut Context<'_>) -> Result<(), End> {
+    fn poll_access(&mut self, context: &mut Context<'_>) -> Result<(), SocketEnd> {
         let is_due = self.access.poll_rights(context).map_err(|error| self.violation(None, &error))?;
         while is_due
             && let Some((place, error)) = self
-                .session
+                .protocol
                 .subscriptions
                 .iter()
                 .enumerate()
                 .find_map(|(n, it)| Some((n, it.feed.check_rights().err()?)))
         {
-            let Some(subscription) = self.session.subscriptions.remove(place) else { break };
+            let Some(subscription) = self.protocol.subscriptions.remove(place) else { break };
             self.end_subscription(subscription, &error)?;
         }
         if let Some(left) = self.access.poll_warning(context) {
@@ -161,20 +163,20 @@ impl Task {
 
     /// Members are pinged more often, because the answer is their sign of life.
     fn next_ping(&mut self) -> Instant {
-        let intervals = self.session.subscriptions.iter_mut().filter_map(|it| Some(it.feed.member()?.interval()));
+        let intervals = self.protocol.subscriptions.iter_mut().filter_map(|it| Some(it.feed.member()?.interval()));
         Instant::now() + intervals.fold(Duration::from_millis(PING_MS), Duration::min)
     }
 
     /// Queues frames of the subscriptions in turn, until the round is full or none has one.
-    fn poll_feeds(&mut self, context: &mut Context<'_>) -> Result<(), End> {
-        for _ in 0..self.session.subscriptions.len() {
+    fn poll_feeds(&mut self, context: &mut Context<'_>) -> Result<(), SocketEnd> {
+        for _ in 0..self.protocol.subscriptions.len() {
             let Some(mut subscription) =
-                self.session.subscriptions.pop_front_if(|_| self.wire.queued_bytes < ROUND_BYTES)
+                self.protocol.subscriptions.pop_front_if(|_| self.wire.queued_bytes < ROUND_BYTES)
             else {
                 break;
             };
             match self.poll_feed(context, &mut subscription) {
-                Ok(()) => self.session.subscriptions.push_back(subscription),
+                Ok(()) => self.protocol.subscriptions.push_back(subscription),
                 Err(error) => self.end_subscription(subscription, &error)?,
             }
         }
@@ -184,7 +186,7 @@ impl Task {
     fn poll_feed(
         &mut self,
         context: &mut Context<'_>,
-        Subscription { number, flow, feed }: &mut Subscription<Box<Feed>>,
+        SocketSubscription { number, flow, feed }: &mut SocketSubscription<Box<Feed>>,
     ) -> Result<(), ApiError> {
         while self.wire.queued_bytes < ROUND_BYTES
             && let Poll::Ready(frame) = feed.poll_frame(context, flow.allowed())?
@@ -197,44 +199,48 @@ impl Task {
                     continue;
                 }
                 Effect::Spent(cost) => flow.spend(cost),
-                Effect::Answered(id) => _ = self.session.in_flight.remove(&id),
+                Effect::Answered(id) => _ = self.protocol.in_flight.remove(&id),
                 // After a gap or another assignment, another record is next.
                 Effect::None | Effect::CaughtUp => _ = flow.wait_for(0),
             }
-            self.wire.queue(frame.bytes, self.terms.is_binary);
+            self.wire.queue(frame.bytes, self.settings.is_binary);
         }
         Ok(())
     }
 
     /// Reports why a subscription has ended. Some errors also close the socket, if it has nothing else to do.
-    fn end_subscription(&mut self, mut subscription: Subscription<Box<Feed>>, error: &ApiError) -> Result<(), End> {
+    fn end_subscription(
+        &mut self,
+        mut subscription: SocketSubscription<Box<Feed>>,
+        error: &ApiError,
+    ) -> Result<(), SocketEnd> {
         self.fail_acks(&mut subscription.feed, error);
         self.send_error(None, Some(subscription.number), error);
         match error.code() {
-            _ if !self.session.subscriptions.is_empty() || !self.producing.is_empty() => Ok(()),
-            code @ ErrorCode::Unauthenticated => Err(End::Close(4401, code)),
-            code @ ErrorCode::Forbidden => Err(End::Close(4403, code)),
-            code @ ErrorCode::FencedMemberEpoch => Err(End::Close(4409, code)),
-            code @ ErrorCode::TopicNotFound => Err(End::Close(4410, code)),
+            _ if !self.protocol.subscriptions.is_empty() || !self.producing.is_empty() => Ok(()),
+            code @ ErrorCode::Unauthenticated => Err(SocketEnd::Close(4401, code)),
+            code @ ErrorCode::Forbidden => Err(SocketEnd::Close(4403, code)),
+            code @ ErrorCode::FencedMemberEpoch => Err(SocketEnd::Close(4409, code)),
+            code @ ErrorCode::TopicNotFound => Err(SocketEnd::Close(4410, code)),
             _ => Ok(()),
         }
     }
 
     fn fail_acks(&mut self, feed: &mut Feed, error: &ApiError) {
         for id in feed.member().map(|member| member.unanswered()).unwrap_or_default() {
-            self.session.in_flight.remove(&id);
+            self.protocol.in_flight.remove(&id);
             self.send_error(Some(id), None, error);
         }
     }
 
-    async fn receive(&mut self, received: Received) -> Result<(), End> {
-        self.session
+    async fn receive(&mut self, received: Received) -> Result<(), SocketEnd> {
+        self.protocol
             .subscriptions
             .iter_mut()
             .filter_map(|it| it.feed.member())
             .for_each(|member| member.heard(Instant::now()));
         let Received::Data { bytes, is_binary } = received else { return Ok(()) };
-        let request = match is_binary == self.terms.is_binary {
+        let request = match is_binary == self.settings.is_binary {
             true => Request::parse(&bytes, is_binary),
             false => {
                 Err(invalid_frame("tidegate.v1.json has only text messages, and tidegate.v1.bin only binary ones"))
@@ -264,7 +270,7 @@ impl Task {
     /// Carries out a request of so many bytes. Those that it contains are added to `later`, the last one first.
     async fn carry_out(&mut self, request: Request, bytes: usize, later: &mut Vec<Request>) -> Result<(), Refusal> {
         self.gateway.confirm().await.map_err(|error| Refusal::Violation(error.into()))?;
-        self.session.admit(&request)?;
+        self.protocol.admit(&request)?;
         if matches!(request, Request::Subscribe(_) | Request::Join(_) | Request::Seek(_) | Request::Produce(..)) {
             self.access.admit(bytes)?;
         }
@@ -275,27 +281,27 @@ impl Task {
                 later.extend(hello.subs.into_iter().flatten().rev().map(|frame| Request::Subscribe(Box::new(frame))));
             }
             Request::Auth(frame) => {
-                Box::pin(self.access.renew(&self.terms.state, &frame.token)).await?;
+                Box::pin(self.access.renew(&self.settings.state, &frame.token)).await?;
                 self.send(&OkFrame { id, sub: None, cursor: None });
             }
             Request::Subscribe(frame) => {
                 let number = frame.sub;
                 let flow = Flow::new(frame.credit)?;
-                let mut feed = Box::new(Box::pin(self.terms.subscribe(*frame)).await?);
+                let mut feed = Box::new(Box::pin(self.settings.subscribe(*frame)).await?);
                 self.send(&OkFrame { id, sub: Some(number), cursor: Some(feed.cursor(false)) });
-                self.session.subscriptions.push_back(Subscription { number, flow, feed });
+                self.protocol.subscriptions.push_back(SocketSubscription { number, flow, feed });
             }
             Request::Join(frame) => {
                 let number = frame.sub;
                 let flow = Flow::new(frame.credit)?;
-                let feed = Box::new(Box::pin(self.terms.join(*frame)).await?);
+                let feed = Box::new(Box::pin(self.settings.join(*frame)).await?);
                 self.send(&OkFrame { id, sub: Some(number), cursor: None });
-                self.session.subscriptions.push_back(Subscription { number, flow, feed });
+                self.protocol.subscriptions.push_back(SocketSubscription { number, flow, feed });
                 let at = self.next_ping().min(self.timer.deadline());
                 self.timer.as_mut().reset(at);
             }
             Request::Seek(frame) => {
-                let subscription = self.session.get(frame.sub)?;
+                let subscription = self.protocol.get(frame.sub)?;
                 Box::pin(subscription.feed.seek(frame.to)).await?;
                 subscription.flow.wait_for(0);
                 let cursor = Some(subscription.feed.cursor(false));
@@ -309,13 +315,13 @@ impl Task {
                         "only the member of a group commits; others keep their cursor",
                     )
                 };
-                self.session.get(frame.sub)?.feed.member().ok_or_else(no_member)?.ack(id, frame.cursor)?;
-                self.session.in_flight.extend(id);
+                self.protocol.get(frame.sub)?.feed.member().ok_or_else(no_member)?.ack(id, frame.cursor)?;
+                self.protocol.in_flight.extend(id);
             }
             Request::Produce(frame, batches) => {
-                let producing = produce::submit(&self.terms, *frame, batches).await?;
+                let producing = produce::submit(&self.settings, *frame, batches).await?;
                 self.producing.push(producing);
-                self.session.in_flight.extend(id);
+                self.protocol.in_flight.extend(id);
             }
             Request::Unsubscribe(frame) => {
                 Box::pin(self.unsubscribe(frame.sub, true)).await?;
@@ -329,32 +335,32 @@ impl Task {
     }
 
     async fn greet(&mut self, hello: &HelloFrame) -> Result<(), ApiError> {
-        self.terms.state = self.access.greet(&self.terms.state, hello.token.as_deref()).await?;
-        self.wire.set_caller(self.terms.state.gateway_of_admitted().ok());
-        self.terms.agree(hello)?;
+        self.settings.state = self.access.greet(&self.settings.state, hello.token.as_deref()).await?;
+        self.wire.set_caller(self.settings.state.gateway_of_admitted().ok());
+        self.settings.agree(hello)?;
         tracing::debug!(request_id = self.id, client = hello.client, "hello");
         let max_frame_bytes = self.wire.received_bytes_max;
-        let max_message_bytes = self.terms.max_message_bytes;
+        let max_message_bytes = self.settings.max_message_bytes;
         let limits =
             LiveLimits { max_frame_bytes, max_message_bytes, max_subs: SUBSCRIPTIONS_MAX, in_flight: IN_FLIGHT_MAX };
-        self.send(&ReadyFrame { id: hello.id, session: self.id.clone(), ping_ms: PING_MS, limits });
+        self.send(&ReadyFrame { id: hello.id, protocol: self.id.clone(), ping_ms: PING_MS, limits });
         self.timer.as_mut().reset(Instant::now() + Duration::from_millis(PING_MS));
         Ok(())
     }
 
     /// Ends a subscription, if it still exists. A member commits what its client has acknowledged.
     async fn unsubscribe(&mut self, sub: u32, leaves: bool) -> Result<(), ApiError> {
-        let Some(mut feed) = self.session.remove(sub) else { return Ok(()) };
+        let Some(mut feed) = self.protocol.remove(sub) else { return Ok(()) };
         let Some(member) = feed.member() else { return Ok(()) };
         for (id, cursor) in member.finish(leaves).await.inspect_err(|error| self.fail_acks(&mut feed, error))? {
-            self.session.in_flight.remove(&id);
+            self.protocol.in_flight.remove(&id);
             self.send(&AckedFrame { id: Some(id), sub, cursor });
         }
         Ok(())
     }
 
     fn answer_produce(&mut self, (id, result): (u64, Result<Vec<ProducedFrame>, ApiError>)) {
-        self.session.in_flight.remove(&id);
+        self.protocol.in_flight.remove(&id);
         match result {
             Ok(frames) => frames.iter().for_each(|frame| self.send(frame)),
             Err(error) => self.send_error(Some(id), None, &error),
@@ -362,15 +368,15 @@ impl Task {
     }
 
     /// Ends the subscriptions and closes the socket. A stopping node first answers the records that it has queued.
-    async fn finish(mut self, end: End) {
+    async fn finish(mut self, end: SocketEnd) {
         // Without its standing the node reaches no coordinator. The client commits through another node.
         while let Some(number) =
-            self.session.subscriptions.front().map(|it| it.number).filter(|_| end != End::UNCONFIRMED)
+            self.protocol.subscriptions.front().map(|it| it.number).filter(|_| end != SocketEnd::UNCONFIRMED)
         {
             // An acknowledgement with an id has got the error.
             let _ = self.unsubscribe(number, false).await;
         }
-        if end == End::DRAINING {
+        if end == SocketEnd::DRAINING {
             while let Some(produced) = self.producing.next().await {
                 self.answer_produce(produced);
             }
@@ -381,7 +387,7 @@ impl Task {
     }
 
     fn send(&mut self, frame: &impl Serialize) {
-        self.wire.queue(frames::encode(frame, self.terms.is_binary), self.terms.is_binary);
+        self.wire.queue(frames::encode(frame, self.settings.is_binary), self.settings.is_binary);
     }
 
     fn confirm(&mut self, id: Option<u64>, sub: u32) {
@@ -391,17 +397,17 @@ impl Task {
     }
 
     fn send_error(&mut self, id: Option<u64>, sub: Option<u32>, error: &ApiError) {
-        self.access.audit(&self.terms.state, &self.id, error);
+        self.access.audit(&self.settings.state, &self.id, error);
         self.send(&ErrorFrame { id, sub, ..frames::error(error, &self.id, "/v1/ws") });
     }
 
-    fn violation(&mut self, id: Option<u64>, error: &ApiError) -> End {
+    fn violation(&mut self, id: Option<u64>, error: &ApiError) -> SocketEnd {
         // With the id of a request in flight, the problem would say that nothing of that one was written.
-        self.send_error(id.filter(|id| !self.session.in_flight.contains(id)), None, error);
+        self.send_error(id.filter(|id| !self.protocol.in_flight.contains(id)), None, error);
         match error.code() {
-            code @ ErrorCode::Unauthenticated => End::Close(4401, code),
-            code if code.is_retryable() => End::Close(1013, code),
-            code => End::Close(4400, code),
+            code @ ErrorCode::Unauthenticated => SocketEnd::Close(4401, code),
+            code if code.is_retryable() => SocketEnd::Close(1013, code),
+            code => SocketEnd::Close(4400, code),
         }
     }
 }

@@ -42,14 +42,14 @@ const DRAIN_TIME: Duration = Duration::from_secs(2);
 
 /// Why a socket ends.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum SocketEnd {
     /// The client has closed the socket, or the connection is broken.
     ByClient,
     /// The node closes it with this code. The reason is the name of the error.
     Close(u16, ErrorCode),
 }
 
-impl End {
+impl SocketEnd {
     pub(super) const DRAINING: Self = Self::Close(1012, ErrorCode::Draining);
     pub(super) const OVERLOADED: Self = Self::Close(1013, ErrorCode::Overloaded);
     pub(super) const UNCONFIRMED: Self = Self::Close(1013, ErrorCode::NodeUnconfirmed);
@@ -71,7 +71,7 @@ struct Meter {
     /// `None` after the connection has moved to another meter.
     io: Option<TokioIo<Upgraded>>,
     written: u64,
-    arrival: Arrival,
+    arrival: FrameTracker,
     /// The size of the largest message that was read and of the largest write.
     peak: usize,
     memory: Admission,
@@ -81,7 +81,7 @@ struct Meter {
 
 /// Follows the frames in a client's bytes.
 #[derive(Debug, Default)]
-struct Arrival {
+struct FrameTracker {
     header: Vec<u8>,
     /// The rest of the present frame's payload.
     left: u64,
@@ -92,7 +92,7 @@ struct Arrival {
     message_bytes: usize,
 }
 
-impl Arrival {
+impl FrameTracker {
     /// Returns the size of the largest message that `bytes` belong to, as far as it has arrived. tungstenite refuses
     /// wrong frames.
     fn add(&mut self, mut bytes: &[u8]) -> usize {
@@ -128,7 +128,7 @@ impl Arrival {
 
 impl Meter {
     fn new(io: Option<TokioIo<Upgraded>>, memory: Admission) -> Self {
-        Self { io, written: 0, arrival: Arrival::default(), peak: 0, memory, permit: None, is_unknown: false }
+        Self { io, written: 0, arrival: FrameTracker::default(), peak: 0, memory, permit: None, is_unknown: false }
     }
 
     fn io(&mut self) -> io::Result<Pin<&mut TokioIo<Upgraded>>> {
@@ -193,13 +193,13 @@ impl Wire {
         meter.permit = None;
     }
 
-    pub(super) fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Received, End>> {
+    pub(super) fn poll_receive(&mut self, context: &mut Context<'_>) -> Poll<Result<Received, SocketEnd>> {
         let polled = self.socket.poll_next_unpin(context);
         let is_unfinished = self.socket.get_ref().arrival.is_unfinished();
         self.is_drained = polled.is_pending() && !is_unfinished;
         let received = match polled {
             Poll::Pending => Poll::Pending,
-            Poll::Ready(None | Some(Ok(Message::Close(_)))) => return Poll::Ready(Err(End::ByClient)),
+            Poll::Ready(None | Some(Ok(Message::Close(_)))) => return Poll::Ready(Err(SocketEnd::ByClient)),
             Poll::Ready(Some(Err(error))) => return Poll::Ready(Err(end_of(&error))),
             Poll::Ready(Some(Ok(Message::Ping(_) | Message::Pong(_)))) => Poll::Ready(Ok(Received::Control)),
             Poll::Ready(Some(Ok(message))) => {
@@ -216,7 +216,7 @@ impl Wire {
             .poll(context)
             .is_ready()
         {
-            return Poll::Ready(Err(End::SLOW));
+            return Poll::Ready(Err(SocketEnd::SLOW));
         }
         received
     }
@@ -239,18 +239,21 @@ impl Wire {
 
     /// Writes the queued messages. Nothing is read meanwhile, so the answers to a client that does not read cannot pile
     /// up.
-    pub(super) async fn flush(&mut self) -> Result<(), End> {
+    pub(super) async fn flush(&mut self) -> Result<(), SocketEnd> {
         let meter = self.socket.get_mut();
         let bytes = std::mem::take(&mut self.queued_bytes);
         meter.peak = meter.peak.max(bytes);
         for message in self.queued.drain(..) {
-            self.socket.feed(message).await.map_err(|_| End::ByClient)?;
+            self.socket.feed(message).await.map_err(|_| SocketEnd::ByClient)?;
         }
         loop {
             let written = self.socket.get_ref().written;
-            match unless_stopping(&self.gateway, timeout(STALL, self.socket.flush())).await.ok_or(End::DRAINING)? {
-                Ok(flushed) => break flushed.map_err(|_| End::ByClient)?,
-                Err(_) if self.socket.get_ref().written == written => return Err(End::SLOW),
+            match unless_stopping(&self.gateway, timeout(STALL, self.socket.flush()))
+                .await
+                .ok_or(SocketEnd::DRAINING)?
+            {
+                Ok(flushed) => break flushed.map_err(|_| SocketEnd::ByClient)?,
+                Err(_) if self.socket.get_ref().written == written => return Err(SocketEnd::SLOW),
                 Err(_) => {}
             }
         }
@@ -260,15 +263,15 @@ impl Wire {
             let meter = Meter::new(meter.io.take(), meter.memory.clone());
             self.socket = Box::pin(WebSocketStream::from_raw_socket(meter, Role::Server, Some(config))).await;
         }
-        self.socket.get_mut().count_buffers().map_err(|_| End::OVERLOADED)
+        self.socket.get_mut().count_buffers().map_err(|_| SocketEnd::OVERLOADED)
     }
 
     /// Sends what is queued and the close frame. Then discards what still arrives, because unread bytes would reset the
     /// connection.
-    pub(super) async fn close(mut self, end: End) {
+    pub(super) async fn close(mut self, end: SocketEnd) {
         match end {
-            End::ByClient => self.queued.clear(),
-            End::Close(code, reason) => {
+            SocketEnd::ByClient => self.queued.clear(),
+            SocketEnd::Close(code, reason) => {
                 self.queued.push(Message::Close(Some(CloseFrame { code: code.into(), reason: reason.as_str().into() })))
             }
         }
@@ -311,17 +314,17 @@ async fn unless_stopping<T>(gateway: &Gateway, work: impl Future<Output = T>) ->
     }
 }
 
-fn end_of(error: &Error) -> End {
+fn end_of(error: &Error) -> SocketEnd {
     match error {
-        Error::Capacity(_) => End::Close(1009, ErrorCode::BodyTooLarge),
-        Error::Utf8(_) => End::Close(1007, ErrorCode::MalformedBody),
-        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => End::ByClient,
-        Error::Protocol(_) => End::Close(1002, ErrorCode::InvalidFrame),
-        Error::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => End::OVERLOADED,
+        Error::Capacity(_) => SocketEnd::Close(1009, ErrorCode::BodyTooLarge),
+        Error::Utf8(_) => SocketEnd::Close(1007, ErrorCode::MalformedBody),
+        Error::Protocol(ProtocolError::ResetWithoutClosingHandshake) => SocketEnd::ByClient,
+        Error::Protocol(_) => SocketEnd::Close(1002, ErrorCode::InvalidFrame),
+        Error::Io(error) if error.kind() == io::ErrorKind::OutOfMemory => SocketEnd::OVERLOADED,
         Error::Io(error) if error.kind() == io::ErrorKind::PermissionDenied => {
-            End::Close(1009, ErrorCode::BodyTooLarge)
+            SocketEnd::Close(1009, ErrorCode::BodyTooLarge)
         }
-        _ => End::ByClient,
+        _ => SocketEnd::ByClient,
     }
 }
 
@@ -366,7 +369,7 @@ mod tests {
     #[test]
     fn messages_are_followed_byte_by_byte() {
         let frame = |first: u8, length: u8| [&[first, 0x80 | length, 0, 0, 0, 0][..], &vec![0; length.into()]].concat();
-        let mut arrival = Arrival::default();
+        let mut arrival = FrameTracker::default();
         for (bytes, size) in
             [([frame(0x01, 9), frame(0x89, 5), frame(0x80, 3)].concat(), 12), (frame(0x81, 2), 2), (frame(0x81, 0), 0)]
         {

@@ -14,14 +14,14 @@ use crate::schemas::offsets::LastOffset;
 
 /// The pieces that are written.
 #[derive(Debug, Default)]
-pub(super) struct Tally {
+pub(super) struct Progress {
     headers: IdempotencyHeaders,
     committed: u64,
     /// The last offset in each partition that was written to; `None` with `acks=none`.
     last: BTreeMap<u32, Option<u64>>,
 }
 
-impl Tally {
+impl Progress {
     /// Counts a piece.
     pub(super) fn add(&mut self, response: &ProduceResponse) {
         self.headers.add(response);

@@ -27,7 +27,7 @@ use utoipa_axum::routes;
 use super::line_form::LineForm;
 use super::raw::{ProduceRawQuery, produce_body};
 use super::write_lines::{LineStream, read_lines, write_lines};
-use super::write_values::{Layout, ValueBody, write_values};
+use super::write_values::{BodyLayout, ValueBody, write_values};
 use crate::error::ApiError;
 use crate::produce::idempotency_headers::{KeyHeader, RequestTarget, read_identity};
 use crate::produce::response::StreamResponse;
@@ -37,7 +37,7 @@ use crate::records::kept_headers::KeptHeaders;
 use crate::records::schemas::RawBytes;
 use crate::request::{
     BodyLines, JsonStart, Query, TopicPath, content_type, is_json, is_json_lines, read_body, require_partition,
-    without_mark,
+    without_bom,
 };
 use crate::state::ApiState;
 
@@ -129,7 +129,7 @@ async fn produce_values(
             write_values(&state, &topic, options, waiting, ValueBody { text, layout, fields }).await
         }
         Arrival::Lines(layout, lines) => {
-            let form = if layout == Layout::Text { LineForm::Text(fields) } else { LineForm::Value(fields) };
+            let form = if layout == BodyLayout::Text { LineForm::Text(fields) } else { LineForm::Value(fields) };
             write_lines(state, &parts, *lines, LineStream { topic, options, waiting, form }).await
         }
     }
@@ -145,9 +145,9 @@ fn is_cloud_event(headers: &HeaderMap) -> bool {
 /// How a body arrives.
 enum Arrival {
     /// It has arrived completely.
-    Whole(Layout, Bytes, Permit),
+    Whole(BodyLayout, Bytes, Permit),
     /// Its lines are still arriving.
-    Lines(Layout, Box<BodyLines>),
+    Lines(BodyLayout, Box<BodyLines>),
 }
 
 /// Reads the whole body, or its beginning if its lines are written as they arrive.
@@ -155,26 +155,26 @@ async fn read(
     state: &ApiState,
     parts: &Parts,
     body: Body,
-    stated: Option<Layout>,
+    stated: Option<BodyLayout>,
     fields: &EventFields,
     options: &ProduceOptions,
 ) -> Result<Arrival, ApiError> {
     // Only JSON has keys and timestamps.
-    let stated = if stated == Some(Layout::Text) && !fields.is_empty() { None } else { stated };
+    let stated = if stated == Some(BodyLayout::Text) && !fields.is_empty() { None } else { stated };
     let layout = |is_json: bool| match stated {
         Some(layout) => layout,
-        None if is_json || !fields.is_empty() => Layout::Json,
-        None => Layout::Text,
+        None if is_json || !fields.is_empty() => BodyLayout::Json,
+        None => BodyLayout::Text,
     };
     // Under a key, the records must not depend on how the body is sent: a proxy may add or remove its length.
     let is_keyed = !options.identity.is_none();
-    if stated == Some(Layout::Json) || is_keyed || parts.headers.contains_key(CONTENT_LENGTH) {
+    if stated == Some(BodyLayout::Json) || is_keyed || parts.headers.contains_key(CONTENT_LENGTH) {
         let (text, permit) = read_body(state, &parts.headers, body).await.map_err(|error| match error.code() {
-            ErrorCode::BodyTooLarge if stated != Some(Layout::Json) && !is_keyed => error
+            ErrorCode::BodyTooLarge if stated != Some(BodyLayout::Json) && !is_keyed => error
                 .adding("lines are written as they arrive, without such a limit, if the request has no Content-Length (curl -X POST -T -)"),
             _ => error,
         })?;
-        let text = text.slice_ref(without_mark(&text));
+        let text = text.slice_ref(without_bom(&text));
         return Ok(Arrival::Whole(layout(matches!(JsonStart::of(&text), JsonStart::Json(_))), text, permit));
     }
     let mut lines = read_lines(state, parts, body, options)?;
@@ -188,20 +188,20 @@ async fn read(
     };
     if first == Some(b'[') {
         let (text, permit) = lines.rest().await?;
-        return Ok(Arrival::Whole(Layout::Json, text.slice_ref(without_mark(&text)), permit));
+        return Ok(Arrival::Whole(BodyLayout::Json, text.slice_ref(without_bom(&text)), permit));
     }
     Ok(Arrival::Lines(layout(first.is_some()), Box::new(lines)))
 }
 
 /// What the body consists of, by its media type; `None` if the type does not say it.
-fn stated_layout(headers: &HeaderMap) -> Result<Option<Layout>, ApiError> {
+fn stated_layout(headers: &HeaderMap) -> Result<Option<BodyLayout>, ApiError> {
     let Some(essence) = content_type(headers)? else { return Ok(None) };
     match essence.as_str() {
-        "text/plain" => Ok(Some(Layout::Text)),
+        "text/plain" => Ok(Some(BodyLayout::Text)),
         "application/octet-stream" => Ok(None),
-        "text/json" | "application/x-json" | "application/json-seq" => Ok(Some(Layout::Json)),
-        essence if is_json_lines(essence) => Ok(Some(Layout::JsonLines)),
-        essence if is_json(essence) || essence.ends_with("+json-seq") => Ok(Some(Layout::Json)),
+        "text/json" | "application/x-json" | "application/json-seq" => Ok(Some(BodyLayout::Json)),
+        essence if is_json_lines(essence) => Ok(Some(BodyLayout::JsonLines)),
+        essence if is_json(essence) || essence.ends_with("+json-seq") => Ok(Some(BodyLayout::Json)),
         _ => {
             let detail = format!("this path takes {}", SUPPORTED.join(", "));
             Err(ApiError::new(ErrorCode::UnsupportedMediaType, detail).with("supported", SUPPORTED.to_vec()))
@@ -223,16 +223,16 @@ mod tests {
             |value: &str| stated_layout(&HeaderMap::from_iter([(CONTENT_TYPE, HeaderValue::from_str(value).unwrap())]));
         for (expected, values) in [
             (
-                Some(Layout::Json),
+                Some(BodyLayout::Json),
                 &["application/json", "Application/JSON; charset=utf-8", "text/json", "application/vnd.api+json"][..],
             ),
-            (Some(Layout::Json), &["application/json-seq", "application/geo+json-seq"]),
+            (Some(BodyLayout::Json), &["application/json-seq", "application/geo+json-seq"]),
             (
-                Some(Layout::JsonLines),
+                Some(BodyLayout::JsonLines),
                 &["application/x-ndjson", "application/jsonl", "application/x-json-stream", "application/stream+json"],
             ),
-            (Some(Layout::JsonLines), &["application/jsonlines", "text/x-ndjson"]),
-            (Some(Layout::Text), &["text/plain", "text/plain;charset=UTF-8"]),
+            (Some(BodyLayout::JsonLines), &["application/jsonlines", "text/x-ndjson"]),
+            (Some(BodyLayout::Text), &["text/plain", "text/plain;charset=UTF-8"]),
             (None, &["application/x-www-form-urlencoded", "application/octet-stream", ""]),
         ] {
             for value in values {

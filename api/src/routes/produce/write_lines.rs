@@ -29,12 +29,12 @@ use tidegate_types::{ErrorCode, SideEffects, TopicConfig};
 use tokio::time::Instant;
 
 use super::line_form::LineForm;
-use super::progress::Tally;
+use super::progress::Progress;
 use crate::connection::{IdleAllowed, RequestConnection};
 use crate::error::ApiError;
 use crate::produce::problem::produce_problem;
 use crate::produce::submit::AckOptions;
-use crate::request::{BodyLines, Cut, Lines, ROOM_WAIT_MAX, ROOM_WAIT_STEP, is_utf16, without_mark};
+use crate::request::{BodyLines, Cut, Lines, ROOM_WAIT_MAX, ROOM_WAIT_STEP, is_utf16, without_bom};
 use crate::state::ApiState;
 
 /// Lines of a piece. After a failure, it is unknown of at most one piece whether it was written.
@@ -80,7 +80,8 @@ pub(crate) async fn write_lines(
     }
     let quiet =
         parts.extensions.get::<RequestConnection>().filter(|_| is_live).cloned().map(RequestConnection::allow_idle);
-    let answer = Stream { state, topic, options, waiting, form, tally: Tally::default(), _quiet: quiet }.answer(lines);
+    let answer =
+        OpenStream { state, topic, options, waiting, form, progress: Progress::default(), _quiet: quiet }.answer(lines);
     if is_live && parts.version == Version::HTTP_2 {
         // HTTP/2 drops the call when the client disconnects. A separate task still writes the complete lines that have
         // arrived.
@@ -90,13 +91,13 @@ pub(crate) async fn write_lines(
 }
 
 /// A stream that is being read.
-struct Stream {
+struct OpenStream {
     state: ApiState,
     topic: Arc<Topic>,
     options: ProduceOptions,
     waiting: AckOptions,
     form: LineForm,
-    tally: Tally,
+    progress: Progress,
     _quiet: Option<IdleAllowed>,
 }
 
@@ -113,11 +114,11 @@ struct BadLine {
     error: ApiError,
 }
 
-impl Stream {
+impl OpenStream {
     async fn answer(mut self, lines: BodyLines) -> Result<Response, ApiError> {
         let ended = self.run(lines).await;
-        ended.map_err(|Stopped { line, error }| self.tally.problem(error).with("line", line).closing())?;
-        Ok((self.form.into_ignored(), self.tally.respond(self.waiting.acks)).into_response())
+        ended.map_err(|Stopped { line, error }| self.progress.problem(error).with("line", line).closing())?;
+        Ok((self.form.into_ignored(), self.progress.respond(self.waiting.acks)).into_response())
     }
 
     async fn run(&mut self, mut body: BodyLines) -> Result<(), Stopped> {
@@ -191,7 +192,7 @@ impl Stream {
         };
         match (result, bad) {
             (Ok(response), _) => {
-                self.tally.add(&response);
+                self.progress.add(&response);
                 Ok(())
             }
             // No earlier request has written these lines.
@@ -218,7 +219,7 @@ impl Stream {
         let mut bad = None;
         for (index, line) in lines.iter().enumerate() {
             let number = first_line + index as u64;
-            let text = if number == 1 { without_mark(line) } else { line };
+            let text = if number == 1 { without_bom(line) } else { line };
             let read = if number == 1 && is_utf16(text) {
                 Err(ApiError::malformed_body("it is UTF-16"))
             } else {

@@ -6,7 +6,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use tidegate_cluster::{Gateway, PendingProduce, ProduceError, ProduceOptions, Topic, Work};
 
-use super::progress::Tally;
+use super::progress::Progress;
 use crate::error::ApiError;
 use crate::produce::hints;
 use crate::produce::problem::{Form, produce_problem, read_problem};
@@ -22,7 +22,7 @@ const RECORDS_MAX: usize = 1_000_000;
 
 /// What a body consists of.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Layout {
+pub(crate) enum BodyLayout {
     /// JSON values. The elements of an array are records.
     Json,
     /// JSON values. An array is one record.
@@ -34,7 +34,7 @@ pub(crate) enum Layout {
 /// A whole body.
 pub(super) struct ValueBody {
     pub(super) text: Bytes,
-    pub(super) layout: Layout,
+    pub(super) layout: BodyLayout,
     pub(super) fields: EventFields,
 }
 
@@ -61,13 +61,13 @@ pub(crate) async fn write_values(
     let own_gateway = gateway.clone();
     let topic = Arc::clone(topic);
     let submitted = gateway.compute(work, move || body.submit(&own_gateway, &topic, options, json_depth)).await??;
-    let mut tally = Tally::default();
+    let mut progress = Progress::default();
     if let Some(Submitted { pending, refused }) = submitted {
         let retry_by = pending.retry_by();
         let written = pending.wait(waiting.timeout).await;
-        tally.add(&written.map_err(|error| problem(error, refused).with_retry_advice(retry_by))?);
+        progress.add(&written.map_err(|error| problem(error, refused).with_retry_advice(retry_by))?);
     }
-    Ok(tally.respond(waiting.acks))
+    Ok(progress.respond(waiting.acks))
 }
 
 /// The problem of a produce. `refused` says more about a record that breaks a rule.
@@ -85,9 +85,9 @@ impl ValueBody {
         json_depth: usize,
     ) -> Result<Option<Submitted>, ApiError> {
         let mut values = match self.layout {
-            Layout::Text if is_utf16(&self.text) => return Err(ApiError::malformed_body("it is UTF-16")),
-            Layout::Text => Values::of_text(&self.text),
-            layout => Values::of_json(utf8(&self.text)?, &self.fields, layout == Layout::Json, json_depth),
+            BodyLayout::Text if is_utf16(&self.text) => return Err(ApiError::malformed_body("it is UTF-16")),
+            BodyLayout::Text => Values::of_text(&self.text),
+            layout => Values::of_json(utf8(&self.text)?, &self.fields, layout == BodyLayout::Json, json_depth),
         };
         let can_be_retry = !options.identity.is_none();
         let partition = options.partition;

@@ -141,7 +141,7 @@ async fn follow_topic(
     let gateway = state.gateway_of_admitted()?.clone();
     let request_id = header(REQUEST_ID.as_str());
     let cursor = feed.cursor(false);
-    let follower = Follower {
+    let body = StreamBody {
         feed: Some(feed),
         rights: RightsWatch::default(),
         gateway,
@@ -154,13 +154,12 @@ async fn follow_topic(
     };
     // The first event has an id. So a client that began at the end and reconnects before the first record misses
     // nothing.
-    let ok =
-        follower.wrap(frames::encode(&OkFrame { id: None, sub: None, cursor: Some(cursor.clone()) }, false), &cursor);
+    let ok = body.wrap(frames::encode(&OkFrame { id: None, sub: None, cursor: Some(cursor.clone()) }, false), &cursor);
     let retry = if is_event { format!("retry: {RETRY_MS}\n") } else { String::new() };
     let first = Bytes::from([retry.as_bytes(), &ok].concat());
-    let frames = stream::unfold((Some(first), follower), async |(first, mut follower)| {
-        let bytes = if let Some(first) = first { first } else { follower.next().await? };
-        Some((Ok::<_, Infallible>(bytes), (None, follower)))
+    let frames = stream::unfold((Some(first), body), async |(first, mut body)| {
+        let bytes = if let Some(first) = first { first } else { body.next().await? };
+        Some((Ok::<_, Infallible>(bytes), (None, body)))
     });
     Ok((head, Body::from_stream(frames)).into_response())
 }
@@ -234,7 +233,7 @@ fn parse_partitions(text: &str) -> Option<BTreeSet<u32>> {
 }
 
 /// The body of the response.
-struct Follower {
+struct StreamBody {
     /// `None` after the last frame.
     feed: Option<Feed>,
     rights: RightsWatch,
@@ -247,7 +246,7 @@ struct Follower {
     comments: u32,
 }
 
-impl Follower {
+impl StreamBody {
     async fn next(&mut self) -> Option<Bytes> {
         let feed = self.feed.as_mut()?;
         let rights = &mut self.rights;
