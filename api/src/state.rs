@@ -113,7 +113,7 @@ pub struct ApiState {
     caller: Option<Gateway>,
 }
 
-/// Handlers take the state as an argument. That of axum's `State` has no caller.
+/// Handlers take the state as an argument. The state in axum's `State` has no caller.
 impl FromRequestParts<Self> for ApiState {
     type Rejection = Infallible;
 
@@ -155,7 +155,7 @@ impl ApiState {
         Self { caller, ..self }
     }
 
-    /// Ends the start. From now on requests are processed. `gateway` is that of a trusted caller.
+    /// Ends the start. From now on requests are processed. `gateway` belongs to a trusted caller.
     ///
     /// # Panics
     /// If it is called twice.

@@ -9,7 +9,15 @@ use tidegate_cluster::security::Revision;
 
 /// Watches the rights of one caller.
 #[derive(Default)]
-pub(crate) struct RightsWatch(Option<(Revision, BoxFuture<'static, ()>)>);
+pub(crate) struct RightsWatch {
+    checked: Option<Checked>,
+}
+
+/// The rights at the last check, and the wait for their change.
+struct Checked {
+    revision: Revision,
+    changed: BoxFuture<'static, ()>,
+}
 
 impl RightsWatch {
     /// Whether the rights have to be checked now: at the first call, and after each possible change. The task is woken
@@ -17,15 +25,15 @@ impl RightsWatch {
     pub(crate) fn is_due(&mut self, caller: &Gateway, context: &mut Context<'_>) -> bool {
         // The wake-up comes after the change. The comparison makes sure that no record of a later produce is sent in
         // between.
-        let is_current = |(revision, changed): &mut (_, BoxFuture<'_, ()>)| {
+        let is_current = |Checked { revision, changed }: &mut Checked| {
             caller.has_revision(revision) && changed.poll_unpin(context).is_pending()
         };
-        if caller.is_trusted() || self.0.as_mut().is_some_and(is_current) {
+        if caller.is_trusted() || self.checked.as_mut().is_some_and(is_current) {
             return false;
         }
         // The next wait begins before the check, so no change falls between the two.
         let (revision, changed) = caller.until_rights_change();
-        self.0 = Some((revision, Box::pin(changed)));
+        self.checked = Some(Checked { revision, changed: Box::pin(changed) });
         context.waker().wake_by_ref();
         true
     }

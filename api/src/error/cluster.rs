@@ -35,8 +35,9 @@ impl From<tidegate_cluster::Error> for ApiError {
                 let known = cluster_config::DEFINITIONS.iter().map(|d| d.name);
                 problem.with_some("did_you_mean", nearest(&name, known)).with("config", name)
             }
+            // A number that is too large for an offset is left out.
             Error::OffsetOutOfRange { requested, earliest, latest, reason } => problem
-                .with_some("requested_offset", Offset::new(requested).map(Offset::get)) // A larger number is no valid offset.
+                .with_some("requested_offset", Offset::new(requested).map(Offset::get))
                 .with("earliest_offset", earliest.get())
                 .with("latest_offset", latest.get())
                 .with("reason", reason_name(reason)),
@@ -54,21 +55,8 @@ impl From<tidegate_cluster::Error> for ApiError {
             | Error::ClusterChangeRefused(_) => problem,
             Error::ReassignmentNotFound | Error::ReassignmentInProgress(_) | Error::PartitionsAdded => problem,
             Error::Quorum(_) | Error::TooManyPartitions { .. } | Error::Cursor(_) => problem,
-            Error::Commit(CommitError::GroupNotEmpty { members }) => problem.with("members", members),
-            Error::Commit(CommitError::TopicInUse(topic)) => problem.with("topic", topic.as_str()),
-            Error::Commit(CommitError::OffsetChanged { current, .. }) => {
-                problem.with_some("next_offset", current.map(Offset::get))
-            }
-            Error::Commit(CommitError::NotAssigned { partition }) => {
-                problem.with("topic", partition.topic.as_str()).with("partition", partition.partition.get())
-            }
-            Error::Commit(CommitError::GroupNotFound(_)) => problem,
-            Error::Member(error) | Error::Commit(CommitError::Member(error)) => match error {
-                MemberError::Unknown(_) => problem,
-                MemberError::Fenced { current, .. } => problem.with("current_epoch", current),
-                MemberError::InconsistentAssignor { current } => problem.with("assignor", current.name()),
-                MemberError::InstanceInUse { member } => problem.with("member_id", member.as_str()),
-            },
+            Error::Commit(error) => commit_extras(problem, &error),
+            Error::Member(error) => member_extras(problem, &error),
             Error::IdempotencyKeyReused | Error::UnknownProducerId(_) | Error::NotWritten => problem,
             Error::SequenceGap { expected, received } => problem
                 .with("expected_seq", expected)
@@ -119,6 +107,28 @@ fn access_extras(problem: ApiError, error: AccessError) -> ApiError {
                 .header(RETRY_AFTER, HeaderValue::from(ms.div_ceil(1_000)))
         }
         AccessError::UserNotFound | AccessError::TokenNotFound => problem,
+    }
+}
+
+fn commit_extras(problem: ApiError, error: &CommitError) -> ApiError {
+    match error {
+        CommitError::GroupNotEmpty { members } => problem.with("members", *members),
+        CommitError::TopicInUse(topic) => problem.with("topic", topic.as_str()),
+        CommitError::OffsetChanged { current, .. } => problem.with_some("next_offset", current.map(Offset::get)),
+        CommitError::NotAssigned { partition } => {
+            problem.with("topic", partition.topic.as_str()).with("partition", partition.partition.get())
+        }
+        CommitError::GroupNotFound(_) => problem,
+        CommitError::Member(error) => member_extras(problem, error),
+    }
+}
+
+fn member_extras(problem: ApiError, error: &MemberError) -> ApiError {
+    match error {
+        MemberError::Unknown(_) => problem,
+        MemberError::Fenced { current, .. } => problem.with("current_epoch", *current),
+        MemberError::InconsistentAssignor { current } => problem.with("assignor", current.name()),
+        MemberError::InstanceInUse { member } => problem.with("member_id", member.as_str()),
     }
 }
 

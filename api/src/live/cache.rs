@@ -37,7 +37,14 @@ pub(crate) struct LiveCache {
 /// The memory that slots take, oldest first.
 #[derive(Debug, Default)]
 struct Charges {
-    queue: VecDeque<(Weak<Source>, Offset, usize)>,
+    queue: VecDeque<Charge>,
+    bytes: usize,
+}
+
+#[derive(Debug)]
+struct Charge {
+    source: Weak<Source>,
+    start: Offset,
     bytes: usize,
 }
 
@@ -83,10 +90,10 @@ impl LiveCache {
 
     fn charge(&self, source: &Arc<Source>, start: Offset, bytes: usize) {
         let mut charges = self.charges.lock();
-        charges.queue.push_back((Arc::downgrade(source), start, bytes));
+        charges.queue.push_back(Charge { source: Arc::downgrade(source), start, bytes });
         charges.bytes += bytes;
         while charges.bytes > CHUNKS_BYTES
-            && let Some((source, start, bytes)) = charges.queue.pop_front()
+            && let Some(Charge { source, start, bytes }) = charges.queue.pop_front()
         {
             charges.bytes -= bytes;
             if let Some(source) = source.upgrade() {

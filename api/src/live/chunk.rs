@@ -66,9 +66,16 @@ pub(super) struct Chunk {
     encoded: Vec<u8>,
     /// The base of the records in [`Format::Batches`].
     excerpt: Option<Excerpt>,
-    /// Compressed batches whose records are all selected, with their entries.
-    packed: Vec<(Range<usize>, Codec, Vec<u8>)>,
+    /// Compressed batches whose records are all selected.
+    packed: Vec<PackedBatch>,
     tally: Tally,
+}
+
+#[derive(Debug)]
+struct PackedBatch {
+    entries: Range<usize>,
+    codec: Codec,
+    bytes: Vec<u8>,
 }
 
 /// Consecutive records of a chunk.
@@ -100,8 +107,15 @@ impl Chunk {
             Format::Batches => None,
         };
         json.iter_mut().for_each(|json| json.begin_partition(None, partition));
-        let (entries, encoded, packed, tally) = Default::default();
-        let chunk = Self { next: offsets.start, made: Instant::now(), entries, encoded, excerpt: None, packed, tally };
+        let chunk = Self {
+            next: offsets.start,
+            made: Instant::now(),
+            entries: Vec::new(),
+            encoded: Vec::new(),
+            excerpt: None,
+            packed: Vec::new(),
+            tally: Tally::default(),
+        };
         let mut encoder = Encoder { chunk, partition, end: offsets.end, selection, json };
         let stop = StoredBatches::new(batches)
             .map(|batch| encoder.batch(&batch?, memory))
@@ -124,7 +138,7 @@ impl Chunk {
     pub(super) fn memory(&self) -> usize {
         self.encoded.capacity()
             + self.entries.capacity() * size_of::<Entry>()
-            + self.packed.iter().map(|it| it.2.len()).sum::<usize>()
+            + self.packed.iter().map(|it| it.bytes.len()).sum::<usize>()
     }
 
     /// The records from offset `from` on that fit into `room`; possibly none. Batches with a codec in `accepted` stay
@@ -133,8 +147,9 @@ impl Chunk {
         let first = self.entries.partition_point(|entry| entry.offset < from);
         let mut last =
             self.entries.len().min(first.saturating_add(usize::try_from(room.records).unwrap_or(usize::MAX)));
-        let later = self.packed.iter().enumerate().skip(self.packed.partition_point(|it| it.0.start < first));
-        for (index, (entries, _, bytes)) in later.take(2).filter(|(_, it)| accepted.contains(&it.1)) {
+        let later = self.packed.iter().enumerate().skip(self.packed.partition_point(|it| it.entries.start < first));
+        for (index, PackedBatch { entries, bytes, .. }) in later.take(2).filter(|(_, it)| accepted.contains(&it.codec))
+        {
             let cost = Credit { records: entries.len() as u64, bytes: bytes.len() as u64 };
             if entries.start > first {
                 last = last.min(entries.start);
@@ -173,7 +188,7 @@ impl Chunk {
     pub(super) fn write(&self, run: &Run, out: &mut Vec<u8>) {
         let encoded = &self.encoded[self.start_of(run.entries.start)..self.start_of(run.entries.end)];
         match (run.packed, self.excerpt) {
-            (Some(index), _) => out.extend_from_slice(&self.packed[index].2),
+            (Some(index), _) => out.extend_from_slice(&self.packed[index].bytes),
             (None, Some(excerpt)) => excerpt.put_batch(
                 out,
                 encoded,
@@ -207,7 +222,7 @@ impl Encoder<'_> {
         let entries = first..self.chunk.entries.len();
         let is_whole = !entries.is_empty() && i32::try_from(entries.len()) == Ok(header.record_count);
         if is_whole && self.json.is_none() && header.codec() != Codec::None {
-            self.chunk.packed.push((entries, header.codec(), batch.bytes().to_vec()));
+            self.chunk.packed.push(PackedBatch { entries, codec: header.codec(), bytes: batch.bytes().to_vec() });
         }
         Ok(true)
     }
@@ -276,13 +291,16 @@ mod tests {
         ) {
             let values: Vec<_> = log.iter().map(|(_, length)| format!("[{}]", "\n".repeat(*length))).collect();
             let key = |n: usize| log[n].0.then_some(&b"k"[..]);
-            let records: Vec<_> = (0..log.len()).map(|n| (Encoding::Json, key(n), Some(values[n].as_bytes()), &[][..])).collect();
-            let format = if is_binary { Format::Batches } else { Format::Line(ValueFormat { shape: ValueShape::Auto, json_depth: 9 }) };
+            let records: Vec<_> =
+                (0..log.len()).map(|n| (Encoding::Json, key(n), Some(values[n].as_bytes()), &[][..])).collect();
+            let values_format = ValueFormat { shape: ValueShape::Auto, json_depth: 9 };
+            let format = if is_binary { Format::Batches } else { Format::Line(values_format) };
             let filter = FilterFields { key: Some("k".to_owned()), ..FilterFields::default() }.compile('/').unwrap();
             let selection = Selection { format, filter, only: None };
             let end = Offset::new(log.len() as u64).unwrap();
             let memory = Admission::new("test", usize::MAX);
-            let chunk = Chunk::encode(PartitionIndex::new(0), batch(0, &records).into(), Offset::ZERO..end, &selection, &memory).unwrap();
+            let stored = batch(0, &records).into();
+            let chunk = Chunk::encode(PartitionIndex::new(0), stored, Offset::ZERO..end, &selection, &memory).unwrap();
             let mut next = Offset::ZERO;
             let mut tally = Tally::default();
             let mut sent = Vec::new();

@@ -259,10 +259,7 @@ impl Feed {
         let (bytes, effect) = match event {
             Event::Records(delivery) => {
                 let at = self.reader.log(delivery.part).id();
-                (
-                    frames::records(&delivery, at, sub.map(|sub| (sub, credit)), &cursor, is_binary),
-                    Effect::Spent(delivery.cost),
-                )
+                (frames::records(&delivery, at, sub, credit, &cursor, is_binary), Effect::Spent(delivery.cost))
             }
             Event::Gap(gap) => {
                 let frame = GapFrame {

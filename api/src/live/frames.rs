@@ -6,7 +6,7 @@ use serde_json::value::RawValue;
 use tidegate_types::TopicPartition;
 
 use super::chunk::Credit;
-use super::reader::Delivery;
+use super::reader::{ChunkRun, Delivery, Omitted};
 use super::schemas::ErrorFrame;
 use crate::error::ApiError;
 use crate::records::json_text::put_integer;
@@ -53,12 +53,13 @@ pub(crate) fn error(error: &ApiError, request_id: &str, instance: &str) -> Error
     ErrorFrame { id: None, sub: None, problem }
 }
 
-/// A [`RecordsFrame`](super::schemas::RecordsFrame). `socket` has the subscription's number, and its credit before this
-/// frame.
+/// A [`RecordsFrame`](super::schemas::RecordsFrame). `sub` is the subscription's number on a socket, and `credit` is
+/// its credit before this frame.
 pub(super) fn records(
     delivery: &Delivery,
     at: &TopicPartition,
-    socket: Option<(u32, Credit)>,
+    sub: Option<u32>,
+    credit: Credit,
     cursor: &str,
     is_binary: bool,
 ) -> Vec<u8> {
@@ -74,14 +75,14 @@ pub(super) fn records(
     // Names of topics and cursors need no escaping.
     text(out, &[r#"{"op":"records","topic":""#, topic]);
     number(out, r#"","partition":"#, at.partition.get().into());
-    if let Some((sub, credit)) = socket {
+    if let Some(sub) = sub {
         number(out, r#","sub":"#, sub.into());
         number(out, r#","bytes":"#, cost.bytes);
         number(out, r#","credit_left":{"records":"#, credit.records - cost.records);
         number(out, r#","bytes":"#, credit.bytes - cost.bytes);
         out.push(b'}');
     }
-    if let Some((entry, bytes)) = delivery.omitted {
+    if let Some(Omitted { entry, bytes }) = delivery.omitted {
         let partition = at.partition;
         let offset = entry.offset;
         let timestamp = entry.timestamp.millis();
@@ -92,7 +93,7 @@ pub(super) fn records(
         text(out, &[&place, &omitted]);
     } else if !is_binary {
         text(out, &[r#","records":["#]);
-        delivery.runs.iter().for_each(|(chunk, run)| chunk.write(run, out));
+        delivery.runs.iter().for_each(|ChunkRun { chunk, run }| chunk.write(run, out));
         out.pop_if(|last| *last == b',');
         out.push(b']');
     }
@@ -105,7 +106,7 @@ pub(super) fn records(
     text(out, &[r#","cursor":""#, cursor, r#""}"#]);
     if is_binary {
         set_length(out);
-        delivery.runs.iter().for_each(|(chunk, run)| chunk.write(run, out));
+        delivery.runs.iter().for_each(|ChunkRun { chunk, run }| chunk.write(run, out));
     }
     frame
 }

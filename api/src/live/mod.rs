@@ -1,7 +1,7 @@
 //! Following logs as they are written. WebSocket, server-sent events and NDJSON share all of this.
 //!
 //! ```text
-//!   log ─> chunk: encoded once ─> cache ─> reader: positions only ─> feed: topic or group, cursor ─> frame ─> transport
+//!   log ─> chunk: encoded once ─> cache ─> reader: positions ─> feed: topic or group, cursor ─> frame ─> transport
 //! ```
 //!
 //! Nothing is pushed. A transport asks its feed for a frame when it can send one, so nothing waits for a slow client.

@@ -49,14 +49,33 @@ pub(super) enum Event {
 pub(super) struct Delivery {
     /// An index of [`Reader::log`].
     pub(super) part: usize,
-    pub(super) runs: Vec<(Arc<Chunk>, Run)>,
-    /// In place of runs: a record that fits into no frame, and its size.
-    pub(super) omitted: Option<(Entry, u64)>,
+    pub(super) runs: Vec<ChunkRun>,
+    /// In place of runs: a record that fits into no frame.
+    pub(super) omitted: Option<Omitted>,
     pub(super) cost: Credit,
     pub(super) next: Offset,
     pub(super) high_watermark: Offset,
     /// What a filter has seen since the last frame.
     pub(super) tally: Option<Tally>,
+}
+
+/// A run, and the chunk that has its records.
+pub(super) struct ChunkRun {
+    pub(super) chunk: Arc<Chunk>,
+    pub(super) run: Run,
+}
+
+#[derive(Clone, Copy)]
+pub(super) struct Omitted {
+    pub(super) entry: Entry,
+    pub(super) bytes: u64,
+}
+
+/// A partition whose progress is not reported yet.
+struct Unreported {
+    part: usize,
+    /// The end of [`PROGRESS_INTERVAL`].
+    timer: Pin<Box<Sleep>>,
 }
 
 /// The result of a job for the partition whose turn it is.
@@ -77,22 +96,20 @@ pub(super) struct Reader {
     job: Job<Option<Loaded>>,
     tally: Tally,
     reported_at: Instant,
-    /// The partition whose progress is not reported yet, and the end of [`PROGRESS_INTERVAL`].
-    unreported: Option<(usize, Pin<Box<Sleep>>)>,
+    unreported: Option<Unreported>,
 }
 
 impl Reader {
     pub(super) fn new(options: ReadOptions, logs: Vec<LogStart>, snapshot: Option<Snapshot>) -> Result<Self, ApiError> {
-        let (parts, changes, queue, tally) = Default::default();
         let mut reader = Self {
             options,
-            parts,
-            changes,
-            queue,
+            parts: Vec::new(),
+            changes: LogChanges::default(),
+            queue: VecDeque::new(),
             snapshot,
             behind: Some(0),
             job: Job::Idle,
-            tally,
+            tally: Tally::default(),
             reported_at: Instant::now(),
             unreported: None,
         };
@@ -215,7 +232,9 @@ impl Reader {
 
     /// Reports the last progress of a filter, although no more records come.
     fn poll_progress(&mut self, context: &mut Context<'_>, credit: Credit) -> Poll<Result<Event, ApiError>> {
-        let Some((part, timer)) = self.unreported.as_mut().filter(|_| credit.records > 0) else { return Poll::Pending };
+        let Some(Unreported { part, timer }) = self.unreported.as_mut().filter(|_| credit.records > 0) else {
+            return Poll::Pending;
+        };
         ready!(timer.as_mut().poll(context));
         let part = *part;
         Poll::Ready(Ok(Event::Records(self.delivery(part, self.log(part).readable()?.end))))
@@ -337,11 +356,14 @@ impl Reader {
                     _ if cost.records > 0 => {}
                     bytes if bytes > room => {
                         chunk.advance(run.entries.start..run.entries.start + 1, next, &mut self.tally);
-                        omitted = Some((entry, bytes));
+                        omitted = Some(Omitted { entry, bytes });
                         cost.records = 1;
                     }
                     bytes if bytes > credit.bytes => starved = Some(Event::Starved(bytes)),
-                    bytes => (bytes_max, following) = (bytes, Some(chunk)),
+                    bytes => {
+                        bytes_max = bytes;
+                        following = Some(chunk);
+                    }
                 }
                 continue;
             }
@@ -350,7 +372,7 @@ impl Reader {
             if *next < high_watermark && cost.records < credit.records {
                 following = self.source_of(index).cached(self.parts[index].next);
             }
-            runs.extend((run.cost.records > 0).then_some((chunk, run)));
+            runs.extend((run.cost.records > 0).then_some(ChunkRun { chunk, run }));
         }
         if let Some(window) = self.snapshot.as_mut().and_then(|snapshot| snapshot.window.as_mut()) {
             window.found += self.tally.scanned - scanned_before;
@@ -362,7 +384,8 @@ impl Reader {
         self.end_turn(high_watermark);
         if cost.records == 0 && (self.tally.scanned == 0 || self.reported_at.elapsed() < PROGRESS_INTERVAL) {
             if self.tally.scanned > 0 && self.unreported.is_none() {
-                self.unreported = Some((index, Box::pin(sleep_until((self.reported_at + PROGRESS_INTERVAL).into()))));
+                let timer = Box::pin(sleep_until((self.reported_at + PROGRESS_INTERVAL).into()));
+                self.unreported = Some(Unreported { part: index, timer });
             }
             return None;
         }

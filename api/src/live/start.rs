@@ -152,17 +152,8 @@ pub(crate) fn read_cursor(gateway: &Gateway, text: &str, topic: &Topic) -> Resul
 }
 
 impl LiveStart {
-    /// Opens the partitions: those of `cursor` or `offsets`, else those in `chosen`, else all.
-    ///
-    /// # Errors
-    /// 400 `invalid-cursor`, 404 `partition-not-found`, 416 `offset-out-of-range`, 422 `validation-failed`, or why a
-    /// partition is closed.
-    pub(super) async fn resolve(
-        self,
-        gateway: &Gateway,
-        topic: Arc<Topic>,
-        chosen: Option<BTreeSet<u32>>,
-    ) -> Result<TopicStart, ApiError> {
+    /// The position that applies to all partitions, if one is given. Fails if more than one field is given.
+    fn plain_position(&self) -> Result<Option<StartPosition>, ApiError> {
         let at = self.at.map(|at| if at == Place::Latest { StartPosition::Latest } else { StartPosition::Earliest });
         let plain = [
             at,
@@ -178,6 +169,22 @@ impl LiveStart {
                 "at most one of at, cursor, offset, offsets, timestamp and tail is given",
             ));
         }
+        Ok(plain.into_iter().flatten().next())
+    }
+
+    /// Opens the partitions: those of `cursor` or `offsets`, else those in `chosen`, else all.
+    ///
+    /// # Errors
+    /// 400 `invalid-cursor`, 404 `partition-not-found`, 416 `offset-out-of-range`, 422 `validation-failed`, or why a
+    /// partition is closed.
+    pub(super) async fn resolve(
+        self,
+        gateway: &Gateway,
+        topic: Arc<Topic>,
+        chosen: Option<BTreeSet<u32>>,
+    ) -> Result<TopicStart, ApiError> {
+        let plain = self.plain_position()?;
+
         let mut cursor = None;
         let mut restore_gaps = RestoreGaps::default();
         if let Some(text) = self.cursor {
@@ -207,7 +214,7 @@ impl LiveStart {
         let is_whole = chosen.is_none();
         // A cursor lacks the partitions that were added after it.
         let otherwise = if cursor.is_some() { StartPosition::Offset(0) } else { StartPosition::Latest };
-        let position = plain.into_iter().flatten().next().unwrap_or(otherwise);
+        let position = plain.unwrap_or(otherwise);
         let is_resumed = cursor.is_some_and(|cursor| cursor.is_in_state);
         let snapshot = (is_resumed || self.at == Some(Place::State)).then(|| Snapshot::new(is_resumed));
 

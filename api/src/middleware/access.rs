@@ -53,7 +53,7 @@ impl RequestAccess {
         self.rule.audit.is_some()
     }
 
-    /// The gateway for the handler. That of an audited request stores the event together with a change of the accounts.
+    /// The gateway for the handler. For an audited request, it stores the event together with a change of the accounts.
     pub(super) fn gateway(&mut self, operation: &str, uri: &Uri, request_id: &HeaderValue) -> Option<Gateway> {
         let caller = self.caller.clone()?;
         let Some(kind) = self.rule.audit else { return Some(caller) };
@@ -234,7 +234,7 @@ impl AccessControl {
             Some(error) if error.side_effects() == SideEffects::None => (None, ""),
             None if response.extensions().get::<NothingChanged>().is_some() => (None, ""),
             None if access.audited.as_ref().is_some_and(|request| request.is_recorded()) => (None, ""),
-            // The query says whether it was a dry run. That of a refusal could hold a token.
+            // The query says whether it was a dry run. A refusal's query could hold a token.
             _ => (access.rule.audit, uri.path_and_query().map_or("", |target| target.as_str())),
         };
         let Some((kind, node)) = kind.zip(self.state.started()) else { return };

@@ -21,7 +21,13 @@ static ROUTING_HEADERS: [HeaderName; 2] = [METADATA_VERSION, ROUTE];
 pub(super) struct RoutingHeaders {
     version: Option<u64>,
     /// The partition that the node has to lead.
-    led: Option<(String, PartitionIndex)>,
+    led: Option<PathPartition>,
+}
+
+#[derive(Debug)]
+struct PathPartition {
+    topic: String,
+    partition: PartitionIndex,
 }
 
 impl RoutingHeaders {
@@ -65,11 +71,8 @@ impl RoutingHeaders {
     /// # Errors
     /// 421 `not-leader`.
     pub(super) fn check_leader(&self, gateway: Option<&Gateway>) -> Result<(), ApiError> {
-        Ok(self
-            .led
-            .as_ref()
-            .zip(gateway)
-            .map_or(Ok(()), |((topic, partition), gateway)| gateway.check_leader(topic, *partition))?)
+        let Some((led, gateway)) = self.led.as_ref().zip(gateway) else { return Ok(()) };
+        Ok(gateway.check_leader(&led.topic, led.partition)?)
     }
 }
 
@@ -80,8 +83,11 @@ pub(super) fn add_version(headers: &mut HeaderMap, state: &ApiState) {
     }
 }
 
-fn partition_in_path(path: &str, template: &str) -> Option<(String, PartitionIndex)> {
+fn partition_in_path(path: &str, template: &str) -> Option<PathPartition> {
     let part =
         |name: &str| template.split('/').zip(path.split('/')).find(|(part, _)| *part == name).map(|(_, value)| value);
-    Some((part("{topic}")?.to_owned(), PartitionIndex::new(part("{partition}")?.parse().ok()?)))
+    Some(PathPartition {
+        topic: part("{topic}")?.to_owned(),
+        partition: PartitionIndex::new(part("{partition}")?.parse().ok()?),
+    })
 }

@@ -26,7 +26,7 @@ pub(super) struct AnswerBody {
 }
 
 impl AnswerBody {
-    /// `queue` is that of the connection, if it can send files. Otherwise they are read.
+    /// `queue` belongs to the connection, if that can send files. Otherwise they are read.
     ///
     /// # Errors
     /// A file cannot be read.

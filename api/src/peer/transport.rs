@@ -41,7 +41,12 @@ const SHARED_TIMEOUT: Duration = Duration::from_millis(1_500);
 /// The size of the largest response in a handshake, in bytes.
 const PROBLEM_BYTES_MAX: usize = 4_096;
 
-type Failed = (CallFailure, String);
+/// Why a call has no response.
+struct Failed {
+    failure: CallFailure,
+    reason: String,
+}
+
 type Call = Request<Full<Bytes>>;
 type Shared = http2::SendRequest<Full<Bytes>>;
 
@@ -79,11 +84,17 @@ impl Connection {
     }
 }
 
+#[derive(Debug)]
+struct IdleConnection {
+    connection: Connection,
+    since: Instant,
+}
+
 /// The connections to one address.
 #[derive(Debug)]
 struct Pool {
-    /// Each with the time at which it became idle, the latest last.
-    idle: Mutex<Vec<(Connection, Instant)>>,
+    /// The connection that became idle last is at the end.
+    idle: Mutex<Vec<IdleConnection>>,
     connecting: Arc<Semaphore>,
     /// Locked while the connection is being made.
     shared: tokio::sync::Mutex<Option<Shared>>,
@@ -139,7 +150,12 @@ impl HttpTransport {
                 }
                 Err(mut error) => match error.take_message() {
                     Some(unsent) if !is_new => request = unsent,
-                    Some(_) => return Err((CallFailure::NotConnected, error.into_error().to_string())),
+                    Some(_) => {
+                        return Err(Failed {
+                            failure: CallFailure::NotConnected,
+                            reason: error.into_error().to_string(),
+                        });
+                    }
                     None => return Err(broken(error.into_error())),
                 },
             }
@@ -186,7 +202,7 @@ impl HttpTransport {
         }
         // Addresses come from operators and from nodes that want to join, so pools that are not in use must not gather.
         pools.retain(|_, pool| {
-            Arc::strong_count(pool) > 1 || pool.idle.lock().iter().any(|(_, since)| since.elapsed() < IDLE_MAX)
+            Arc::strong_count(pool) > 1 || pool.idle.lock().iter().any(|idle| idle.since.elapsed() < IDLE_MAX)
         });
         let pool = Arc::new(Pool {
             idle: Mutex::default(),
@@ -203,7 +219,7 @@ impl Transport for HttpTransport {
         Box::pin(async move {
             let target = Target { route: self.routes.get(&to.node_id).unwrap_or(&to.address), address: &to.address };
             let sent = self.send(target, request, to.is_for_client).await;
-            sent.map_err(|(failure, reason)| Unreachable { node_id: to.node_id, failure, reason })
+            sent.map_err(|Failed { failure, reason }| Unreachable { node_id: to.node_id, failure, reason })
         })
     }
 
@@ -215,14 +231,14 @@ impl Transport for HttpTransport {
 impl Pool {
     fn take(&self) -> Option<Connection> {
         let mut idle = self.idle.lock();
-        idle.retain(|(connection, since)| !connection.is_closed() && since.elapsed() < IDLE_MAX);
-        idle.pop().map(|(connection, _)| connection)
+        idle.retain(|idle| !idle.connection.is_closed() && idle.since.elapsed() < IDLE_MAX);
+        idle.pop().map(|idle| idle.connection)
     }
 
     fn put(&self, connection: Connection) {
         let mut idle = self.idle.lock();
         if idle.len() < IDLE_CONNECTIONS_MAX && matches!(connection, Connection::Own(_)) {
-            idle.push((connection, Instant::now()));
+            idle.push(IdleConnection { connection, since: Instant::now() });
         }
     }
 }
@@ -230,8 +246,10 @@ impl Pool {
 /// Connects, and checks the certificate, the versions and the secret of the other node.
 async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared: bool) -> Result<Connection, Failed> {
     let stream = TcpStream::connect(to.route).await.map_err(|error| match error.kind() {
-        io::ErrorKind::ConnectionRefused => (CallFailure::Refused, "the connection was refused".to_owned()),
-        _ => (CallFailure::NotConnected, error.to_string()),
+        io::ErrorKind::ConnectionRefused => {
+            Failed { failure: CallFailure::Refused, reason: "the connection was refused".to_owned() }
+        }
+        _ => Failed { failure: CallFailure::NotConnected, reason: error.to_string() },
     })?;
     // If the socket refuses the option, its first write fails as well.
     let _ = stream.set_nodelay(true);
@@ -242,7 +260,7 @@ async fn open(to: Target<'_>, secret: &PeerSecret, tls: Option<&Tls>, is_shared:
         None => begin(stream, is_shared).await,
     };
     let mut connection = begun.map_err(|error| not_connected(&error))?;
-    let rejected = |reason: &str| (CallFailure::Rejected, reason.to_owned());
+    let rejected = |reason: &str| Failed { failure: CallFailure::Rejected, reason: reason.to_owned() };
     let (nonce, hello) = handshake::hello();
     let hello = step(&mut connection, handshake::HELLO, hello).await?;
     let hello = handshake::read_hello(&hello).filter(|(versions, _)| VERSIONS.highest_common(*versions).is_some());
@@ -297,7 +315,9 @@ async fn step(connection: &mut Connection, path: &'static str, headers: HeaderMa
     };
     match answered.await {
         Ok((headers, _)) => Ok(headers),
-        Err((CallFailure::Broken, reason)) => Err((CallFailure::NotConnected, reason)),
+        Err(Failed { failure: CallFailure::Broken, reason }) => {
+            Err(Failed { failure: CallFailure::NotConnected, reason })
+        }
         Err(failed) => Err(failed),
     }
 }
@@ -323,11 +343,11 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<(HeaderM
         serde_json::from_slice::<serde_json::Value>(&body).ok().filter(|problem| problem.get("code").is_none());
     let detail = problem.as_ref().and_then(|problem| problem["detail"].as_str());
     let failure = if head.status.is_client_error() { CallFailure::Rejected } else { CallFailure::Broken };
-    Err((
+    Err(Failed {
         failure,
-        detail
+        reason: detail
             .map_or_else(|| format!("this is no peer listener: it answers with status {}", head.status), str::to_owned),
-    ))
+    })
 }
 
 /// The failure of a handshake. With TLS 1.3, a caller learns that its certificate is refused only when it reads the
@@ -335,21 +355,24 @@ async fn read(response: Response<Incoming>, bytes_max: usize) -> Result<(HeaderM
 fn not_connected(error: &(dyn Error + 'static)) -> Failed {
     let mut causes = std::iter::successors(Some(error), |error| (*error).source());
     match causes.find_map(|cause| cause.downcast_ref::<io::Error>()?.get_ref()?.downcast_ref::<rustls::Error>()) {
-        Some(rustls::Error::InvalidMessage(_)) => {
-            (CallFailure::Rejected, "the listener does not speak TLS, but this node does".to_owned())
-        }
+        Some(rustls::Error::InvalidMessage(_)) => Failed {
+            failure: CallFailure::Rejected,
+            reason: "the listener does not speak TLS, but this node does".to_owned(),
+        },
         Some(error @ rustls::Error::AlertReceived(_)) => {
-            (CallFailure::Rejected, format!("the listener refuses this node's TLS: {error}"))
+            Failed { failure: CallFailure::Rejected, reason: format!("the listener refuses this node's TLS: {error}") }
         }
-        Some(error) => (CallFailure::Rejected, format!("this node refuses the listener's TLS: {error}")),
-        None => (CallFailure::NotConnected, error.to_string()),
+        Some(error) => {
+            Failed { failure: CallFailure::Rejected, reason: format!("this node refuses the listener's TLS: {error}") }
+        }
+        None => Failed { failure: CallFailure::NotConnected, reason: error.to_string() },
     }
 }
 
 fn late() -> Failed {
-    (CallFailure::NotConnected, "no connection was made in time".to_owned())
+    Failed { failure: CallFailure::NotConnected, reason: "no connection was made in time".to_owned() }
 }
 
 fn broken(error: impl std::fmt::Display) -> Failed {
-    (CallFailure::Broken, error.to_string())
+    Failed { failure: CallFailure::Broken, reason: error.to_string() }
 }

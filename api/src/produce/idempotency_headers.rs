@@ -3,7 +3,7 @@
 //! | request | on | response |
 //! |---|---|---|
 //! | `Idempotency-Key` | every produce | `Idempotency-Window`, `Idempotency-Replayed` |
-//! | `Producer-Id`, `Producer-Epoch`, `Producer-Seq` | records of one partition | `Producer-Next-Seq`, `Producer-Duplicate` |
+//! | `Producer-Id`, `Producer-Epoch`, `Producer-Seq` | one partition | `Producer-Next-Seq`, `Producer-Duplicate` |
 //! | the same three values in a stored batch | batches of one partition | the same |
 
 use std::fmt::Display;
@@ -128,13 +128,20 @@ pub(crate) fn read_identity(
     Ok(identity)
 }
 
-/// Reads the identity of a `produce` frame, which has the headers as fields. `producer` is name, epoch and sequence.
+/// The producer that a frame names. Nothing is checked yet.
+pub(crate) struct FrameProducer {
+    pub(crate) id: String,
+    pub(crate) epoch: u64,
+    pub(crate) sequence: u32,
+}
+
+/// Reads the identity of a `produce` frame, which has the headers as fields.
 ///
 /// # Errors
 /// 422 `validation-failed`.
 pub(crate) fn frame_identity(
     key: Option<String>,
-    producer: Option<(String, u64, u32)>,
+    producer: Option<FrameProducer>,
     acks: Acks,
 ) -> Result<RequestIdentity, ApiError> {
     let name = |pointer: &str, name: String| {
@@ -154,11 +161,11 @@ pub(crate) fn frame_identity(
             "a frame has a producer or an idempotency_key, not both",
         )),
         (Some(key), None) => name("/idempotency_key", key).map(RequestIdentity::Key),
-        (None, Some((producer, epoch, sequence))) => {
+        (None, Some(FrameProducer { id, epoch, sequence })) => {
             let numbers = Offset::new(epoch).map(Offset::to_i64).zip(i32::try_from(sequence).ok());
             let (epoch, sequence) = numbers
                 .ok_or_else(|| ApiError::invalid("/producer", "out-of-range", "epoch is below 2^53, seq below 2^31"))?;
-            Ok(RequestIdentity::Sequence { producer: name("/producer/id", producer)?, epoch, sequence })
+            Ok(RequestIdentity::Sequence { producer: name("/producer/id", id)?, epoch, sequence })
         }
     }
 }

@@ -209,7 +209,7 @@ mod tests {
         }
     }
 
-    /// A value has its own media type or that of its encoding. A browser saves types that could run scripts, instead of
+    /// A value has its own media type or its encoding's. A browser saves types that could run scripts, instead of
     /// showing them.
     #[test]
     fn media_types_are_kept_and_scripts_do_not_run() {

@@ -157,7 +157,8 @@ impl Arriving {
         let length =
             headers.get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()).and_then(|text| text.parse::<u64>().ok());
         if length.is_some_and(|length| length > limits.body_bytes as u64) {
-            return Err(too_large(limits)); // A client that sent `Expect: 100-continue` gets this before it sends the body.
+            // A client that sent `Expect: 100-continue` gets this before it sends the body.
+            return Err(too_large(limits));
         }
         Ok(Self {
             body,

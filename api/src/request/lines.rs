@@ -2,8 +2,8 @@
 //!
 //! | [`Cut`] | a piece ends | effect |
 //! |---|---|---|
-//! | [`Cut::Counted`] | when it is full, or at the proper end of the body | a repeated body is cut into the same pieces |
-//! | [`Cut::Arrived`] | after the last complete line that has arrived | lines are processed at once, and the client may pause |
+//! | [`Cut::Counted`] | when it is full, or at the proper end of the body | a repeated body has the same pieces |
+//! | [`Cut::Arrived`] | after the last complete line that has arrived | no line waits, and the client may pause |
 //!
 //! If a body breaks off, the bytes behind its last line feed are never returned.
 

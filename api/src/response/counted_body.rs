@@ -38,7 +38,7 @@ pub(crate) fn response(headers: HeaderMap, bytes: impl AsRef<[u8]> + Send + 'sta
     response
 }
 
-/// A body that replaces that of the response with these extensions. It keeps the permit of the old one.
+/// A new body for the response with these extensions. It keeps the permit of the old one.
 pub(crate) fn replacement(extensions: &mut Extensions, bytes: Vec<u8>) -> Body {
     match extensions.remove::<BodyPermit>() {
         Some(BodyPermit(permit)) => Body::from(counted(bytes, permit)),

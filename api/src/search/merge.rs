@@ -1,4 +1,4 @@
-//! The order of a search. Within a partition it is that of the offsets. Among the partitions, the one whose next record
+//! The order of a search. Within a partition the offsets decide. Among the partitions, the one whose next record
 //! has the best timestamp is first. If that record is not known to match, the partition is scanned further.
 
 use std::cmp::Reverse;
@@ -67,12 +67,19 @@ struct PartitionScan {
     is_new: bool,
 }
 
+/// The highest rank is first, and among equal ranks the lowest index.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Turn {
+    rank: i128,
+    index: Reverse<usize>,
+}
+
 #[derive(Debug)]
 pub(super) struct Merge {
     order: Order,
     parts: Vec<PartitionScan>,
     /// The partitions that are not finished, by their rank.
-    turns: BinaryHeap<(i128, Reverse<usize>)>,
+    turns: BinaryHeap<Turn>,
     /// The records up to the hits that were taken.
     tally: Tally,
 }
@@ -102,19 +109,19 @@ impl Merge {
         let unknown = if part.is_new { i128::MAX } else { i128::MAX - 1 };
         let rank = millis.map_or(unknown, |millis| if self.order == Order::Newest { millis } else { -millis });
         if !part.hits.is_empty() || !part.unscanned.is_empty() {
-            self.turns.push((rank, Reverse(index)));
+            self.turns.push(Turn { rank, index: Reverse(index) });
         }
     }
 
     pub(super) fn peek(&self) -> Step {
-        let Some(&(_, Reverse(index))) = self.turns.peek() else { return Step::End };
+        let Some(&Turn { index: Reverse(index), .. }) = self.turns.peek() else { return Step::End };
         let part = &self.parts[index];
         let scan = || Step::Scan { part: index, offsets: part.unscanned.clone(), is_first: part.is_new };
         part.hits.front().map_or_else(scan, |hit| Step::Take(index, *hit))
     }
 
     pub(super) fn take(&mut self) {
-        let Some((_, Reverse(index))) = self.turns.pop() else { return };
+        let Some(Turn { index: Reverse(index), .. }) = self.turns.pop() else { return };
         if let Some(hit) = self.parts[index].hits.pop_front() {
             self.tally = self.tally + hit.passed + Tally { scanned: 1, errors: 0 };
         }
@@ -122,7 +129,7 @@ impl Merge {
     }
 
     pub(super) fn scanned(&mut self, scanned: Scanned) {
-        let Some((_, Reverse(index))) = self.turns.pop() else { return };
+        let Some(Turn { index: Reverse(index), .. }) = self.turns.pop() else { return };
         let part = &mut self.parts[index];
         match self.order {
             Order::Oldest => part.unscanned.start = scanned.offsets.end,
@@ -226,7 +233,8 @@ mod tests {
             }
             for (part, log) in logs.iter().enumerate() {
                 let matching: Vec<_> = (0..log.len()).filter(|index| log[*index].1).map(offset).collect();
-                prop_assert_eq!(found.iter().filter(|hit| hit.1 == part).map(|hit| hit.2).collect::<Vec<_>>(), matching);
+                let in_part: Vec<_> = found.iter().filter(|hit| hit.1 == part).map(|hit| hit.2).collect();
+                prop_assert_eq!(in_part, matching);
             }
             prop_assert_eq!(scanned, logs.iter().map(|log| log.len() as u64).sum::<u64>());
             prop_assert!(!is_sorted || found.is_sorted_by_key(|hit| hit.0));

@@ -11,7 +11,7 @@ use super::requests::ProduceFrame;
 use super::subscribe::SocketSettings;
 use crate::error::ApiError;
 use crate::live::schemas::ProducedFrame;
-use crate::produce::idempotency_headers::frame_identity;
+use crate::produce::idempotency_headers::{FrameProducer, frame_identity};
 use crate::produce::problem::{Form, produce_problem};
 use crate::produce::response::{ProduceResult, RESULT_BYTES, durability, places};
 use crate::produce::submit::{AckOptions, BatchKind, submit_batches, submit_json};
@@ -56,7 +56,8 @@ pub(super) async fn submit(
         }
         None => {}
     }
-    let identity = frame_identity(frame.idempotency_key, frame.producer.map(|it| (it.id, it.epoch, it.seq)), acks)?;
+    let producer = frame.producer.map(|it| FrameProducer { id: it.id, epoch: it.epoch, sequence: it.seq });
+    let identity = frame_identity(frame.idempotency_key, producer, acks)?;
     // The body of the same request over HTTP, so that a retry is recognised under another id, and on either transport.
     let body = frame.records.map_or(batches, |records| format!(r#"{{"records":{}}}"#, records.get()).into());
     // As over HTTP, the request counts until it is answered.

@@ -220,7 +220,8 @@ mod tests {
                 } else {
                     let flow = &mut protocol.get(sub.into()).unwrap().flow;
                     let allowed = flow.allowed();
-                    prop_assert_eq!(allowed, if *is_paused || owed.bytes == 0 { Credit { records: 0, ..*owed } } else { *owed });
+                    let is_blocked = *is_paused || owed.bytes == 0;
+                    prop_assert_eq!(allowed, if is_blocked { Credit { records: 0, ..*owed } } else { *owed });
                     let cost = Credit { records: records.min(allowed.records), bytes: bytes.min(allowed.bytes) };
                     flow.spend(cost);
                     *owed = Credit { records: owed.records - cost.records, bytes: owed.bytes - cost.bytes };

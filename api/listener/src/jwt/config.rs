@@ -112,7 +112,7 @@ impl IssuerConfig {
         self.algorithms.iter().any(|name| name.parse().is_ok_and(|allowed: Algorithm| allowed == algorithm))
     }
 
-    /// The URL of the keys if it is given, otherwise that of the discovery document.
+    /// The URL of the keys if it is given, otherwise the URL of the discovery document.
     pub(super) fn first_url(&self) -> Result<Url, String> {
         if let Some(uri) = &self.jwks_uri {
             if uri.starts_with("file:") {

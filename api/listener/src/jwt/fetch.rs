@@ -56,7 +56,7 @@ pub(super) struct Provider {
     token_file: Option<IssuerFile>,
     http: reqwest::Client,
     url: Url,
-    /// The issuer that the discovery document at `url` must name; `None` if `url` is that of the JWKS.
+    /// The issuer that the discovery document at `url` must name; `None` if `url` leads to the JWKS.
     discovered_issuer: Option<String>,
 }
 

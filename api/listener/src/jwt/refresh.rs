@@ -115,7 +115,7 @@ async fn run(issuer: String, interval: Duration, fetcher: Fetcher, state: watch:
     }
 }
 
-/// Logs a fetch whose result differs from that of the one before.
+/// Logs a fetch whose result differs from the last result.
 fn log_change(issuer: &str, known: &KeySet, before: Option<&Result<(), String>>, fetched: &Result<KeySet, String>) {
     match (before, fetched) {
         (Some(Ok(())), Ok(keys)) if keys.is_same(known) => {}

@@ -1,6 +1,6 @@
 //! The subject of a certificate as text (RFC 4514), which is the name of its principal.
 //!
-//! The text is that of Java's `X500Principal.getName()`, which Kafka uses: `CN=app,OU=shop,O=Example`. There are two
+//! The text equals Java's `X500Principal.getName()`, which Kafka uses: `CN=app,OU=shop,O=Example`. There are two
 //! differences. Control characters are escaped, and values in the obsolete string types are written in hexadecimal.
 
 use std::fmt::Write as _;
@@ -9,7 +9,7 @@ use tidegate_types::Timestamp;
 use x509_parser::asn1_rs::{Any, Class, FromDer as _, Oid, Tag};
 use x509_parser::prelude::X509Certificate;
 
-/// The longest text of a subject, in bytes: that of the name of a principal.
+/// The longest text of a subject, in bytes. The name of a principal has the same limit.
 const SUBJECT_BYTES_MAX: usize = 512;
 
 /// The tag of a sequence in ASN.1.

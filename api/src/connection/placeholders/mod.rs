@@ -87,7 +87,7 @@ impl<R: QueuedRange> SendfileQueue<R> {
     /// Finds out how to send the first of `slices`.
     ///
     /// # Errors
-    /// The first slice is a placeholder, and its length is not that of the queue's front.
+    /// The first slice is a placeholder, and the queue's front has another length.
     pub(super) fn next(&self, slices: &[IoSlice<'_>]) -> io::Result<Next<R>> {
         let is_placed = |slice: &IoSlice<'_>| !slice.is_empty() && is_placeholder(slice);
         let first = slices.iter().find(|slice| !slice.is_empty());

@@ -91,18 +91,22 @@ proptest! {
         let buffers = buffers_of(&queue, &parts);
         let mut takes = takes.into_iter().cycle();
         let wire = write(&queue, buffers, || takes.next().unwrap()).unwrap();
-        let expected: Vec<u8> = parts.into_iter().flat_map(|part| match part { Part::Head(bytes) | Part::File(bytes) => bytes }).collect();
+        let expected: Vec<u8> = parts.into_iter().flat_map(|(Part::Head(bytes) | Part::File(bytes))| bytes).collect();
         prop_assert_eq!(wire, expected);
     }
 
     /// If a slice is lost, cut or repeated, writing fails before a byte of the region is sent.
     #[test]
     fn mismatched_placeholders_are_not_sent(
-        parts in proptest::collection::vec(any_part(), 1..10), which: prop::sample::Index, change in 0..3, take in 1_usize..300,
+        parts in proptest::collection::vec(any_part(), 1..10),
+        which: prop::sample::Index,
+        change in 0..3,
+        take in 1_usize..300,
     ) {
         let queue = SendfileQueue::default();
         let mut buffers = buffers_of(&queue, &parts);
-        let placeholders: Vec<_> = (0..buffers.len()).filter(|i| !buffers[*i].is_empty() && is_placeholder(&buffers[*i])).collect();
+        let placeholders: Vec<_> =
+            (0..buffers.len()).filter(|i| !buffers[*i].is_empty() && is_placeholder(&buffers[*i])).collect();
         prop_assume!(!placeholders.is_empty());
         let at = *which.get(&placeholders);
         match change {

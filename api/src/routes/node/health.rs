@@ -48,7 +48,7 @@ async fn get_root(state: ApiState) -> Result<impl IntoResponse, ApiError> {
     Ok((headers, PAGE))
 }
 
-/// The response to `OPTIONS`. Its status is that of readiness.
+/// The response to `OPTIONS`. Its status shows readiness.
 pub(crate) async fn ask_readiness(state: ApiState) -> Result<impl IntoResponse, ApiError> {
     ready_cluster(&state, false)?;
     Ok([(ALLOW, METHODS), (CACHE_CONTROL, NO_STORE)])

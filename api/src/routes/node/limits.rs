@@ -32,7 +32,11 @@ macro_rules! limits_response {
         /// The limits of a node. Later versions may add limits.
         #[derive(Debug, Serialize, ToSchema)]
         pub(crate) struct LimitsResponse {
-            $($(#[doc = $doc])+ #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64, example = $example)] $name: u64,)*
+            $(
+                $(#[doc = $doc])+
+                #[schema(minimum = 0, maximum = 9_007_199_254_740_991_i64, example = $example)]
+                $name: u64,
+            )*
         }
 
         impl From<&Limits> for LimitsResponse {

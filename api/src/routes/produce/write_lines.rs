@@ -7,7 +7,7 @@
 //!
 //! | | without an `Idempotency-Key` | with one |
 //! |---|---|---|
-//! | a piece ends | behind the last complete line that has arrived | after 1,000 lines, or at the proper end of the body |
+//! | a piece ends | behind the last complete line that has arrived | after 1,000 lines, or at the body's proper end |
 //! | if the connection breaks | all complete lines are written | the incomplete piece is not written |
 //! | the client may pause | as long as it is reachable | as with any body |
 //! | the stream may last | without limit | up to ten minutes |

@@ -110,7 +110,7 @@ async fn a_silent_provider() {
     assert!(join_all(waiting).await.iter().all(|outcome| *outcome == Err(JwtError::Unavailable)));
 }
 
-/// The discovery document must be that of the issuer, and must name a safe URL.
+/// The discovery document must belong to the issuer, and must name a safe URL.
 #[tokio::test]
 async fn discovery() {
     let provider = Provider::start(&[Signer::new("a").jwk()]).await;
