@@ -5,7 +5,6 @@ pub(crate) mod docs;
 pub(crate) mod health;
 mod limits;
 mod stats;
-mod stats_json;
 
 use utoipa_axum::router::OpenApiRouter;
 
