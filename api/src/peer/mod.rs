@@ -7,8 +7,8 @@
 //! ```
 //!
 //! The proofs hold for one connection. The secret is never sent, and no message is read or sent before both proofs are
-//! checked. With [TLS](tidegate_listener::tls), both ends first prove a certificate of the cluster's authority. Without it, the
-//! network between the nodes has to be trusted.
+//! checked. With [TLS](tidegate_listener::tls), both ends first prove a certificate of the cluster's authority. Without
+//! it, the network between the nodes has to be trusted.
 
 mod body;
 mod handshake;

@@ -13,6 +13,17 @@ use crate::records::write_json::{RecordWriter, ValueFormat, ValueShape, put_head
 
 pub(crate) const CSV_HEADER: &[u8] = b"partition,offset,timestamp,key,value,headers\r\n";
 
+/// A record that a page will have. Records are read in the order of these fields.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct PageRecord {
+    /// An index of the search's partitions.
+    pub(super) part: usize,
+    pub(super) offset: Offset,
+    /// The record's index in the page.
+    pub(super) place: usize,
+    pub(super) bytes: usize,
+}
+
 /// How records are written.
 #[derive(Debug, Clone, Copy)]
 pub(crate) enum Layout {
@@ -55,36 +66,26 @@ impl PageEncoder {
         Ok(Self { layout, memory: memory.clone(), json, out: Vec::new(), places: vec![0..0; records] })
     }
 
-    /// Encodes records of `batches`. `wanted` has their offsets in ascending order, each with its place in the page.
-    pub(super) fn add(
-        &mut self,
-        at: &TopicPartition,
-        batches: Bytes,
-        wanted: &[(Offset, usize)],
-    ) -> Result<(), ApiError> {
+    /// Encodes records of `batches`. `wanted` is ordered by offset.
+    pub(super) fn add(&mut self, at: &TopicPartition, batches: Bytes, wanted: &[PageRecord]) -> Result<(), ApiError> {
         let (Some(first), Some(last)) = (wanted.first(), wanted.last()) else { return Ok(()) };
         self.json.begin_partition(None, at.partition);
         let mut batches = StoredBatches::new(batches)
-            .take_while(|batch| !batch.as_ref().is_ok_and(|it| it.header.base_offset > last.0.to_i64()));
+            .take_while(|batch| !batch.as_ref().is_ok_and(|it| it.header.base_offset > last.offset.to_i64()));
         batches
             .try_for_each(|batch| self.batch(at, &batch?, wanted))
-            .map_err(|error| error.into_problem(at.partition, first.0))
+            .map_err(|error| error.into_problem(at.partition, first.offset))
     }
 
-    fn batch(
-        &mut self,
-        at: &TopicPartition,
-        batch: &StoredBatch,
-        wanted: &[(Offset, usize)],
-    ) -> Result<(), UnpackError> {
+    fn batch(&mut self, at: &TopicPartition, batch: &StoredBatch, wanted: &[PageRecord]) -> Result<(), UnpackError> {
         let (records, _unpacked) = unpack(batch, &self.memory)?;
         for record in records.iter() {
             let record = record?;
             let start = self.out.len();
-            if wanted.last().is_some_and(|last| record.offset > last.0) {
+            if wanted.last().is_some_and(|last| record.offset > last.offset) {
                 break;
             }
-            let Ok(index) = wanted.binary_search_by_key(&record.offset, |it| it.0) else { continue };
+            let Ok(index) = wanted.binary_search_by_key(&record.offset, |it| it.offset) else { continue };
             match (self.layout, record_bytes(&record)) {
                 (Layout::Csv, _) => put_row(&mut self.out, at.partition, &record),
                 (Layout::Lines(_), _) => {
@@ -104,7 +105,7 @@ impl PageEncoder {
                     self.out.push(b',');
                 }
             }
-            self.places[wanted[index].1] = start..self.out.len();
+            self.places[wanted[index].place] = start..self.out.len();
         }
         Ok(())
     }

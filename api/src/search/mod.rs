@@ -21,9 +21,9 @@ use bytes::Bytes;
 use tidegate_cluster::{Gateway, LogHandle, Permit, StartPosition, Topic, Work};
 use tidegate_types::{Offset, PartitionIndex, StoredBatches};
 
-use self::layout::{Layout, PageEncoder};
+use self::layout::{Layout, PageEncoder, PageRecord};
 pub(crate) use self::merge::Order;
-use self::merge::{Hit, Merge, Step};
+use self::merge::{Merge, Step};
 use self::scan::BatchScanner;
 pub(crate) use self::scan::Conditions;
 use crate::error::ApiError;
@@ -133,7 +133,7 @@ impl Search {
                 Step::Take(part, hit) => {
                     self.merge.take();
                     bytes += if layout.omits(hit.bytes) { 0 } else { hit.bytes };
-                    hits.push((part, hit));
+                    hits.push(PageRecord { part, offset: hit.offset, place: hits.len(), bytes: hit.bytes });
                     has_advanced = true;
                 }
                 Step::Scan { .. } if has_advanced && begun.elapsed() > PAGE_TIME => break Stop::Budget,
@@ -199,26 +199,25 @@ impl Search {
     }
 
     /// Reads and encodes the records of `hits`, in that order. Records that were deleted since the scan are left out.
-    async fn encode(&self, hits: Vec<(usize, Hit)>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
+    async fn encode(&self, mut hits: Vec<PageRecord>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
         let mut encoder = PageEncoder::new(layout, hits.len(), self.gateway.in_flight())?;
-        let mut places: Vec<_> =
-            hits.iter().enumerate().map(|(place, (part, hit))| (*part, hit.offset, place)).collect();
-        places.sort_unstable();
-        for mut places in places.chunk_by(|a, b| a.0 == b.0) {
-            let log = &self.logs[places[0].0];
-            log.count_read(places.len() as u64, places.iter().map(|it| hits[it.2].1.bytes as u64).sum());
-            while let [(_, first, _), later @ ..] = places {
-                let Some((batches, next)) = log.read(*first, self.read_bytes.min(places.len() << 10)).await? else {
-                    places = later;
+        hits.sort_unstable();
+        for mut unread in hits.chunk_by(|a, b| a.part == b.part) {
+            let log = &self.logs[unread[0].part];
+            log.count_read(unread.len() as u64, unread.iter().map(|it| it.bytes as u64).sum());
+            while let [first, later @ ..] = unread {
+                let Some((batches, next)) = log.read(first.offset, self.read_bytes.min(unread.len() << 10)).await?
+                else {
+                    unread = later;
                     continue;
                 };
-                let (wanted, later) = places.split_at(places.partition_point(|it| it.1 < next).max(1));
-                let wanted: Vec<_> = wanted.iter().map(|it| (it.1, it.2)).collect();
+                let (wanted, later) = unread.split_at(unread.partition_point(|it| it.offset < next).max(1));
+                let wanted = wanted.to_vec();
                 let at = log.id().clone();
                 let work = Work::on_batches(&batches);
                 encoder =
                     self.gateway.compute(work, move || encoder.add(&at, batches, &wanted).map(|()| encoder)).await??;
-                places = later;
+                unread = later;
             }
         }
         encoder.finish()

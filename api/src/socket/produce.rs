@@ -20,8 +20,14 @@ use crate::request::{Handling, require_partition};
 /// The fields of a [`ProducedFrame`] without its results take less than this.
 const ENVELOPE_BYTES: usize = 256;
 
-/// The id of a request whose records are queued, and its answer.
-pub(super) type Producing = BoxFuture<'static, (u64, Result<Vec<ProducedFrame>, ApiError>)>;
+/// A request whose records are queued.
+pub(super) type Producing = BoxFuture<'static, Produced>;
+
+/// The answer to the request with this id.
+pub(super) struct Produced {
+    pub(super) id: u64,
+    pub(super) result: Result<Vec<ProducedFrame>, ApiError>,
+}
 
 /// Checks the records and queues them in their partitions, behind those of earlier frames.
 ///
@@ -95,7 +101,7 @@ pub(super) async fn submit(
         gateway.add_written_timestamps(&topic, &mut produced).await;
         Ok(frames(id, acks, &produced, places(&produced), results_max))
     };
-    Ok(Box::pin(async move { (id, answer.await) }))
+    Ok(Box::pin(async move { Produced { id, result: answer.await } }))
 }
 
 /// The first and the last record of stored batches.

@@ -207,8 +207,8 @@ with_filter_fields! {
         pub(super) group: String,
         /// The member's name, such as a UUID.
         pub(super) member_id: String,
-        /// The last cursor that the member has processed, from a socket or a poll. It is committed, and the member keeps
-        /// its partitions.
+        /// The last cursor that the member has processed, from a socket or a poll. It is committed, and the member
+        /// keeps its partitions.
         #[schema(nullable = false)]
         pub(super) cursor: Option<String>,
         /// As in `joinGroup`.

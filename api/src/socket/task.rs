@@ -18,7 +18,7 @@ use tidegate_types::ErrorCode;
 use tokio::time::{Instant, Sleep, sleep};
 
 use super::access::SocketAccess;
-use super::produce::{self, Producing};
+use super::produce::{self, Produced, Producing};
 use super::protocol::{Flow, IN_FLIGHT_MAX, ProtocolState, Refusal, SUBSCRIPTIONS_MAX, SocketSubscription};
 use super::requests::{HelloFrame, Request, invalid_frame};
 use super::subscribe::SocketSettings;
@@ -28,8 +28,8 @@ use crate::live::cache::{LiveCache, admit_message};
 use crate::live::feed::{Effect, Feed};
 use crate::live::frames;
 use crate::live::schemas::{
-    AckedFrame, CreditNeededFrame, ErrorFrame, LiveLimits, OkFrame, PingFrame, PongFrame, ProducedFrame, ReadyFrame,
-    ReconnectFrame, TokenExpiringFrame,
+    AckedFrame, CreditNeededFrame, ErrorFrame, LiveLimits, OkFrame, PingFrame, PongFrame, ReadyFrame, ReconnectFrame,
+    TokenExpiringFrame,
 };
 use crate::state::ApiState;
 
@@ -359,7 +359,7 @@ impl Task {
         Ok(())
     }
 
-    fn answer_produce(&mut self, (id, result): (u64, Result<Vec<ProducedFrame>, ApiError>)) {
+    fn answer_produce(&mut self, Produced { id, result }: Produced) {
         self.protocol.in_flight.remove(&id);
         match result {
             Ok(frames) => frames.iter().for_each(|frame| self.send(frame)),

@@ -134,7 +134,8 @@ mod tests {
         assert_eq!((offsets(&page), page.next_offset.get()), (vec![7], 8));
     }
 
-    /// Records of a damaged batch are never returned. The page ends before the batch, and the next request gets the error.
+    /// Records of a damaged batch are never returned. The page ends before the batch, and the next request gets the
+    /// error.
     #[test]
     fn damaged_batches_are_reported() {
         let mut damaged = ones(11, 3);

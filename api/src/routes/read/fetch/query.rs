@@ -34,8 +34,8 @@ impl From<End> for StartPosition {
 
 with_filter_fields! {
     param;
-    /// The records to fetch. At most one of `offset`, `timestamp`, `tail`, `at` and `cursor` sets the start; the default is
-    /// `at=earliest`.
+    /// The records to fetch. At most one of `offset`, `timestamp`, `tail`, `at` and `cursor` sets the start; the
+    /// default is `at=earliest`.
     #[derive(Debug, Default, Deserialize, IntoParams)]
     #[into_params(parameter_in = Query)]
     #[serde(default)]
@@ -52,8 +52,8 @@ with_filter_fields! {
         /// Begin at the `earliest` record, or at the end (`latest`), to get only new records.
         #[param(inline, nullable = false)]
         at: Option<End>,
-        /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the end
-        /// (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
+        /// The reaction to an offset that is out of range: return an `error`, or begin at the `earliest` record, at the
+        /// end (`latest`), or at the first record that is no older than a duration (`duration:PT1H`).
         #[param(nullable = false, default = "error", pattern = "^(error|earliest|latest|duration:P.+)$")]
         offset_reset: Option<String>,
         /// Maximum number of records.
@@ -68,8 +68,8 @@ with_filter_fields! {
         /// Maximum time to wait for `min_bytes`, in ms. After that, the response can be smaller or empty.
         #[param(nullable = false, minimum = 0, maximum = 55_000, default = 0)]
         max_wait_ms: Option<u64>,
-        /// The shape of the values: `auto` (default) as they were produced, or `json`, `text` or `base64` where the value
-        /// allows it.
+        /// The shape of the values: `auto` (default) as they were produced, or `json`, `text` or `base64` where the
+        /// value allows it.
         #[param(inline, nullable = false)]
         encoding: Option<ValueShape>,
         /// Begin where this cursor of a live stream is in the partition.
