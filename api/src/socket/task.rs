@@ -343,7 +343,7 @@ impl Task {
         let max_message_bytes = self.settings.max_message_bytes;
         let limits =
             LiveLimits { max_frame_bytes, max_message_bytes, max_subs: SUBSCRIPTIONS_MAX, in_flight: IN_FLIGHT_MAX };
-        self.send(&ReadyFrame { id: hello.id, protocol: self.id.clone(), ping_ms: PING_MS, limits });
+        self.send(&ReadyFrame { id: hello.id, session: self.id.clone(), ping_ms: PING_MS, limits });
         self.timer.as_mut().reset(Instant::now() + Duration::from_millis(PING_MS));
         Ok(())
     }
