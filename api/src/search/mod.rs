@@ -198,7 +198,7 @@ impl Search {
         }
     }
 
-    /// Reads and encodes the records of `hits`, each at its place. Records that were deleted since the scan are left out.
+    /// Reads and encodes `hits`, each at its place. Records that were deleted since the scan are left out.
     async fn encode(&self, mut hits: Vec<PageRecord>, layout: Layout) -> Result<(Vec<u8>, Permit), ApiError> {
         let mut encoder = PageEncoder::new(layout, hits.len(), self.gateway.in_flight())?;
         hits.sort_unstable();
