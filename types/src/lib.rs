@@ -14,9 +14,9 @@
 //! | module | subject |
 //! |---|---|
 //! | [`id`], [`name`], [`offset`], [`time`] | ids, topic names, offsets, timestamps and clocks |
-//! | [`event_time`] | the time of an event, as programs write it |
+//! | [`time::event`] | the time of an event, as programs write it |
 //! | [`group`] | names of consumer groups and members |
-//! | [`record`], [`record_set`] | a record in a batch; the records of a request |
+//! | [`record`], [`record::set`] | a record in a batch; the records of a request |
 //! | [`batch`] | the bytes of a record batch |
 //! | [`compression`] | the codecs |
 //! | [`partitioner`] | the partition of a key |
@@ -33,7 +33,6 @@ pub mod batch;
 pub mod cluster_config;
 pub mod compression;
 pub mod error_code;
-pub mod event_time;
 pub mod group;
 pub mod id;
 pub mod limits;
@@ -43,7 +42,6 @@ pub mod offset;
 pub mod partitioner;
 pub mod producer_id;
 pub mod record;
-pub mod record_set;
 pub mod suggest;
 pub mod time;
 pub mod topic_config;
@@ -52,14 +50,14 @@ mod varint;
 pub use batch::{BatchBuilder, BatchError, BatchHeader, RecordBatch, SequencedBatch, StoredBatch, StoredBatches};
 pub use compression::Codec;
 pub use error_code::{ErrorCode, SideEffects};
-pub use event_time::{EventTimeError, parse_event_time};
 pub use group::{GroupId, MemberId};
 pub use id::{ClusterId, NodeId, PartitionIndex, TopicId, TopicPartition};
 pub use limits::Limits;
 pub use name::TopicName;
 pub use offset::{LeaderEpoch, Offset};
 pub use producer_id::{ProducerId, ProducerStamp};
+pub use record::set::{RecordSet, RecordSetBuilder};
 pub use record::{Encoding, Record};
-pub use record_set::{RecordSet, RecordSetBuilder};
+pub use time::event::{EventTimeError, parse_event_time};
 pub use time::{Clock, Moment, Timestamp};
 pub use topic_config::TopicConfig;

@@ -60,7 +60,7 @@ const RESTRICTED_NAMES: [(&str, &[&str], &str); 8] = [
         &["storage/src/io/mod.rs", "storage/src/io/", "client/cli/", "tests/"],
         "files are accessed only through `storage::io`",
     ),
-    ("SystemTime::now", &["types/src/time.rs"], "time is passed as an argument"),
+    ("SystemTime::now", &["types/src/time/mod.rs"], "time is passed as an argument"),
     ("StatusCode", &["api/", "client/", "tests/"], "only the API and the client know HTTP"),
     ("debug_assert!", &[], "no build profile compiles it"),
     ("debug_assert_eq!", &[], "no build profile compiles it"),

@@ -4,7 +4,7 @@ use super::header::BatchHeader;
 use super::record_batch::RecordBatch;
 use crate::limits::BATCH_HEADER_BYTES;
 use crate::producer_id::ProducerStamp;
-use crate::record_set::RecordSet;
+use crate::record::set::RecordSet;
 use crate::varint;
 
 /// Joins record sets into one batch. A set is never split.

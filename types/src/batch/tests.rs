@@ -9,8 +9,8 @@ use crate::error_code::ErrorCode;
 use crate::limits::{BATCH_HEADER_BYTES, Limits};
 use crate::offset::{LeaderEpoch, Offset};
 use crate::producer_id::ProducerStamp;
+use crate::record::set::{RecordSet, RecordSetBuilder};
 use crate::record::{Encoding, Header, Record};
-use crate::record_set::{RecordSet, RecordSetBuilder};
 use crate::time::Timestamp;
 
 static LIMITS: LazyLock<Limits> = LazyLock::new(Limits::default);

@@ -7,7 +7,7 @@ use std::io::{BufRead, Chain, Cursor};
 use bytes::Bytes;
 use serde_json::value::RawValue;
 use tidegate_client::{Header, NewRecord, Value};
-use tidegate_types::event_time::parse_event_time;
+use tidegate_types::time::event::parse_event_time;
 
 use super::object;
 use super::pointer::find;

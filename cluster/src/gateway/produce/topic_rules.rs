@@ -5,8 +5,8 @@ use std::fmt;
 use std::ops::RangeInclusive;
 
 use tidegate_types::limits::BATCH_HEADER_BYTES;
+use tidegate_types::record::set::RecordError as LimitExceeded;
 use tidegate_types::record::{Header, Record};
-use tidegate_types::record_set::RecordError as LimitExceeded;
 use tidegate_types::topic_config::TimestampType;
 use tidegate_types::{Encoding, Limits, Offset, PartitionIndex, Timestamp, TopicConfig};
 

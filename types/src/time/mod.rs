@@ -1,5 +1,7 @@
 //! Clocks and timestamps. Only this file reads the system's clocks; all other code gets the time as an argument.
 
+pub mod event;
+
 use std::fmt;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

@@ -1,5 +1,7 @@
 //! A record, borrowed from its batch.
 
+pub mod set;
+
 use crate::offset::Offset;
 use crate::time::Timestamp;
 use crate::varint;
