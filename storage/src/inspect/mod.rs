@@ -3,7 +3,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `segment`, `index_entries`, `tail` | checks one segment and its indexes |
+//! | `segment`, `index_entries` | checks one segment and its indexes |
 //! | `partition`, `small_file`, `checkpoint_files` | checks one partition: its segments and its small files |
 //! | `data_directory` | checks the data directory, and repeats checks |
 //! | `journal` | compares the journal with the segments, and replays it |
@@ -28,7 +28,6 @@ mod repair_plan;
 mod segment;
 mod segment_paths;
 mod small_file;
-mod tail;
 
 pub use data_directory::{CheckResult, Report, verify, verify_all};
 pub use dump::{DumpEntry, dump, is_small_file, show};

@@ -3,14 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use tidegate_types::{BatchHeader, LeaderEpoch, Offset, StoredBatch};
+use tidegate_types::{BatchHeader, LeaderEpoch, Offset, StoredBatch, limits};
 
 use super::finding::{Finding, Kind};
 use super::index_entries::{Entries, IndexError, read_index};
-use super::tail::{has_header, valid_end_after};
 use crate::Error;
 use crate::files::leader_epochs::LeaderEpochs;
-use crate::io::Io;
+use crate::io::{File, Io, read_exact_at};
 use crate::segment::batch_scan::{Damage, check_next, scan, written_behind};
 use crate::segment::index::{IndexEntry, OffsetIndex};
 use crate::segment::manifest::ManifestEntry;
@@ -414,4 +413,40 @@ impl<'a> SegmentScan<'a> {
 
 fn again(reason: &str) -> String {
     format!("{reason}; it is made again from the log")
+}
+
+/// Whether there is the header of a batch at this position.
+fn has_header(file: &dyn File, at: u64) -> bool {
+    header_at(file, at).is_some()
+}
+
+fn header_at(file: &dyn File, at: u64) -> Option<BatchHeader> {
+    let mut head = [0; limits::BATCH_HEADER_BYTES];
+    read_exact_at(file, &mut head, at).ok()?;
+    BatchHeader::parse(&head).ok()
+}
+
+/// Skips one damaged batch, if its length is known, and reads the following good ones. Returns the offset after them.
+fn valid_end_after(file: &dyn File, position: u64, length: u64, end: Offset) -> Option<Offset> {
+    let mut at = position;
+    let mut known = None;
+    let mut is_first = true;
+    while at < length {
+        let Some(header) = header_at(file, at).filter(|header| at + header.total_bytes() as u64 <= length) else {
+            break;
+        };
+        let mut bytes = vec![0; header.total_bytes()];
+        if read_exact_at(file, &mut bytes, at).is_err() {
+            break;
+        }
+        let is_good = StoredBatch::parse(&bytes.into()).is_ok_and(|batch| batch.verify().is_ok());
+        if is_good && header.first_offset() >= end {
+            known = Some(header.last_offset().next());
+        } else if !is_first {
+            break;
+        }
+        at += header.total_bytes() as u64;
+        is_first = false;
+    }
+    known
 }
