@@ -14,25 +14,22 @@
 //!   log start ≤ recovery point ≤ synced end ≤ log end
 //! ```
 //!
+//! Each module uses only those below it.
+//!
 //! | module | subject |
 //! |---|---|
-//! | [`store`], `directory_identity`, [`files::directory_check`] | the data directory: its logs, its ids and lock, and whether a node may use it |
-//! | [`log`], `segment_list` | the log of a partition, for its writer; the list of segments that readers see |
-//! | [`journal`] | one sync for the small appends of all logs |
-//! | [`reader`] | reading a log, or finding its batches in files |
-//! | [`segment`], `segment_files`, `segment_cache` | segments, the names of their files, and the open ones |
-//! | [`segment::index`], [`segment::time_index`] | the positions of offsets and timestamps |
-//! | [`log::recovery`], `segment_manifest`, `segment_order`, `torn_tail`, `batch_scan` | opening a log after a stop or a crash |
-//! | `suspect_segments` | segments whose sync has failed |
-//! | [`compaction`] | keeping only the latest record of each key |
-//! | `arrivals` | when records were written, for retention and compaction |
-//! | `leader_epochs` | the first offset of each leader epoch |
-//! | [`producer_state`] | recognising repeated requests |
-//! | [`files::checkpoint`], `partition_metadata`, `shutdown_marker` | small files |
-//! | `disk`, [`store::disk_pool`] | what all logs share; the threads that write and sync |
 //! | [`inspect`] | checking, showing and repairing files |
+//! | [`store`] | the data directory with its logs; the threads that write and sync |
+//! | [`log`] | the log of a partition, for its writer: appends, recovery, retention, truncation |
+//! | [`compaction`] | keeping only the latest record of each key |
+//! | [`reader`] | reading a log, or finding its batches in files |
+//! | [`segment`] | segments, their indexes and their manifest |
+//! | [`journal`] | one sync for the small appends of all logs |
+//! | [`files`] | the names of files; checkpoints and other small files |
 //! | [`kv`] | RocksDB for the Raft log and the metadata |
+//! | [`producer_state`] | recognising repeated requests |
 //! | [`io`] | the file system, which tests replace with a faulty one |
+//! | [`error`] | the errors |
 
 pub mod compaction;
 pub mod error;

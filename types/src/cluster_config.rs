@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::limits;
-use crate::topic_config::{self, ConfigEffect, ConfigType};
+use crate::topic_config::{self, ConfigDefinition, ConfigEffect, ConfigType};
 
 /// A config of the cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,18 +35,18 @@ const fn from(min: i64) -> ConfigType {
     ConfigType::Integer { min, max: i32::MAX as i64 }
 }
 
-/// Name, type, default and meaning of the configs that are no defaults of topic configs.
+/// The configs that are no defaults of topic configs.
 #[rustfmt::skip] // One config per line.
-const OWN: &[(&str, ConfigType, &str, &str)] = &[
-    (AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller gives partitions back to their preferred leaders."),
-    (HEARTBEAT_INTERVAL, from(10), "300", "Time between two heartbeats of a node to the controller, in ms; at most a third of broker.session.timeout.ms is used."),
-    (SESSION_TIMEOUT, from(500), "2000", "Time without a heartbeat after which the controller fences a node, in ms."),
-    (LEARNER_TIMEOUT, from(1_000), "3600000", "Time without a heartbeat after which the controller stops sending metadata to a node that does not vote, in ms."),
-    (QUORUM_SIZE, ConfigType::OneOf(&["1", "3", "5"]), "3", "Number of nodes that vote in the metadata quorum, as far as there are enough nodes with the role controller."),
-    (REBALANCE_INTERVAL, from(1), "300", "Time between two checks for partitions that their preferred leader does not lead, in seconds."),
-    (PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
-    (OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, and until a group loses its offsets in a topic that its members no longer read, in minutes."),
-    (REPLICA_LAG, from(100), "10000", "Time after which a follower that has not copied a record leaves the in-sync replicas, in ms."),
+const OWN: &[ConfigDefinition] = &[
+    topic_config::define(AUTO_REBALANCE, ConfigType::Boolean, "true", "Whether the controller gives partitions back to their preferred leaders."),
+    topic_config::define(HEARTBEAT_INTERVAL, from(10), "300", "Time between two heartbeats of a node to the controller, in ms; at most a third of broker.session.timeout.ms is used."),
+    topic_config::define(SESSION_TIMEOUT, from(500), "2000", "Time without a heartbeat after which the controller fences a node, in ms."),
+    topic_config::define(LEARNER_TIMEOUT, from(1_000), "3600000", "Time without a heartbeat after which the controller stops sending metadata to a node that does not vote, in ms."),
+    topic_config::define(QUORUM_SIZE, ConfigType::OneOf(&["1", "3", "5"]), "3", "Number of nodes that vote in the metadata quorum, as far as there are enough nodes with the role controller."),
+    topic_config::define(REBALANCE_INTERVAL, from(1), "300", "Time between two checks for partitions that their preferred leader does not lead, in seconds."),
+    topic_config::define(PARTITIONS, ConfigType::Integer { min: 1, max: limits::PARTITIONS_PER_TOPIC_MAX as i64 }, "1", "Number of partitions of a new topic, if the request does not set it."),
+    topic_config::define(OFFSETS_RETENTION, from(1), "10080", "Time until a consumer group without members is deleted with its offsets, and until a group loses its offsets in a topic that its members no longer read, in minutes."),
+    topic_config::define(REPLICA_LAG, from(100), "10000", "Time after which a follower that has not copied a record leaves the in-sync replicas, in ms."),
 ];
 
 const fn own(name: &'static str) -> ClusterConfigDefinition {
@@ -94,28 +94,32 @@ pub const DEFINITIONS: &[ClusterConfigDefinition] = &[
     define("unclean.leader.election.enable", "unclean.leader.election.enable"),
 ];
 
-/// Names with larger units, as in Kafka: the name, the name under which the config is stored, and the milliseconds of
-/// the unit.
-const UNITS: &[(&str, &str, i64)] = &[
-    ("log.retention.hours", RETENTION, 3_600_000),
-    ("log.retention.minutes", RETENTION, 60_000),
-    ("log.roll.hours", "log.roll.ms", 3_600_000),
+/// Another name of a config, with a larger unit, as in Kafka.
+struct Alias {
+    name: &'static str,
+    stored_as: &'static str,
+    unit_ms: i64,
+}
+
+const ALIASES: &[Alias] = &[
+    Alias { name: "log.retention.hours", stored_as: RETENTION, unit_ms: 3_600_000 },
+    Alias { name: "log.retention.minutes", stored_as: RETENTION, unit_ms: 60_000 },
+    Alias { name: "log.roll.hours", stored_as: "log.roll.ms", unit_ms: 3_600_000 },
 ];
 
 impl ClusterConfigDefinition {
-    fn topic(self) -> Option<&'static topic_config::ConfigDefinition> {
+    fn topic(self) -> Option<&'static ConfigDefinition> {
         topic_config::definition(self.topic_config?)
     }
 
-    /// Type, default and meaning of a config that is no default of a topic config.
-    fn own(self) -> (ConfigType, &'static str, &'static str) {
-        let found = OWN.iter().find(|(name, ..)| *name == self.name);
-        found.map_or((ConfigType::Boolean, "", ""), |(_, kind, default, description)| (*kind, *default, *description))
+    /// Type, default and meaning.
+    fn details(self) -> Option<&'static ConfigDefinition> {
+        self.topic().or_else(|| OWN.iter().find(|own| own.name == self.name))
     }
 
     /// The type of the value.
     pub fn kind(self) -> ConfigType {
-        self.topic().map_or_else(|| self.own().0, |topic| topic.kind)
+        self.details().map_or(ConfigType::Boolean, |details| details.kind)
     }
 
     /// The accepted values, as a text.
@@ -129,7 +133,7 @@ impl ClusterConfigDefinition {
 
     /// The default value.
     pub fn default(self) -> &'static str {
-        self.topic().map_or_else(|| self.own().1, |topic| topic.default)
+        self.details().map_or("", |details| details.default)
     }
 
     /// The default value for topics with this replication factor.
@@ -139,7 +143,7 @@ impl ClusterConfigDefinition {
 
     /// The meaning, in one sentence.
     pub fn description(self) -> &'static str {
-        self.topic().map_or_else(|| self.own().2, |topic| topic.description)
+        self.details().map_or("", |details| details.description)
     }
 
     /// Which part of the config has an effect in this version.
@@ -186,7 +190,7 @@ pub struct Resolved {
 
 /// The config with this name, in any unit.
 pub fn definition(name: &str) -> Option<&'static ClusterConfigDefinition> {
-    let own = UNITS.iter().find(|(given, ..)| *given == name).map_or(name, |(_, own, _)| own);
+    let own = ALIASES.iter().find(|alias| alias.name == name).map_or(name, |alias| alias.stored_as);
     DEFINITIONS.iter().find(|definition| definition.name == own)
 }
 
@@ -196,8 +200,10 @@ pub fn definition(name: &str) -> Option<&'static ClusterConfigDefinition> {
 /// [`ConfigError`] if the config does not exist or does not accept the value.
 pub fn resolve(name: &str, value: &str) -> Result<Resolved, ConfigError> {
     let definition = definition(name).ok_or_else(|| ConfigError::Unknown(name.to_owned()))?;
-    let (given, unit) =
-        UNITS.iter().find(|(given, ..)| *given == name).map_or((definition.name, 1), |(given, _, unit)| (given, *unit));
+    let (given, unit) = ALIASES
+        .iter()
+        .find(|alias| alias.name == name)
+        .map_or((definition.name, 1), |alias| (alias.name, alias.unit_ms));
     let kept = match unit {
         1 => Some(value.to_owned()),
         // -1 means "no limit" in every unit.

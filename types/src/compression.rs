@@ -216,7 +216,10 @@ mod tests {
     proptest! {
         /// Every codec decompresses what it has compressed, and returns an error if the limit is one byte too low.
         #[test]
-        fn round_trip_within_the_bound(data in proptest::collection::vec(any::<u8>(), 0..100_000), repeat in 1_usize..4) {
+        fn round_trip_within_the_bound(
+            data in proptest::collection::vec(any::<u8>(), 0..100_000),
+            repeat in 1_usize..4,
+        ) {
             let data = data.repeat(repeat);
             for codec in Codec::ALL {
                 let packed = codec.compress(&data).unwrap();

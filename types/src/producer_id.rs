@@ -1,11 +1,11 @@
 //! Producers, as the header of a batch names them: id, epoch and sequence. They identify a repeated request.
 //!
 //! ```text
-//!   producer id   below 2^53   assigned: a number from the controller's blocks, and 20 bits of a keyed hash of that number
+//!   producer id   below 2^53   assigned: a number from the controller's blocks, and 20 bits of a keyed hash of it
 //!                 2^61 | …     of a producer name that has no assigned id: 61 bits of a keyed hash of the name
 //!                 2^62 | …     of an Idempotency-Key: 62 bits of a keyed hash of the key
 //!                 negative     none
-//!   sequence      counts records, 0 … 2^31-1, then 0 again; with an Idempotency-Key: 31 bits of a hash of the request body
+//!   sequence      counts records, 0 … 2^31-1, then 0 again; with an Idempotency-Key: 31 bits of a hash of the body
 //! ```
 
 use serde::{Deserialize, Serialize};

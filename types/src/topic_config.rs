@@ -137,7 +137,7 @@ const fn at_least(min: i64) -> ConfigType {
 }
 
 impl ConfigDefinition {
-    /// The default for a topic with this replication factor. That of `min.insync.replicas` is the majority, which no
+    /// The default for a topic with this replication factor. For `min.insync.replicas` it is the majority, which no
     /// constant can say.
     pub fn default_with(&self, replication_factor: u16) -> String {
         if self.name == "min.insync.replicas" {
@@ -148,7 +148,7 @@ impl ConfigDefinition {
     }
 }
 
-const fn define(
+pub(crate) const fn define(
     name: &'static str,
     kind: ConfigType,
     default: &'static str,

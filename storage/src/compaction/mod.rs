@@ -1,14 +1,14 @@
 //! Compaction: keeps only the latest record of each key, at its offset.
 //!
 //! ```text
-//!   first dirty            run's end     active segment       before the first dirty offset, older records of all keys are gone already
+//!   first dirty            run's end     active segment       before the first dirty offset, each key has one record
 //!  ───┼──────────────────────┼──────────────┼─────────>
 //!     └─ 1 key map: latest ──┘                               in bounded memory: when it is full, the run ends there
-//!  └──── 2 segments, in ─────┘                               oldest first, so that no older record outlives a younger one
+//!  └──── 2 segments, in ─────┘                               oldest first, so no older record outlives a younger one
 //!          groups, rewritten
 //!
 //!   rewrite          1 write <base>.log.cleaned, sync it         after a crash, the next start removes it
-//!   install          2 rename it to <base>.log.swap, sync dir    after a crash, the next start does the remaining steps
+//!   install          2 rename it to <base>.log.swap, sync dir    after a crash, the next start does the other steps
 //!                    3 replace the segments in the list          current readers of the old segments continue
 //!   ReplacedSegments 4 remove the old files, sync dir
 //!                    5 rename it to <base>.log, sync dir

@@ -222,7 +222,8 @@ mod tests {
             prop_assert_eq!(groups.iter().cloned().flatten().collect::<Vec<_>>(), (0..end).collect::<Vec<_>>());
             let fits = |group: &Range<usize>| {
                 let bytes: u64 = segments[group.clone()].iter().map(|segment| segment.bytes).sum();
-                bytes <= 100 && segments[group.end].base.since(segments[group.start].base) <= u64::from(i32::MAX.unsigned_abs())
+                bytes <= 100
+                    && segments[group.end].base.since(segments[group.start].base) <= u64::from(i32::MAX.unsigned_abs())
             };
             for (i, group) in groups.iter().enumerate() {
                 prop_assert!(group.len() == 1 || fits(group));

@@ -5,11 +5,11 @@
 //! takes no writes until its last segment is copied, and a start copies the segment as well.
 //!
 //! ```text
-//!   a sync fails   1 create `sync-failed` in the log's directory   after a kill, the page cache and this file still exist;
+//!   a sync fails   1 create `sync-failed` in the log's directory   after a kill, the page cache and this file remain;
 //!                                                                  after a power cut, only the bytes on the disk exist
-//!   later, or at   2 copy the segment to <base>.log.cleaned, sync  after a crash, the next start removes the copy and makes another
+//!   later, or at   2 copy the segment to <base>.log.cleaned, sync  after a crash, the next start makes a new copy
 //!   the next start 3 rename it to <base>.log, sync the directory   the disk now holds all bytes that were read
-//!                  4 remove `sync-failed`                          if a crash restores this file, the segment is copied once more
+//!                  4 remove `sync-failed`                          if a crash restores it, the segment is copied again
 //! ```
 
 use std::collections::BTreeSet;

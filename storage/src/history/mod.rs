@@ -69,14 +69,14 @@ enum Role {
 }
 
 /// A history that has failed.
-struct Failure {
+struct FailedHistory {
     seed: u64,
     reason: String,
     events: Vec<String>,
 }
 
 /// Plays one history without the turns in `left_out`. Returns its number of crashes.
-type Play = fn(seed: u64, left_out: &[u64]) -> Result<u64, Failure>;
+type Play = fn(seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory>;
 
 /// Runs a history and turns a panic into a failure.
 fn caught<W>(
@@ -84,7 +84,7 @@ fn caught<W>(
     mut world: W,
     play: impl FnOnce(&mut W) -> Check,
     end: impl FnOnce(W) -> (u64, Vec<String>),
-) -> Result<u64, Failure> {
+) -> Result<u64, FailedHistory> {
     let played = catch_unwind(AssertUnwindSafe(|| play(&mut world)));
     let (crashes, events) = end(world);
     let reason = match played {
@@ -98,10 +98,10 @@ fn caught<W>(
             format!("a panic: {}", text.unwrap_or_default())
         }
     };
-    Err(Failure { seed, reason, events })
+    Err(FailedHistory { seed, reason, events })
 }
 
-fn play_as(role: Role, journal_bytes: u64, seed: u64, left_out: &[u64]) -> Result<u64, Failure> {
+fn play_as(role: Role, journal_bytes: u64, seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory> {
     caught(
         seed,
         World::new(seed, role, journal_bytes),
@@ -111,7 +111,7 @@ fn play_as(role: Role, journal_bytes: u64, seed: u64, left_out: &[u64]) -> Resul
 }
 
 /// Leaves out one turn after the other as long as the history still fails.
-fn shrink(mut failure: Failure, play: Play) -> Failure {
+fn shrink(mut failure: FailedHistory, play: Play) -> FailedHistory {
     let mut left_out = Vec::new();
     for turn in (0..TURNS).rev() {
         left_out.push(turn);
@@ -152,7 +152,7 @@ fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u6
         }
     });
     if let Some(failure) = failed.into_inner() {
-        let Failure { seed, reason, events } = shrink(failure, play);
+        let FailedHistory { seed, reason, events } = shrink(failure, play);
         panic!("history {seed}: {reason}\n{}\n\nagain: make crash SEED={seed}", events.join("\n"));
     }
     (next.into_inner(), crashes.into_inner())

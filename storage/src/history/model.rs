@@ -53,7 +53,7 @@ pub(super) struct Compaction {
 
 /// A truncation as it was asked for.
 #[derive(Debug, Clone)]
-pub(super) struct Truncation {
+pub(super) struct ExpectedTruncation {
     pub(super) to: u64,
     /// Whether all records were to go (`begin_at`).
     pub(super) is_all: bool,
@@ -73,7 +73,7 @@ pub(super) struct Model {
     /// Log starts of trims that were not acknowledged.
     pub(super) possible_starts: Vec<u64>,
     /// A truncation that was not acknowledged.
-    pub(super) possible_truncation: Option<Truncation>,
+    pub(super) possible_truncation: Option<ExpectedTruncation>,
     /// The producers of batches that the last truncation has removed, each with the number of its records.
     pub(super) truncated: Vec<(ProducerStamp, u32)>,
     pub(super) compactions: Vec<Compaction>,
@@ -142,8 +142,8 @@ impl Model {
     }
 
     /// A truncation has left the log with offsets from `start` to `end`.
-    pub(super) fn truncate(&mut self, truncation: &Truncation, start: u64, end: u64) -> Check {
-        let Truncation { to, is_all, readable } = truncation;
+    pub(super) fn truncate(&mut self, truncation: &ExpectedTruncation, start: u64, end: u64) -> Check {
+        let ExpectedTruncation { to, is_all, readable } = truncation;
         let batch_end = |offset: &u64| self.appended[index(*offset)].batch_end + 1;
         let kept_end = readable.iter().map(batch_end).filter(|end| end <= to && !is_all).max();
         match kept_end {

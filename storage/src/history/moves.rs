@@ -11,7 +11,7 @@ use super::partition::{Outcome, Partition};
 use super::world::{Next, World, draw_crash};
 use super::{Role, check, model, offset};
 use crate::io::{Crash, Failure, FaultPlan, Operation, SplitMix};
-use crate::{CompactionPolicy, CompactionResult, CompactionRun};
+use crate::{CompactionPolicy, CompactionResult, CompactionRun, Error};
 
 impl World {
     /// Selects a move and makes it.
@@ -71,22 +71,7 @@ impl World {
                 }
                 self.compact(turn, at, random)?
             }
-            70..73 => {
-                let points: BTreeMap<_, _> = self
-                    .partitions
-                    .iter()
-                    .map(|partition| (partition.tp.clone(), partition.log.as_ref().unwrap().synced_end()))
-                    .collect();
-                let readable = self
-                    .partitions
-                    .iter()
-                    .map(|partition| (partition.tp.clone(), offset(partition.high_watermark())))
-                    .collect();
-                let store = self.store.as_ref().unwrap();
-                let written =
-                    store.write_recovery_points(&points).and_then(|()| store.write_high_watermarks(&readable));
-                ("recovery points", written.map_or_else(Outcome::Refused, |()| Outcome::Done))
-            }
+            70..73 => ("recovery points", self.write_checkpoints()),
             _ => return self.other_move(turn, at, what, random),
         };
         self.report(format!(
@@ -95,6 +80,22 @@ impl World {
             self.partitions[at].model.end
         ));
         self.may_refuse(outcome).map(|()| Next::Continue)
+    }
+
+    fn write_checkpoints(&self) -> Outcome {
+        let points: BTreeMap<_, _> = self
+            .partitions
+            .iter()
+            .map(|partition| (partition.tp.clone(), partition.log.as_ref().unwrap().synced_end()))
+            .collect();
+        let readable = self
+            .partitions
+            .iter()
+            .map(|partition| (partition.tp.clone(), offset(partition.high_watermark())))
+            .collect();
+        let store = self.store.as_ref().unwrap();
+        let written = store.write_recovery_points(&points).and_then(|()| store.write_high_watermarks(&readable));
+        written.map_or_else(Outcome::Refused, |()| Outcome::Done)
     }
 
     /// A move of a follower: appending the leader's batches, or a truncation. After a truncation a new leader epoch
@@ -334,7 +335,18 @@ impl World {
             Outcome::Done => {}
             outcome => return Ok(("during compaction", outcome)),
         }
-        match outcome {
+        self.check_compaction(at, outcome, is_installed)
+    }
+
+    /// Updates the model with the result of a compaction, and compares the log with it.
+    fn check_compaction(
+        &mut self,
+        at: usize,
+        result: Result<CompactionResult, Error>,
+        is_installed: bool,
+    ) -> Result<(&'static str, Outcome), String> {
+        let partition = &mut self.partitions[at];
+        match result {
             Ok(CompactionResult::Cancelled) => Ok(("compaction, cancelled", Outcome::Done)),
             Ok(CompactionResult::Done(report)) => {
                 if let Some(compaction) = partition.model.compactions.last_mut() {

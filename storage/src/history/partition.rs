@@ -8,7 +8,7 @@ use tidegate_types::{ErrorCode, Moment, TopicConfig, TopicId, TopicPartition};
 use uuid::Uuid;
 
 use super::batches::BatchWriter;
-use super::model::{Model, Truncation};
+use super::model::{ExpectedTruncation, Model};
 use super::reading::Clients;
 use super::scan::scan;
 use super::{Check, ensure, offset};
@@ -297,7 +297,7 @@ impl Partition {
         // Without knowing what is readable, the result could not be checked.
         let Ok(readable) = scan(&reader, self.model.start, self.model.end, 1 << 20) else { return Ok(Outcome::Done) };
         let readable: BTreeSet<u64> = readable.iter().map(|record| record.offset).collect();
-        let truncation = Truncation { to, is_all, readable };
+        let truncation = ExpectedTruncation { to, is_all, readable };
         self.model.possible_truncation = Some(truncation.clone());
         let has_deleted = self.model.start > 0 || !self.model.compactions.is_empty();
         let end_before = self.log().log_end();

@@ -19,7 +19,7 @@ use super::batches::{BatchWriter, draw_config};
 use super::model::ReadRecord;
 use super::scan::scan;
 use super::world::draw_crash;
-use super::{Check, Failure, ROOT, TURNS, caught, ensure, offset, play_many};
+use super::{Check, FailedHistory, ROOT, TURNS, caught, ensure, offset, play_many};
 use crate::io::{Crash, FaultPlan, Faulty, SplitMix};
 use crate::{
     CompactionPolicy, CompactionRun, Error, PartitionLog, ReadMode, ReadResult, RemovedSegments, ReplacedSegments,
@@ -421,7 +421,7 @@ impl Replicas {
     }
 }
 
-fn play(seed: u64, left_out: &[u64]) -> Result<u64, Failure> {
+fn play(seed: u64, left_out: &[u64]) -> Result<u64, FailedHistory> {
     caught(
         seed,
         Replicas::new(seed),

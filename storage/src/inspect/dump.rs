@@ -231,16 +231,7 @@ pub fn show<E>(
             },
         ),
         Some(Format::Segments) => all(io, path, Kind::SegmentCheckpoint, visit, manifest::parse, |known| {
-            let of = |known: &manifest::ManifestEntry| DumpEntry::Segment {
-                base: known.base,
-                end: known.end,
-                bytes: known.bytes,
-                max_timestamp: Some(known.max_timestamp).filter(|time| *time > i64::MIN),
-                index_crc: known.sums.index,
-                time_index_crc: known.sums.times,
-                last_arrival: Some(known.arrivals.last).filter(|time| *time > i64::MIN),
-            };
-            known.iter().map(of).collect()
+            known.iter().map(segment_entry).collect()
         }),
         Some(Format::Epochs) => all(io, path, Kind::LeaderEpoch, visit, LeaderEpochs::parse, |known| {
             known
@@ -265,6 +256,18 @@ pub fn show<E>(
             offsets.iter().map(|(tp, offset)| DumpEntry::Offset { tp: tp.clone(), offset: *offset }).collect()
         }),
         Some(Format::Properties) | None => properties(io, path, visit),
+    }
+}
+
+fn segment_entry(known: &manifest::ManifestEntry) -> DumpEntry {
+    DumpEntry::Segment {
+        base: known.base,
+        end: known.end,
+        bytes: known.bytes,
+        max_timestamp: Some(known.max_timestamp).filter(|time| *time > i64::MIN),
+        index_crc: known.sums.index,
+        time_index_crc: known.sums.times,
+        last_arrival: Some(known.arrivals.last).filter(|time| *time > i64::MIN),
     }
 }
 

@@ -99,7 +99,8 @@ pub(super) fn check_journal(io: &dyn Io, root: &Path) -> Result<JournalCheck, Er
     lost_frames.into_iter().try_for_each(|lost| check.add(lost, root))?;
     for target in logs.into_values() {
         let whole = target.inspect(|target| {
-            if let (Some(position), Some(name)) = (target.first_missing, target.path.parent().and_then(Path::file_name)) {
+            let name = target.path.parent().and_then(Path::file_name);
+            if let (Some(position), Some(name)) = (target.first_missing, name) {
                 let reason = format!(
                     "records below offset {} are only in the journal; the next start or `tidegate log repair` writes them",
                     target.end

@@ -51,8 +51,8 @@ pub struct LostMetadata {
     cluster_id: ClusterId,
     topics: Vec<FoundTopic>,
     last_epoch: LeaderEpoch,
-    /// Partitions whose topic id is unknown.
-    unsigned: Vec<(PathBuf, TopicId)>,
+    /// The directories of partitions without a topic id, and the id that each gets.
+    missing_ids: BTreeMap<PathBuf, TopicId>,
     _lock: Box<dyn Lock>,
 }
 
@@ -115,7 +115,7 @@ impl LostMetadata {
         let epochs = directories.filter_map(|directory| LeaderEpochs::read(io.as_ref(), directory).ok()??.latest());
         let last_epoch = epochs.max().unwrap_or(LeaderEpoch::ZERO);
         let mut topics = Vec::new();
-        let mut unsigned = Vec::new();
+        let mut missing_ids = BTreeMap::new();
         for (name, partitions) in found {
             let mut ids: Vec<_> = partitions.values().filter_map(|(_, id)| *id).collect();
             ids.dedup();
@@ -129,12 +129,12 @@ impl LostMetadata {
             let count = partitions.keys().last().map_or(0, |last| last + 1);
             let missing = (0..count).filter(|partition| !partitions.contains_key(partition)).collect();
             let was_compacted = compacted.keys().any(|tp| tp.topic == name);
-            unsigned
+            missing_ids
                 .extend(partitions.into_values().filter(|(_, id)| id.is_none()).map(|(directory, _)| (directory, id)));
             topics.push(FoundTopic { id, name, partitions: count, missing, was_compacted });
         }
         let cluster_id = identity.cluster_id.unwrap_or_else(|| ClusterId::new(Uuid::new_v4()));
-        Ok(Self { io, root: root.to_owned(), identity, cluster_id, topics, last_epoch, unsigned, _lock: lock })
+        Ok(Self { io, root: root.to_owned(), identity, cluster_id, topics, last_epoch, missing_ids, _lock: lock })
     }
 
     /// The ids of the node and the directory.
@@ -197,7 +197,7 @@ impl LostMetadata {
     /// [`Error::Io`]. The metadata is then still lost, and everything can be repeated.
     pub fn finish(self) -> Result<(), Error> {
         self.forget_missing()?;
-        for (directory, topic) in &self.unsigned {
+        for (directory, topic) in &self.missing_ids {
             write_topic_id(self.io.as_ref(), directory, *topic)?;
         }
         write_identity(

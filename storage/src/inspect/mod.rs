@@ -5,6 +5,8 @@
 //! |---|---|
 //! | `segment`, `index_entries` | checks one segment and its indexes |
 //! | `partition`, `small_file`, `checkpoint_files` | checks one partition: its segments and its small files |
+//! | `segment_paths` | lists the segments as the next start would find them |
+//! | `finding` | what a check reports |
 //! | `data_directory` | checks the data directory, and repeats checks |
 //! | `journal` | compares the journal with the segments, and replays it |
 //! | `repair_plan` | plans a repair from the result of a check |

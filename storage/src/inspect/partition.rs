@@ -198,8 +198,8 @@ impl PartitionCheck {
             summary.records += seen.valid.records;
             summary.bytes += seen.valid.bytes;
             seen.findings.iter().for_each(|finding| summary.find(finding.clone()));
-            if let Some((position, reason)) = &seen.gap {
-                summary.find(Finding::damage(Kind::Gap, path, *position, reason.clone()));
+            if let Some(gap) = &seen.gap {
+                summary.find(Finding::damage(Kind::Gap, path, gap.before.bytes, gap.reason.clone()));
             }
             self.segments.push(seen);
         }

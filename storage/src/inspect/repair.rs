@@ -34,8 +34,8 @@ pub struct Repair {
     path: PathBuf,
     root: PathBuf,
     plans: Vec<RepairPlan>,
-    /// New entries for the damaged checkpoints.
-    rewritten: Vec<(&'static str, BTreeMap<TopicPartition, Offset>)>,
+    /// New entries for the damaged checkpoints, by file name.
+    rewritten: BTreeMap<&'static str, BTreeMap<TopicPartition, Offset>>,
     _lock: Box<dyn Lock>,
 }
 
@@ -65,7 +65,7 @@ impl Repair {
             _ => {}
         }
         let mut repair =
-            Self { io, path: path.to_owned(), root, plans: Vec::new(), rewritten: Vec::new(), _lock: lock };
+            Self { io, path: path.to_owned(), root, plans: Vec::new(), rewritten: BTreeMap::new(), _lock: lock };
         let journal = check_journal(repair.io.as_ref(), &repair.root)?;
         // Until these are done, the files do not show what the logs have.
         let is_journal_first = journal.lacking_logs() > 0 || !journal.damage.is_empty();
@@ -127,7 +127,7 @@ impl Repair {
                 LOG_START => &starts,
                 _ => &dirty,
             };
-            self.rewritten.push((name, says.clone()));
+            self.rewritten.insert(name, says.clone());
             root.actions.push(RepairAction::Rewrite { file: self.root.join(name) });
         }
         if is_root {
@@ -148,7 +148,7 @@ impl Repair {
         Ok(())
     }
 
-    /// The plans of the partitions, after that of the journal and before that of the data directory itself. They have
+    /// The plans of the partitions, after the journal's plan and before the data directory's plan. They have
     /// to be carried out in this order. If the journal is damaged or has records that segments lack, its plan is the
     /// only one; a new plan has the rest.
     pub fn plans(&self) -> &[RepairPlan] {
@@ -234,7 +234,7 @@ impl RepairRun<'_> {
         }
     }
 
-    /// The directory for originals. Its name is not that of a partition, and a start does not remove it.
+    /// The directory for originals. No partition has such a name, and a start does not remove it.
     fn aside(&mut self) -> Result<PathBuf, Error> {
         if let Some(aside) = &self.aside {
             return Ok(aside.clone());

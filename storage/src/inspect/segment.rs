@@ -49,7 +49,7 @@ pub(super) struct SegmentCheck {
     /// The offset after good batches that follow the damage.
     pub(super) valid_after_damage: Option<Offset>,
     /// A position where offsets are missing although the log was not compacted.
-    pub(super) gap: Option<(u64, String)>,
+    pub(super) gap: Option<Jump>,
     /// Whether offsets are missing, for any reason.
     pub(super) has_gaps: bool,
     pub(super) indexes: Indexes,
@@ -87,6 +87,14 @@ pub(super) enum Indexes {
     Good,
     /// A file is missing or wrong.
     Bad,
+}
+
+/// A batch that begins after the offset where the previous one ends.
+#[derive(Debug, Clone)]
+pub(super) struct Jump {
+    /// The segment up to this batch.
+    pub(super) before: ValidPart,
+    pub(super) reason: String,
 }
 
 impl SegmentCheck {
@@ -130,8 +138,8 @@ struct SegmentScan<'a> {
     valid: ValidPart,
     /// The segment before the first batch that begins too late, and the reason; and the same for the last batch, if it
     /// begins too late.
-    first_jump: Option<(ValidPart, String)>,
-    last_jump: Option<(ValidPart, String)>,
+    first_jump: Option<Jump>,
+    last_jump: Option<Jump>,
     index: Entries<IndexEntry>,
     times: Entries<TimeEntry>,
     indexes_match: bool,
@@ -196,15 +204,15 @@ impl<'a> SegmentScan<'a> {
             if first <= before.end {
                 // No CRC covers offsets. If the previous batch began too late, the offset of that batch is the wrong
                 // one.
-                let Some((earlier, why)) = jump else { return Err(reason) };
-                self.valid = earlier;
-                return Err(why);
+                let Some(jump) = jump else { return Err(reason) };
+                self.valid = jump.before;
+                return Err(jump.reason);
             }
             if !may_jump {
                 return Err(reason);
             }
-            self.first_jump.get_or_insert_with(|| (before, reason.clone()));
-            self.last_jump = Some((before, reason));
+            self.first_jump.get_or_insert_with(|| Jump { before, reason: reason.clone() });
+            self.last_jump = Some(Jump { before, reason });
         }
         self.records(position, batch);
         self.epoch(position, header);
@@ -317,12 +325,10 @@ impl<'a> SegmentScan<'a> {
     /// The reason why the valid part ends: `damage`, or a batch that begins too late.
     fn find_damage(&mut self, damage: Option<String>) -> Option<String> {
         let fits = self.expected.next.is_none_or(|next| self.valid.end == next);
-        if let Some((before, why)) = self.first_jump.take() {
-            if !self.expected.may_have_gaps && (damage.is_some() || !fits) {
-                self.valid = before;
-                return Some(why);
-            }
-            self.first_jump = Some((before, why));
+        let is_damage = !self.expected.may_have_gaps && (damage.is_some() || !fits);
+        if let Some(jump) = self.first_jump.take_if(|_| is_damage) {
+            self.valid = jump.before;
+            return Some(jump.reason);
         }
         damage
     }
@@ -344,8 +350,7 @@ impl<'a> SegmentScan<'a> {
             _ => 0,
         });
         let has_gaps = self.first_jump.is_some();
-        let gap =
-            self.first_jump.take().filter(|_| is_whole && !may_have_gaps).map(|(before, why)| (before.bytes, why));
+        let gap = self.first_jump.take().filter(|_| is_whole && !may_have_gaps);
         SegmentCheck {
             base,
             path: path.to_owned(),

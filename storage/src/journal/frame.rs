@@ -1,8 +1,10 @@
 //! The bytes of a frame: the groups of batches that one sync of the journal makes durable. All numbers are big-endian.
 //!
 //! ```text
-//! head    magic 8 | journal id 16 | number 8 | groups 4 | bytes of the batches 4 | CRC-32C of the table 4 | CRC-32C of the head 4
-//! table   for each group: topic id 16 | partition 4 | segment base 8 | position 8 | first offset 8 | end offset 8 | bytes 4 | CRC-32C 4
+//! head    magic 8 | journal id 16 | number 8 | groups 4 | bytes of the batches 4
+//!         | CRC-32C of the table 4 | CRC-32C of the head 4
+//! table   for each group: topic id 16 | partition 4 | segment base 8 | position 8 | first offset 8 | end offset 8
+//!         | bytes 4 | CRC-32C 4
 //! data    the batches of each group, byte for byte as in the segment's file
 //! zeros   up to a multiple of 4,096 bytes
 //! ```
@@ -51,7 +53,7 @@ pub struct Entry {
 /// The head of a frame.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct Head {
-    /// One more than that of the frame before.
+    /// The previous frame's number plus one.
     pub(super) number: u64,
     groups: u32,
     data_bytes: u32,

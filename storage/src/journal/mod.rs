@@ -9,8 +9,8 @@
 //! | a group is in its segment before it is in a frame | records that a full disk has refused never come back |
 //! | a group begins at its log's synced end | a replay leaves no gap |
 //! | a file is written again only after its logs are settled and the checkpoint says so | it may hold the only copy |
-//! | a log is settled, and its groups are void, before it is cut or removed | a replay would write them over other records |
-//! | the journal is emptied only when all logs are settled | a log that cannot be opened keeps its records for a repair |
+//! | a log is settled, and its groups are void, before it is cut or removed | a replay would overwrite other records |
+//! | the journal is emptied only when all logs are settled | a log that fails to open keeps its records for repair |
 //!
 //! While the journal is off, full or closed, each log syncs its own segment.
 //!
@@ -128,10 +128,10 @@ impl Journal {
         let summary = |state: &State| (state.is_accepting(), state.needs_maintenance());
         let before = summary(&state);
         let result = change(&mut state);
-        let after = summary(&state);
-        self.is_accepting.store(after.0, Ordering::Relaxed);
+        let (is_accepting, needs_maintenance) = summary(&state);
+        self.is_accepting.store(is_accepting, Ordering::Relaxed);
         drop(state);
-        if after != before && after.1 {
+        if needs_maintenance && (is_accepting, needs_maintenance) != before {
             self.wake();
         }
         result

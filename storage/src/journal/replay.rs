@@ -47,10 +47,19 @@ pub(crate) struct Target {
     mode: Mode,
     /// The file's length, with all groups so far.
     length: u64,
-    /// Groups that wait to be compared, and the position of the first.
-    run: (u64, Vec<u8>),
-    /// Why the later groups were left out. With the number of its frame, if a group is damaged.
-    damage: Option<(Option<u64>, Error)>,
+    /// Groups that wait to be compared.
+    run: Vec<u8>,
+    /// The position of `run` in the file.
+    run_position: u64,
+    stop: Option<Stop>,
+}
+
+/// Why the later groups of a log were left out.
+#[derive(Debug)]
+struct Stop {
+    /// The number of the frame, if a group is damaged.
+    frame: Option<u64>,
+    error: Error,
 }
 
 impl Target {
@@ -66,8 +75,9 @@ impl Target {
             base,
             mode,
             length,
-            run: (0, Vec::new()),
-            damage: None,
+            run: Vec::new(),
+            run_position: 0,
+            stop: None,
         })
     }
 
@@ -88,7 +98,7 @@ impl Target {
 
     fn add(&mut self, frame: &Frame<'_>, group: &StoredGroup<'_>) -> Result<(), Error> {
         let entry = group.entry;
-        if entry.segment < self.base || self.damage.is_some() {
+        if entry.segment < self.base || self.stop.is_some() {
             return Ok(());
         }
         if entry.segment > self.base || entry.position > self.length {
@@ -96,7 +106,8 @@ impl Target {
                 "the journal continues the log at offset {}, but synced records before it are lost",
                 entry.first
             );
-            self.damage = Some((None, Error::Corrupt { path: self.path.clone(), position: self.length, reason }));
+            let error = Error::Corrupt { path: self.path.clone(), position: self.length, reason };
+            self.stop = Some(Stop { frame: None, error });
             return Ok(());
         }
         let found;
@@ -110,17 +121,17 @@ impl Target {
                     entry.first,
                     self.path.display()
                 );
-                let damage = Error::Corrupt { path: frame.path.to_owned(), position: frame.position, reason };
-                self.damage = Some((Some(frame.number), damage));
+                let error = Error::Corrupt { path: frame.path.to_owned(), position: frame.position, reason };
+                self.stop = Some(Stop { frame: Some(frame.number), error });
                 return Ok(());
             }
             &found
         };
-        if self.run.0 + self.run.1.len() as u64 != entry.position || self.run.1.len() >= RUN_BYTES_MAX {
+        if self.run_position + self.run.len() as u64 != entry.position || self.run.len() >= RUN_BYTES_MAX {
             self.write_run()?;
-            self.run.0 = entry.position;
+            self.run_position = entry.position;
         }
-        self.run.1.extend_from_slice(data);
+        self.run.extend_from_slice(data);
         self.length = self.length.max(entry.position + data.len() as u64);
         self.end = entry.end;
         Ok(())
@@ -137,9 +148,9 @@ impl Target {
     /// A file that lacks nothing is not written, so it keeps its time, from which retention estimates the age of its
     /// records.
     fn write_run(&mut self) -> Result<(), Error> {
-        let position = self.run.0;
-        let run = std::mem::take(&mut self.run.1);
-        self.run.0 += run.len() as u64;
+        let position = self.run_position;
+        let run = std::mem::take(&mut self.run);
+        self.run_position += run.len() as u64;
         if run.is_empty() {
             return Ok(());
         }
@@ -162,14 +173,14 @@ impl Target {
     /// Damage in the last frame is a write that a crash has interrupted. Its records were not acknowledged.
     fn finish(mut self, last_frame: u64) -> Result<Self, Error> {
         self.write_run()?;
-        self.damage.take_if(|(frame, _)| *frame == Some(last_frame));
+        self.stop.take_if(|stop| stop.frame == Some(last_frame));
         Ok(self)
     }
 
     /// # Errors
     /// [`Error::Corrupt`] if groups were left out.
     pub(crate) fn into_whole(mut self) -> Result<Self, Error> {
-        self.damage.take().map_or(Ok(self), |(_, damage)| Err(damage))
+        self.stop.take().map_or(Ok(self), |stop| Err(stop.error))
     }
 
     /// # Errors

@@ -9,9 +9,10 @@ use parking_lot::Mutex;
 use tidegate_types::{Offset, TopicPartition};
 
 use super::checkpoint::{self, Checkpoint};
+use super::frame::LogKey;
 use super::replay::{Mode, Target, log_directories, no_directory, replay};
 use super::state::{JournaledLog, Phase, State};
-use super::{DIRECTORY, Journal, LogKey};
+use super::{DIRECTORY, Journal};
 use crate::Error;
 use crate::files::partition_metadata::partition_of;
 use crate::files::suspect_segments::SuspectSegments;

@@ -180,9 +180,13 @@ mod tests {
             prop_assert!(log_entry(a).as_slice() < LOG_END.as_slice());
             let named = MetadataKey::Producer(format!("p{a}"));
             let topic = MetadataKey::Topic(TopicId::new(Uuid::from_u128(topic)));
-            for key in [MetadataKey::Cluster, MetadataKey::Node(NodeId::new(a)), topic, named, MetadataKey::Account(vec![0])] {
+            let keys =
+                [MetadataKey::Cluster, MetadataKey::Node(NodeId::new(a)), topic, named, MetadataKey::Account(vec![0])];
+            for key in keys {
                 let encoded = key.encode();
-                let is_in = |(from, to): &([u8; 1], [u8; 1])| encoded.as_slice() >= from.as_slice() && encoded.as_slice() < to.as_slice();
+                let is_in = |(from, to): &([u8; 1], [u8; 1])| {
+                    encoded.as_slice() >= from.as_slice() && encoded.as_slice() < to.as_slice()
+                };
                 prop_assert!(METADATA.iter().any(is_in));
                 prop_assert_eq!(MetadataKey::decode(&encoded), Some(key));
             }

@@ -3,7 +3,8 @@
 use rocksdb::WriteBatch;
 
 use super::keys::{self, KeyKind, MetadataKey};
-use super::{KvStore, StoredSnapshot, Sync, snapshot};
+use super::snapshot::StoredSnapshot;
+use super::{KvStore, Sync, snapshot};
 use crate::Error;
 
 /// The changes of one or more applied log entries. They are written together or not at all.

@@ -3,7 +3,7 @@
 //! | the start finds | what shows the loss | saved |
 //! |---|---|---|
 //! | no segment | an entry in the checkpoint of high watermarks | before the first append |
-//! | an empty segment | the journal, and later the manifest or a recovery point | before the first sync of the segment returns |
+//! | an empty segment | the journal, and later the manifest or a recovery point | before its first sync returns |
 
 use tidegate_types::Offset;
 

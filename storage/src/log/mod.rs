@@ -50,7 +50,7 @@ use producer_state::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
 pub use retention::{ExpiredSegments, RetentionPolicy};
 pub use trim::RemovedSegments;
-pub(crate) use trim::{remove_leftovers, without_trimmed};
+pub(crate) use trim::without_trimmed;
 
 /// What recovery has found. All of it is synced.
 pub(crate) struct Recovered {

@@ -49,7 +49,7 @@ impl PartitionLog {
         self.producers.keep_bytes(most);
     }
 
-    /// The state of the producers, for a follower that cannot get it from the batches. The format is that of the
+    /// The state of the producers, for a follower that cannot get it from the batches. It has the format of the
     /// `.idempotency` file.
     pub fn export_producers(&self) -> Vec<u8> {
         state_file::encode(&self.producers)

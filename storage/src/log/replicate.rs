@@ -132,7 +132,7 @@ impl PartitionLog {
                 all.push(empty_batch(end, first.saturating_sub(1), epoch, None)?);
             }
             // Compaction keeps the timestamp of a batch that it has emptied. In a segment without gaps it would pass
-            // for that of a record.
+            // for a record's.
             let is_empty = header.record_count == 0;
             all.push(if is_empty {
                 empty_batch(first, header.last_offset(), epoch, Some(header))?

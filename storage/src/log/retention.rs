@@ -17,7 +17,8 @@ use std::sync::Arc;
 
 use tidegate_types::{Moment, Offset, Timestamp, TopicConfig};
 
-use super::{PartitionLog, RemovedSegments, SegmentList};
+use super::trim::RemovedSegments;
+use super::{PartitionLog, SegmentList};
 use crate::Error;
 use crate::reader::LogReader;
 

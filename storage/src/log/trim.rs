@@ -1,7 +1,7 @@
 //! Trimming: deleting a log's oldest records for good.
 //!
 //! ```text
-//!   trim_to(N)               1 save the state of the producers    so that deleted requests are still recognised as duplicates
+//!   trim_to(N)               1 save the state of the producers     so that deleted requests still count as duplicates
 //!                            2 sync, if N is above the synced end  so that no log ends before it starts
 //!                            3 write N to the checkpoint           after a crash the log starts at N or later
 //!                            4 raise the log start, drop segments  readers start at N or later

@@ -7,12 +7,12 @@
 //! | step | on the disk | a crash after this step leaves |
 //! |---|---|---|
 //! | 1 | the log is synced, and its groups in the journal are void | the old log |
-//! | 2 | `truncation-checkpoint` is written, synced and renamed | the truncated log, after the next start has repeated steps 3 to 8 |
-//! | 3 | recovery point, high watermark, log start and first dirty offset are lowered in the node's checkpoints | the same |
+//! | 2 | `truncation-checkpoint` is written, synced and renamed | the truncated log: the next start repeats 3 to 8 |
+//! | 3 | recovery point, high watermark, log start and first dirty offset are lowered in their checkpoints | the same |
 //! | 4 | later segments leave `segment-checkpoint`, later epochs leave `leader-epoch-checkpoint` | the same |
 //! | 5 | the files of later segments are removed | the same |
 //! | 6 | the last remaining segment is cut and synced | the same |
-//! | 7 | files of producers that include removed records are removed; an empty segment is created at the log's new end | the same |
+//! | 7 | files of producers with removed records are removed; an empty segment is created at the new end | the same |
 //! | 8 | `truncation-checkpoint` is removed, and the directory is synced | the truncated log |
 //!
 //! No record is appended before step 8. The file has four lines: the version, the log's new end, base offset and bytes

@@ -206,7 +206,14 @@ impl ProducerState {
 pub struct PlannedState<'p> {
     producers: &'p ProducerState,
     sequences: Planned,
-    keys: HashMap<i64, (i32, Offset)>,
+    keys: HashMap<i64, KeyUse>,
+}
+
+/// The batch that has used an idempotency key.
+#[derive(Debug, Clone, Copy)]
+struct KeyUse {
+    sequence: i32,
+    offset: Offset,
 }
 
 impl PlannedState<'_> {
@@ -216,10 +223,11 @@ impl PlannedState<'_> {
             return self.sequences.check(&self.producers.sequences, stamp, records);
         }
         let planned = self.keys.get(&stamp.id).copied();
-        let known = || self.producers.keys.find(stamp.id).map(|key| (key.sequence, key.offset));
+        let known =
+            || self.producers.keys.find(stamp.id).map(|key| KeyUse { sequence: key.sequence, offset: key.offset });
         match planned.or_else(known) {
             None => DuplicateCheck::New,
-            Some((sequence, offset)) if sequence == stamp.sequence => DuplicateCheck::Written { offset },
+            Some(KeyUse { sequence, offset }) if sequence == stamp.sequence => DuplicateCheck::Written { offset },
             Some(_) => DuplicateCheck::Reused,
         }
     }
@@ -227,7 +235,7 @@ impl PlannedState<'_> {
     /// Adds a batch that will be written at `offset`.
     pub fn write(&mut self, stamp: ProducerStamp, records: u32, offset: Offset) {
         if stamp.is_idempotency_key() {
-            self.keys.insert(stamp.id, (stamp.sequence, offset));
+            self.keys.insert(stamp.id, KeyUse { sequence: stamp.sequence, offset });
         } else {
             self.sequences.plan(&self.producers.sequences, stamp, records, offset);
         }

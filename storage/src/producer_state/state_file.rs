@@ -3,7 +3,8 @@
 //! has no such file.
 //!
 //! ```text
-//! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i64 last arrival of keys removed early, −1 │ u32 producers │ u32 keys
+//! i16 version = 1 │ u32 CRC-32C of everything from byte 6 on │ i64 last arrival of keys removed early, −1
+//!           │ u32 producers │ u32 keys
 //! producer: i64 id │ i16 epoch │ i64 arrival in ms │ i32 first sequence known, −1 │ u8 batches (0 … 5), each:
 //!           i32 first sequence │ i32 last sequence │ i64 first offset │ i64 timestamp
 //! key:      i64 id │ 53 bits offset, 44 bits arrival in ms, 31 bits sequence, oldest first

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use tidegate_types::batch::StoredBatches;
 use tidegate_types::{BatchError, BatchHeader, LeaderEpoch, Offset, StoredBatch, Timestamp};
 
-use super::{LogReader, ReadMode, ReadResult};
+use super::LogReader;
+use super::window::{ReadMode, ReadResult};
 use crate::Error;
 use crate::files::leader_epochs::FILE as EPOCHS_FILE;
 use crate::segment::list::holding;

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use tidegate_types::{BatchError, BatchHeader, Offset};
 
-use super::{ExpectedOffset, LogReader, ReadMode, SCAN_BYTES, corrupt, fill};
+use super::LogReader;
+use super::window::{ExpectedOffset, ReadMode, SCAN_BYTES, corrupt, fill};
 use crate::Error;
 use crate::io::File;
 use crate::segment::Segment;
@@ -241,8 +242,9 @@ fn part_of(headers: &mut Headers<'_>, successor: Option<Offset>, wanted: &Wanted
 struct Headers<'a> {
     segment: &'a Segment,
     opened: &'a OpenSegment,
-    /// A position, and the expected offset of the batch there.
-    expected: (u64, ExpectedOffset),
+    /// The offset of the batch at `expected_at`.
+    expected: ExpectedOffset,
+    expected_at: u64,
     /// The end of the segment's last batch.
     end: u64,
     mode: ReadMode,
@@ -254,15 +256,16 @@ struct Headers<'a> {
 impl<'a> Headers<'a> {
     fn new(segment: &'a Segment, opened: &'a OpenSegment, mode: ReadMode) -> Self {
         let end = segment.bytes();
-        let expected = (0, ExpectedOffset::First(segment.base));
-        Self { segment, opened, expected, end, mode, position: 0, window: Vec::new(), windows: 0 }
+        let expected = ExpectedOffset::First(segment.base);
+        Self { segment, opened, expected, expected_at: 0, end, mode, position: 0, window: Vec::new(), windows: 0 }
     }
 
     /// Continues at an index entry, and returns its position.
     fn jump(&mut self, entry: IndexEntry) -> u64 {
         let last = self.segment.base.checked_add(u64::from(entry.relative)).unwrap_or(Offset::MAX);
-        self.expected = (u64::from(entry.position), ExpectedOffset::Last(last));
-        self.expected.0
+        self.expected = ExpectedOffset::Last(last);
+        self.expected_at = u64::from(entry.position);
+        self.expected_at
     }
 
     /// The position of the batch that has `start`, or of the first one after it; the segment's end if there is none.
@@ -317,11 +320,12 @@ impl<'a> Headers<'a> {
         if after > self.end {
             return Err(corrupt(self.segment, position, "the last batch is cut short".to_owned()));
         }
-        if self.expected.0 == position {
-            let checked = self.expected.1.check(self.segment, &header);
+        if self.expected_at == position {
+            let checked = self.expected.check(self.segment, &header);
             checked.map_err(|reason| corrupt(self.segment, position, reason))?;
         }
-        self.expected = (after, ExpectedOffset::First(header.last_offset().next()));
+        self.expected = ExpectedOffset::First(header.last_offset().next());
+        self.expected_at = after;
         Ok(header)
     }
 }

@@ -16,8 +16,8 @@ mod epochs;
 mod file_range;
 mod window;
 pub use file_range::{FileRange, Located};
+use window::corrupt;
 use window::read_segment;
-pub(crate) use window::{ExpectedOffset, SCAN_BYTES, corrupt, fill};
 pub use window::{ReadMode, ReadResult};
 
 /// Reads one log. Cheap to clone.
@@ -124,7 +124,7 @@ impl LogReader {
         let log_start = self.log_start();
         let mut best: Option<i64> = None;
         for (i, segment) in segments.iter().enumerate().take_while(|(_, segment)| segment.base < upper) {
-            // The largest timestamp of a compacted segment may be that of a removed record.
+            // The largest timestamp of a compacted segment may belong to a removed record.
             let is_whole = !segment.may_have_gaps()
                 && segment.base >= log_start
                 && segments.get(i + 1).is_some_and(|next| next.base <= upper);
@@ -169,7 +169,7 @@ fn first_in(
     Ok(None)
 }
 
-/// The largest timestamp of a segment's records in `[log_start, upper)`. That of the whole segment may belong to a
+/// The largest timestamp of a segment's records in `[log_start, upper)`. The segment's maximum may belong to a
 /// record outside this range.
 fn largest_in(segment: &Segment, log_start: Offset, upper: Offset) -> Result<Option<i64>, Error> {
     let mut next = segment.base.max(log_start);

@@ -154,7 +154,8 @@ impl ActiveSegment {
     /// Adds a batch that follows the known ones in the file.
     pub(crate) fn note(&mut self, header: &BatchHeader) {
         let position = self.bytes();
-        let relative = u32::try_from(header.last_offset().since(self.shared.base)).unwrap_or(u32::MAX); // The log rolls before that.
+        // The log rolls before a relative offset overflows.
+        let relative = u32::try_from(header.last_offset().since(self.shared.base)).unwrap_or(u32::MAX);
         self.shared.max_timestamp.fetch_max(header.max_timestamp, Ordering::AcqRel);
         // A batch without records keeps its timestamp, but a search for a timestamp must not find it.
         if header.record_count > 0 && self.latest.is_none_or(|latest| latest.timestamp < header.max_timestamp) {

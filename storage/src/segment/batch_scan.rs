@@ -7,7 +7,7 @@ use crate::io::{File, read_exact_at};
 
 /// Reads the file from byte `from` on, checks the CRC of each batch, and passes the batch and its position to `visit`.
 /// Returns `None` if the file ends with a whole batch, or with a batch and zeros. Otherwise returns the error after the
-/// last good batch, which may be that of `visit`.
+/// last good batch, which may come from `visit`.
 ///
 /// # Errors
 /// Only if the file cannot be read.

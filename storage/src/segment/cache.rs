@@ -43,9 +43,16 @@ pub(crate) struct SegmentCache {
 
 #[derive(Debug, Default)]
 struct OpenSegments {
-    segments: HashMap<CacheKey, (u64, Arc<OpenSegment>)>,
+    segments: HashMap<CacheKey, Cached>,
     uses: u64,
     index_bytes: usize,
+}
+
+#[derive(Debug)]
+struct Cached {
+    /// The value of [`OpenSegments::uses`] at the last use.
+    last_use: u64,
+    opened: Arc<OpenSegment>,
 }
 
 impl SegmentCache {
@@ -63,9 +70,9 @@ impl SegmentCache {
         let mut open = self.lock();
         open.uses += 1;
         let now = open.uses;
-        let (used, opened) = open.segments.get_mut(&key)?;
-        *used = now;
-        Some(Arc::clone(opened))
+        let cached = open.segments.get_mut(&key)?;
+        cached.last_use = now;
+        Some(Arc::clone(&cached.opened))
     }
 
     /// Adds an open segment. May close others.
@@ -75,13 +82,13 @@ impl SegmentCache {
         open.uses += 1;
         let now = open.uses;
         open.index_bytes += opened.index_bytes();
-        let before = open.segments.insert(key, (now, opened));
+        let before = open.segments.insert(key, Cached { last_use: now, opened });
         // Two readers may have opened the segment at the same time.
-        open.index_bytes -= before.as_ref().map_or(0, |(_, opened)| opened.index_bytes());
-        closed.extend(before.map(|(_, opened)| opened));
+        open.index_bytes -= before.as_ref().map_or(0, |cached| cached.opened.index_bytes());
+        closed.extend(before.map(|cached| cached.opened));
         while open.segments.len() > SEGMENTS_MAX || (open.index_bytes > INDEX_BYTES_MAX && open.segments.len() > 1) {
-            let oldest = open.segments.iter().min_by_key(|(_, (used, _))| *used).map(|(key, _)| *key);
-            let Some((_, opened)) = oldest.and_then(|oldest| open.segments.remove(&oldest)) else { break };
+            let oldest = open.segments.iter().min_by_key(|(_, cached)| cached.last_use).map(|(key, _)| *key);
+            let Some(Cached { opened, .. }) = oldest.and_then(|oldest| open.segments.remove(&oldest)) else { break };
             open.index_bytes -= opened.index_bytes();
             closed.push(opened);
         }
@@ -94,7 +101,7 @@ impl SegmentCache {
     pub(crate) fn clear(&self, key: CacheKey) {
         let mut open = self.lock();
         let closed = open.segments.remove(&key);
-        open.index_bytes -= closed.as_ref().map_or(0, |(_, opened)| opened.index_bytes());
+        open.index_bytes -= closed.as_ref().map_or(0, |cached| cached.opened.index_bytes());
         drop(open);
         drop(closed);
     }

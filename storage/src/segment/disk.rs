@@ -205,7 +205,9 @@ mod tests {
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let root = Path::new("/data");
         let capacity = |capacity| disk.set_plan(FaultPlan { capacity: Some(capacity), ..FaultPlan::default() });
-        let refuses = |room: &FreeSpaceGuard, bytes| matches!(room.take(bytes), Err(error) if error.code() == tidegate_types::ErrorCode::StorageFull);
+        let refuses = |room: &FreeSpaceGuard, bytes| {
+            room.take(bytes).is_err_and(|error| error.code() == tidegate_types::ErrorCode::StorageFull)
+        };
         capacity(1_000_000);
         let room = FreeSpaceGuard::new(Arc::clone(&io), root, 10_000);
         assert!(refuses(&room, 990_001));

@@ -82,7 +82,7 @@ impl OffsetIndex {
         self.len() == 0
     }
 
-    /// The position at which to begin reading for the relative offset: that of the last entry at or before it, or 0.
+    /// The position at which to begin reading for the relative offset, from the last entry at or before it, or 0.
     pub fn lookup(&self, relative: u64) -> u64 {
         self.floor(relative).map_or(0, |entry| u64::from(entry.position))
     }
@@ -164,7 +164,10 @@ mod tests {
     proptest! {
         /// A lookup returns the same as a sorted map.
         #[test]
-        fn lookup_is_the_floor(gaps in proptest::collection::vec((1_u32..50, 61_u32..5000), 0..200), wanted in 0_u64..10_000) {
+        fn lookup_is_the_floor(
+            gaps in proptest::collection::vec((1_u32..50, 61_u32..5000), 0..200),
+            wanted in 0_u64..10_000,
+        ) {
             let index = OffsetIndex::default();
             let mut model = BTreeMap::new();
             let mut relative = 0;

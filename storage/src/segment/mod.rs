@@ -28,9 +28,9 @@ mod sync_gate;
 pub mod time_index;
 pub(crate) mod torn_tail;
 
+pub(crate) use active::ActiveSegment;
 #[cfg(test)]
 pub(crate) use active::prepare_to;
-pub(crate) use active::{ActiveSegment, PREPARE_BYTES};
 pub(crate) use index_files::{IndexFiles, read_indexes};
 use index_files::{SegmentExtent, rebuild_indexes};
 pub(crate) use sync_gate::{SegmentEnd, SyncGate};

@@ -7,9 +7,9 @@
 use bytes::BytesMut;
 use tidegate_types::{Offset, StoredBatch, limits};
 
+use super::active::PREPARE_BYTES;
 use super::batch_scan::Damage;
 use crate::io::{File, read_exact_at};
-use crate::segment::PREPARE_BYTES;
 
 /// The largest number of unsynced bytes of a topic that syncs each write before the next: one request and one batch.
 pub(crate) const UNSYNCED_BYTES_MAX: u64 = limits::BODY_BYTES_DEFAULT as u64 + limits::COALESCE_BYTES_MAX as u64;

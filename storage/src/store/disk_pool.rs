@@ -201,7 +201,7 @@ impl DiskPool {
     }
 
     /// Runs `write` with the log, makes the log's records durable, and passes the log and both results to `done`. The
-    /// error of the sync is that of [`PartitionLog::sync`].
+    /// error of the sync comes from [`PartitionLog::sync`].
     pub fn write_and_sync<T: Send + 'static>(
         &self,
         mut log: Box<PartitionLog>,

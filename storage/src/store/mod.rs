@@ -10,8 +10,8 @@
 //!        cleaner-offset-checkpoint          the first offset of each log that is not compacted
 //!        journal/                           checkpoint, 0 to 3: small appends that their segments may lack
 //!        metadata/                          RocksDB
-//!        <topic>-<partition>/               as in Kafka: .log, .index, .timeindex, partition.metadata; also segment-checkpoint, and
-//!                                           sync-failed after a failed sync
+//!        <topic>-<partition>/               as in Kafka: .log, .index, .timeindex, partition.metadata; also
+//!                                           segment-checkpoint, and sync-failed after a failed sync
 //!        <topic>-<partition>.<hex>-delete/  of a deleted topic; will be removed
 //!        <topic>-<partition>.<hex>-damaged/ of a damaged replica, until it is copied anew
 //!        <topic>-<partition>.repair-<time>/ originals of a repair

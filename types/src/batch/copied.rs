@@ -222,7 +222,8 @@ mod tests {
                 let batch = builder.finish().recompress(Codec::ALL[codec], usize::MAX).unwrap();
                 let base = offset(1_000 + 10 * place as u64);
                 let whole = stored(written(&batch.sequence(base, LeaderEpoch::new(3)).unwrap()));
-                match whole.retain(Timestamp::from_millis(7), |record| mask & 1 << record.offset.since(base) != 0).unwrap() {
+                let retained = whole.retain(Timestamp::from_millis(7), |r| mask & 1 << r.offset.since(base) != 0);
+                match retained.unwrap() {
                     Retained::Whole => found.push(whole),
                     Retained::Rewritten(batch) => found.push(batch),
                     Retained::Nothing if place % 2 == 0 => found.push(whole.emptied()),
@@ -231,13 +232,24 @@ mod tests {
             }
             let all = |batches: &[StoredBatch]| -> Vec<_> {
                 let of = |batch: &StoredBatch| {
-                    batch.records().unwrap().iter().map(|r| { let r = r.unwrap(); (r.offset, owned(&r)) }).collect::<Vec<_>>()
+                    batch
+                        .records()
+                        .unwrap()
+                        .iter()
+                        .map(|r| {
+                            let r = r.unwrap();
+                            (r.offset, owned(&r))
+                        })
+                        .collect::<Vec<_>>()
                 };
                 batches.iter().flat_map(of).collect()
             };
             let written = sequenced(offset(77), found.iter().map(|batch| copy(batch).unwrap()).collect());
             prop_assert_eq!(all(&written), all(&found));
-            prop_assert_eq!(written.last().map(|batch| batch.header.last_offset()), found.last().map(|batch| batch.header.last_offset()));
+            prop_assert_eq!(
+                written.last().map(|batch| batch.header.last_offset()),
+                found.last().map(|batch| batch.header.last_offset())
+            );
             for batch in found.iter().filter(|batch| batch.header.record_count > 0) {
                 prop_assert_eq!(written.iter().filter(|copy| copy.is_copy_of(batch)).count(), 1);
             }
@@ -245,7 +257,11 @@ mod tests {
 
         /// A malformed batch gives an error, or a batch that can be read to its end, never a panic.
         #[test]
-        fn garbage_is_refused(records in proptest::collection::vec(any_record(), 1..4), at: prop::sample::Index, byte: u8) {
+        fn garbage_is_refused(
+            records in proptest::collection::vec(any_record(), 1..4),
+            at: prop::sample::Index,
+            byte: u8,
+        ) {
             let mut builder = BatchBuilder::with_capacity(0);
             builder.push(&set_of(&records));
             let mut bytes = written(&builder.finish().sequence(offset(5), LeaderEpoch::ZERO).unwrap());

@@ -36,7 +36,7 @@ pub struct BatchHeader {
     pub last_offset_delta: i32,
     /// The timestamp, in ms, that the records' timestamp deltas are relative to.
     pub base_timestamp: i64,
-    /// The largest timestamp, in ms; with `LogAppendTime` that of every record.
+    /// The largest timestamp, in ms; with `LogAppendTime` every record has it.
     pub max_timestamp: i64,
     /// Negative: none.
     pub producer_id: i64,

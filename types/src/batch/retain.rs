@@ -208,7 +208,8 @@ mod tests {
             }).collect::<Vec<_>>();
             let mut batch = before.clone();
             let mut mask = u16::MAX;
-            for (round, (stay, horizon)) in [(stay, HORIZON), (again, Timestamp::from_millis(1))].into_iter().enumerate() {
+            let rounds = [(stay, HORIZON), (again, Timestamp::from_millis(1))];
+            for (round, (stay, horizon)) in rounds.into_iter().enumerate() {
                 mask &= stay;
                 let left = batch.retain(horizon, |record| stay & 1 << (record.offset.get() - 1000) != 0).unwrap();
                 let expected = expected(mask);
@@ -219,12 +220,23 @@ mod tests {
                 };
                 batch.verify().unwrap();
                 let records = batch.records().unwrap();
-                let found: Vec<_> = records.iter().map(|r| { let r = r.unwrap(); (r.offset.get(), owned(&r)) }).collect();
+                let found: Vec<_> = records
+                    .iter()
+                    .map(|r| {
+                        let r = r.unwrap();
+                        (r.offset.get(), owned(&r))
+                    })
+                    .collect();
                 prop_assert_eq!(&found, &expected, "round {}", round);
                 let header = batch.header;
-                let kept = |header: BatchHeader| (header.base_offset, header.last_offset_delta, header.leader_epoch, header.codec());
+                let kept = |header: BatchHeader| {
+                    (header.base_offset, header.last_offset_delta, header.leader_epoch, header.codec())
+                };
                 prop_assert_eq!(kept(header), kept(before.header));
-                prop_assert_eq!(header.max_timestamp, append_time.unwrap_or(expected.iter().map(|(_, r)| r.0).max().unwrap()));
+                prop_assert_eq!(
+                    header.max_timestamp,
+                    append_time.unwrap_or(expected.iter().map(|(_, r)| r.0).max().unwrap())
+                );
                 let has_tombstone = expected.iter().any(|(_, record)| record.3.is_none());
                 prop_assert_eq!(header.delete_horizon(), has_tombstone.then_some(HORIZON), "round {}", round);
                 if !has_tombstone && append_time.is_none() {
@@ -235,7 +247,11 @@ mod tests {
 
         /// Malformed records give an error or a batch, never a panic.
         #[test]
-        fn garbage_is_an_error(records in proptest::collection::vec(any_record(), 1..4), at: prop::sample::Index, byte: u8) {
+        fn garbage_is_an_error(
+            records in proptest::collection::vec(any_record(), 1..4),
+            at: prop::sample::Index,
+            byte: u8,
+        ) {
             let mut bytes = batch_of(&records, Codec::None, None).bytes().to_vec();
             let at = at.index(bytes.len() - 21) + 21;
             bytes[at] = byte;

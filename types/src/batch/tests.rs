@@ -226,7 +226,7 @@ fn contradictions_are_refused() {
 }
 
 /// Batches are accepted as other Kafka clients send them: a negative producer id means "none" whatever epoch and
-/// sequence follow, the base timestamp need not be that of the first record, and a wrong max timestamp is corrected.
+/// sequence follow, the base timestamp need not be the first record's, and a wrong max timestamp is corrected.
 #[test]
 fn batches_of_other_clients_are_accepted() {
     let mut builder = BatchBuilder::with_capacity(0);

@@ -17,7 +17,7 @@ impl RecordBatch {
     /// producer.
     ///
     /// As in Kafka, a negative producer id means that there is no producer, whatever epoch and sequence follow; the
-    /// base timestamp need not be that of the first record; and the result has the largest timestamp of the records,
+    /// base timestamp need not be the first record's; and the result has the largest timestamp of the records,
     /// whatever the header says.
     ///
     /// # Errors

@@ -41,7 +41,6 @@ struct Entry {
     attributes: u8,
     /// The end of the encoded key, value and headers. They begin where those of the previous record end.
     end: usize,
-    has_key: bool,
 }
 
 /// Records of one request for one partition. They are never split into several batches.
@@ -49,7 +48,6 @@ struct Entry {
 pub struct RecordSet {
     entries: Vec<Entry>,
     encoded: Vec<u8>,
-    largest: usize,
 }
 
 /// A record for the batch builder. `bytes` has its key, value and headers.
@@ -76,19 +74,9 @@ impl RecordSet {
         self.encoded.len() + self.entries.len() * RECORD_OVERHEAD_MAX
     }
 
-    /// An upper bound of the size of a batch with only the largest record.
-    pub fn largest_batch_bytes(&self) -> usize {
-        crate::limits::BATCH_HEADER_BYTES + self.largest + RECORD_OVERHEAD_MAX
-    }
-
     /// The timestamps of the records, in order.
     pub fn timestamps(&self) -> impl ExactSizeIterator<Item = Timestamp> + '_ {
         self.entries.iter().map(|e| e.timestamp)
-    }
-
-    /// The index of the first record without a key.
-    pub fn first_without_key(&self) -> Option<usize> {
-        self.entries.iter().position(|e| !e.has_key)
     }
 
     pub(crate) fn encoded_records(&self) -> impl Iterator<Item = EncodedRecord<'_>> {
@@ -115,7 +103,7 @@ pub struct RecordSetBuilder<'l> {
 impl<'l> RecordSetBuilder<'l> {
     /// An empty set with capacity for `records` records of `bytes` bytes in all.
     pub fn with_capacity(limits: &'l Limits, records: usize, bytes: usize) -> Self {
-        let set = RecordSet { entries: Vec::with_capacity(records), encoded: Vec::with_capacity(bytes), largest: 0 };
+        let set = RecordSet { entries: Vec::with_capacity(records), encoded: Vec::with_capacity(bytes) };
         Self { set, limits }
     }
 
@@ -154,8 +142,7 @@ impl<'l> RecordSetBuilder<'l> {
             return Err(RecordError::HeadersTooLong { actual: header_bytes, limit: limits.header_bytes_per_record });
         }
         let end = encoded.len();
-        self.set.entries.push(Entry { timestamp, attributes: encoding.attributes(), end, has_key: key.is_some() });
-        self.set.largest = self.set.largest.max(end - start);
+        self.set.entries.push(Entry { timestamp, attributes: encoding.attributes(), end });
         Ok(())
     }
 

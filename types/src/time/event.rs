@@ -6,7 +6,7 @@
 //! | `1766473200123` | milliseconds | JavaScript, log4j2 |
 //! | `1766473200123456` | microseconds | journald |
 //! | `1766473200123456789` | nanoseconds | OpenTelemetry, Loki |
-//! | `2025-12-23T07:00:00.123456789Z`, `2025-12-23 08:00:00 +0100` | ISO 8601 | Vector, Logstash, syslog-ng, Docker, Ruby |
+//! | `2025-12-23T07:00:00.123456789Z`, `2025-12-23 08:00:00 +0100` | ISO 8601 | Vector, Logstash, Docker, Ruby |
 //!
 //! The unit follows from the size of the number, and is clear for all times from 1973 to 2286. Numbers are never
 //! converted to floating point, and digits below a millisecond are cut off.

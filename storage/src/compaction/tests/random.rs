@@ -20,7 +20,8 @@ fn any_steps() -> impl Strategy<Value = Vec<Step>> {
     let compact =
         (0_i64..100, prop_oneof![Just(1 << 20), 300_usize..600]).prop_map(|(after, bytes)| Step::Compact(after, bytes));
     let trim = any::<prop::sample::Index>().prop_map(Step::Trim);
-    let turn = prop_oneof![14 => append, 3 => compact, 1 => trim, 2 => Just(Step::Reopen), 3 => (1_usize..600).prop_map(Step::Read)];
+    let read = (1_usize..600).prop_map(Step::Read);
+    let turn = prop_oneof![14 => append, 3 => compact, 1 => trim, 2 => Just(Step::Reopen), 3 => read];
     proptest::collection::vec(turn, 1..60)
 }
 
@@ -51,7 +52,10 @@ proptest! {
     /// In any order of appends, compactions, trims, restarts and reads, a log has only records that were written to it,
     /// and the last value of every key. Tombstones stay for their time, and no reader misses the last value of a key.
     #[test]
-    fn compaction_keeps_the_latest_records(steps in any_steps(), retention_ms in prop_oneof![Just(0), 0_i64..100, Just(LONG)]) {
+    fn compaction_keeps_the_latest_records(
+        steps in any_steps(),
+        retention_ms in prop_oneof![Just(0), 0_i64..100, Just(LONG)],
+    ) {
         let disk = Faulty::new();
         let io: Arc<dyn Io> = Arc::new(disk.clone());
         let mut log = open(&io).unwrap();

@@ -58,42 +58,45 @@ fn each_flipped_bit_is_reported_or_harmless_and_can_be_repaired() {
                     );
                 }
                 for cut_all in [false, true] {
-                    let hurt = hurt.after_crash(Crash::KeepAll);
-                    let Ok(plans) = repair(&hurt, cut_all) else {
-                        assert_eq!(name, "meta.properties", "{what}");
-                        continue;
-                    };
-                    let lost_nothing = plans.iter().all(|plan| plan.lost.is_none());
-                    let Some((_, end, read)) = start(&hurt) else {
-                        assert!(["partition.metadata", "meta.properties"].contains(&name), "{what}: {plans:?}");
-                        continue;
-                    };
-                    if name == "partition.metadata" || name == LOG_START {
-                        // The contents of these files are lost, and the damage was reported.
-                        continue;
-                    }
-                    assert!(whole().starts_with(&read), "{what}: {read:?}");
-                    // A recovery point that is too late means that records are lost.
-                    assert!(
-                        is_log || read == whole() && (lost_nothing || [RECOVERY_POINT, HIGH_WATERMARK].contains(&name)),
-                        "{what}: {plans:?}"
-                    );
-                    if is_log && cut_all && !findings.iter().all(|finding| finding.kind == Kind::LeaderEpoch) {
-                        assert!(
-                            end < at(34) && !lost_nothing && read.len() as u64 == end.get() - 3,
-                            "{what}: {plans:?}"
-                        );
-                        assert_eq!(find_all(&hurt), (vec![], vec![]), "{what}");
-                        // The valid part exists twice, and nothing is lost.
-                        let copied = if end == at(3) { 0 } else { end.get() % 10 / 2 * batch(at(0), 0).len() as u64 };
-                        assert_eq!(bytes_of_logs(&hurt), bytes_of_logs(&disk) + copied, "{what}");
-                    }
+                    check_repair(&disk, &hurt, name, &findings, cut_all, &what);
                 }
             }
         }
     }
     println!("damage {damaged}, notes {noted}, harmless {harmless}");
     assert!(damaged > 1000 && noted > 1000 && harmless > 10);
+}
+
+/// Repairs a copy of `hurt`, which is `disk` with damage in the file `name`, and checks what remains.
+fn check_repair(disk: &Faulty, hurt: &Faulty, name: &str, findings: &[Finding], cut_all: bool, what: &str) {
+    let is_log = name.ends_with(".log");
+    let hurt = hurt.after_crash(Crash::KeepAll);
+    let Ok(plans) = repair(&hurt, cut_all) else {
+        assert_eq!(name, "meta.properties", "{what}");
+        return;
+    };
+    let lost_nothing = plans.iter().all(|plan| plan.lost.is_none());
+    let Some((_, end, read)) = start(&hurt) else {
+        assert!(["partition.metadata", "meta.properties"].contains(&name), "{what}: {plans:?}");
+        return;
+    };
+    if name == "partition.metadata" || name == LOG_START {
+        // The contents of these files are lost, and the damage was reported.
+        return;
+    }
+    assert!(whole().starts_with(&read), "{what}: {read:?}");
+    // A recovery point that is too late means that records are lost.
+    assert!(
+        is_log || read == whole() && (lost_nothing || [RECOVERY_POINT, HIGH_WATERMARK].contains(&name)),
+        "{what}: {plans:?}"
+    );
+    if is_log && cut_all && !findings.iter().all(|finding| finding.kind == Kind::LeaderEpoch) {
+        assert!(end < at(34) && !lost_nothing && read.len() as u64 == end.get() - 3, "{what}: {plans:?}");
+        assert_eq!(find_all(&hurt), (vec![], vec![]), "{what}");
+        // The valid part exists twice, and nothing is lost.
+        let copied = if end == at(3) { 0 } else { end.get() % 10 / 2 * batch(at(0), 0).len() as u64 };
+        assert_eq!(bytes_of_logs(&hurt), bytes_of_logs(disk) + copied, "{what}");
+    }
 }
 
 /// The size of all files with batches, including originals of a repair.

@@ -233,7 +233,8 @@ fn small_files_are_shown() {
     assert_eq!(seen, [DumpEntry::Epoch { epoch: 0, start: at(3) }, DumpEntry::Epoch { epoch: 2, start: at(14) }]);
     let (seen, _) = show_all(&directory().join("segment-checkpoint"));
     assert!(
-        matches!(seen[3], DumpEntry::Segment { base, end, max_timestamp: Some(33), .. } if (base, end) == (at(30), at(34))),
+        matches!(seen[3], DumpEntry::Segment { base, end, max_timestamp: Some(33), .. }
+            if (base, end) == (at(30), at(34))),
         "{seen:?}"
     );
     let (seen, _) = show_all(&Path::new(ROOT).join("recovery-point-offset-checkpoint"));

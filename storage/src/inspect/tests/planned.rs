@@ -2,7 +2,7 @@
 
 use super::super::partition::PartitionCheck;
 use super::super::repair_plan::plan;
-use super::super::segment::{Indexes, SegmentCheck, ValidPart};
+use super::super::segment::{Indexes, Jump, SegmentCheck, ValidPart};
 use super::super::small_file::SmallFile;
 use super::*;
 use crate::segment::arrivals::Arrivals;
@@ -107,199 +107,215 @@ fn words(plan: &RepairPlan) -> String {
     plan.actions.iter().map(word).collect::<Vec<_>>().join(", ")
 }
 
+/// Checks the actions of a plan, and the first and last offset that it reports as lost.
+fn assert_plan(
+    what: &str,
+    segments: Vec<SegmentCheck>,
+    change: fn(&mut PartitionCheck),
+    cut_all: bool,
+    expected: &str,
+    lost: Option<(u64, Option<u64>)>,
+) {
+    let mut check = check_of(segments);
+    change(&mut check);
+    let plan = plan(&check, cut_all);
+    assert_eq!(words(&plan), expected, "{what}");
+    assert_eq!(plan.lost.map(|lost| (lost.first.get(), lost.last.map(Offset::get))), lost, "{what}");
+    let copied = plan.actions.iter().position(|action| matches!(action, RepairAction::Cut { .. }));
+    let last_aside =
+        plan.actions.iter().rposition(|action| matches!(action, RepairAction::Copy { .. } | RepairAction::Move { .. }));
+    assert!(copied.is_none_or(|cut| last_aside.is_some_and(|aside| aside < cut)), "{what}: aside before it is cut");
+}
+
 /// The damaged segment and those after it are copied or moved before anything is cut, and the checkpoints come last.
 /// Good segments are not changed. Lost records are reported.
 #[test]
-fn repairs_are_planned() {
-    type Change = fn(&mut PartitionCheck);
-    type Case = (&'static str, Vec<SegmentCheck>, Change, bool, &'static str, Option<(u64, Option<u64>)>);
-    let nothing: Change = |_| {};
-    let synced: Change = |check| check.recovery_point = at(40);
-    let cases: Vec<Case> = vec![
-        ("whole", vec![segment(0, 10), segment(10, 20)], nothing, true, "", None),
-        (
-            "rot in the middle",
-            vec![segment(0, 10), damaged(10, 13, 7), segment(20, 30), segment(30, 40)],
-            synced,
-            false,
-            "copy 10, move 30, move 20, cut 3, index 1, synced 13",
-            Some((13, Some(39))),
-        ),
-        (
-            "rot at the front",
-            vec![damaged(0, 0, 7), segment(7, 9)],
-            nothing,
-            false,
-            "copy 0, move 7, cut 0, index 1",
-            Some((0, Some(8))),
-        ),
-        (
-            "unknown loss",
-            vec![segment(0, 10), damaged(10, 13, 7)],
-            nothing,
-            false,
-            "copy 10, cut 3, index 1",
-            Some((13, None)),
-        ),
-        (
-            "good batches after it",
-            vec![SegmentCheck { valid_after_damage: Some(at(30)), ..damaged(0, 13, 7) }],
-            nothing,
-            false,
-            "copy 0, cut 13, index 1",
-            Some((13, Some(29))),
-        ),
-        (
-            "damage that the node does not read",
-            vec![SegmentCheck { unread_bytes: u64::MAX, ..damaged(0, 5, 5) }, segment(10, 20)],
-            nothing,
-            false,
-            "",
-            None,
-        ),
-        (
-            "the same, to be cut",
-            vec![SegmentCheck { unread_bytes: u64::MAX, ..damaged(0, 5, 5) }, segment(10, 20)],
-            nothing,
-            true,
-            "copy 0, move 10, cut 5, index 1",
-            Some((5, Some(19))),
-        ),
-        (
-            "a hole",
-            vec![segment(0, 10), segment(20, 30), segment(30, 40)],
-            synced,
-            false,
-            "move 30, move 20, index 0, synced 10",
-            Some((10, Some(39))),
-        ),
-        (
-            "twice, and whole without it",
-            vec![segment(0, 10), segment(5, 15), segment(10, 20)],
-            nothing,
-            false,
-            "move 5, index 0",
-            None,
-        ),
-        (
-            "twice, and a hole",
-            vec![segment(0, 10), segment(5, 15), segment(15, 20)],
-            nothing,
-            false,
-            "move 5, move 15, index 0",
-            Some((10, Some(19))),
-        ),
-        (
-            "the first is gone",
-            vec![segment(10, 20)],
-            |check| check.manifest = SmallFile::Valid(vec![manifest(0, 10), manifest(10, 20)]),
-            false,
-            "index 0, start 10",
-            Some((0, Some(9))),
-        ),
-        (
-            "all is gone",
-            vec![],
-            |check| (check.start, check.recovery_point) = (at(5), at(9)),
-            false,
-            "begin 5, index 0, synced 5",
-            Some((5, Some(8))),
-        ),
-        (
-            "it ends before it begins",
-            vec![segment(0, 10)],
-            |check| (check.start, check.recovery_point) = (at(12), at(20)),
-            false,
-            "move 0, begin 12, index 0, synced 12",
-            Some((12, Some(19))),
-        ),
-        (
-            "rot below the start",
-            vec![damaged(0, 10, 5)],
-            |check| check.start = at(12),
-            false,
-            "move 0, begin 12, index 0",
-            None,
-        ),
-        (
-            "shorter than its notes",
-            vec![segment(0, 10)],
-            |check| (check.recovery_point, check.first_dirty, check.readable) = (at(11), Some(at(11)), Some(at(12))),
-            false,
-            "clean 10, readable 10, synced 10",
-            Some((10, Some(11))),
-        ),
-        (
-            "compacted, and not noted",
-            vec![SegmentCheck { gap: Some((0, String::new())), has_gaps: true, ..segment(0, 10) }, segment(10, 20)],
-            nothing,
-            false,
-            "clean 0",
-            None,
-        ),
-        (
-            "an index is lost",
-            vec![SegmentCheck { indexes: Indexes::Bad, indexes_match: false, ..segment(0, 10) }, segment(10, 20)],
-            nothing,
-            false,
-            "index 1",
-            None,
-        ),
-        (
-            "segment-checkpoint is lost",
-            vec![
-                SegmentCheck { matches_manifest: None, ..segment(0, 10) },
-                SegmentCheck { matches_manifest: None, indexes: Indexes::Absent, ..segment(10, 20) },
-            ],
-            |check| check.manifest = SmallFile::Damaged,
-            false,
-            "index 1",
-            None,
-        ),
-        (
-            "a compaction was cut off, too",
-            vec![segment(0, 10), segment(20, 30)],
-            |check| check.is_compaction_interrupted = true,
-            false,
-            "settle-compaction, move 20, index 0",
-            Some((10, Some(29))),
-        ),
-        (
-            "a torn tail is the start's",
-            vec![damaged(0, 5, 9)],
-            |check| {
-                check.is_torn = true;
-                check.summary = Summary {
-                    notes: vec![Finding::note(Kind::TornTail, directory(), 5, "torn")],
-                    ..Summary::default()
-                };
+fn repairs_of_damaged_segments_are_planned() {
+    assert_plan("whole", vec![segment(0, 10), segment(10, 20)], |_| {}, true, "", None);
+    assert_plan(
+        "rot in the middle",
+        vec![segment(0, 10), damaged(10, 13, 7), segment(20, 30), segment(30, 40)],
+        |check| check.recovery_point = at(40),
+        false,
+        "copy 10, move 30, move 20, cut 3, index 1, synced 13",
+        Some((13, Some(39))),
+    );
+    assert_plan(
+        "rot at the front",
+        vec![damaged(0, 0, 7), segment(7, 9)],
+        |_| {},
+        false,
+        "copy 0, move 7, cut 0, index 1",
+        Some((0, Some(8))),
+    );
+    assert_plan(
+        "unknown loss",
+        vec![segment(0, 10), damaged(10, 13, 7)],
+        |_| {},
+        false,
+        "copy 10, cut 3, index 1",
+        Some((13, None)),
+    );
+    assert_plan(
+        "good batches after it",
+        vec![SegmentCheck { valid_after_damage: Some(at(30)), ..damaged(0, 13, 7) }],
+        |_| {},
+        false,
+        "copy 0, cut 13, index 1",
+        Some((13, Some(29))),
+    );
+    assert_plan(
+        "damage that the node does not read",
+        vec![SegmentCheck { unread_bytes: u64::MAX, ..damaged(0, 5, 5) }, segment(10, 20)],
+        |_| {},
+        false,
+        "",
+        None,
+    );
+    assert_plan(
+        "the same, to be cut",
+        vec![SegmentCheck { unread_bytes: u64::MAX, ..damaged(0, 5, 5) }, segment(10, 20)],
+        |_| {},
+        true,
+        "copy 0, move 10, cut 5, index 1",
+        Some((5, Some(19))),
+    );
+}
+
+/// After a repair, the segments follow each other without a hole, and the checkpoints lie within them.
+#[test]
+fn repairs_of_missing_and_surplus_segments_are_planned() {
+    assert_plan(
+        "a hole",
+        vec![segment(0, 10), segment(20, 30), segment(30, 40)],
+        |check| check.recovery_point = at(40),
+        false,
+        "move 30, move 20, index 0, synced 10",
+        Some((10, Some(39))),
+    );
+    assert_plan(
+        "twice, and whole without it",
+        vec![segment(0, 10), segment(5, 15), segment(10, 20)],
+        |_| {},
+        false,
+        "move 5, index 0",
+        None,
+    );
+    assert_plan(
+        "twice, and a hole",
+        vec![segment(0, 10), segment(5, 15), segment(15, 20)],
+        |_| {},
+        false,
+        "move 5, move 15, index 0",
+        Some((10, Some(19))),
+    );
+    assert_plan(
+        "the first is gone",
+        vec![segment(10, 20)],
+        |check| check.manifest = SmallFile::Valid(vec![manifest(0, 10), manifest(10, 20)]),
+        false,
+        "index 0, start 10",
+        Some((0, Some(9))),
+    );
+    assert_plan(
+        "all is gone",
+        vec![],
+        |check| (check.start, check.recovery_point) = (at(5), at(9)),
+        false,
+        "begin 5, index 0, synced 5",
+        Some((5, Some(8))),
+    );
+    assert_plan(
+        "it ends before it begins",
+        vec![segment(0, 10)],
+        |check| (check.start, check.recovery_point) = (at(12), at(20)),
+        false,
+        "move 0, begin 12, index 0, synced 12",
+        Some((12, Some(19))),
+    );
+    assert_plan(
+        "rot below the start",
+        vec![damaged(0, 10, 5)],
+        |check| check.start = at(12),
+        false,
+        "move 0, begin 12, index 0",
+        None,
+    );
+    assert_plan(
+        "shorter than its notes",
+        vec![segment(0, 10)],
+        |check| (check.recovery_point, check.first_dirty, check.readable) = (at(11), Some(at(11)), Some(at(12))),
+        false,
+        "clean 10, readable 10, synced 10",
+        Some((10, Some(11))),
+    );
+}
+
+/// Lost indexes and checkpoints are made again, and a compaction is finished first. A torn tail is left to the start.
+#[test]
+fn repairs_of_small_files_and_interrupted_writes_are_planned() {
+    assert_plan(
+        "compacted, and not noted",
+        vec![
+            SegmentCheck {
+                gap: Some(Jump { before: segment(0, 0).valid, reason: String::new() }),
+                has_gaps: true,
+                ..segment(0, 10)
             },
-            true,
-            "",
-            None,
-        ),
-        (
-            "a torn tail after a lost index",
-            vec![SegmentCheck { indexes: Indexes::Bad, ..segment(0, 10) }, damaged(10, 15, 9)],
-            |check| check.is_torn = true,
-            true,
-            "index 2",
-            None,
-        ),
-    ];
-    for (what, segments, change, cut_all, expected, lost) in cases {
-        let mut check = check_of(segments);
-        change(&mut check);
-        let plan = plan(&check, cut_all);
-        assert_eq!(words(&plan), expected, "{what}");
-        assert_eq!(plan.lost.map(|lost| (lost.first.get(), lost.last.map(Offset::get))), lost, "{what}");
-        let copied = plan.actions.iter().position(|action| matches!(action, RepairAction::Cut { .. }));
-        let last_aside = plan
-            .actions
-            .iter()
-            .rposition(|action| matches!(action, RepairAction::Copy { .. } | RepairAction::Move { .. }));
-        assert!(copied.is_none_or(|cut| last_aside.is_some_and(|aside| aside < cut)), "{what}: aside before it is cut");
-    }
+            segment(10, 20),
+        ],
+        |_| {},
+        false,
+        "clean 0",
+        None,
+    );
+    assert_plan(
+        "an index is lost",
+        vec![SegmentCheck { indexes: Indexes::Bad, indexes_match: false, ..segment(0, 10) }, segment(10, 20)],
+        |_| {},
+        false,
+        "index 1",
+        None,
+    );
+    assert_plan(
+        "segment-checkpoint is lost",
+        vec![
+            SegmentCheck { matches_manifest: None, ..segment(0, 10) },
+            SegmentCheck { matches_manifest: None, indexes: Indexes::Absent, ..segment(10, 20) },
+        ],
+        |check| check.manifest = SmallFile::Damaged,
+        false,
+        "index 1",
+        None,
+    );
+    assert_plan(
+        "a compaction was cut off, too",
+        vec![segment(0, 10), segment(20, 30)],
+        |check| check.is_compaction_interrupted = true,
+        false,
+        "settle-compaction, move 20, index 0",
+        Some((10, Some(29))),
+    );
+    assert_plan(
+        "a torn tail is the start's",
+        vec![damaged(0, 5, 9)],
+        |check| {
+            check.is_torn = true;
+            check.summary =
+                Summary { notes: vec![Finding::note(Kind::TornTail, directory(), 5, "torn")], ..Summary::default() };
+        },
+        true,
+        "",
+        None,
+    );
+    assert_plan(
+        "a torn tail after a lost index",
+        vec![SegmentCheck { indexes: Indexes::Bad, ..segment(0, 10) }, damaged(10, 15, 9)],
+        |check| check.is_torn = true,
+        true,
+        "index 2",
+        None,
+    );
 }
 
 /// The plan says what cannot be repaired, and what the operator can do.

@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use super::contents::Change;
-use super::{FaultPlan, Faulty, Operation, Step, power_is_out};
+use super::plan::{FaultPlan, Operation};
+use super::{Faulty, Step, power_is_out};
 use crate::io::{File, Lock};
 
 /// An open file. Its content stays after the file was removed.

@@ -6,8 +6,9 @@ use std::sync::Arc;
 
 use super::contents::Contents;
 use super::file::{FaultyFile, FaultyLock};
+use super::plan::Operation;
 use super::tree::{self, Node, ROOT};
-use super::{Faulty, Operation, Step, names, power_is_out};
+use super::{Faulty, Step, names, power_is_out};
 use crate::io::{DirEntry, DiskSpace, File, Io, Lock};
 
 impl Faulty {

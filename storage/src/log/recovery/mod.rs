@@ -16,6 +16,8 @@ use std::path::Path;
 
 use tidegate_types::{Moment, Offset};
 
+use super::config::LogConfig;
+use super::trim::remove_leftovers;
 use super::truncation;
 use crate::Error;
 use crate::compaction::finish_interrupted;
@@ -23,7 +25,7 @@ use crate::files::checkpoint::LogCheckpoints;
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::segment_files::{file_name, parse_file_name};
 use crate::io::Io;
-use crate::log::{LogConfig, PartitionLog, Recovered, remove_leftovers};
+use crate::log::{PartitionLog, Recovered};
 use crate::segment::ActiveSegment;
 use crate::segment::disk::Disk;
 use crate::segment::manifest;
@@ -55,12 +57,7 @@ pub(crate) fn open(
     finish_interrupted(io, directory)?;
     let manifest = manifest::read(io, directory)?;
     // Records are synced before they are trimmed, so the log may not end before its start.
-    let synced = manifest
-        .iter()
-        .map(|known| known.end)
-        .chain([start, checkpoints.recovery_point.get()])
-        .max()
-        .unwrap_or(Offset::ZERO);
+    let synced = manifest.iter().map(|known| known.end).fold(start.max(checkpoints.recovery_point.get()), Offset::max);
     let bounds = RecoveryBounds { recovery_point: synced, unsynced_bytes_max };
     let corrupt = |reason| Error::Corrupt { path: directory.to_owned(), position: 0, reason };
     let (mut bases, indexed) = segment_bases(io, directory)?;
@@ -76,17 +73,11 @@ pub(crate) fn open(
     let was_compacted = checkpoints.first_dirty.find().is_some();
     let stored_epochs = LeaderEpochs::read(io, directory)?;
     let has_epochs = stored_epochs.as_ref().is_some_and(|epochs| epochs.covers(log_start, was_compacted));
-    let scope = RecoveryScope {
-        disk,
-        directory,
-        config,
-        bounds,
-        // If the leader epochs are lost, they are read from the batches of all segments.
-        manifest: if has_epochs || manifest.iter().all(|known| known.end <= log_start) { &manifest } else { &[] },
-        indexed,
-        was_compacted,
-        now: now.wall.millis(),
-    };
+    // If the leader epochs are lost, they are read from the batches of all segments.
+    let usable = if has_epochs || manifest.iter().all(|known| known.end <= log_start) { &manifest[..] } else { &[] };
+    let wall = now.wall.millis();
+    let scope = RecoveryScope { disk, directory, config, bounds, manifest: usable, indexed, was_compacted, now: wall };
+
     let mut recovery = SegmentRecovery::new(scope, bases[0]);
     let mut sealed = Vec::with_capacity(bases.len());
     let mut entries = Vec::with_capacity(bases.len());
@@ -97,25 +88,16 @@ pub(crate) fn open(
     }
     let (mut active, active_entry) = recovery.active(bases[bases.len() - 1])?;
     let log_end = recovery.log_end;
-    check_log_end(log_end, synced).map_err(|reason| {
-        let path = active.shared().path.clone();
-        let position = active.bytes();
-        Error::Corrupt { path, position, reason }
-    })?;
+    let corrupt_end = |reason| Error::Corrupt { path: active.shared().path.clone(), position: active.bytes(), reason };
+    check_log_end(log_end, synced).map_err(corrupt_end)?;
     make_durable(disk, directory, &mut active)?;
 
     let are_epochs_lost = !has_epochs && log_end > log_start;
-    let epochs = restore_epochs(
-        io,
-        directory,
-        stored_epochs.as_ref(),
-        are_epochs_lost.then_some(&recovery.epochs),
-        log_start..log_end,
-    )?;
-    let report = RecoveryReport {
-        has_unsure_epochs: are_epochs_lost && was_compacted,
-        ..recovery.into_report(bases.len(), log_start)
-    };
+    let read_epochs = are_epochs_lost.then_some(&recovery.epochs);
+    let epochs = restore_epochs(io, directory, stored_epochs.as_ref(), read_epochs, log_start..log_end)?;
+    let mut report = recovery.into_report(bases.len(), log_start);
+    report.has_unsure_epochs = are_epochs_lost && was_compacted;
+
     let is_manifest_old = entries.iter().any(|segment| !manifest.contains(segment));
     let recovered = Recovered { sealed, active, manifest: entries, active_entry, epochs, log_start, log_end };
     let mut log = PartitionLog::new(disk.clone(), directory.to_owned(), config, recovered, checkpoints, now);

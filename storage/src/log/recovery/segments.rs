@@ -11,7 +11,7 @@ use crate::Error;
 use crate::files::leader_epochs::LeaderEpochs;
 use crate::files::segment_files::file_name;
 use crate::io::File;
-use crate::log::LogConfig;
+use crate::log::config::LogConfig;
 use crate::segment::arrivals::Traces;
 use crate::segment::batch_scan::{Damage, check_next, scan, written_behind};
 use crate::segment::disk::Disk;

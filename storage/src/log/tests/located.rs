@@ -46,7 +46,11 @@ proptest! {
     /// Continuing at the returned offset finds the whole part.
     #[test]
     fn ranges_hold_the_requested_batches(
-        history in any_history(), start: prop::sample::Index, cap: prop::sample::Index, max_bytes in 1_usize..4000, is_prepared: bool,
+        history in any_history(),
+        start: prop::sample::Index,
+        cap: prop::sample::Index,
+        max_bytes in 1_usize..4000,
+        is_prepared: bool,
     ) {
         let io: Arc<dyn Io> = Arc::new(Faulty::new());
         let (mut log, _) = open_as(&io, &if is_prepared { synced() } else { config() }).unwrap();

@@ -260,7 +260,8 @@ proptest! {
         for step in history {
             if let Step::Append { batches, records, padding } = step {
                 let base = log.log_end();
-                let group: Vec<_> = (0..batches).map(|i| batch(base.checked_add(i * records).unwrap(), records, padding)).collect();
+                let group: Vec<_> =
+                    (0..batches).map(|i| batch(base.checked_add(i * records).unwrap(), records, padding)).collect();
                 log.append(&group).unwrap();
             }
         }

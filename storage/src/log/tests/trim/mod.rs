@@ -149,7 +149,9 @@ proptest! {
             prop_assert_eq!((log.log_start().get(), end.get()), (start as u64, model.len() as u64));
             assert_kept(&log);
             let kept: Vec<_> = (start..model.len()).map(|n| (n as u64, model[n])).collect();
-            let plain = |found: Option<(Offset, Timestamp)>| found.map(|(offset, timestamp)| (offset.get(), timestamp.millis()));
+            let plain = |found: Option<(Offset, Timestamp)>| {
+                found.map(|(offset, timestamp)| (offset.get(), timestamp.millis()))
+            };
             let found = plain(reader.find_timestamp(Timestamp::from_millis(asked), end).unwrap());
             prop_assert_eq!(found, kept.iter().copied().find(|(_, timestamp)| *timestamp >= asked));
             let largest = kept.iter().map(|(_, timestamp)| *timestamp).max();
