@@ -2,6 +2,8 @@
 //!
 //! Each byte is checked. A value that is skipped is therefore valid JSON of bounded depth, and can be embedded in a
 //! response as it is.
+//!
+//! The scanner exists for its speed, which depends on inlining. After a change, measure it: `docs/BENCHMARKS.md`.
 
 mod strings;
 
@@ -99,7 +101,7 @@ impl<'a> Scanner<'a> {
     pub(crate) fn peek(&mut self) -> Option<u8> {
         let bytes = self.text.as_bytes();
         while let Some(byte) = bytes.get(self.at) {
-            if !matches!(byte, b' ' | b'\n' | b'\t' | b'\r') {
+            if *byte > b' ' || !matches!(byte, b' ' | b'\n' | b'\t' | b'\r') {
                 return Some(*byte);
             }
             self.at += 1;
@@ -113,6 +115,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips `byte`. Returns an error with `reason` if another byte is next.
+    #[inline(always)]
     fn expect(&mut self, byte: u8, reason: &'static str) -> Result<(), ScanError> {
         if self.peek() != Some(byte) {
             return self.wrong(reason);
@@ -290,6 +293,7 @@ impl<'a> Scanner<'a> {
         true
     }
 
+    #[inline(always)]
     fn skip_name(&mut self) -> Result<(), ScanError> {
         if self.peek() != Some(b'"') {
             return self.wrong("a field's name is expected here");
@@ -333,6 +337,7 @@ impl<'a> Scanner<'a> {
         if digits == 0 { self.wrong("a digit is expected in a number") } else { Ok(()) }
     }
 
+    #[inline(always)]
     fn skip_literal(&mut self, literal: &'static str) -> Result<(), ScanError> {
         if !self.text.as_bytes()[self.at..].starts_with(literal.as_bytes()) {
             return self.wrong("a JSON value is expected here");

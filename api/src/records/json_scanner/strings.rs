@@ -98,6 +98,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Skips a string. Its escapes must be valid; surrogates may be alone.
+    #[inline(always)]
     pub(super) fn skip_string(&mut self) -> Result<(), ScanError> {
         let bytes = self.text.as_bytes();
         self.at += 1;
@@ -125,21 +126,49 @@ const fn is_special(byte: u8) -> bool {
     byte < 0x20 || byte == b'"' || byte == b'\\'
 }
 
-/// The length of the leading blocks of `N` bytes without special bytes.
-fn plain_blocks<const N: usize>(bytes: &[u8]) -> usize {
-    let (blocks, _) = bytes.as_chunks::<N>();
-    let is_plain = |block: &&[u8; N]| !block.iter().fold(false, |any, byte| any | is_special(*byte));
-    blocks.iter().take_while(is_plain).count() * N
+/// The index of the first special byte in `word`.
+///
+/// The test is "has less" of Sean Anderson's Bit Twiddling Hacks. It can be wrong only after the first special byte.
+fn first_special(word: [u8; 8]) -> Option<usize> {
+    let all = |byte| u64::from_le_bytes([byte; 8]);
+    let word = u64::from_le_bytes(word);
+    let controls = word.wrapping_sub(all(0x20));
+    let quotes = (word ^ all(b'"')).wrapping_sub(all(1));
+    let backslashes = (word ^ all(b'\\')).wrapping_sub(all(1));
+    let found = (controls | quotes | backslashes) & !word & all(0x80);
+    (found != 0).then(|| found.trailing_zeros() as usize / 8)
 }
 
 /// The position of the first quote, backslash or control character from `start` on, or the end of `bytes`.
-///
-/// A block of 16 bytes is tested without a branch, which compiles to vector instructions.
+#[inline(always)]
 pub(crate) fn plain_end(bytes: &[u8], start: usize) -> usize {
     let rest = bytes.get(start..).unwrap_or_default();
-    // Four vectors at a time, then one.
-    let mut at = plain_blocks::<64>(rest);
-    at += plain_blocks::<16>(&rest[at..]);
-    let more = rest[at..].iter().position(|byte| is_special(*byte));
-    start + more.map_or(rest.len(), |more| at + more)
+    // Most strings are short.
+    let short = rest.first_chunk::<32>().and_then(|head| special_in_words(head));
+    start + short.unwrap_or_else(|| plain_length(rest))
+}
+
+/// The index of the first special byte in the whole words of `bytes`.
+#[inline(always)]
+fn special_in_words(bytes: &[u8]) -> Option<usize> {
+    for (index, word) in bytes.as_chunks().0.iter().enumerate() {
+        if let Some(at) = first_special(*word) {
+            return Some(index * 8 + at);
+        }
+    }
+    None
+}
+
+/// The number of bytes before the first special one.
+#[inline(never)]
+fn plain_length(bytes: &[u8]) -> usize {
+    // A block is tested without a branch, which compiles to vector instructions.
+    let is_plain = |block: &&[u8; 64]| !block.iter().fold(false, |any, byte| any | is_special(*byte));
+    let skipped = bytes.as_chunks().0.iter().take_while(is_plain).count() * 64;
+    if let Some(at) = special_in_words(&bytes[skipped..]) {
+        return skipped + at;
+    }
+
+    let (words, tail) = bytes.as_chunks::<8>();
+    words.len() * 8 + tail.iter().take_while(|byte| !is_special(**byte)).count()
 }
