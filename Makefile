@@ -173,6 +173,7 @@ autobahn: setup ## Run the Autobahn suite against an echo endpoint on the node's
 	@tests/cargo build --workspace --features tidegate-api/echo --bin tidegate
 	tests/clients/streams/autobahn.sh $(TEST_BIN)/tidegate
 
-fuzz: ## Fuzz the batch decoder (SECONDS_EACH=60)
+fuzz: ## Fuzz the batch decoder and the JSON scanner (SECONDS_EACH=60)
 	@.ci/setup fuzz
 	cd types/fuzz && cargo +nightly fuzz run decode_batches -- -max_total_time=$(or $(SECONDS_EACH),60) -max_len=65536 -rss_limit_mb=1024
+	cd api/fuzz && cargo +nightly fuzz run scan_json -- -max_total_time=$(or $(SECONDS_EACH),60) -max_len=65536 -rss_limit_mb=1024

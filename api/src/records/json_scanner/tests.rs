@@ -1,10 +1,12 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use proptest::prelude::*;
-use serde_json::value::RawValue;
 
 use super::super::json_text::{put_base64, put_string};
 use super::*;
+
+#[path = "../../../fuzz/differential.rs"]
+mod differential;
 
 /// Every JSON value is returned as its exact text, also numbers that a parser would round.
 #[test]
@@ -79,6 +81,19 @@ fn strings_are_unpacked() {
     }
 }
 
+/// Each special byte is found at each place: in the first words, in a block, and in the tail.
+#[test]
+fn special_bytes_are_found_everywhere() {
+    for byte in 0..=u8::MAX {
+        for at in 1..150 {
+            let mut bytes = [b'#'; 150];
+            bytes[at] = byte;
+            let expected = if matches!(byte, 0..0x20 | b'"' | b'\\') { at } else { bytes.len() };
+            assert_eq!(plain_end(&bytes, 1), expected, "{byte} at {at}");
+        }
+    }
+}
+
 /// Integers are whole and fit their type.
 #[test]
 fn integers_are_whole() {
@@ -101,12 +116,34 @@ fn lines_and_columns_count_from_one() {
     assert_eq!(line_and_column("ab\n", 99), (2, 1));
 }
 
+/// JSON with white space, escapes, surrogates, large numbers, and strings that are longer than a block.
+fn any_json() -> impl Strategy<Value = String> {
+    const STRING: &str = r#""([a-z é]{1,70}|\\["\\/bfnrt]|\\u[0d][08c][0-9a-fA-F]{2}){0,3}""#;
+    let scalar = prop_oneof![STRING, "null|true|false", r"-?(0|[1-9][0-9]{0,20})(\.[0-9])?([eE][+-]?[0-9]{1,3})?"];
+    scalar.prop_recursive(4, 16, 3, |value| {
+        let field = (STRING, value.clone()).prop_map(|(name, value)| format!("{name} :{value}"));
+        prop_oneof![
+            prop::collection::vec(value, 0..3).prop_map(|elements| format!("[{}\n]", elements.join(", "))),
+            prop::collection::vec(field, 0..3).prop_map(|fields| format!("{{\t{}}}", fields.join(","))),
+        ]
+    })
+}
+
 proptest! {
-    /// `check` and `serde_json` agree on texts that are nearly JSON.
+    /// The scanner and `serde_json` agree on JSON, and on texts that are nearly JSON.
     #[test]
-    fn agrees_with_a_parser(text in r#"[\[\]{},:" \\untrfalse0-9.eE+-]{0,12}"#) {
-        let theirs = serde_json::from_str::<&RawValue>(&text).is_ok();
-        prop_assert_eq!(check(&text, 128).is_ok(), theirs, "{:?}", text);
+    fn agrees_with_a_parser(
+        json in any_json(),
+        noise in r#"[\[\]{},:" \n\\untrfalse0-9.eE+-]{0,12}"#,
+        at: prop::sample::Index,
+    ) {
+        let (before, after) = json.split_at(json.floor_char_boundary(at.index(json.len())));
+        for text in [before, &json, &noise] {
+            differential::compare(text);
+        }
+        for inserted in noise.chars() {
+            differential::compare(&format!("{before}{inserted}{after}"));
+        }
     }
 
     /// Strings that `put_string` writes are read back unchanged, also by `serde_json`.

@@ -1,0 +1,54 @@
+//! What the included files import from the rest of the node. The measured code calls none of it.
+
+pub mod request {
+    #[derive(PartialEq)]
+    pub enum Handling {
+        Lenient,
+    }
+
+    pub struct IgnoredFields(pub Vec<String>);
+}
+
+pub mod record {
+    pub struct Header<'a> {
+        pub name: &'a str,
+        pub value: Option<&'a [u8]>,
+    }
+}
+
+pub type PartitionIndex = std::cell::Cell<u32>;
+
+pub struct NewRecord<'a> {
+    pub partition: Option<PartitionIndex>,
+    pub key: Option<&'a [u8]>,
+    pub encoding: Encoding,
+    pub value: Option<&'a [u8]>,
+    pub headers: &'a [record::Header<'a>],
+    pub timestamp: Option<i64>,
+}
+
+pub enum Encoding {
+    Json,
+    Text,
+    Bytes,
+    Unknown,
+}
+
+pub enum RecordField {
+    Record,
+    Key,
+    Header(usize),
+}
+
+pub enum RecordRule {
+    AtMostOneOf,
+    ExactlyOneOf,
+}
+
+pub struct RecordError;
+
+impl RecordError {
+    pub fn new(_: RecordField, _: RecordRule, _: &str) -> Self {
+        Self
+    }
+}

@@ -1,0 +1,67 @@
+//! The same reader with `serde_json`. It borrows strings and values, and collects no list of records.
+//!
+//! It has no JSON pointers in its errors, no lenient mode, and does not decode base64. The measured bodies need none.
+
+use std::borrow::Cow;
+use std::hint::black_box;
+
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::DEPTH_MAX;
+
+/// `serde` does not borrow a `Cow` that is directly in an `Option`.
+#[derive(Deserialize)]
+struct Text<'a>(#[serde(borrow)] Cow<'a, str>);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Header<'a> {
+    #[serde(borrow)]
+    name: Text<'a>,
+    value: Option<Text<'a>>,
+    base64: Option<Text<'a>>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Record<'a> {
+    #[serde(borrow)]
+    key: Option<Text<'a>>,
+    key_base64: Option<Text<'a>>,
+    value: Option<&'a RawValue>,
+    text: Option<Text<'a>>,
+    base64: Option<Text<'a>>,
+    tombstone: Option<bool>,
+    headers: Option<Vec<Header<'a>>>,
+    timestamp: Option<i64>,
+    partition: Option<u32>,
+}
+
+/// A record that has been passed on. It has no size, so a list of them allocates nothing.
+struct Pushed;
+
+impl<'de> Deserialize<'de> for Pushed {
+    fn deserialize<D: serde::Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
+        let record = Record::deserialize(json)?;
+        assert!(record.value.is_none_or(|value| is_shallow(value.get())));
+        black_box(&record);
+        Ok(Self)
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Envelope {
+    records: Vec<Pushed>,
+}
+
+/// `RawValue` has no limit on nesting. This cheap test spares most values an exact one.
+fn is_shallow(json: &str) -> bool {
+    let count = |bracket| memchr::memchr_iter(bracket, json.as_bytes()).count();
+    json.len() <= 2 * DEPTH_MAX || count(b'[') + count(b'{') <= DEPTH_MAX
+}
+
+pub fn read(text: &str) {
+    serde_json::from_str::<Envelope>(text).expect("the body is valid");
+}
