@@ -3,8 +3,10 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `segment`, `index_entries`, `tail` | checks one segment and its indexes |
+//! | `segment`, `index_entries` | checks one segment and its indexes |
 //! | `partition`, `small_file`, `checkpoint_files` | checks one partition: its segments and its small files |
+//! | `segment_paths` | lists the segments as the next start would find them |
+//! | `finding` | what a check reports |
 //! | `data_directory` | checks the data directory, and repeats checks |
 //! | `journal` | compares the journal with the segments, and replays it |
 //! | `repair_plan` | plans a repair from the result of a check |
@@ -28,7 +30,6 @@ mod repair_plan;
 mod segment;
 mod segment_paths;
 mod small_file;
-mod tail;
 
 pub use data_directory::{CheckResult, Report, verify, verify_all};
 pub use dump::{DumpEntry, dump, is_small_file, show};

@@ -3,14 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
-use tidegate_types::{BatchHeader, LeaderEpoch, Offset, StoredBatch};
+use tidegate_types::{BatchHeader, LeaderEpoch, Offset, StoredBatch, limits};
 
 use super::finding::{Finding, Kind};
 use super::index_entries::{Entries, IndexError, read_index};
-use super::tail::{has_header, valid_end_after};
 use crate::Error;
 use crate::files::leader_epochs::LeaderEpochs;
-use crate::io::Io;
+use crate::io::{File, Io, read_exact_at};
 use crate::segment::batch_scan::{Damage, check_next, scan, written_behind};
 use crate::segment::index::{IndexEntry, OffsetIndex};
 use crate::segment::manifest::ManifestEntry;
@@ -50,7 +49,7 @@ pub(super) struct SegmentCheck {
     /// The offset after good batches that follow the damage.
     pub(super) valid_after_damage: Option<Offset>,
     /// A position where offsets are missing although the log was not compacted.
-    pub(super) gap: Option<(u64, String)>,
+    pub(super) gap: Option<Jump>,
     /// Whether offsets are missing, for any reason.
     pub(super) has_gaps: bool,
     pub(super) indexes: Indexes,
@@ -88,6 +87,14 @@ pub(super) enum Indexes {
     Good,
     /// A file is missing or wrong.
     Bad,
+}
+
+/// A batch that begins after the offset where the previous one ends.
+#[derive(Debug, Clone)]
+pub(super) struct Jump {
+    /// The segment up to this batch.
+    pub(super) before: ValidPart,
+    pub(super) reason: String,
 }
 
 impl SegmentCheck {
@@ -131,8 +138,8 @@ struct SegmentScan<'a> {
     valid: ValidPart,
     /// The segment before the first batch that begins too late, and the reason; and the same for the last batch, if it
     /// begins too late.
-    first_jump: Option<(ValidPart, String)>,
-    last_jump: Option<(ValidPart, String)>,
+    first_jump: Option<Jump>,
+    last_jump: Option<Jump>,
     index: Entries<IndexEntry>,
     times: Entries<TimeEntry>,
     indexes_match: bool,
@@ -197,15 +204,15 @@ impl<'a> SegmentScan<'a> {
             if first <= before.end {
                 // No CRC covers offsets. If the previous batch began too late, the offset of that batch is the wrong
                 // one.
-                let Some((earlier, why)) = jump else { return Err(reason) };
-                self.valid = earlier;
-                return Err(why);
+                let Some(jump) = jump else { return Err(reason) };
+                self.valid = jump.before;
+                return Err(jump.reason);
             }
             if !may_jump {
                 return Err(reason);
             }
-            self.first_jump.get_or_insert_with(|| (before, reason.clone()));
-            self.last_jump = Some((before, reason));
+            self.first_jump.get_or_insert_with(|| Jump { before, reason: reason.clone() });
+            self.last_jump = Some(Jump { before, reason });
         }
         self.records(position, batch);
         self.epoch(position, header);
@@ -318,12 +325,10 @@ impl<'a> SegmentScan<'a> {
     /// The reason why the valid part ends: `damage`, or a batch that begins too late.
     fn find_damage(&mut self, damage: Option<String>) -> Option<String> {
         let fits = self.expected.next.is_none_or(|next| self.valid.end == next);
-        if let Some((before, why)) = self.first_jump.take() {
-            if !self.expected.may_have_gaps && (damage.is_some() || !fits) {
-                self.valid = before;
-                return Some(why);
-            }
-            self.first_jump = Some((before, why));
+        let is_damage = !self.expected.may_have_gaps && (damage.is_some() || !fits);
+        if let Some(jump) = self.first_jump.take_if(|_| is_damage) {
+            self.valid = jump.before;
+            return Some(jump.reason);
         }
         damage
     }
@@ -345,8 +350,7 @@ impl<'a> SegmentScan<'a> {
             _ => 0,
         });
         let has_gaps = self.first_jump.is_some();
-        let gap =
-            self.first_jump.take().filter(|_| is_whole && !may_have_gaps).map(|(before, why)| (before.bytes, why));
+        let gap = self.first_jump.take().filter(|_| is_whole && !may_have_gaps);
         SegmentCheck {
             base,
             path: path.to_owned(),
@@ -414,4 +418,40 @@ impl<'a> SegmentScan<'a> {
 
 fn again(reason: &str) -> String {
     format!("{reason}; it is made again from the log")
+}
+
+/// Whether there is the header of a batch at this position.
+fn has_header(file: &dyn File, at: u64) -> bool {
+    header_at(file, at).is_some()
+}
+
+fn header_at(file: &dyn File, at: u64) -> Option<BatchHeader> {
+    let mut head = [0; limits::BATCH_HEADER_BYTES];
+    read_exact_at(file, &mut head, at).ok()?;
+    BatchHeader::parse(&head).ok()
+}
+
+/// Skips one damaged batch, if its length is known, and reads the following good ones. Returns the offset after them.
+fn valid_end_after(file: &dyn File, position: u64, length: u64, end: Offset) -> Option<Offset> {
+    let mut at = position;
+    let mut known = None;
+    let mut is_first = true;
+    while at < length {
+        let Some(header) = header_at(file, at).filter(|header| at + header.total_bytes() as u64 <= length) else {
+            break;
+        };
+        let mut bytes = vec![0; header.total_bytes()];
+        if read_exact_at(file, &mut bytes, at).is_err() {
+            break;
+        }
+        let is_good = StoredBatch::parse(&bytes.into()).is_ok_and(|batch| batch.verify().is_ok());
+        if is_good && header.first_offset() >= end {
+            known = Some(header.last_offset().next());
+        } else if !is_first {
+            break;
+        }
+        at += header.total_bytes() as u64;
+        is_first = false;
+    }
+    known
 }

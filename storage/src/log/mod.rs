@@ -30,9 +30,7 @@ mod config;
 mod detached_sync;
 pub(crate) mod ends;
 mod first_records;
-mod journal_use;
 mod journaled;
-mod producer_files;
 mod producer_state;
 pub mod recovery;
 mod replace_segments;
@@ -47,12 +45,12 @@ pub(crate) mod truncation;
 pub use config::LogConfig;
 #[cfg(test)]
 pub(crate) use detached_sync::DetachedSync;
-use journal_use::JournalUse;
-pub(crate) use producer_files::ProducerFiles;
+use journaled::JournalUse;
+use producer_state::ProducerFiles;
 pub use replace_segments::ReplacedSegments;
 pub use retention::{ExpiredSegments, RetentionPolicy};
 pub use trim::RemovedSegments;
-pub(crate) use trim::{remove_leftovers, without_trimmed};
+pub(crate) use trim::without_trimmed;
 
 /// What recovery has found. All of it is synced.
 pub(crate) struct Recovered {

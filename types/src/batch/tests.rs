@@ -9,8 +9,8 @@ use crate::error_code::ErrorCode;
 use crate::limits::{BATCH_HEADER_BYTES, Limits};
 use crate::offset::{LeaderEpoch, Offset};
 use crate::producer_id::ProducerStamp;
+use crate::record::set::{RecordSet, RecordSetBuilder};
 use crate::record::{Encoding, Header, Record};
-use crate::record_set::{RecordSet, RecordSetBuilder};
 use crate::time::Timestamp;
 
 static LIMITS: LazyLock<Limits> = LazyLock::new(Limits::default);
@@ -226,7 +226,7 @@ fn contradictions_are_refused() {
 }
 
 /// Batches are accepted as other Kafka clients send them: a negative producer id means "none" whatever epoch and
-/// sequence follow, the base timestamp need not be that of the first record, and a wrong max timestamp is corrected.
+/// sequence follow, the base timestamp need not be the first record's, and a wrong max timestamp is corrected.
 #[test]
 fn batches_of_other_clients_are_accepted() {
     let mut builder = BatchBuilder::with_capacity(0);
