@@ -13,8 +13,9 @@ COPY client/Cargo.toml client/
 COPY client/cli/Cargo.toml client/cli/
 COPY server/Cargo.toml server/
 COPY tests/Cargo.toml tests/
+COPY tests/benches/Cargo.toml tests/benches/
 # Cargo reads no manifest without a source beside it.
-RUN for crate in types storage cluster api client client/cli server tests; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
+RUN for crate in types storage cluster api client client/cli server tests tests/benches; do mkdir -p $crate/src && touch $crate/src/lib.rs; done \
     && .ci/setup
 
 COPY . .

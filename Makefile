@@ -75,6 +75,7 @@ verify: setup-test ## Everything a reviewer checks, read-only: format, lints, te
 	RUSTDOCFLAGS="-D warnings -A rustdoc::private-intra-doc-links" tests/cargo doc --workspace --no-deps --document-private-items
 	$(CARGO) deny --log-level error check licenses bans sources
 	@$(MAKE) --no-print-directory test
+	LIBRARIES=optimised tests/run --crate benches
 
 fix: setup ## Rewrite what can be rewritten: format, lints, openapi.json, the guide's tables
 	tests/cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
@@ -111,29 +112,29 @@ chaos: setup-python ## Send records over a bad network to a node that is killed 
 
 bench-kafka: setup ## Measure beside Kafka, which it fetches (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
 	@.ci/setup kafka
-	@$(CARGO) build $(SAME) --bin tidegate --bin bench
-	@exec tests/bench-kafka.py $(BIN) $(ARGS)
+	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
+	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)
 
 bench-baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
-	@exec tests/bench-baseline.py $(BIN)/tidegate $(BASELINE)
+	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)
 
 bench-backup: node ## Measure backup and restore beside an earlier build (BASELINE=path MIB=512 ROUNDS=5)
-	@exec tests/bench-backup.py $(BIN)/tidegate $(BASELINE)
+	@exec tests/benches/scripts/backup.py $(BIN)/tidegate $(BASELINE)
 
 bench-replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
-	@exec tests/bench-replicas.sh $(BIN)/tidegate
+	@exec tests/benches/scripts/replicas.sh $(BIN)/tidegate
 
 bench-accounts: node ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
-	@exec tests/bench-accounts.sh $(BIN)/tidegate
+	@exec tests/benches/scripts/accounts.sh $(BIN)/tidegate
 
 bench-tls: node ## Measure a large read of stored batches: plain with sendfile against TLS with copying (MIB=512 READS=8 ROUNDS=3)
-	@exec tests/bench-tls.sh $(BIN)/tidegate
+	@exec tests/benches/scripts/tls.sh $(BIN)/tidegate
 
 bench-journal: node ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
-	@exec tests/bench-journal.sh $(BIN)/tidegate
+	@exec tests/benches/scripts/journal.sh $(BIN)/tidegate
 
 bench-journal-nodes: node ## Measure the journal in a cluster and at a start (ARGS="replicas start")
-	@exec tests/bench-journal-nodes.sh $(BIN)/tidegate $(ARGS)
+	@exec tests/benches/scripts/journal-nodes.sh $(BIN)/tidegate $(ARGS)
 
 faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
 	@$(CARGO) build $(SAME) --bin tidegate --bin harness
@@ -144,15 +145,15 @@ churn: setup-python ## Let the members of a group come and go while the node is 
 	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness churn
 
 bench: setup ## Measure a node beside its limits, and write docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
-	@$(CARGO) build $(SAME) --bin tidegate --bin bench
+	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
 	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
 
 bench-groups: setup ## Measure joining, rebalancing, commits and idle members
-	@$(CARGO) build $(SAME) --bin tidegate --bin bench
+	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
 	@ulimit -n hard; exec $(BIN)/bench groups
 
 bench-live: setup ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
-	@$(CARGO) build $(SAME) --bin tidegate --bin bench
+	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
 	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)
 
 console-test: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")

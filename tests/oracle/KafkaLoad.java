@@ -18,7 +18,7 @@ import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.ByteArraySerializer;
 
 /**
- * The load of tests/bench-kafka.py. One JVM runs all rounds, so that the client is as warm as the broker.
+ * The load of tests/benches/scripts/kafka.py. One JVM runs all rounds, so that the client is as warm as the broker.
  *
  * Arguments: broker, topic, partitions, replicas, bytes of a record, records of a batch.
  * Each line of the input is the length of a round in seconds. The answer is a line with the acknowledged records and the seconds taken.

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures backup and restore beside an earlier build, in turn. Usage: bench-backup.py TIDEGATE BASELINE (MIB=512 ROUNDS=5)."""
+"""Measures backup and restore beside an earlier build, in turn. Usage: backup.py TIDEGATE BASELINE (MIB=512 ROUNDS=5)."""
 
 import os
 import shutil

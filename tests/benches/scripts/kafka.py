@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """`make bench-kafka`: Tidegate and Kafka take the same loads in turn, each from its own client. Tidegate syncs, and Kafka does not.
 
-Usage: bench-kafka.py FOLDER_OF_BINARIES [one-node] [many-partitions] [three-nodes] [groups]
+Usage: kafka.py FOLDER_OF_BINARIES [one-node] [many-partitions] [three-nodes] [groups]
 KAFKA_HOME is a folder with Kafka's `libs`. ROUNDS=3 and SECONDS_EACH=4 change the rounds. The data is in TMPDIR.
 A server is measured only after two rounds in a row agree within 10 %.
 """
@@ -118,7 +118,7 @@ class Kafka:
 
     @contextlib.contextmanager
     def client(self, load):
-        program = Path(__file__).parent / "oracle/KafkaLoad.java"
+        program = Path(__file__).resolve().parents[2] / "oracle/KafkaLoad.java"
         topic = f"of-{load.partitions}-{load.record_bytes}"
         arguments = [self.address, topic, load.partitions, self.nodes, load.record_bytes, load.batch_records]
         with subprocess.Popen([*JAVA, program, *map(str, arguments)], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as java:

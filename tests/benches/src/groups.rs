@@ -42,7 +42,7 @@ pub(crate) async fn run(idle: Option<String>) -> anyhow::Result<()> {
 
 fn kafka() -> anyhow::Result<()> {
     let (Ok(home), Ok(address)) = (std::env::var("KAFKA_HOME"), std::env::var("KAFKA")) else { return Ok(()) };
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/oracle/KafkaGroups.java");
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../oracle/KafkaGroups.java");
     let status =
         std::process::Command::new("java").args(["-cp", &format!("{home}/libs/*"), program, &address]).status()?;
     anyhow::ensure!(status.success(), "{program}: {status}");

@@ -19,7 +19,7 @@ use size::{FILE_LINES, FUNCTION_LINES, LINE_COLUMNS, count_complaints, large, ra
 use source::Code;
 
 /// The folder of each crate, and which others it may use. A crate is called after the last part of its folder.
-const CRATES: [(&str, &[&str]); 8] = [
+const CRATES: [(&str, &[&str]); 9] = [
     ("types", &[]),
     ("storage", &["types"]),
     ("cluster", &["storage", "types"]),
@@ -28,6 +28,7 @@ const CRATES: [(&str, &[&str]); 8] = [
     ("client/cli", &["client", "types"]),
     ("server", &["api", "cluster", "storage", "cli", "client", "types"]),
     ("tests", &["server", "api", "cluster", "storage", "client", "types"]),
+    ("tests/benches", &["tests", "client", "types"]),
 ];
 
 /// External crates that a crate must not use.
