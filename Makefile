@@ -1,9 +1,8 @@
 # Every command a person needs. `make` alone lists them. Each installs what it lacks (see .ci/setup).
 SHELL := /bin/bash
 .DEFAULT_GOAL := help
-.PHONY: help setup setup-python setup-test node run cluster dist demo test test-fast test-suite test-outside verify fix openapi contract clients docs \
-	crash chaos faults churn console-test stream-clients identity-providers autobahn fuzz \
-	bench bench-kafka bench-baseline bench-backup bench-replicas bench-accounts bench-tls bench-journal bench-journal-nodes bench-groups bench-live bench-console
+.PHONY: help setup setup-python setup-test node harness benches run cluster dist demo test test-fast test-suite test-outside \
+	verify fix openapi clients docs faults bench fuzz
 
 # Rust's own installer may have been run in this very shell.
 export PATH := $(PATH):$(HOME)/.cargo/bin
@@ -21,11 +20,11 @@ BIN := $(TARGET)/release
 TEST_BIN := $(TARGET)/test/release
 WITH_NODEJS = PATH="$(TIDEGATE_NODEJS)/bin:$$PATH"
 # These targets build the node anyway, so their tests link its libraries (tests/cargo).
-test test-outside docs crash: export LIBRARIES := optimised
+test test-outside docs faults/crash: export LIBRARIES := optimised
 CONSOLE_TEST = $(WITH_NODEJS) TIDEGATE=$(BIN)/tidegate FLIGHTS=$(abspath $(FLIGHTS)) SCREENSHOTS=$(abspath $(SCREENSHOTS)) web-console/test.sh
 
-help: ## List the commands
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 21
+help:
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | sed -E 's/:[^#]*## /\t/' | expand -t 15
 
 setup:
 	@.ci/setup console
@@ -40,6 +39,12 @@ setup-test:
 node: setup
 	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-api --example openapi
 
+harness: setup
+	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+
+benches: setup
+	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
+
 run: node ## Start a node on 127.0.0.1:8080, its data in ./tidegate-data (ARGS="--listen 127.0.0.1:9000" and the like)
 	@exec $(BIN)/tidegate serve $(ARGS)
 
@@ -50,12 +55,10 @@ dist: setup ## Build the binary that is installed elsewhere: small, and slow to 
 	$(CARGO) build --profile dist --locked -p tidegate-server --bin tidegate
 	@ls -lh $(dir $(BIN))dist/tidegate
 
-demo: setup ## Replay real flights through a node and check that they come out the same (DATA=path/to/flights.csv.zip for all 336,776)
-	@$(CARGO) build $(SAME) --bin tidegate --bin harness
+demo: harness ## Replay real flights through a node and check that they come out the same (DATA=path/to/flights.csv.zip for all 336,776)
 	@exec $(BIN)/harness demo $(DATA)
 
-test: setup-test node ## Run the tests, and list those that were skipped (ARGS=a filter)
-	@tests/run $(ARGS)
+test: test/$(or $(WHAT),all) ## Run the tests, and list those that were skipped (ARGS=a filter; WHAT=console for the browser tests alone)
 
 test-fast: setup ## Run the unit tests and the tidy rules (CRATE=cluster for the unit tests of one crate, ARGS=a filter)
 	@tests/run $(if $(CRATE),--crate $(CRATE),--unit) $(ARGS)
@@ -92,85 +95,89 @@ openapi: setup-python ## Write openapi/openapi.json anew from the handlers, its 
 	mv openapi/openapi.json.new openapi/openapi.json
 	mv openapi/openapi-3.0.3.json.new openapi/openapi-3.0.3.json
 
-contract: setup-test ## Check the contract: lint, its copy in 3.0.3, what would break since the last release
-	tests/run --suite contract::
-
 clients: setup-test ## Make clients in TypeScript, Python, Go and Java from the contract; they come to target/clients (URL=http://… tries them on a node)
 	@for language in typescript python go java; do openapi/client.sh $$language $(URL) || [ $$? = 75 ] || exit 1; done
 
 docs: node ## Write the guide's tables anew from the code
 	UPDATE=1 tests/run --suite guide::tables
 
-crash: node ## Play random histories on a bad disk (SEED=n to begin at one, SECONDS_EACH=60, 0 is until one fails), cut it off at every write, and kill nodes
-	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(CARGO) test $(RELEASE) -p tidegate-storage -p tidegate-tests --lib history:: -- --nocapture
-	tests/run --unit crash
-	tests/run --suite crash::
+faults: faults/$(or $(WHAT),cluster) ## Run a long campaign of faults (WHAT=cluster, crash, chaos or churn; WHAT=help lists their settings)
 
-chaos: setup-python ## Send records over a bad network to a node that is killed again and again, and check that each is there once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
-	@$(CARGO) build $(SAME) --bin tidegate --bin harness
-	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness chaos
+bench: bench/$(or $(WHAT),node) ## Measure a node, and write docs/BENCHMARKS.md (WHAT=live, kafka and others; WHAT=help lists them with their settings)
 
-bench-kafka: setup ## Measure beside Kafka, which it fetches (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
-	@.ci/setup kafka
-	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
-	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)
+# `make bench WHAT=live` makes the target bench/live. A WHAT without a target lists the choices.
+test/% faults/% bench/%:
+	@echo "make $(@D) WHAT=… takes one of these; the first is the default:"
+	@sed -nE 's|^$(@D)/([a-z-]+):[^#]*## |\1\t|p' $(MAKEFILE_LIST) | expand -t 15
+	@[ "$*" = help ]
 
-bench-baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
-	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)
+test/all: setup-test node ## Run the tests, and list those that were skipped (ARGS=a filter)
+	@tests/run $(ARGS)
 
-bench-backup: node ## Measure backup and restore beside an earlier build (BASELINE=path MIB=512 ROUNDS=5)
-	@exec tests/benches/scripts/backup.py $(BIN)/tidegate $(BASELINE)
-
-bench-replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
-	@exec tests/benches/scripts/replicas.sh $(BIN)/tidegate
-
-bench-accounts: node ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
-	@exec tests/benches/scripts/accounts.sh $(BIN)/tidegate
-
-bench-tls: node ## Measure a large read of stored batches: plain with sendfile against TLS with copying (MIB=512 READS=8 ROUNDS=3)
-	@exec tests/benches/scripts/tls.sh $(BIN)/tidegate
-
-bench-journal: node ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
-	@exec tests/benches/scripts/journal.sh $(BIN)/tidegate
-
-bench-journal-nodes: node ## Measure the journal in a cluster and at a start (ARGS="replicas start")
-	@exec tests/benches/scripts/journal-nodes.sh $(BIN)/tidegate $(ARGS)
-
-faults: setup ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
-	@$(CARGO) build $(SAME) --bin tidegate --bin harness
-	@exec $(BIN)/harness faults $(ARGS)
-
-churn: setup-python ## Let the members of a group come and go while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
-	@$(CARGO) build $(SAME) --bin tidegate --bin harness
-	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness churn
-
-bench: setup ## Measure a node beside its limits, and write docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
-	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
-	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
-
-bench-groups: setup ## Measure joining, rebalancing, commits and idle members
-	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
-	@ulimit -n hard; exec $(BIN)/bench groups
-
-bench-live: setup ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
-	@$(CARGO) build $(SAME) --bin tidegate -p tidegate-benches --bin bench
-	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)
-
-console-test: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
+test/console: node ## Run the console's browser tests (FLIGHTS=path/to/flights.csv.zip for 1,000,000 flights, SCREENSHOTS=folder, ARGS="-g replay")
 	@$(CONSOLE_TEST) $(ARGS)
 
-bench-console: node ## Measure the console: first paint, searches, 10,000 topics, the tail (FLIGHTS as above, TAIL_SECONDS=600)
+faults/cluster: harness ## Kill, pause and cut off the controller and other nodes, and check each failover and each record (ROUNDS=100; ARGS="kill pause partition scale leaders records"; for records MINUTES=60 SEED=n EVENTS=kill,power-cut NODES=5 ACCOUNTS=1 KEEP=1)
+	@exec $(BIN)/harness faults $(ARGS)
+
+faults/crash: node ## Play random histories on a bad disk (SEED=n to begin at one, SECONDS_EACH=60, 0 is until one fails), cut it off at every write, and kill nodes
+	SEED=$(or $(SEED),$(shell date +%s)000000) SECONDS_EACH=$(SECONDS_EACH) $(CARGO) test $(RELEASE) -p tidegate-storage -p tidegate-tests --lib history:: -- --nocapture
+	tests/run --unit crash
+	tests/run --suite disk::crash::
+
+faults/chaos: setup-python harness ## Send records over a bad network to a node that is killed again and again, and check that each is there once (REQUESTS=100000 RECORDS=1000000 KILL_EVERY=3 SEED=n)
+	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness chaos
+
+faults/churn: setup-python harness ## Let the members of a group come and go while the node is killed, and check that each partition has one owner and no record is skipped (MEMBERS=50 PARTITIONS=100 SECONDS=60 PAUSE=120 KILL_EVERY=10 SEED=n)
+	@SEED=$(or $(SEED),$(shell date +%s)) exec $(BIN)/harness churn
+
+bench/node: benches ## Measure a node beside its limits, and write docs/BENCHMARKS.md (ARGS="--seconds 1 --only json-1"; TMPDIR=/dev/shm leaves the disk out)
+	@exec $(BIN)/bench $(or $(ARGS),--write docs/BENCHMARKS.md)
+
+bench/kafka: benches ## Measure beside Kafka, which it fetches (ARGS="one-node many-partitions three-nodes groups" ROUNDS=3)
+	@.ci/setup kafka
+	@exec tests/benches/scripts/kafka.py $(BIN) $(ARGS)
+
+bench/baseline: node ## Measure produces and fetches on three nodes beside an earlier build (BASELINE=path ROUNDS=6)
+	@exec tests/benches/scripts/baseline.py $(BIN)/tidegate $(BASELINE)
+
+bench/backup: node ## Measure backup and restore beside an earlier build (BASELINE=path MIB=512 ROUNDS=5)
+	@exec tests/benches/scripts/backup.py $(BIN)/tidegate $(BASELINE)
+
+bench/replicas: node ## Measure one replica against three, and forwarded requests (ROUNDS=2)
+	@exec tests/benches/scripts/replicas.sh $(BIN)/tidegate
+
+bench/accounts: node ## Measure produces with and without credentials, and 100,000 ACLs; needs wrk (ROUNDS=20)
+	@exec tests/benches/scripts/accounts.sh $(BIN)/tidegate
+
+bench/tls: node ## Measure a large read of stored batches: plain with sendfile against TLS with copying (MIB=512 READS=8 ROUNDS=3)
+	@exec tests/benches/scripts/tls.sh $(BIN)/tidegate
+
+bench/journal: node ## Measure small synced appends over 1 to 1,000 partitions; needs wrk (BASELINE=path PEER=path ROUNDS=3)
+	@exec tests/benches/scripts/journal.sh $(BIN)/tidegate
+
+bench/journal-nodes: node ## Measure the journal in a cluster and at a start (ARGS="replicas start")
+	@exec tests/benches/scripts/journal-nodes.sh $(BIN)/tidegate $(ARGS)
+
+bench/groups: benches ## Measure joining, rebalancing, commits and idle members
+	@ulimit -n hard; exec $(BIN)/bench groups
+
+bench/live: benches ## Measure live streams beside a plain server and, if installed, nats-server (ARGS="fanout paced producers idle stalled state")
+	@ulimit -n hard; exec $(BIN)/bench live $(ARGS)
+
+bench/console: node ## Measure the console: first paint, searches, 10,000 topics, the tail (FLIGHTS as above, TAIL_SECONDS=600)
 	@BENCH=1 $(CONSOLE_TEST) $(ARGS)
 
-stream-clients: node ## Follow a topic over restarts with six WebSocket and SSE libraries at their default settings
+# The parts of `make test-outside` that tests/outside/run leaves to make.
+outside/stream-clients: node ## Follow a topic over restarts with six WebSocket and SSE libraries at their default settings
 	@.ci/setup java
 	$(WITH_NODEJS) tests/clients/streams/run.sh $(BIN)/tidegate
 
-identity-providers: node ## Try Keycloak and oidc-provider, with a key rotation and an outage
+outside/identity-providers: node ## Try Keycloak and oidc-provider, with a key rotation and an outage
 	@.ci/setup java
 	$(WITH_NODEJS) tests/clients/identity-providers/run.sh $(BIN)/tidegate
 
-autobahn: setup ## Run the Autobahn suite against an echo endpoint on the node's WebSocket code (needs Python 2.7)
+outside/autobahn: setup ## Run the Autobahn suite against an echo endpoint on the node's WebSocket code (needs Python 2.7)
 	@tests/cargo build --workspace --features tidegate-api/echo --bin tidegate
 	tests/clients/streams/autobahn.sh $(TEST_BIN)/tidegate
 

@@ -1,4 +1,4 @@
-// `make bench-console`: prints the console's figures. It compares nothing; docs/BENCHMARKS.md has the goals.
+// `make bench WHAT=console`: prints the console's figures. It compares nothing; docs/BENCHMARKS.md has the goals.
 
 import type { Page } from '@playwright/test';
 import { button, expect, field, flight, rows, test } from './fixtures';

@@ -15,7 +15,7 @@
 //! | [`scan`] | reading records as a client does |
 //! | [`rot`] | changed bits in all files |
 //!
-//! `make crash SEED=n` plays histories from seed `n` on. A failure is reported with the fewest turns that still fail.
+//! `make faults WHAT=crash SEED=n` plays histories from seed `n` on. A failure is reported with the fewest turns that still fail.
 //! `history/README.md` lists the bugs that these tests are known to find.
 
 mod batches;
@@ -153,7 +153,7 @@ fn play_all(play: Play, first: u64, goes_on: impl Fn(u64) -> bool + Sync) -> (u6
     });
     if let Some(failure) = failed.into_inner() {
         let Failure { seed, reason, events } = shrink(failure, play);
-        panic!("history {seed}: {reason}\n{}\n\nagain: make crash SEED={seed}", events.join("\n"));
+        panic!("history {seed}: {reason}\n{}\n\nagain: make faults WHAT=crash SEED={seed}", events.join("\n"));
     }
     (next.into_inner(), crashes.into_inner())
 }

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`make bench-baseline`: produces and fetches of this build and of an earlier one, on three nodes each, in turn.
+"""`make bench WHAT=baseline`: produces and fetches of this build and of an earlier one, on three nodes each, in turn.
 
 Arguments: the two programs. ROUNDS=6 and SECONDS_EACH=2 change the length. The client is always this build.
 """

@@ -1,5 +1,5 @@
 #!/bin/bash
-# `make bench-journal-nodes`: the journal in a cluster (`replicas`), and at a start after a kill (`start`).
+# `make bench WHAT=journal-nodes`: the journal in a cluster (`replicas`), and at a start after a kill (`start`).
 # The arguments after the program choose the parts.
 set -euo pipefail
 tidegate=$1 folder=$(mktemp -d) port=${PORT:-18280} pids=(); shift

@@ -1,5 +1,5 @@
 #!/bin/bash
-# `make bench-journal`: small synced appends over 1, 16 and 1,000 partitions, sent by wrk. The servers take each load in turn.
+# `make bench WHAT=journal`: small synced appends over 1, 16 and 1,000 partitions, sent by wrk. The servers take each load in turn.
 # BASELINE is the path of an older tidegate, and PEER that of durable-streams-server. Both are optional.
 # ROUNDS=3, SECONDS_EACH=3, PARTITIONS="1 16 1000" and CONNECTIONS="64 256" change the loads. The data is in TMPDIR.
 # Written bytes are those of the whole disk, so nothing else should write to it.

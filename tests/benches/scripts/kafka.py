@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""`make bench-kafka`: Tidegate and Kafka take the same loads in turn, each from its own client. Tidegate syncs, and Kafka does not.
+"""`make bench WHAT=kafka`: Tidegate and Kafka take the same loads in turn, each from its own client. Tidegate syncs, and Kafka does not.
 
 Usage: kafka.py FOLDER_OF_BINARIES [one-node] [many-partitions] [three-nodes] [groups]
 KAFKA_HOME is a folder with Kafka's `libs`. ROUNDS=3 and SECONDS_EACH=4 change the rounds. The data is in TMPDIR.

@@ -13,7 +13,7 @@
 //! | [`writing`] | syncs a request, deletion under load |
 //! | [`remembering`] | many keys and producers |
 //! | [`machine`], [`report`] | what the figures stand beside, and how they are told |
-//! | [`groups`], [`live`] | `make bench-groups` and `make bench-live` |
+//! | [`groups`], [`live`] | `make bench WHAT=groups` and `make bench WHAT=live` |
 
 #![expect(clippy::print_stdout, reason = "it prints figures")]
 

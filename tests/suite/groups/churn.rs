@@ -1,4 +1,4 @@
-//! Members of a group come and go, over a bad network, while the node is killed. `make churn` runs the same with more
+//! Members of a group come and go, over a bad network, while the node is killed. `make faults WHAT=churn` runs the same with more
 //! members for longer.
 
 use std::time::Duration;

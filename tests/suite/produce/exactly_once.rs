@@ -1,6 +1,6 @@
 //! Exactly once: clients repeat each request until they get a response, over a network that loses, repeats, delays and
 //! reorders requests, while the node is killed repeatedly. Each record exists once, at the offset of its response.
-//! `make chaos` runs the same for longer.
+//! `make faults WHAT=chaos` runs the same for longer.
 
 use std::time::Duration;
 

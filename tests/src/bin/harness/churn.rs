@@ -1,4 +1,4 @@
-//! `make churn`: members of a group come and go, at last over a bad network while the node is killed. Prints a line,
+//! `make faults WHAT=churn`: members of a group come and go, at last over a bad network while the node is killed. Prints a line,
 //! and fails if a partition had two owners, a record was skipped, or a committed offset was lost.
 //!
 //! Environment variables: `MEMBERS`, `PARTITIONS`, `SECONDS` without faults and again with them, `KILL_EVERY` in
