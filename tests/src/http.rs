@@ -2,10 +2,9 @@
 
 use std::io::{self, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::time::{Duration, Instant};
 
-/// The longest wait for a response before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::wait::{TIMEOUT, poll};
+
 /// The largest response that is accepted.
 const ANSWER_BYTES_MAX: usize = 256 << 20;
 
@@ -159,17 +158,11 @@ pub fn metric(address: SocketAddr, series: &str) -> io::Result<f64> {
 /// # Errors
 /// Those of [`metric`], or a timeout.
 pub fn await_metric(address: SocketAddr, series: &str, value: u32) -> io::Result<()> {
-    let begun = Instant::now();
-    loop {
-        let now = metric(address, series)?;
-        if (now - f64::from(value)).abs() < 0.5 {
-            return Ok(());
-        }
-        if begun.elapsed() > PATIENCE {
-            return Err(io::Error::new(ErrorKind::TimedOut, format!("{series} is {now}, not {value}")));
-        }
-        std::thread::sleep(Duration::from_millis(2));
+    let look = || metric(address, series).map(|now| ((now - f64::from(value)).abs() < 0.5).then_some(())).transpose();
+    if let Some(result) = poll(TIMEOUT, look) {
+        return result;
     }
+    Err(io::Error::new(ErrorKind::TimedOut, format!("{series} is {}, not {value}", metric(address, series)?)))
 }
 
 /// Sends `bytes` and reads one response.
@@ -191,10 +184,10 @@ pub fn exchange(address: SocketAddr, bytes: &[u8], is_head: bool) -> io::Result<
 /// # Errors
 /// The system's.
 pub fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&address, PATIENCE)?;
+    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
     stream.set_nodelay(true)?;
-    stream.set_read_timeout(Some(PATIENCE))?;
-    stream.set_write_timeout(Some(PATIENCE))?;
+    stream.set_read_timeout(Some(TIMEOUT))?;
+    stream.set_write_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 

@@ -43,3 +43,4 @@ pub mod proxy;
 pub mod reading;
 pub mod skip;
 pub mod usage;
+pub mod wait;

@@ -7,16 +7,13 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::ports::ReservedPort;
-
-/// The longest time for a start or stop before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::wait::{TIMEOUT, poll};
 
 /// The path of the binary: that in the variable `TIDEGATE`, or else the one that `make run` builds.
 ///
@@ -133,7 +130,7 @@ impl Process {
         ];
         // The channel closes when the child ends, so a node that refuses to start is noticed at once.
         let address = loop {
-            match lines.recv_timeout(PATIENCE) {
+            match lines.recv_timeout(TIMEOUT) {
                 Ok(line) => {
                     if let Some(address) = address_in(&line) {
                         break address;
@@ -180,14 +177,17 @@ impl Process {
 
     /// Waits until the node's output contains `words`. Returns whether it does within the time limit.
     pub fn prints(&self, words: &str) -> bool {
-        let begun = std::time::Instant::now();
-        while !self.output().contains(words) {
-            if begun.elapsed() > std::time::Duration::from_secs(30) {
-                return false;
-            }
-            std::thread::sleep(std::time::Duration::from_millis(5));
-        }
-        true
+        poll(TIMEOUT, || self.output().find(words)).is_some()
+    }
+
+    /// Waits until a state is reached.
+    ///
+    /// # Panics
+    /// After [`TIMEOUT`], with the node's output.
+    #[track_caller]
+    pub fn until(&self, what: &str, mut is_reached: impl FnMut() -> bool) {
+        let reached = poll(TIMEOUT, || is_reached().then_some(()));
+        assert!(reached.is_some(), "waited in vain until {what}; the node's output:\n{}", self.output());
     }
 
     /// Kills the node (`kill -9`) and waits until it has ended.
@@ -231,13 +231,8 @@ impl Process {
     }
 
     fn wait_ready(&self) -> anyhow::Result<()> {
-        for _ in 0..PATIENCE.as_millis() / POLL.as_millis() {
-            match crate::http::get(self.address, "/readyz") {
-                Ok(answer) if answer.status == 200 => return Ok(()),
-                _ => std::thread::sleep(POLL),
-            }
-        }
-        bail!("the node at {} is not ready; its output:\n{}", self.address, self.output());
+        let ready = poll(TIMEOUT, || (crate::http::get(self.address, "/readyz").ok()?.status == 200).then_some(()));
+        ready.with_context(|| format!("the node at {} is not ready; its output:\n{}", self.address, self.output()))
     }
 }
 
@@ -249,15 +244,9 @@ impl Drop for Process {
     }
 }
 
-/// The interval for checking whether a port answers or a child has ended, for which there is no event with a timeout.
-const POLL: Duration = Duration::from_millis(10);
-
 fn wait_for_end(child: &mut Child) -> anyhow::Result<ExitStatus> {
-    for _ in 0..PATIENCE.as_millis() / POLL.as_millis() {
-        if let Some(status) = child.try_wait()? {
-            return Ok(status);
-        }
-        std::thread::sleep(POLL);
+    if let Some(status) = poll(TIMEOUT, || child.try_wait().transpose()) {
+        return Ok(status?);
     }
     let _ = child.kill();
     bail!("the process did not end in time")

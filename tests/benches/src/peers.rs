@@ -56,7 +56,10 @@ impl Peer {
         while !said.windows(13).any(|word| word == b"\"stream_creat")
             && !said.windows(8).any(|word| word == b"\"created")
         {
-            ensure!(tokio::time::timeout(PATIENCE, stream.read_buf(&mut said)).await?? > 0, "nats-server hung up");
+            ensure!(
+                tokio::time::timeout(ANSWER_TIMEOUT, stream.read_buf(&mut said)).await?? > 0,
+                "nats-server hung up"
+            );
             if said.windows(7).any(|word| word == b"\"error\"") {
                 bail!("nats-server says {}", String::from_utf8_lossy(&said));
             }
@@ -108,7 +111,7 @@ impl Peer {
     }
 }
 
-const PATIENCE: Duration = Duration::from_secs(10);
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(10);
 
 impl Drop for Peer {
     fn drop(&mut self) {

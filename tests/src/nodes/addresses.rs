@@ -10,8 +10,8 @@ use serde_json::Value;
 
 use crate::http::{Answer, Request, read_answer};
 
-/// The longest time that a test waits for a state.
-pub(super) const PATIENCE: Duration = Duration::from_secs(90);
+/// The longest time that a test waits for a state of a cluster.
+pub(super) const CLUSTER_TIMEOUT: Duration = Duration::from_secs(90);
 const CLIENT_PORT: u16 = 21_080;
 pub(super) const PEER_PORT: u16 = 21_081;
 
@@ -84,7 +84,7 @@ impl Addresses {
 
     /// As [`Addresses::call_within`], for a node that is running.
     pub fn call(self, node: u8, method: &str, target: &str, body: &Value) -> std::io::Result<Answer> {
-        self.call_within(PATIENCE, node, method, target, body)
+        self.call_within(CLUSTER_TIMEOUT, node, method, target, body)
     }
 
     /// The body of a `GET` that succeeds within a second.

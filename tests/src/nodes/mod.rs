@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::PathBuf;
 use std::process::{Child, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,14 +15,14 @@ use serde_json::Value;
 use tempfile::TempDir;
 
 pub use self::addresses::Addresses;
-use self::addresses::{PATIENCE, PEER_PORT};
+use self::addresses::{CLUSTER_TIMEOUT, PEER_PORT};
 use self::links::Links;
+
 pub use self::links::Network;
+use crate::wait::poll;
 
 /// The secret of all these clusters.
 pub const SECRET: &str = "the secret of the tests";
-/// The interval for looking at a state, for which nodes have no event.
-const POLL: Duration = Duration::from_millis(10);
 
 /// The nodes of a cluster. Dropping it kills them.
 #[derive(Debug)]
@@ -266,14 +265,11 @@ impl Nodes {
     }
 
     /// Waits until `look` finds something. The error has the ends of all logs.
-    pub fn until<T>(&self, what: &str, mut look: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
-        let begun = Instant::now();
-        while begun.elapsed() < PATIENCE {
-            if let Some(found) = look() {
-                return Ok(found);
-            }
-            std::thread::sleep(POLL);
+    pub fn until<T>(&self, what: &str, look: impl FnMut() -> Option<T>) -> anyhow::Result<T> {
+        if let Some(found) = poll(CLUSTER_TIMEOUT, look) {
+            return Ok(found);
         }
+
         let end = |node: &u8| {
             let log = self.log(*node);
             let lines: Vec<_> = log.lines().collect();

@@ -9,18 +9,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_client::{Client, NewRecord, NewTopic, ProduceOptions};
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::{self, Process};
 use tidegate_tests::proxy::{Faults, Proxy};
+use tidegate_tests::wait::until_async;
 use tidegate_types::batch::COPIED_OFFSETS_MAX;
 use tidegate_types::{Offset, StoredBatch};
-
-/// The longest wait for an event before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn run(node: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
     process::run(&[&["backup"], arguments, &["--server", node, "-o", "json"]].concat()).unwrap()
@@ -119,11 +117,10 @@ async fn fill(node: &Process) {
         };
         produce(&client, "table", 0, &[NewRecord::new(value).key((n % 20).to_string())]).await;
     }
-    let begun = Instant::now();
-    while client.describe_topic("table").await.unwrap().partitions[0].size_bytes.unwrap() > 2 << 20 {
-        assert!(begun.elapsed() < PATIENCE, "the table was not compacted");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_async("the table is compacted", async || {
+        client.describe_topic("table").await.unwrap().partitions[0].size_bytes.unwrap() <= 2 << 20
+    })
+    .await;
 }
 
 /// The latest value of each key.
@@ -238,11 +235,7 @@ async fn backups_restore_all_records() {
 
 /// Waits until `count` requests have passed the proxy.
 async fn requests(proxy: &Proxy, count: u64) {
-    let begun = Instant::now();
-    while proxy.counts().requests < count {
-        assert!(begun.elapsed() < PATIENCE, "{}", proxy.counts());
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until_async(&format!("the proxy has seen {count} requests"), async || proxy.counts().requests >= count).await;
 }
 
 /// If the node disappears during a backup, or a restore is killed, the same command continues and does not repeat

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tidegate_tests::http::Request;
 use tidegate_tests::process::{Process, binary, run};
+use tidegate_tests::wait::until;
 
 /// Runs a short `tidegate bench` with JSON output.
 fn bench(node: &Process, arguments: &str) -> (Option<i32>, String, String) {
@@ -259,11 +260,7 @@ fn the_node_disappears() {
         child.args(["bench", what, "--duration", "30s", "--server", &url, "-o", "json"]);
         let child = child.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().unwrap();
         // The topic exists and has records, so the bench is running.
-        let begun = Instant::now();
-        while !has_records(node) {
-            assert!(begun.elapsed() < Duration::from_secs(20), "{what} produces nothing");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        until(&format!("{what} produces"), || has_records(node));
         rustix::process::kill_process(
             rustix::process::Pid::from_raw(node.id().try_into().unwrap()).unwrap(),
             rustix::process::Signal::KILL,
@@ -300,12 +297,8 @@ fn latencies_include_a_hanging_node() {
     let mut command = std::process::Command::new(binary().unwrap());
     let words = "bench produce --rate 500 --records-per-request 1 --connections 4 --warmup 0s --duration 2s -o json";
     command.args(words.split_whitespace()).args(["--server", &node.url()]);
-    let begun = Instant::now();
     let child = command.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().unwrap();
-    while !has_records(&node) {
-        assert!(begun.elapsed() < Duration::from_secs(20), "it produces nothing");
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    until("the bench produces", || has_records(&node));
     signal(rustix::process::Signal::STOP);
     // Longer than the run.
     std::thread::sleep(Duration::from_millis(2500));
@@ -354,11 +347,7 @@ fn ends_by(signal: rustix::process::Signal, code: i32, word: &str) {
     let mut command = std::process::Command::new(binary().unwrap());
     command.args(["bench", "produce", "--duration", "30s", "--warmup", "0s", "--server", &node.url(), "-o", "json"]);
     let child = command.stdout(std::process::Stdio::piped()).stderr(std::process::Stdio::piped()).spawn().unwrap();
-    let begun = Instant::now();
-    while !has_records(&node) {
-        assert!(begun.elapsed() < Duration::from_secs(20), "it produces nothing");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    until("the bench produces", || has_records(&node));
     rustix::process::kill_process(rustix::process::Pid::from_child(&child), signal).unwrap();
     let output = child.wait_with_output().unwrap();
     let out = String::from_utf8(output.stdout).unwrap();

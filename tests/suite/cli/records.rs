@@ -2,17 +2,15 @@
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::json;
 use serde_json::value::RawValue;
 use tidegate_client::{Client, Fetch, Header, NewRecord, NewTopic, ProduceOptions, Record, Value, batch};
 use tidegate_tests::flights;
 use tidegate_tests::process::{Process, binary};
+use tidegate_tests::wait::{TIMEOUT, poll};
 use tidegate_types::Codec;
 
-/// The longest time for a command before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
 const TIME: i64 = 1_763_709_600_000;
 
 /// A node with a client and commands for it.
@@ -115,18 +113,11 @@ pub(crate) fn end(mut child: Child) -> Ran {
         let mut text = String::new();
         err.read_to_string(&mut text).map(|_| text).unwrap()
     });
-    let started = Instant::now();
-    let status = loop {
-        // The standard library cannot wait for a child with a timeout.
-        match child.try_wait().unwrap() {
-            Some(status) => break status,
-            None if started.elapsed() > PATIENCE => {
-                child.kill().unwrap();
-                break child.wait().unwrap();
-            }
-            None => std::thread::sleep(Duration::from_millis(5)),
-        }
-    };
+    // The standard library cannot wait for a child with a timeout.
+    let status = poll(TIMEOUT, || child.try_wait().unwrap()).unwrap_or_else(|| {
+        child.kill().unwrap();
+        child.wait().unwrap()
+    });
     Ran { code: status.code(), out: out.join().unwrap(), err: err.join().unwrap() }
 }
 

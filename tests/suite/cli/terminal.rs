@@ -3,9 +3,9 @@
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::RecvTimeoutError;
-use std::time::Duration;
 
 use rustix::process::{Pid, Signal, kill_process};
+use tidegate_tests::wait::{TIMEOUT, until};
 
 use super::records::Site;
 
@@ -17,7 +17,7 @@ pub(crate) fn on_terminal(script: &str) -> (Child, std::sync::mpsc::Sender<()>) 
     let (done, over) = std::sync::mpsc::channel::<()>();
     let pid = Pid::from_child(&child);
     std::thread::spawn(move || {
-        if over.recv_timeout(Duration::from_secs(60)) == Err(RecvTimeoutError::Timeout) {
+        if over.recv_timeout(TIMEOUT) == Err(RecvTimeoutError::Timeout) {
             let _ = kill_process(pid, Signal::KILL);
         }
     });

@@ -4,12 +4,12 @@ use std::io::{BufRead, BufReader};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 use tidegate_tests::guarded::Caller;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process;
+use tidegate_tests::wait::until;
 
 /// A child that gets SIGTERM when the test ends.
 struct Running(Child);
@@ -75,11 +75,7 @@ fn dev_runs_three_nodes() {
     );
 
     kill_process(pid(folder.path(), 2), Signal::KILL).unwrap();
-    let begun = Instant::now();
-    while http::get(at(1), "/v1/nodes/2").unwrap().json()["state"] != "fenced" {
-        assert!(begun.elapsed() < Duration::from_secs(60));
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    until("node 2 is fenced", || http::get(at(1), "/v1/nodes/2").unwrap().json()["state"] == "fenced");
     let mut again = start(&["serve", "--config", &format!("{path}/2/node.toml")]);
     let (code, out, err) =
         process::run(&["cluster", "health", "--exit-when-healthy", "--server", &format!("http://{}", at(1))]).unwrap();

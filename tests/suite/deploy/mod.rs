@@ -9,13 +9,13 @@ mod query;
 use std::collections::BTreeSet;
 use std::os::unix::net::UnixDatagram;
 use std::process::Command;
-use std::time::Duration;
 
 use query::{Query, Selector};
 use serde_json::Value;
 use tidegate_tests::http;
 use tidegate_tests::oracle::root;
 use tidegate_tests::process::{Process, binary};
+use tidegate_tests::wait::TIMEOUT;
 use tidegate_types::metric::{self, MetricKind};
 
 fn read(path: &str) -> String {
@@ -250,7 +250,7 @@ fn systemd_is_notified() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let next_notification = || {
         let mut state = [0; 100];
         let length = socket.recv(&mut state).unwrap();

@@ -6,17 +6,16 @@ use std::net::{SocketAddr, TcpStream};
 use std::os::unix::net::UnixStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use tidegate_tests::guarded::{Guarded, acl};
 use tidegate_tests::http;
 use tidegate_tests::ports::ReservedPort;
 use tidegate_tests::process::Process;
 use tidegate_tests::skip::installed;
+use tidegate_tests::wait::{TIMEOUT, poll, until};
 
 /// The name in the guide.
 pub(super) const NAME: &str = "log.example.com";
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// The block of this language on the page, with each of `changes` made.
 fn example(language: &str, changes: &[(&str, &str)]) -> String {
@@ -65,11 +64,11 @@ impl Proxy {
     /// Starts the proxy and waits until it accepts connections.
     fn start(command: &mut Command, port: u16, certificate: PathBuf) -> Self {
         let mut proxy = Self { child: command.stdin(Stdio::null()).spawn().unwrap(), port, certificate };
-        let begun = Instant::now();
-        while TcpStream::connect(("127.0.0.1", port)).is_err() {
-            assert!(proxy.child.try_wait().unwrap().is_none() && begun.elapsed() < PATIENCE, "the proxy did not start");
-            std::thread::sleep(Duration::from_millis(2));
-        }
+        until("the proxy listens", || {
+            let is_listening = TcpStream::connect(("127.0.0.1", port)).is_ok();
+            assert!(is_listening || proxy.child.try_wait().unwrap().is_none(), "the proxy has ended");
+            is_listening
+        });
         proxy
     }
 
@@ -213,14 +212,9 @@ fn nginx_as_in_the_guide() {
 /// The status of the last health check of HAProxy's only server, such as `L7OK`, as soon as there is one that differs
 /// from `before`.
 fn checked(stats: &Path, before: &str) -> String {
-    let begun = Instant::now();
-    loop {
+    let look = || {
         // HAProxy may bind this socket after the port.
-        let Ok(mut socket) = UnixStream::connect(stats) else {
-            assert!(begun.elapsed() < PATIENCE, "there is no socket for statistics");
-            std::thread::sleep(Duration::from_millis(2));
-            continue;
-        };
+        let mut socket = UnixStream::connect(stats).ok()?;
         socket.write_all(b"show stat\n").unwrap();
         let mut table = String::new();
         socket.read_to_string(&mut table).unwrap();
@@ -229,12 +223,9 @@ fn checked(stats: &Path, before: &str) -> String {
         let server = cells(table.lines().find(|line| line.contains(",node1,")).unwrap());
         // `INI` and `*` stand for checks that have not ended.
         let status = server[column].trim_start_matches("* ");
-        if !["", "INI", before].contains(&status) {
-            return status.to_owned();
-        }
-        assert!(begun.elapsed() < PATIENCE, "the status of the check stays {status}");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+        (!["", "INI", before].contains(&status)).then(|| status.to_owned())
+    };
+    poll(TIMEOUT, look).unwrap_or_else(|| panic!("HAProxy shows no other status than '{before}'"))
 }
 
 /// HAProxy with the guide's configuration passes everything on, and its health check follows the node.

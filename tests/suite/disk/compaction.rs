@@ -6,17 +6,16 @@ use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use tidegate_client::record::Value;
 use tidegate_client::{Client, NewRecord, NewTopic, ProduceOptions};
 use tidegate_tests::http;
 use tidegate_tests::process::{self, Process};
+use tidegate_tests::wait::{TIMEOUT, until_async};
 use tidegate_types::batch::StoredBatches;
 
 const KEYS: u64 = 20;
-/// The longest wait for an event before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(data: &Path) -> Process {
     Process::start_with(data, &["--set", "log.cleaner.backoff.ms=10"]).unwrap()
@@ -92,15 +91,8 @@ fn metric(node: &Process, name: &str) -> f64 {
 }
 
 async fn wait_for_size(client: &Client, bytes_max: u64) {
-    let start = Instant::now();
-    loop {
-        let bytes = client.describe_topic("t").await.unwrap().partitions[0].size_bytes.unwrap();
-        if bytes <= bytes_max {
-            return;
-        }
-        assert!(start.elapsed() < PATIENCE, "{bytes} bytes are left");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    let size = async || client.describe_topic("t").await.unwrap().partitions[0].size_bytes.unwrap();
+    until_async(&format!("at most {bytes_max} bytes are left"), async || size().await <= bytes_max).await;
 }
 
 fn verify(data: &Path) -> serde_json::Value {
@@ -186,7 +178,7 @@ async fn kills_during_compaction_lose_nothing() {
         let rounds = 1.0 + f64::from(u32::try_from(life % 4).unwrap());
         let begin = Instant::now();
         while metric(&node, "tidegate_compaction_rounds_total") < rounds {
-            assert!(begin.elapsed() < PATIENCE, "no round");
+            assert!(begin.elapsed() < TIMEOUT, "no round");
         }
         let Ok(node) = Arc::try_unwrap(node) else { panic!("nobody else has it") };
         node.kill().unwrap();

@@ -5,14 +5,11 @@ use std::fs;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::json;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::Process;
 use tidegate_tests::skip::skip;
-
-const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A small file system in the mount namespace of a child process. It disappears with that process.
 struct SmallDisk {
@@ -104,12 +101,7 @@ fn trim(node: &Process, topic: &str, before: u64) -> u16 {
 
 /// Waits until a record is accepted again: files are deleted only after the response to a trim.
 fn await_space(node: &Process, topic: &str, n: u64) {
-    let begun = Instant::now();
-    while let Err(refusal) = produce(node, topic, n) {
-        assert_eq!(refusal.0, 503);
-        assert!(begun.elapsed() < PATIENCE, "{}", node.output());
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    node.until("there is space", || produce(node, topic, n).inspect_err(|refusal| assert_eq!(refusal.0, 503)).is_ok());
 }
 
 /// A node on a full disk refuses records with 503, loses no acknowledged one, and continues to answer reads, also after

@@ -5,14 +5,11 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::{Process, copy_directory};
-
-/// The longest wait for an event before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn start(data: &Path) -> Process {
     Process::start_with(data, &["--set", "log.retention.check.interval.ms=50"]).unwrap()
@@ -67,15 +64,6 @@ fn files(data: &Path) -> (Vec<u64>, u64) {
     (bases, bytes)
 }
 
-/// Polls a condition for which there is no event.
-fn until(node: &Process, what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < PATIENCE, "{what}; it said:\n{}", node.output());
-        std::thread::sleep(Duration::from_millis(2));
-    }
-}
-
 /// Checks that no reader gets records below `start`.
 fn assert_gone(node: &Process, start: u64) {
     for gone in [
@@ -105,7 +93,7 @@ fn await_retention_check(node: &Process) {
             http::get(node.address(), "/v1/topics/gone/partitions/0/offsets").unwrap().json()["earliest_offset"]
                 .as_u64()
         };
-        until(node, "the other topic is emptied", || earliest() == Some(last + 1));
+        node.until("the other topic is emptied", || earliest() == Some(last + 1));
     }
 }
 
@@ -163,7 +151,7 @@ fn old_segments_are_deleted() {
     };
     let answer = change("86400000");
     assert_eq!(answer.status, 200, "{}", answer.text());
-    until(&node, "the first segment goes", || earliest(node.address()) == 9 && files(data.path()).0 == [9, 18, 27]);
+    node.until("the first segment goes", || earliest(node.address()) == 9 && files(data.path()).0 == [9, 18, 27]);
     assert_gone(&node, 9);
     assert_eq!(get(&node, "records/9").status, 200);
     assert!(files(data.path()).1 < bytes * 4 / 5);
@@ -174,7 +162,7 @@ fn old_segments_are_deleted() {
 
     // This deletes the active segment as well, because every record is older than one millisecond.
     assert_eq!(change("1").status, 200);
-    until(&node, "all goes", || earliest(node.address()) == 30 && files(data.path()) == (vec![30], 0));
+    node.until("all goes", || earliest(node.address()) == 30 && files(data.path()) == (vec![30], 0));
     assert_gone(&node, 30);
     assert_eq!(change("-1").status, 200);
     produce(&node, 30, None);
@@ -246,7 +234,7 @@ fn readers_get_all_records_or_an_error() {
     assert!(ahead > 0 && lagging > 0 && resets > 0, "{ahead} and {lagging} records read, resets {resets} times");
     let size = || http::get(address, "/v1/topics/t").unwrap().json()["partitions"][0]["size_bytes"].as_u64().unwrap();
     // Segments have nine records. The last three segments and the three records after them hold three million bytes.
-    until(&node, "the disk has shrunk", || size() < 3_900_000 && files(data.path()).0[0] == earliest(node.address()));
+    node.until("the disk has shrunk", || size() < 3_900_000 && files(data.path()).0[0] == earliest(node.address()));
     let start = earliest(node.address());
     let kept = get(&node, &format!("records?offset={start}&max_bytes=67108864")).json();
     assert_eq!(kept["records"][0]["offset"], start);

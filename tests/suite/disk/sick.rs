@@ -1,15 +1,16 @@
 //! A disk whose syncs fail: a tracer makes every sync call of a real node return an I/O error, until the tracer is
 //! stopped.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_tests::disk::ChangedSyncs;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{self, Process};
+use tidegate_tests::wait::poll;
 
 /// A node tries again after one second, and then after half a minute.
-const PATIENCE: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn produce(node: &Process, value: &str) -> (u16, Value) {
     let answer = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string())
@@ -61,17 +62,13 @@ fn failed_syncs_are_reported_and_repaired() {
             "{verb:?}: {code:?} {said}"
         );
     }
-    let begun = Instant::now();
     let metrics = || http::get(node.address(), "/metrics").unwrap().text();
-    while !metrics().contains("tidegate_partitions{state=\"read-only\"} 1") {
-        assert!(begun.elapsed() < PATIENCE, "{}", metrics());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let counted = poll(RECOVERY_TIMEOUT, || metrics().find("tidegate_partitions{state=\"read-only\"} 1"));
+    assert!(counted.is_some(), "{}", metrics());
+
     drop(sickness);
-    while produce(&node, "next").0 != 200 {
-        assert!(begun.elapsed() < PATIENCE, "{}", node.output());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let written = poll(RECOVERY_TIMEOUT, || (produce(&node, "next").0 == 200).then_some(()));
+    assert!(written.is_some(), "{}", node.output());
     assert_eq!(get(&node, "/v1/cluster")["health"], json!({"status": "healthy", "faults": [], "fault_count": 0}));
     node.kill().unwrap();
     let node = Process::start(scratch.path()).unwrap();

@@ -5,14 +5,12 @@ use std::os::unix::process::CommandExt;
 use std::path::Path;
 use std::process::{Child, ChildStdin, Command, Stdio};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::time::Duration;
 
 use anyhow::{Context, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
 use tidegate_tests::process::binary;
+use tidegate_tests::wait::TIMEOUT;
 
-/// The longest time without output before the test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// Marks the line with the exit status of a command. No command prints this character.
 const END: char = '\u{1}';
 
@@ -89,7 +87,7 @@ impl Shell {
         self.commands.write_all(lines.as_bytes()).context("the shell has ended")?;
         let mut printed: Vec<String> = Vec::new();
         loop {
-            match self.printed.recv_timeout(PATIENCE) {
+            match self.printed.recv_timeout(TIMEOUT) {
                 Ok(line) => match line.strip_prefix(END).and_then(|rest| rest.strip_suffix(END)) {
                     Some(status) => return Ok(Outcome { printed: printed.join("\n"), status: status.parse()? }),
                     None => printed.push(line),

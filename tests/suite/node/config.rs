@@ -6,6 +6,7 @@ use std::net::SocketAddr;
 use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::Process;
+use tidegate_tests::wait::until;
 
 fn change(address: SocketAddr, body: &Value) -> Answer {
     let request = Request::new("PATCH", "/v1/cluster/config").header("content-type", "application/json");
@@ -56,10 +57,7 @@ fn topics_use_cluster_configs() {
         http::get(address, &format!("/v1/topics/{topic}/partitions/0/offsets")).unwrap().json()["earliest_offset"]
             .clone()
     };
-    let started = std::time::Instant::now();
-    while earliest("t") != 1 {
-        assert!(started.elapsed().as_secs() < 60, "retention goes by the topic's own default");
-    }
+    until("retention follows the topic's own default", || earliest("t") == 1);
     assert_eq!(earliest("own"), 0);
 
     assert_eq!(

@@ -11,7 +11,7 @@ use tidegate_tests::process::Process;
 const HEAD_MS: u64 = 400;
 const BODY_MS: u64 = 400;
 /// Longer than these timeouts and shorter than the defaults, so that an ignored setting is noticed.
-const PATIENCE: Duration = Duration::from_secs(8);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 fn impatient_node(data: &std::path::Path) -> Process {
     let config = data.join("node.toml");
@@ -22,7 +22,7 @@ fn impatient_node(data: &std::path::Path) -> Process {
 
 /// Waits until the node closes the connection. Returns whether it did so in time.
 fn is_closed(stream: &mut TcpStream) -> bool {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
     match stream.read_to_end(&mut Vec::new()) {
         Ok(_) => true,
         Err(error) => error.kind() == ErrorKind::ConnectionReset,
@@ -35,7 +35,7 @@ fn trickles_until_closed(address: SocketAddr, first: &[u8], drop: &[u8], pause: 
     stream.write_all(first).unwrap();
     stream.set_read_timeout(Some(pause)).unwrap();
     let start = Instant::now();
-    while start.elapsed() < PATIENCE {
+    while start.elapsed() < CLOSE_TIMEOUT {
         // The read serves as the pause, because it ends early when the node closes the connection.
         match stream.read(&mut [0; 1024]) {
             Ok(0) => return true,
@@ -89,7 +89,7 @@ fn slow_bodies_are_refused() {
             stream.write_all(&request).unwrap();
         }
         for stream in &mut streams {
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
             let answer = read_answer(stream, false).unwrap();
             assert_eq!((answer.status, answer.code().as_str()), (408, "request-timeout"), "{}", answer.text());
             assert!(is_closed(stream), "the connection is closed with the answer");
@@ -111,7 +111,7 @@ fn refusals_reach_busy_senders() {
         std::thread::sleep(Duration::from_millis(700));
         stream.write_all(&[b' '; 1 << 16]).unwrap();
     }
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
     let answer = read_answer(&mut stream, false).unwrap();
     assert_eq!((answer.status, answer.code().as_str()), (404, "topic-not-found"), "{}", answer.text());
 }

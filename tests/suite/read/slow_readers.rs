@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use tidegate_tests::http::{self, Request, connect};
 use tidegate_tests::process::Process;
+use tidegate_tests::wait::TIMEOUT;
 use tidegate_types::Limits;
 
 const READERS: usize = 40;
 const VALUE_BYTES: usize = 30 << 20;
 /// Memory outside the limit: batches that threads decompress before their size is known, and connections.
 const SLACK_BYTES: u64 = 192 << 20;
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn peak_bytes(node: &Process) -> u64 {
     let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
@@ -24,7 +24,7 @@ fn peak_bytes(node: &Process) -> u64 {
 /// Sends a request, reads the status, and stops reading.
 fn ask(address: SocketAddr, request: &Request) -> TcpStream {
     let mut stream = connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(&request.bytes(address)).unwrap();
     stream
 }

@@ -1,7 +1,5 @@
 //! A real node with tokens of an identity provider.
 
-use std::time::{Duration, Instant};
-
 use serde_json::{Value, json};
 use tidegate_tests::http::{Answer, Request};
 use tidegate_tests::issuer::{ALLOWED, Issuer, NOT_ALLOWED, seconds_from_now};
@@ -54,11 +52,7 @@ impl Node {
 
     /// Asks until the answer is `expected`. Nothing else reports a fetch in the background.
     fn until_who(&self, token: &str, expected: &str) {
-        let begun = Instant::now();
-        while self.who(token) != expected {
-            assert!(begun.elapsed() < Duration::from_secs(30), "{}, not {expected}", self.who(token));
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        self.process.until(&format!("the answer is {expected}"), || self.who(token) == expected);
     }
 
     fn fetches(&self, outcome: &str) -> u32 {

@@ -14,11 +14,12 @@ mod quotas;
 mod shares;
 mod tokens;
 
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use serde_json::{Value, json};
 use tidegate_tests::guarded::{Caller, Guarded};
 use tidegate_tests::live::Socket;
+use tidegate_tests::wait::{self, TIMEOUT, poll};
 
 const NULL: Value = Value::Null;
 
@@ -48,15 +49,8 @@ fn read(caller: &Caller, topic: &str) -> u16 {
 
 /// Asks until the response has what `is_there` looks for, and returns it.
 fn shown(caller: &Caller, target: &str, is_there: impl Fn(&Value) -> bool) -> Value {
-    let begun = Instant::now();
-    loop {
-        let now = caller.must("GET", target, &NULL).unwrap();
-        if is_there(&now) {
-            return now;
-        }
-        assert!(begun.elapsed() < Duration::from_secs(60), "{target}: {now}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let ask = || caller.must("GET", target, &NULL).unwrap();
+    poll(TIMEOUT, || Some(ask()).filter(&is_there)).unwrap_or_else(|| panic!("{target}: {}", ask()))
 }
 
 /// Reads frames up to the first with one of these kinds. Records must not come before it unless `records` is among
@@ -82,7 +76,7 @@ fn audited(admin: &Caller, partition: u32, fields: &Value) -> Vec<Value> {
     let begun = Instant::now();
     let mut events = Vec::<Value>::new();
     while !events.iter().any(|event| fields.as_object().unwrap().iter().all(|(name, value)| event[name] == *value)) {
-        assert!(begun.elapsed() < Duration::from_secs(60), "no event {fields} in {events:?}");
+        assert!(begun.elapsed() < TIMEOUT, "no event {fields} in {events:?}");
         let target =
             format!("/v1/topics/__audit/partitions/{partition}/records?offset={}&max_wait_ms=1000", events.len());
         let page = admin.call("GET", &target, &NULL).unwrap().json();
@@ -98,9 +92,5 @@ fn outbox_events(admin: &Caller) -> usize {
 
 /// Waits until the audit outbox is empty. Until then, the node changes the metadata by itself.
 pub(crate) fn until_audit_is_written(admin: &Caller) {
-    let begun = Instant::now();
-    while outbox_events(admin) > 0 {
-        assert!(begun.elapsed() < Duration::from_secs(60), "the audit outbox keeps its events");
-        std::thread::sleep(Duration::from_millis(2));
-    }
+    wait::until("the audit outbox is empty", || outbox_events(admin) <= 0);
 }

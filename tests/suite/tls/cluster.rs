@@ -7,9 +7,9 @@ use tidegate_client::{Client, NewRecord};
 use tidegate_tests::campaigns::failover::load;
 use tidegate_tests::http::{Request, metric};
 use tidegate_tests::nodes::Nodes;
+use tidegate_tests::wait::until;
 
 use super::authority::{Authority, Identity, put};
-use super::until;
 
 /// Writes the files of a node's peer listener, and sets their keys.
 fn equip(nodes: &mut Nodes, folder: &Path, node: u8, own: &Identity, authorities: &str) {

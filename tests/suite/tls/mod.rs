@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tidegate_tests::http::{self, Request, connect, read_answer};
 use tidegate_tests::process::{self, Process};
+use tidegate_tests::wait::until;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message, client};
 
 const HOST: &str = "127.0.0.1";
@@ -59,15 +60,6 @@ impl Site {
 
     fn put(&self, name: &str, content: &str) {
         put(self.folder.path(), name, content);
-    }
-}
-
-/// Waits for a state that no event reports.
-fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
-    let begun = std::time::Instant::now();
-    while !is_reached() {
-        assert!(begun.elapsed().as_secs() < 60, "waited in vain until {what}");
-        std::thread::sleep(std::time::Duration::from_millis(5));
     }
 }
 

@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::Process;
+use tidegate_tests::wait::until;
 use tidegate_types::{BatchBuilder, Encoding, Limits, ProducerStamp, RecordSetBuilder, Timestamp};
 
-const PATIENCE: Duration = Duration::from_secs(60);
 /// A timestamp of records long before any retention or idempotency window.
 const OF_2013: i64 = 1_380_000_000_000;
 
@@ -151,11 +151,9 @@ fn pass(node: Process, data: &Path, between: Between) -> Process {
         }
         Between::Compaction => {
             fill(&node, 4);
-            let begun = Instant::now();
-            while http::get(node.address(), "/v1/topics/t/partitions/0/records/0").unwrap().status != 404 {
-                assert!(begun.elapsed() < PATIENCE, "it is not compacted");
-                std::thread::sleep(Duration::from_millis(5));
-            }
+            until("the record is compacted", || {
+                http::get(node.address(), "/v1/topics/t/partitions/0/records/0").unwrap().status == 404
+            });
             node
         }
     }
@@ -397,10 +395,7 @@ fn windows_end_without_writes() {
     };
     let begun = Instant::now();
     assert_eq!(write(1).status, 200);
-    while write(2).status == 422 {
-        assert!(begun.elapsed() < PATIENCE, "it is never free");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    until("the key is free", || write(2).status != 422);
     assert!(begun.elapsed() >= Duration::from_millis(900) && log_end(&node) == 2);
     node.kill().unwrap();
 }
