@@ -1,8 +1,7 @@
 //! Failures of `produce`: unreadable or unwritable output, signals, invalid responses, a missing node, a bad network.
 //! The summary counts the records correctly and agrees with the exit code.
 
-mod copies;
-
+use std::collections::HashMap;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::process::{Child, Stdio};
 use std::sync::Arc;
@@ -14,10 +13,31 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, StatusCode};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
+use tidegate_client::{NewRecord, ProduceOptions, Until};
 use tidegate_tests::proxy::{Faults, Proxy};
 
-use self::copies::copies;
 use super::records::{Ran, Site, end};
+
+/// The number of records with each text.
+async fn copies(site: &Site, topic: &str) -> HashMap<String, u64> {
+    // Records that only the leader has acknowledged can be read after the next sync. This record is acknowledged after
+    // it.
+    for partition in site.client.describe_topic(topic).await.unwrap().partitions {
+        site.client
+            .produce_to(topic, partition.partition, &[NewRecord::text("")], &ProduceOptions::default())
+            .await
+            .unwrap();
+    }
+    let mut consumer = site.client.consumer().topic(topic).until(Until::Latest).build().await.unwrap();
+    let mut copies = HashMap::new();
+    while let Some(batch) = consumer.next().await.unwrap() {
+        for record in batch.iter() {
+            *copies.entry(String::from_utf8(record.value.unwrap().to_vec()).unwrap()).or_default() += 1;
+        }
+    }
+    copies.remove("");
+    copies
+}
 
 /// The number before `word` in a summary.
 fn number_before(text: &str, word: &str) -> u64 {
