@@ -15,7 +15,12 @@ pub fn cpu_seconds(process: u32) -> anyhow::Result<f64> {
 
 /// The resident memory of a process.
 pub fn resident_mib(process: u32) -> anyhow::Result<u64> {
+    Ok(memory_bytes(process, "VmRSS")? >> 20)
+}
+
+/// The resident memory of a process: now (`VmRSS`), or at most so far (`VmHWM`).
+pub fn memory_bytes(process: u32, field: &str) -> anyhow::Result<u64> {
     let status = fs::read_to_string(format!("/proc/{process}/status"))?;
-    let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).context("no VmRSS")?;
-    Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? / 1024)
+    let kib = status.lines().find_map(|line| line.strip_prefix(field)?.split_whitespace().nth(1));
+    Ok(kib.with_context(|| format!("no {field}"))?.parse::<u64>()? << 10)
 }

@@ -18,3 +18,4 @@ mod read;
 mod security;
 mod tidy;
 mod tls;
+mod topic;

@@ -5,6 +5,8 @@ use std::collections::BTreeSet;
 use tidegate_tests::http::Request;
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 fn lines(body: &str) -> Request {
     Request::new("POST", "/v1/topics/t/records/stream").header("content-type", "application/x-ndjson").body(body)
 }
@@ -14,7 +16,7 @@ fn lines(body: &str) -> Request {
 fn problems_name_the_right_request() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t"}"#);
     let records = |body: &str| Request::json("/v1/topics/t/records", body);
     let rows = [
         (records(r#"{"value":1}"#), r#"; wrap it: {"records":[…]}"#),

@@ -84,12 +84,6 @@ fn expected(end: u64) -> BTreeMap<u64, u64> {
     (end.saturating_sub(KEYS)..end).filter(|n| n / KEYS % 10 != 7).map(|n| (n % KEYS, n)).collect()
 }
 
-fn metric(node: &Process, name: &str) -> f64 {
-    let text = http::get(node.address(), "/metrics").unwrap().text();
-    let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-    value.unwrap_or(0.0)
-}
-
 async fn wait_for_size(client: &Client, bytes_max: u64) {
     let size = async || client.describe_topic("t").await.unwrap().partitions[0].size_bytes.unwrap();
     until_async(&format!("at most {bytes_max} bytes are left"), async || size().await <= bytes_max).await;
@@ -147,9 +141,9 @@ async fn compaction_keeps_latest_values() {
     let last = StoredBatches::new(stored.body.clone().into()).last().unwrap().unwrap();
     assert_eq!(stored.header("next-offset").unwrap(), last.header.last_offset().next().to_string());
     assert_eq!(client.describe_topic("t").await.unwrap().partitions[0].earliest_offset, Some(0));
-    assert!(metric(&node, "tidegate_compaction_rounds_total") >= 1.0);
-    let read = metric(&node, "tidegate_compaction_read_bytes_total");
-    let written = metric(&node, "tidegate_compaction_written_bytes_total");
+    assert!(http::metric(node.address(), "tidegate_compaction_rounds_total").unwrap() >= 1.0);
+    let read = http::metric(node.address(), "tidegate_compaction_read_bytes_total").unwrap();
+    let written = http::metric(node.address(), "tidegate_compaction_written_bytes_total").unwrap();
     assert!(read > 10e6 && written < read / 2.0, "{read} bytes in, {written} out");
 
     let Ok(node) = Arc::try_unwrap(node) else { panic!("the readers have gone") };
@@ -177,7 +171,7 @@ async fn kills_during_compaction_lose_nothing() {
         let writer = tokio::spawn(async move { produce(&client, found..found + 3_000).await });
         let rounds = 1.0 + f64::from(u32::try_from(life % 4).unwrap());
         let begin = Instant::now();
-        while metric(&node, "tidegate_compaction_rounds_total") < rounds {
+        while http::metric(node.address(), "tidegate_compaction_rounds_total").unwrap() < rounds {
             assert!(begin.elapsed() < TIMEOUT, "no round");
         }
         let Ok(node) = Arc::try_unwrap(node) else { panic!("nobody else has it") };

@@ -8,6 +8,8 @@ use serde_json::{Value, json};
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{self, Process, copy_directory};
 
+use crate::topic::create_topic;
+
 /// Stops a node with SIGTERM.
 fn stop(node: Process) {
     node.terminate().unwrap();
@@ -119,13 +121,7 @@ fn lost_metadata_is_restored() {
     let cluster = |node: &Process| http::get(node.address(), "/v1/cluster").unwrap().json()["cluster_id"].clone();
     let before = seen(&node);
     let cluster_id = cluster(&node);
-    assert_eq!(
-        Request::json("/v1/topics", json!({"name": "ledger", "partitions": 2}).to_string())
-            .send(node.address())
-            .unwrap()
-            .status,
-        201
-    );
+    create_topic(node.address(), json!({"name": "ledger", "partitions": 2}));
     let written = json!({"records": [{"partition": 0, "value": 1}]}).to_string();
     assert_eq!(Request::json("/v1/topics/ledger/records", written.clone()).send(node.address()).unwrap().status, 200);
     stop(node);
@@ -191,13 +187,7 @@ fn other_users_cannot_read_the_data() {
     let parent = tempfile::tempdir().unwrap();
     let data = parent.path().join("data");
     let node = Process::start(&data).unwrap();
-    assert_eq!(
-        Request::json("/v1/topics", json!({"name": "t", "partitions": 2}).to_string())
-            .send(node.address())
-            .unwrap()
-            .status,
-        201
-    );
+    create_topic(node.address(), json!({"name": "t", "partitions": 2}));
     let body = json!({"records": [{"key": "k", "value": 1}]}).to_string();
     assert_eq!(Request::json("/v1/topics/t/records", body).send(node.address()).unwrap().status, 200);
     assert!(!node.output().contains("other users"), "{}", node.output());

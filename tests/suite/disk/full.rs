@@ -11,6 +11,8 @@ use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::Process;
 use tidegate_tests::skip::skip;
 
+use crate::topic::create_topic;
+
 /// A small file system in the mount namespace of a child process. It disappears with that process.
 struct SmallDisk {
     holder: Child,
@@ -45,8 +47,7 @@ impl Drop for SmallDisk {
 fn create(node: &Process, topic: &str) {
     let config = json!({"segment.bytes": "1048576", "file.delete.delay.ms": "0"});
     let body = json!({"name": topic, "partitions": 1, "config": config}).to_string();
-    let created = Request::json("/v1/topics", body).send(node.address()).unwrap();
-    assert_eq!(created.status, 201, "{}", created.text());
+    create_topic(node.address(), body);
 }
 
 /// Produces a record of 50 KB with the number `n`. Returns its offset, or status and code of the problem.

@@ -8,8 +8,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_tests::http::{self, Answer, Request};
+use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{Process, copy_directory};
+
+use crate::topic::{create_topic, get};
 
 fn start(data: &Path) -> Process {
     Process::start_with(data, &["--set", "log.retention.check.interval.ms=50"]).unwrap()
@@ -24,8 +26,7 @@ fn create(node: &Process, config: &Value) {
         },
     );
     let body = json!({"name": "t", "partitions": 1, "config": config}).to_string();
-    let created = Request::json("/v1/topics", body).send(node.address()).unwrap();
-    assert_eq!(created.status, 201, "{}", created.text());
+    create_topic(node.address(), body);
 }
 
 /// Produces three records of about 100 KB in one request. The value of each contains its offset.
@@ -38,10 +39,6 @@ fn produce(node: &Process, first: u64, timestamp: Option<i64>) {
     let request = Request::json("/v1/topics/t/partitions/0/records", json!({"records": records}).to_string());
     let answer = request.send(node.address()).unwrap();
     assert_eq!((answer.status, &answer.json()["results"][0]["offset"]), (200, &json!(first)), "{}", answer.text());
-}
-
-fn get(node: &Process, what: &str) -> Answer {
-    http::get(node.address(), &format!("/v1/topics/t/partitions/0/{what}")).unwrap()
 }
 
 fn earliest(address: SocketAddr) -> u64 {
@@ -105,7 +102,7 @@ fn records_with_old_timestamps_stay() {
     let mut node = start(data.path());
     create(&node, &json!({"retention.ms": "86400000"}));
     let other = json!({"name": "gone", "partitions": 1, "config": {"retention.ms": "1"}}).to_string();
-    assert_eq!(Request::json("/v1/topics", other).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), other);
     for first in (0..12).step_by(3) {
         // A common mistake: a timestamp in seconds instead of milliseconds.
         produce(&node, first, Some(1_763_709));

@@ -11,6 +11,8 @@ use tidegate_tests::http::Request;
 use tidegate_tests::oracle::{self, problems};
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 /// Sends forty requests of ten records of 8 KB. Their timestamps do not rise steadily.
 fn produce(address: SocketAddr, from: u64) {
     for request in from..from + 40 {
@@ -44,7 +46,7 @@ fn directory_with_a_history() -> TempDir {
     let data = tempfile::tempdir().unwrap();
     let mut node = Process::start(data.path()).unwrap();
     let topic = json!({"name": "t", "config": {"segment.bytes": "1048576", "message.timestamp.before.max.ms": "9000000000000"}});
-    assert_eq!(Request::json("/v1/topics", topic.to_string()).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), topic);
     produce(node.address(), 0);
     node.kill().unwrap();
     let killed = verify(data.path(), &["--contiguous"]);

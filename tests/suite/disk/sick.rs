@@ -9,6 +9,8 @@ use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{self, Process};
 use tidegate_tests::wait::poll;
 
+use crate::topic::create_topic;
+
 /// A node tries again after one second, and then after half a minute.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -29,13 +31,7 @@ fn get(node: &Process, path: &str) -> Value {
 fn failed_syncs_are_reported_and_repaired() {
     let scratch = tempfile::tempdir().unwrap();
     let node = Process::start(scratch.path()).unwrap();
-    assert_eq!(
-        Request::json("/v1/topics", json!({"name": "t", "partitions": 1}).to_string())
-            .send(node.address())
-            .unwrap()
-            .status,
-        201
-    );
+    create_topic(node.address(), json!({"name": "t", "partitions": 1}));
     assert_eq!(produce(&node, "kept").0, 200);
     let Some(sickness) = ChangedSyncs::of(node.id(), "fdatasync", "error=EIO") else { return };
     assert_eq!(produce(&node, "in doubt").0, 504);

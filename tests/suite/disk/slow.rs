@@ -8,6 +8,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use tidegate_client::{Client, Error, Fetch, NewRecord, NewTopic, OffsetQuery, ProduceOptions, batch};
+use tidegate_tests::usage::memory_bytes;
 use tidegate_types::{Codec, ErrorCode, Limits};
 use tokio::task::JoinSet;
 
@@ -45,13 +46,6 @@ impl FaultyNode {
     fn order(&mut self, line: &str) {
         writeln!(self.orders, "{line}").unwrap();
         assert_eq!(self.heard(), "done");
-    }
-
-    /// The memory of the process in bytes: now (`VmRSS`) or at most so far (`VmHWM`).
-    fn memory(&self, what: &str) -> u64 {
-        let status = std::fs::read_to_string(format!("/proc/{}/status", self.child.id())).unwrap();
-        let line = status.lines().find(|line| line.starts_with(what)).unwrap();
-        line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
     }
 }
 
@@ -93,7 +87,7 @@ async fn a_hanging_disk_does_not_fill_memory() {
     let record = NewRecord::bytes(vec![b'v'; VALUE_BYTES]).timestamp(1_600_000_000_000);
     let packed = batch::encode(&[record], Codec::None).unwrap();
 
-    let before = node.memory("VmRSS");
+    let before = memory_bytes(node.child.id(), "VmRSS").unwrap();
     node.order(&format!("stall {STALL_MS}"));
     let mut outcomes: JoinSet<_> = (0..PARTITIONS)
         .cycle()
@@ -109,7 +103,7 @@ async fn a_hanging_disk_does_not_fill_memory() {
                 // Before the first acknowledgement, almost nothing is written. After it, the disk, which is in memory,
                 // grows as well.
                 if acknowledged.is_empty() {
-                    grown = node.memory("VmHWM") - before;
+                    grown = memory_bytes(node.child.id(), "VmHWM").unwrap() - before;
                 }
                 refusals.push(at);
             }

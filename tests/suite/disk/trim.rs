@@ -9,6 +9,8 @@ use tidegate_tests::process::{self, Process};
 use tidegate_types::ErrorCode;
 use tidegate_types::batch::StoredBatches;
 
+use crate::topic::get;
+
 const RECORDS: u64 = 60;
 
 /// Creates a topic with one partition, segments of 1 MiB, and 60 records of about 100 KB, three in each request.
@@ -21,10 +23,6 @@ async fn fill(client: &Client) {
         let records: Vec<_> = (first..first + 3).map(record).collect();
         client.produce_to("t", 0, &records, &ProduceOptions::default()).await.unwrap();
     }
-}
-
-fn get(node: &Process, what: &str) -> Answer {
-    http::get(node.address(), &format!("/v1/topics/t/partitions/0/{what}")).unwrap()
 }
 
 fn trim(node: &Process, before: u64) -> Answer {

@@ -9,6 +9,7 @@ use tidegate_tests::oracle::{self, problems};
 use tidegate_tests::process::Process;
 
 use crate::groups::Member;
+use crate::topic::create_topic;
 
 /// The log with the groups' records.
 fn groups_log(data: &Path) -> PathBuf {
@@ -25,8 +26,7 @@ fn directory_with_a_group() -> TempDir {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let records = json!({"records": [{"text": "a"}, {"text": "b"}]});
-    let topic = Request::json("/v1/topics", r#"{"name":"orders","partitions":1}"#).send(node.address()).unwrap();
-    assert_eq!(topic.status, 201, "{}", topic.text());
+    create_topic(node.address(), r#"{"name":"orders","partitions":1}"#);
     let produced = Request::json("/v1/topics/orders/records", records.to_string()).send(node.address()).unwrap();
     assert_eq!(produced.status, 200, "{}", produced.text());
     let subscription = json!({"topics": ["orders"], "offset_reset": "earliest", "client_id": "shop"});

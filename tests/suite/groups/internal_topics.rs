@@ -6,6 +6,7 @@ use tidegate_tests::process::{self, Process};
 use tidegate_types::GroupId;
 
 use crate::groups::Member;
+use crate::topic::create_topic;
 
 const BATCHES: &str = "application/vnd.tidegate.batches";
 
@@ -15,7 +16,7 @@ const BATCHES: &str = "application/vnd.tidegate.batches";
 fn clients_cannot_change_internal_topics() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"orders"}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"orders"}"#);
     let mut member = Member::join(&node, "g", "m", &json!({"topics": ["orders"]}));
     member.poll(0);
     let topic = "/v1/topics/__consumer_offsets";

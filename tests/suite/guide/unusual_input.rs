@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{Process, binary};
 
+use crate::topic::{create_topic, log_end};
+
 /// A way into the node, with a correct input of at least two records or lines.
 struct Way {
     name: &'static str,
@@ -137,15 +139,11 @@ fn send(node: &Process, way: &Way, content_type: &str, input: &[u8]) -> Result<V
     Ok((begin..log_end(node)).map(value).collect())
 }
 
-fn log_end(node: &Process) -> u64 {
-    http::get(node.address(), "/v1/topics/t/partitions/0/offsets").unwrap().json()["latest_offset"].as_u64().unwrap()
-}
-
 /// The names of all ways, and for each change a row with the results.
 pub(super) fn table() -> (Vec<&'static str>, Vec<Vec<String>>) {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t"}"#);
     let first = Request::json("/v1/topics/t/records", r#"{"records":[{"value":1},{"value":2}]}"#);
     assert_eq!(first.send(node.address()).unwrap().status, 200);
     let ways = ways(http::get(node.address(), "/v1/topics/t/partitions/0/batches?offset=0").unwrap().body);

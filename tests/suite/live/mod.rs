@@ -14,6 +14,8 @@ use tidegate_tests::http::{self, Request};
 use tidegate_tests::live::{Socket, Stream};
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 /// A node with the topic `t`.
 pub(crate) struct Site {
     pub(crate) node: Process,
@@ -185,7 +187,7 @@ async fn a_stopping_node_sends_its_clients_away() {
     let node = tidegate_tests::cluster::TestNode::start(tidegate_storage::io::Faulty::new(), Default::default())
         .await
         .unwrap();
-    Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap();
+    create_topic(node.address(), r#"{"name":"t"}"#);
     let mut events = Stream::open(node.address(), "/v1/topics/t/stream", "").unwrap();
     let mut socket = Socket::open(node.address(), false).unwrap();
     until_caught_up(|| events.frame());

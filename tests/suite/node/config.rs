@@ -8,6 +8,8 @@ use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::Process;
 use tidegate_tests::wait::until;
 
+use crate::topic::create_topic;
+
 fn change(address: SocketAddr, body: &Value) -> Answer {
     let request = Request::new("PATCH", "/v1/cluster/config").header("content-type", "application/json");
     request.body(body.to_string()).send(address).unwrap()
@@ -32,8 +34,7 @@ fn topics_use_cluster_configs() {
         ["--set", "log.retention.hours=24", "--set", "num.partitions=3", "--set", "log.retention.check.interval.ms=20"];
     let node = Process::start_with(data.path(), &arguments).unwrap();
     let address = node.address();
-    let create =
-        |body: Value| assert_eq!(Request::json("/v1/topics", body.to_string()).send(address).unwrap().status, 201);
+    let create = |body: Value| create_topic(address, body);
     create(json!({"name": "t"}));
     create(json!({"name": "own", "partitions": 1, "config": {"max.message.bytes": "1048588", "retention.ms": "-1"}}));
     assert_eq!(http::get(address, "/v1/topics/t").unwrap().json()["partitions"].as_array().map(Vec::len), Some(3));

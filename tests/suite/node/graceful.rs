@@ -10,6 +10,8 @@ use std::thread::JoinHandle;
 use tidegate_tests::http::{self, Answer, Request, connect, read_answer};
 use tidegate_tests::process::{self, Process};
 
+use crate::topic::create_topic;
+
 const LOADERS: usize = 32;
 const WAITERS: usize = 32;
 const UPLOADS: usize = 8;
@@ -116,7 +118,7 @@ fn every_request_gets_an_answer() {
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
     for topic in ["t", "quiet"] {
-        assert_eq!(Request::json("/v1/topics", format!(r#"{{"name":"{topic}"}}"#)).send(address).unwrap().status, 201);
+        create_topic(address, format!(r#"{{"name":"{topic}"}}"#));
     }
     let started = Arc::new(Barrier::new(WAITERS + UPLOADS + 1));
     let stopping = Arc::new(Barrier::new(UPLOADS + 1));
@@ -171,7 +173,7 @@ fn waiting_fetches_are_counted() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"quiet"}"#).send(address).unwrap().status, 201);
+    create_topic(address, r#"{"name":"quiet"}"#);
     let request = Request::get("/v1/topics/quiet/partitions/0/records?offset=0&max_wait_ms=50000").bytes(address);
     let waiters: Vec<_> = many(5, move |_| {
         let mut stream = connect(address).unwrap();
@@ -200,7 +202,7 @@ fn a_second_node_refuses() {
     assert_eq!(code, Some(1), "{out}{err}");
     assert!(err.contains("another process has it open") && err.contains(path), "{err}");
     assert!(!err.contains("panicked"), "{err}");
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t"}"#);
 }
 
 /// Cluster id, node id, and topics with their ids and configs survive a clean stop and a kill.
@@ -270,7 +272,7 @@ fn closing_the_terminal_stops_the_node_cleanly() {
 fn a_node_without_a_log_stops_cleanly() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start_after("exec 2>/dev/full", data.path(), &["--log-level", "debug"]).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t"}"#);
     let pid = rustix::process::Pid::from_raw(i32::try_from(node.id()).unwrap()).unwrap();
     for _ in 0..2 {
         rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();

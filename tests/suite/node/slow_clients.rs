@@ -7,6 +7,8 @@ use std::time::{Duration, Instant};
 use tidegate_tests::http::{self, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 /// The node's timeouts in ms; the defaults are 10 and 30 seconds.
 const HEAD_MS: u64 = 400;
 const BODY_MS: u64 = 400;
@@ -79,7 +81,7 @@ fn slow_bodies_are_refused() {
     let data = tempfile::tempdir().unwrap();
     let node = impatient_node(data.path());
     let address = node.address();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(address).unwrap().status, 201);
+    create_topic(address, r#"{"name":"t"}"#);
     let body = r#"{"records":[{"value":1},"#;
     let request = Request::json("/v1/topics/t/records", body).length("33554432").bytes(address);
     // The stated lengths of these bodies are several times the node's memory limit.
@@ -122,7 +124,7 @@ fn clients_that_do_not_read_block_no_others() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(address).unwrap().status, 201);
+    create_topic(address, r#"{"name":"t"}"#);
     let text = "v".repeat(500_000);
     for _ in 0..20 {
         assert_eq!(

@@ -8,6 +8,8 @@ use tidegate_tests::http::{self, Request};
 use tidegate_tests::oracle::{self, root};
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 /// Runs a program that sends events to a node with an SDK, and compares what the SDK reads from the responses.
 fn try_sdk(command: &mut Command, script: &str) {
     let data = tempfile::tempdir().unwrap();
@@ -35,7 +37,7 @@ fn javascript_sdk() {
 fn batches_are_written_whole() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap();
+    create_topic(node.address(), r#"{"name":"t","partitions":1}"#);
     let event =
         |id: &str| format!(r#"{{"specversion":"1.0", "id":"{id}","source":"/s","type":"t","partitionkey":"k{id}"}}"#);
     let send = |events: &[String], key: &str| {
@@ -68,7 +70,7 @@ fn large_batches_are_written_whole() {
     const COUNT: usize = 25_000;
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap();
+    create_topic(node.address(), r#"{"name":"t","partitions":1}"#);
     let events = |last: &str| {
         let event = |id: &str| {
             format!(r#"{{"specversion":"1.0","id":"{id}","source":"/sensors/7","type":"org.example.measured"}}"#)
@@ -101,7 +103,7 @@ fn large_batches_are_written_whole() {
 fn responses_can_be_empty() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap();
+    create_topic(node.address(), r#"{"name":"t","partitions":1}"#);
     let post = |target: &str| Request::json(target, "{}").header("Prefer", "reply");
     let event = |request: Request| {
         let attributes = [("Ce-Specversion", "1.0"), ("Ce-Id", "1"), ("Ce-Source", "/s"), ("Ce-Type", "t")];

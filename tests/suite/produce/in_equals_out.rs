@@ -13,6 +13,7 @@ use tidegate_tests::process::Process;
 use tidegate_types::Codec;
 
 use crate::cli::records::Site;
+use crate::topic::create_topic;
 
 const PARTITIONS: u32 = 3;
 /// Requests in a run, each with up to a dozen records.
@@ -215,7 +216,7 @@ async fn records_are_read_as_they_were_written() {
 fn raw_values_are_read_as_they_were_written() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    Request::json("/v1/topics", r#"{"name":"raw"}"#).send(node.address()).unwrap();
+    create_topic(node.address(), r#"{"name":"raw"}"#);
     let post = || Request::new("POST", "/v1/topics/raw/raw");
     let form = "application/x-www-form-urlencoded";
     let cases: [(Request, &[u8], &str, &str); 7] = [

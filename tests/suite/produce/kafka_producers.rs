@@ -13,6 +13,7 @@ use tidegate_tests::process::Process;
 use tidegate_types::{BatchHeader, Codec, StoredBatches};
 
 use crate::guide::tables::table;
+use crate::topic::create_topic;
 
 /// The batch of one produce request.
 struct Frame {
@@ -212,7 +213,7 @@ fn write_and_read_all_frames() -> TempDir {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(address).unwrap().status, 201);
+    create_topic(address, r#"{"name":"t","partitions":1}"#);
     let mut batches = Vec::new();
     let mut records = Vec::new();
     for frame in frames() {

@@ -4,13 +4,15 @@ use serde_json::{Value, json};
 use tidegate_tests::http::{Answer, Request};
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 const JSON: &str = "application/vnd.kafka.json.v2+json";
 const BINARY: &str = "application/vnd.kafka.binary.v2+json";
 
 fn start() -> (tempfile::TempDir, Process) {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t","partitions":1}"#);
     (data, node)
 }
 

@@ -6,6 +6,8 @@ use std::net::{Shutdown, SocketAddr, TcpStream};
 use tidegate_tests::http::{self, Answer, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
+use crate::topic::{create_topic, log_end};
+
 struct Sending(TcpStream);
 
 impl Sending {
@@ -43,7 +45,7 @@ fn start(partitions: u32, arguments: &[&str]) -> (tempfile::TempDir, Process) {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start_with(&data.path().join("data"), arguments).unwrap();
     let topic = format!(r#"{{"name":"t","partitions":{partitions}}}"#);
-    assert_eq!(Request::json("/v1/topics", topic).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), topic);
     (data, node)
 }
 
@@ -55,10 +57,6 @@ fn values(node: &Process, offset: u64) -> Vec<serde_json::Value> {
         record.get("value").or(record.get("text")).or(record.get("base64")).cloned().unwrap()
     };
     records.as_array().unwrap().iter().map(value).collect()
-}
-
-fn log_end(node: &Process) -> u64 {
-    http::get(node.address(), "/v1/topics/t/partitions/0/offsets").unwrap().json()["latest_offset"].as_u64().unwrap()
 }
 
 /// The fields of the problem that describe the stream: status, code, number of written records, and the line to

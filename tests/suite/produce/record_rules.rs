@@ -5,11 +5,13 @@ use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::Process;
 use tidegate_types::{BatchBuilder, Encoding, Limits, RecordSetBuilder, Timestamp};
 
+use crate::topic::create_topic;
+
 fn start(config: &Value) -> (tempfile::TempDir, Process) {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let topic = json!({"name": "t", "partitions": 3, "config": config}).to_string();
-    assert_eq!(Request::json("/v1/topics", topic).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), topic);
     (data, node)
 }
 

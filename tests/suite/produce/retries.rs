@@ -11,6 +11,8 @@ use tidegate_tests::process::Process;
 use tidegate_tests::wait::until;
 use tidegate_types::{BatchBuilder, Encoding, Limits, ProducerStamp, RecordSetBuilder, Timestamp};
 
+use crate::topic::log_end;
+
 /// A timestamp of records long before any retention or idempotency window.
 const OF_2013: i64 = 1_380_000_000_000;
 
@@ -110,11 +112,6 @@ fn kinds(producer_id: i64) -> Vec<(&'static str, Request, Option<Request>)> {
         ("batches", stored("a"), Some(stored("b"))),
         ("numbered batch", own(0), None),
     ]
-}
-
-fn log_end(node: &Process) -> u64 {
-    let answer = http::get(node.address(), "/v1/topics/t/partitions/0/offsets").unwrap();
-    answer.json()["latest_offset"].as_u64().unwrap()
 }
 
 fn is_repeated(answer: &Answer) -> bool {

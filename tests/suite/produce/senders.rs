@@ -7,9 +7,11 @@ use std::path::PathBuf;
 
 use serde::Deserialize;
 use serde_json::value::RawValue;
-use tidegate_tests::http::{self, Request};
+use tidegate_tests::http;
 use tidegate_tests::oracle::root;
 use tidegate_tests::process::Process;
+
+use crate::topic::create_topic;
 
 /// A record as the node returns it, with the bytes of each field.
 type Record = BTreeMap<String, Box<RawValue>>;
@@ -63,7 +65,7 @@ fn real_senders_get_in() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"logs","partitions":1}"#).send(address).unwrap().status, 201);
+    create_topic(address, r#"{"name":"logs","partitions":1}"#);
     let mut next = 0;
     let mut arrived = BTreeMap::new();
     for (name, request) in requests() {

@@ -6,21 +6,19 @@ use serde_json::{Value, json};
 use tidegate_tests::http::{self, Answer, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
+use crate::topic::{create_topic, log_end};
+
 /// The tests' topic has one partition, so that the order of the records is known.
 fn start() -> (tempfile::TempDir, Process) {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t"}"#);
     (data, node)
 }
 
 fn values(query: &str, content_type: &str, body: impl Into<Vec<u8>>) -> Request {
     let request = Request::new("POST", &format!("/v1/topics/t/values{query}")).body(body);
     if content_type.is_empty() { request } else { request.header("content-type", content_type) }
-}
-
-fn log_end(node: &Process) -> u64 {
-    http::get(node.address(), "/v1/topics/t/partitions/0/offsets").unwrap().json()["latest_offset"].as_u64().unwrap()
 }
 
 /// The records from `offset` on, without their positions. Waits until there is at least one.

@@ -7,8 +7,11 @@ use std::time::Duration;
 
 use tidegate_tests::http::{self, Request, connect};
 use tidegate_tests::process::Process;
+use tidegate_tests::usage::memory_bytes;
 use tidegate_tests::wait::TIMEOUT;
 use tidegate_types::Limits;
+
+use crate::topic::create_topic;
 
 const READERS: usize = 40;
 const VALUE_BYTES: usize = 30 << 20;
@@ -16,9 +19,7 @@ const VALUE_BYTES: usize = 30 << 20;
 const SLACK_BYTES: u64 = 192 << 20;
 
 fn peak_bytes(node: &Process) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
+    memory_bytes(node.id(), "VmHWM").unwrap()
 }
 
 /// Sends a request, reads the status, and stops reading.
@@ -57,7 +58,7 @@ fn clients_that_do_not_read_cannot_fill_memory() {
     let node = Process::start_in(data.path(), &[], &[("MIMALLOC_PURGE_DELAY", "0")]).unwrap();
     let address = node.address();
     let topic = r#"{"name":"t","partitions":1,"config":{"max.message.bytes":"33554432","compression.type":"gzip"}}"#;
-    assert_eq!(Request::json("/v1/topics", topic).send(address).unwrap().status, 201);
+    create_topic(address, topic);
     for _ in 0..3 {
         let value =
             Request::new("POST", "/v1/topics/t/raw").header("content-type", "text/plain").body(vec![b'v'; VALUE_BYTES]);

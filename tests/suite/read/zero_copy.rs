@@ -11,6 +11,8 @@ use tempfile::TempDir;
 use tidegate_tests::http::{self, Answer, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 const BATCHES: &str = "/v1/topics/t/partitions/0/batches";
 /// Most records have 900 KB, together more than the sockets can hold. The last ones are small, and the file behind them
 /// is preallocated with zeros.
@@ -43,7 +45,7 @@ impl Node {
         // Without the journal, small writes leave zeros after the batches.
         let process = Process::start_with(data.path(), &["--set", "journal.bytes=0"]).unwrap();
         let topic = format!(r#"{{"name":"t","partitions":1,"config":{{"segment.bytes":"{bytes}"}}}}"#);
-        assert_eq!(Request::json("/v1/topics", topic).send(process.address()).unwrap().status, 201);
+        create_topic(process.address(), topic);
         for value in VALUES.iter().cloned() {
             let request =
                 Request::new("POST", "/v1/topics/t/raw").header("content-type", "application/octet-stream").body(value);

@@ -17,6 +17,8 @@ use tidegate_tests::process::{self, Process};
 use tidegate_tests::wait::until;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message, client};
 
+use crate::topic::create_topic;
+
 const HOST: &str = "127.0.0.1";
 const BATCHES: &str = "/v1/topics/t/partitions/0/batches?offset=0&max_bytes=67108864";
 const RELOAD_FAILURES: &str = "tidegate_tls_reload_failures_total{listener=\"client\"}";
@@ -73,7 +75,7 @@ fn get(connection: &mut Connection, target: &str) -> http::Answer {
 /// `sendfile`.
 fn plain_batches(data: &Path) -> Vec<u8> {
     let node = Process::start(data).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t","partitions":1}"#);
     for n in 0..20 {
         let value: Vec<u8> =
             (0..900_000).map(|i| u8::try_from((i * 7 + n * 13 + i / 251) % 255 + 1).unwrap()).collect();
