@@ -2,7 +2,7 @@
 //! code or files.
 //!
 //! ```text
-//!   tidegate serve     config ─> telemetry ─> node: bind ─> answer 503 ─> recover ─> serve requests     stops in reverse order
+//!   tidegate serve     config ─> telemetry ─> node: bind ─> answer 503 ─> recover ─> serve requests
 //!   tidegate topic …   tidegate_cli ─> tidegate_client ─> HTTP
 //! ```
 //!
@@ -13,6 +13,7 @@
 //! | [`node`], `start` | starting and stopping a node |
 //! | `membership` | starting and stopping a node's metadata quorum and its peer listener |
 //! | `certificates` | loading the TLS files, and again when they change |
+//! | [`first_key`] | the first API key of a cluster |
 //! | `open_files` | the limit of open files, shared between partitions and connections |
 //! | [`telemetry`] | log lines and metrics |
 //! | [`notify`] | messages to systemd |

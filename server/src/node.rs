@@ -1,8 +1,10 @@
 //! Starts the parts of a node in order, and stops them in reverse order.
 //!
 //! ```text
-//!   start   directory (locked) ─> bind ─> answer 503 starting ─> metadata ─> join the cluster ─> broker: recover ─> answer
-//!   stop    leaders move ─> broker drains (503 draining, long polls answered) ─> connections finish ─> broker ─> metadata ─> directory
+//!   start   directory (locked) ─> bind ─> answer 503 starting ─> metadata ─> join the cluster
+//!           ─> broker: recover ─> answer
+//!   stop    leaders move ─> broker drains (503 draining, long polls answered) ─> connections finish
+//!           ─> broker ─> metadata ─> directory
 //! ```
 //!
 //! The node answers every request while it starts and while it stops.

@@ -9,21 +9,21 @@
 //! | [`process`] | the real binary as a child: start, signal, kill, start again |
 //! | [`nodes`] | a cluster of real processes, and a network between them that can be cut |
 //! | [`disk`] | their disks, which stall and lose power |
-//! | [`campaigns::failover`] | nodes of such a cluster that fail again and again while clients write |
-//! | [`campaigns::histories`] | writers and readers on all its nodes during faults, and the anomalies in what they saw |
 //! | [`proxy`] | a bad network in front of a node |
 //! | [`issuer`] | an identity provider that signs any claims, rotates its keys and fails |
 //! | [`later`] | a later release of the server, for clients of today |
 //! | [`ledger`] | what clients were told, held against what is in the log |
-//! | [`campaigns::chaos`] | clients behind a bad network in front of a node that dies again and again |
-//! | [`campaigns::churn`] | members of a group that come and go |
+//! | [`campaigns`] | long runs with faults |
+//! | [`guarded`] | a node that needs credentials |
 //! | [`http`] | requests byte by byte, good and bad, and their answers |
 //! | [`live`] | plain clients of live streams, and a network that cuts them |
+//! | [`reading`] | readers that list the values and gaps that they get |
+//! | [`wait`] | waiting for a state, and the timeout of tests |
 //! | [`ports`] | ports that refuse connections, or wait for a server, without a race |
 //! | [`skip`] | tests that cannot run on this machine |
 //! | [`usage`] | the processor time and memory of a process |
 //! | [`flights`] | real data: the flights that left New York in 2013 |
-//! | [`oracle`] | kafka-python and the crate kafka-protocol: what they read in our files, what they make for us to read |
+//! | [`oracle`] | kafka-python and the crate kafka-protocol, which read our files and write files for us |
 
 pub mod campaigns;
 pub mod cluster;

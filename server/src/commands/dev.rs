@@ -25,6 +25,8 @@ use crate::start::random_uuid;
 
 /// The distance between the ports of a node's client listener and its peer listener.
 const PEER_PORT_OFFSET: u16 = 10;
+/// The highest client port of node 1 that leaves room for all other ports.
+const FIRST_PORT_MAX: u16 = u16::MAX - 2 * PEER_PORT_OFFSET;
 /// The time between two looks at the nodes.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// Looks between two updates of the status view.
@@ -41,7 +43,7 @@ pub(crate) struct DevArguments {
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=i64::from(PEER_PORT_OFFSET)))]
     nodes: u16,
     /// The client port of node 1; the next nodes have the next ports, and each peer port is 10 higher
-    #[arg(long, default_value_t = 8080, value_parser = clap::value_parser!(u16).range(1..=i64::from(u16::MAX - 2 * PEER_PORT_OFFSET)))]
+    #[arg(long, default_value_t = 8080, value_parser = clap::value_parser!(u16).range(1..=i64::from(FIRST_PORT_MAX)))]
     port: u16,
     /// The folder for the configurations and the data of all nodes
     #[arg(long, value_name = "DIR", default_value = "./tidegate-cluster")]
@@ -50,7 +52,7 @@ pub(crate) struct DevArguments {
 
 /// A node of the cluster.
 #[derive(Debug)]
-struct Node {
+struct NodeProcess {
     id: u16,
     folder: PathBuf,
     url: String,
@@ -80,7 +82,7 @@ pub(super) fn run(arguments: &DevArguments, session: &Session) -> Result<(), Fai
     outcome
 }
 
-fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Result<(), Failure> {
+fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<NodeProcess>) -> Result<(), Failure> {
     let root = std::path::absolute(&arguments.data_dir).map_err(failed(&arguments.data_dir))?;
     fs::create_dir_all(&root).map_err(failed(&root))?;
     let secret = random_uuid().map_err(|error| Failure::Local(error.to_string()))?;
@@ -114,7 +116,7 @@ fn start(arguments: &DevArguments, output: &Output, nodes: &mut Vec<Node>) -> Re
             // Ctrl-C then reaches only this process. A node that got two signals would stop without closing its logs.
             std::os::unix::process::CommandExt::process_group(&mut command, 0);
         }
-        nodes.push(Node { id, folder, url, client, child: Some(command.spawn()?), was_ready: false });
+        nodes.push(NodeProcess { id, folder, url, client, child: Some(command.spawn()?), was_ready: false });
     }
     Ok(())
 }
@@ -179,7 +181,7 @@ fn failed(path: &Path) -> impl Fn(std::io::Error) -> Failure {
 }
 
 /// Prints `ready` when the cluster is, and then shows its status. Returns only after an error.
-async fn watch(nodes: &mut [Node], output: &Output) -> Result<(), Failure> {
+async fn watch(nodes: &mut [NodeProcess], output: &Output) -> Result<(), Failure> {
     let mut said = String::new();
     for look in 1_u32.. {
         if let Some(node) = nodes.iter_mut().find_map(|node| node.has_ended().then_some(&*node)) {
@@ -218,7 +220,7 @@ async fn watch(nodes: &mut [Node], output: &Output) -> Result<(), Failure> {
 }
 
 /// `None` if each node sees a controller, all nodes online, and the voters.
-async fn why_not_ready(nodes: &[Node]) -> Option<String> {
+async fn why_not_ready(nodes: &[NodeProcess]) -> Option<String> {
     for node in nodes {
         // The ports may belong to the nodes of another `dev`, while these are about to fail.
         let own = node.child.as_ref().map(|child| format!("{}\n", child.id()));
@@ -229,7 +231,7 @@ async fn why_not_ready(nodes: &[Node]) -> Option<String> {
             Ok(cluster) => cluster,
             Err(reason) => return Some(format!("waiting for node {}: {reason}", node.id)),
         };
-        let is_online = |node: &Node| {
+        let is_online = |node: &NodeProcess| {
             cluster.nodes.iter().any(|known| known.node_id == u64::from(node.id) && known.state != "fenced")
         };
         let size = node
@@ -246,7 +248,7 @@ async fn why_not_ready(nodes: &[Node]) -> Option<String> {
     None
 }
 
-async fn view(nodes: &[Node], output: &Output) -> String {
+async fn view(nodes: &[NodeProcess], output: &Output) -> String {
     let mut cluster = None::<ClusterDescription>;
     let mut hints = String::new();
     for node in nodes {
@@ -265,10 +267,11 @@ async fn view(nodes: &[Node], output: &Output) -> String {
     format!("\n{status}\n\n{hints}Ctrl-C stops all nodes.")
 }
 
-fn stop(nodes: &mut [Node]) {
+fn stop(nodes: &mut [NodeProcess]) {
     let deadline = Instant::now() + STOP_TIMEOUT;
-    let signal =
-        |nodes: &[Node], signal| nodes.iter().filter_map(Node::process).for_each(|pid| _ = kill_process(pid, signal));
+    let signal = |nodes: &[NodeProcess], signal| {
+        nodes.iter().filter_map(NodeProcess::process).for_each(|pid| _ = kill_process(pid, signal))
+    };
     signal(nodes, Signal::TERM);
     // A paused node handles no other signal.
     signal(nodes, Signal::CONT);
@@ -281,7 +284,7 @@ fn stop(nodes: &mut [Node]) {
     }
 }
 
-impl Node {
+impl NodeProcess {
     /// Returns true once, when the process that this command has started has ended.
     fn has_ended(&mut self) -> bool {
         self.child.take_if(|child| !matches!(child.try_wait(), Ok(None))).is_some()

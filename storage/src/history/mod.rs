@@ -15,8 +15,8 @@
 //! | [`scan`] | reading records as a client does |
 //! | [`rot`] | changed bits in all files |
 //!
-//! `make faults WHAT=crash SEED=n` plays histories from seed `n` on. A failure is reported with the fewest turns that still fail.
-//! `history/README.md` lists the bugs that these tests are known to find.
+//! `make faults WHAT=crash SEED=n` plays histories from seed `n` on. A failure is reported with the fewest turns that
+//! still fail. `history/README.md` lists the bugs that these tests are known to find.
 
 mod batches;
 mod check;

@@ -77,8 +77,10 @@ async fn rebalance(client: &Client, run: &str) -> anyhow::Result<()> {
         let shares = shares.clone();
         let (stop, mut stopped) = oneshot::channel::<()>();
         tokio::spawn(async move {
-            while tokio::select! { polled = member.poll(Duration::from_secs(25)) => polled.is_ok(), _ = &mut stopped => false }
-            {
+            while tokio::select! {
+                polled = member.poll(Duration::from_secs(25)) => polled.is_ok(),
+                _ = &mut stopped => false,
+            } {
                 shares.send_modify(|shares| shares[number] = member.positions().len());
             }
             shares.send_modify(|shares| shares[number] = 0);

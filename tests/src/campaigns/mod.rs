@@ -1,4 +1,11 @@
 //! Long runs with faults, each with a check of all that clients were told.
+//!
+//! | module | subject |
+//! |---|---|
+//! | [`chaos`] | clients behind a bad network in front of a node that is killed again and again |
+//! | [`churn`] | members of a group that come and go |
+//! | [`failover`] | nodes of a cluster that fail again and again while clients write |
+//! | [`histories`] | writers and readers on all nodes during faults, and the anomalies in what they saw |
 
 pub mod chaos;
 pub mod churn;

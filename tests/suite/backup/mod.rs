@@ -154,6 +154,19 @@ fn compare(node: &Process, other: &Process, least: u64) {
     assert!(here.2.len() < 300, "{} of 400 records are left", here.2.len());
 }
 
+/// Checks that only the owner can read a backup, and that no temporary file is left.
+fn assert_private_and_finished(backup: &Path) {
+    for file in files(backup) {
+        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
+        assert_eq!(std::fs::metadata(file.parent().unwrap()).unwrap().permissions().mode() & 0o777, 0o700);
+        assert!(
+            !file.ends_with("progress.json") && file.extension().is_none_or(|extension| extension != "part"),
+            "{}",
+            file.display()
+        );
+    }
+}
+
 /// A backup that runs while records are written, and is continued by a second run, restores every record that existed
 /// when the second run began. It has the same offset, timestamp, headers and encoding. This holds over a network that
 /// loses requests and responses, and for trimmed and compacted topics. The restored log is valid and survives a kill.
@@ -190,15 +203,7 @@ async fn backups_restore_all_records() {
     assert_eq!(first.len(), 4);
     assert!(sum(&second, "new_records") < sum(&first, "new_records"), "only what is new is copied: {second:?}");
     assert_eq!(std::fs::read(backup.join("orders-0/00000000000000000000.batches")).unwrap(), before);
-    for file in files(&backup) {
-        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
-        assert_eq!(std::fs::metadata(file.parent().unwrap()).unwrap().permissions().mode() & 0o777, 0o700);
-        assert!(
-            !file.ends_with("progress.json") && file.extension().is_none_or(|extension| extension != "part"),
-            "{}",
-            file.display()
-        );
-    }
+    assert_private_and_finished(&backup);
     assert_eq!(run(&node.url(), &["verify", path]).0, Some(0));
 
     let data = folder.path().join("two");

@@ -134,6 +134,8 @@ async fn every_input_format() {
     let object = r#"{"key":"k","value":{ "n":1234567890123456789012345 },"headers":[{"name":"h","value":"1"},{"name":"h"}],"timestamp":5,"offset":9}"#;
     let mut from_object = json(r#"{ "n":1234567890123456789012345 }"#).key("k").header("h", "1").timestamp(5);
     from_object.headers.push(Header { name: "h".to_owned(), value: None });
+    let from_csv =
+        json(r#"{"id":"1","unit":"C","at":"1970-01-01T00:00:05Z"}"#).key("1").header("unit", "C").timestamp(5_000);
     let cases: [(&[&str], Vec<u8>, Vec<NewRecord>); 12] = [
         (
             &[],
@@ -165,12 +167,7 @@ async fn every_input_format() {
         (
             &["-i", "csv", "--key-field", "id", "--header-field", "unit", "--timestamp-field", "at"],
             b"id,unit,at\n1,C,1970-01-01T00:00:05Z\n".to_vec(),
-            vec![
-                json(r#"{"id":"1","unit":"C","at":"1970-01-01T00:00:05Z"}"#)
-                    .key("1")
-                    .header("unit", "C")
-                    .timestamp(5_000),
-            ],
+            vec![from_csv],
         ),
         (
             &["-i", "csv", "--infer", "--delimiter", ";"],

@@ -51,6 +51,18 @@ fn log(arguments: &[&str]) -> (Option<i32>, String, String) {
     process::run(&[&["log"], arguments].concat()).unwrap()
 }
 
+/// Checks that `log verify` has one finding: damage in the file `path`. Returns its position.
+fn only_damage(root: &str, path: &Path) -> u64 {
+    let (code, out, err) = log(&["verify", root, "-o", "json"]);
+    assert_eq!(code, Some(1), "{err}");
+    let report: Value = serde_json::from_str(&out).unwrap();
+    let damaged: Vec<&Value> =
+        report.as_array().unwrap().iter().flat_map(|p| p["findings"].as_array().unwrap()).collect();
+    assert_eq!(damaged.len(), 1, "{out}");
+    assert_eq!((&damaged[0]["severity"], &damaged[0]["file"]), (&"damage".into(), &path.to_str().unwrap().into()));
+    damaged[0]["position"].as_u64().unwrap()
+}
+
 /// After a kill, damage in a file is reported by the node, found by `log verify` at its exact position, and repaired by
 /// `log repair --yes`: valid records stay, damaged ones are set aside, and the node accepts new ones. Without `--yes`,
 /// and while a node runs, nothing is changed.
@@ -82,14 +94,7 @@ async fn damaged_files_are_repaired() {
     node.terminate().unwrap();
     node.wait().unwrap();
 
-    let (code, out, err) = log(&["verify", root, "-o", "json"]);
-    assert_eq!(code, Some(1), "{err}");
-    let report: Value = serde_json::from_str(&out).unwrap();
-    let damaged: Vec<&Value> =
-        report.as_array().unwrap().iter().flat_map(|p| p["findings"].as_array().unwrap()).collect();
-    assert_eq!(damaged.len(), 1, "{out}");
-    let position = damaged[0]["position"].as_u64().unwrap();
-    assert_eq!((&damaged[0]["severity"], &damaged[0]["file"]), (&"damage".into(), &path.to_str().unwrap().into()));
+    let position = only_damage(root, &path);
     assert!(position < at as u64 && at as u64 - position < 80, "{position}, and the bit at {at}");
 
     let (code, out, _) = log(&["repair", root, "-o", "json"]);

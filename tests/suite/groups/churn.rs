@@ -1,5 +1,5 @@
-//! Members of a group come and go, over a bad network, while the node is killed. `make faults WHAT=churn` runs the same with more
-//! members for longer.
+//! Members of a group come and go, over a bad network, while the node is killed. `make faults WHAT=churn` runs the same
+//! with more members for longer.
 
 use std::time::Duration;
 

@@ -274,15 +274,13 @@ fn raw_values_are_read_as_they_were_written() {
 async fn every_way_in_gives_the_same_record() {
     const TIME: i64 = 1_600_000_000_000;
     let site = Site::new();
-    let address = site.node.address();
+    let send = |request: &Request| {
+        let answer = request.send(site.node.address()).unwrap();
+        assert_eq!(answer.status, 200, "{}", answer.text());
+    };
+    let object = Value::Json(RawValue::from_string("{\"t\": 1.10}".to_owned()).unwrap());
     for (topic, record, field, content_type, body) in [
-        (
-            "json",
-            NewRecord::new(Value::Json(RawValue::from_string("{\"t\": 1.10}".to_owned()).unwrap())),
-            "value",
-            "application/json",
-            "{\"t\": 1.10}",
-        ),
+        ("json", NewRecord::new(object), "value", "application/json", "{\"t\": 1.10}"),
         ("text", NewRecord::text("gr\u{fc}n"), "text", "text/plain; charset=utf-8", "gr\u{fc}n"),
         ("bytes", NewRecord::bytes("x"), "base64", "application/octet-stream", "x"),
     ] {
@@ -313,10 +311,7 @@ async fn every_way_in_gives_the_same_record() {
                 .header("content-type", "application/vnd.kafka.json.v2+json");
             requests.push(kafka_rest.body(format!(r#"{{"records":[{json}]}}"#)));
         }
-        for request in &requests {
-            let answer = request.send(address).unwrap();
-            assert_eq!(answer.status, 200, "{}", answer.text());
-        }
+        requests.iter().for_each(send);
         site.run(&["produce", topic, "--input", "ndjson"], json).ok();
         let stored = batch::encode(std::slice::from_ref(&record), Codec::Zstd).unwrap();
         site.client.produce_batches(topic, 0, stored, &ProduceOptions::default()).await.unwrap();
@@ -338,16 +333,10 @@ async fn every_way_in_gives_the_same_record() {
             (topic != "text").then(|| proxy.body(format!(r#"{{"records":[{{"value":{value}}}]}}"#))),
             Some(to("raw", content_type).body(body)),
         ];
-        for request in plain.into_iter().flatten() {
-            let answer = request.send(address).unwrap();
-            assert_eq!(answer.status, 200, "{}", answer.text());
-        }
+        plain.iter().flatten().for_each(send);
         for found in site.records(topic, 0).await.split_off(requests.len() + 3) {
-            assert_eq!(
-                (found.key, found.value.as_bytes(), found.headers),
-                (None, record.value.as_bytes(), Vec::new()),
-                "{topic}"
-            );
+            let expected = (None, record.value.as_bytes(), Vec::new());
+            assert_eq!((found.key, found.value.as_bytes(), found.headers), expected, "{topic}");
         }
     }
 }

@@ -33,14 +33,11 @@ fn records(node: &Process) -> Vec<Value> {
     records
 }
 
-/// The requests of real senders, as their sources build them, and the records that they become. Fluent Bit sends a
-/// request again unless it gets status 200 and a body.
-#[test]
-fn senders_get_in_unchanged() {
-    let (_data, node) = start();
+/// The requests of real senders, as their sources build them, and the records that they become.
+fn requests_of_senders() -> [(Request, Vec<Value>); 8] {
     let fluent_bit = |body| post("/topics/t", JSON, body).header("User-Agent", "Fluent-Bit");
     let alert = r#"{"description":"[FIRING:1] cpu","client":"Grafana","alert_state":"alerting","client_url":"http://localhost:3000/alerting/list"}"#;
-    let rows = [
+    [
         (
             fluent_bit(r#"{"records":[{"value":{"@timestamp":"2026-12-23T07:00:00.000000001Z","cpu_p":1.50}}]}"#),
             vec![json!({"value": {"@timestamp": "2026-12-23T07:00:00.000000001Z", "cpu_p": 1.50}})],
@@ -92,9 +89,15 @@ fn senders_get_in_unchanged() {
             post("/topics/t/partitions/0", "application/json; charset=utf-8", r#"{"records":[{"value":[1.10]}]}"#),
             vec![json!({"value": [1.10]})],
         ),
-    ];
+    ]
+}
+
+/// Each sender's records are written. Fluent Bit sends a request again unless it gets status 200 and a body.
+#[test]
+fn senders_get_in_unchanged() {
+    let (_data, node) = start();
     let mut expected = Vec::new();
-    for (request, written) in rows {
+    for (request, written) in requests_of_senders() {
         let answer = request.send(node.address()).unwrap();
         let offset = |offset| json!({"partition": 0, "offset": offset, "error_code": null, "error": null});
         let offsets: Vec<_> = (expected.len()..expected.len() + written.len()).map(offset).collect();

@@ -1,4 +1,5 @@
-//! `make bench WHAT=live`: measures live streams. The arguments choose parts: `fanout paced producers idle stalled state`.
+//! `make bench WHAT=live`: measures live streams. The arguments choose parts:
+//! `fanout paced producers idle stalled state`.
 
 mod costs;
 mod fanout;

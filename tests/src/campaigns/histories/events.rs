@@ -76,9 +76,9 @@ use Event::*;
 impl Event {
     #[rustfmt::skip] // A list.
     pub const ALL: [Self; 26] = [
-        Kill, Pause, Restart, Wipe, CutOff, CutOutgoing, CutIncoming, Mute, CutLink, CutAll, Latency, StalledDisk, SlowDisk, Move,
-        RollingRestart, KillAll, PowerCut, PowerCutOneDown, Restore, RestoreAll, WrongByte, FullDisk, SlowSyncs, LongAbsence,
-        ExchangedAddresses, Combined,
+        Kill, Pause, Restart, Wipe, CutOff, CutOutgoing, CutIncoming, Mute, CutLink, CutAll, Latency, StalledDisk,
+        SlowDisk, Move, RollingRestart, KillAll, PowerCut, PowerCutOneDown, Restore, RestoreAll, WrongByte, FullDisk,
+        SlowSyncs, LongAbsence, ExchangedAddresses, Combined,
     ];
     /// The faults of [`Self::Combined`]. Each first one goes with each second one, on any two nodes.
     const FIRST: [Self; 8] = [Move, Move, Latency, CutOff, CutOutgoing, CutIncoming, Mute, CutLink];
