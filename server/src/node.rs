@@ -78,8 +78,9 @@ pub struct Node {
     membership: Membership,
     serving: Serving,
     sampling: JoinHandle<()>,
-    /// The task that writes the audit topic, and what stops it.
-    auditing: (JoinHandle<()>, oneshot::Sender<()>),
+    /// The task that writes the audit topic.
+    auditing: JoinHandle<()>,
+    stop_auditing: oneshot::Sender<()>,
     first_key: Option<TokenSecret>,
 }
 
@@ -171,8 +172,8 @@ impl Node {
     pub async fn stop(self) {
         self.broker.hand_over().await;
         // A draining broker takes no records, so the audit events are written before. The task is never cancelled.
-        drop(self.auditing.1);
-        let _ = self.auditing.0.await;
+        drop(self.stop_auditing);
+        let _ = self.auditing.await;
         self.broker.drain();
         // The task ends with the drain.
         let _ = self.sampling.await;
@@ -201,7 +202,6 @@ impl Listening {
                 let sampling = tokio::spawn(Gateway::new(&broker, Principal::NODE).sample_rates());
                 let (stop, stopped) = oneshot::channel();
                 let writing = Gateway::new(&broker, Principal::NODE).write_audit(Box::pin(async { _ = stopped.await }));
-                let auditing = (tokio::spawn(writing), stop);
                 Ok(Node {
                     address: parts.address,
                     scheme: parts.config.tls.scheme(),
@@ -209,7 +209,8 @@ impl Listening {
                     membership,
                     serving,
                     sampling,
-                    auditing,
+                    auditing: tokio::spawn(writing),
+                    stop_auditing: stop,
                     first_key,
                 })
             }

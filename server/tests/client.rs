@@ -10,12 +10,12 @@ use tidegate_client::{
     Acks, Client, Error, Fetch, Lines, NewRecord, NewTopic, OffsetQuery, OffsetReset, ProduceOptions, StartPosition,
     TopicChange, Value, batch,
 };
-use tidegate_server::config::{self, Config, Inputs};
+use tidegate_server::config::{self, Config, Flag, Inputs};
 use tidegate_server::node::Node;
 use tidegate_types::{Codec, ErrorCode, SideEffects};
 
 fn config(data: &Path) -> Config {
-    let flag = |key: &str, value: &str| ("--set", key.to_owned(), value.to_owned());
+    let flag = |key: &str, value: &str| Flag { name: "--set", key: key.to_owned(), value: value.to_owned() };
     let flags = vec![flag("listeners", "127.0.0.1:0"), flag("log.dirs", data.to_str().unwrap())];
     config::load(&Inputs { flags, ..Inputs::default() }).unwrap().config
 }

@@ -71,11 +71,19 @@ pub struct Report {
     pub millis: u64,
     /// The number of records that each writer sent.
     sent: Vec<u64>,
-    /// Writer, record number, and the position if the response contained it.
-    acknowledged: Vec<(u32, u64, Option<u32>, Option<u64>)>,
+    acknowledged: Vec<Acknowledgement>,
     last: Vec<Last>,
     /// An impossible response.
     pub contradiction: Option<String>,
+}
+
+/// A record, with its position if the response contained it. A report has the fields as an array, in this order.
+#[derive(Debug, Deserialize)]
+struct Acknowledgement {
+    writer: u32,
+    number: u64,
+    partition: Option<u32>,
+    offset: Option<u64>,
 }
 
 /// The result of a successful check.
@@ -134,7 +142,7 @@ impl Ledger {
     /// The report acknowledges a record twice, or one that was not sent.
     pub fn from_report(report: &Report) -> Result<Self, Contradiction> {
         let mut ledger = Self::new(&report.sent);
-        for (writer, number, partition, offset) in &report.acknowledged {
+        for Acknowledgement { writer, number, partition, offset } in &report.acknowledged {
             let place = partition.zip(*offset).map(|(partition, offset)| Place { partition, offset });
             ledger.acknowledge(Number { writer: *writer, number: *number }, place)?;
         }

@@ -11,7 +11,7 @@ use tidegate_cli::syntax::config_keys::key_value;
 use tidegate_cli::terminal::output::{Output, table};
 
 use super::options;
-use crate::config::{ConfigError, DEFINITIONS, Inputs, Loaded, load};
+use crate::config::{ConfigError, DEFINITIONS, Flag, Inputs, Loaded, load};
 
 /// The configuration of a node on the command line. It wins over the environment, which wins over the file.
 #[derive(Debug, clap::Args)]
@@ -72,8 +72,9 @@ impl NodeArguments {
             ("--log-level", "log.level", self.log_level.clone()),
             ("--log-format", "log.format", self.log_format.clone()),
         ];
-        let set = self.set.iter().map(|(key, value)| ("--set", key.clone(), value.clone()));
-        let named = named.into_iter().filter_map(|(flag, key, value)| Some((flag, key.to_owned(), value?)));
+        let set = self.set.iter().map(|(key, value)| Flag { name: "--set", key: key.clone(), value: value.clone() });
+        let named =
+            named.into_iter().filter_map(|(name, key, value)| Some(Flag { name, key: key.to_owned(), value: value? }));
         load(&Inputs {
             file: self.config.clone(),
             // Variables with other values than UTF-8 cannot be ours.

@@ -42,7 +42,7 @@ pub use definition::{DEFINITIONS, Definition, Kind};
 pub use issuers::ISSUER_DEFINITIONS;
 pub use peers::{PeerConfig, Secret};
 pub use setting::{ClusterSetting, Setting, Source};
-pub use source::{Inputs, load};
+pub use source::{Flag, Inputs, load};
 pub use tls::{TlsConfig, TlsFiles};
 use values::Values;
 

@@ -1,7 +1,13 @@
 //! Parses files in the format of Kafka's `server.properties`, which is that of Java.
 
-/// A key, its value, and the line at which it begins, counted from 1.
-pub(super) type Property = (String, String, usize);
+/// A key and its value.
+#[derive(Debug)]
+pub(super) struct Property {
+    pub(super) key: String,
+    pub(super) value: String,
+    /// The line at which the key begins, counted from 1.
+    pub(super) line: usize,
+}
 
 /// Parses a file.
 ///
@@ -30,7 +36,7 @@ pub(super) fn parse(text: &str) -> Result<Vec<Property>, String> {
         if key.is_empty() {
             return Err(format!("line {number}: there is no key before the '='"));
         }
-        properties.push((key, value.trim_end().to_owned(), number));
+        properties.push(Property { key, value: value.trim_end().to_owned(), line: number });
     }
     Ok(properties)
 }
@@ -102,7 +108,7 @@ mod tests {
             ("esc=aped", "v", 12),
         ];
         let got = parse(text).unwrap();
-        assert_eq!(got.iter().map(|(k, v, n)| (k.as_str(), v.as_str(), *n)).collect::<Vec<_>>(), want);
+        assert_eq!(got.iter().map(|it| (it.key.as_str(), it.value.as_str(), it.line)).collect::<Vec<_>>(), want);
         assert!(parse("a=\\u12").unwrap_err().starts_with("line 1"));
         assert!(parse("ok=1\n=x").unwrap_err().starts_with("line 2"));
     }

@@ -20,8 +20,17 @@ pub struct Inputs {
     pub file: Option<PathBuf>,
     /// Environment variables. Those of other programs are ignored.
     pub environment: Vec<(String, String)>,
-    /// Flags: the flag's name, the key and the value.
-    pub flags: Vec<(&'static str, String, String)>,
+    /// The flags, in their order.
+    pub flags: Vec<Flag>,
+}
+
+/// A flag of the command line that sets a key.
+#[derive(Debug, Clone)]
+pub struct Flag {
+    /// Such as `--set` or `--listen`.
+    pub name: &'static str,
+    pub key: String,
+    pub value: String,
 }
 
 /// Reads a configuration.
@@ -96,7 +105,7 @@ fn is_of_service(variable: &str, value: &str) -> bool {
 /// The values that were read so far.
 #[derive(Debug, Default)]
 pub(super) struct Given {
-    values: BTreeMap<String, (String, Source)>,
+    values: BTreeMap<String, Setting>,
     /// By the name under which the cluster stores them.
     cluster: BTreeMap<&'static str, ClusterSetting>,
     without_meaning: BTreeSet<String>,
@@ -112,7 +121,7 @@ impl Given {
         };
         let entries: Vec<(String, String, Source)> = if path.extension().is_some_and(|e| e == "properties") {
             let lines = properties::parse(text).map_err(|problem| in_file(vec![problem]))?;
-            lines.into_iter().map(|(key, value, line)| (key, value, Source::File(format!("{shown}:{line}")))).collect()
+            lines.into_iter().map(|it| (it.key, it.value, Source::File(format!("{shown}:{}", it.line)))).collect()
         } else {
             let entries = tree::parse(text).map_err(in_file)?;
             entries.into_iter().map(|(key, value)| (key, value, Source::File(shown.clone()))).collect()
@@ -146,9 +155,9 @@ impl Given {
     }
 
     /// Reads flags. The last one for a key wins.
-    pub(super) fn flags(&mut self, flags: &[(&'static str, String, String)]) {
-        for (flag, key, value) in flags {
-            self.set(key, value, &Source::Flag((*flag).to_owned()));
+    pub(super) fn flags(&mut self, flags: &[Flag]) {
+        for Flag { name, key, value } in flags {
+            self.set(key, value, &Source::Flag((*name).to_owned()));
         }
     }
 
@@ -161,7 +170,9 @@ impl Given {
         };
         match meaning {
             Meaning::Key(definition) if definition.kind.accepts(value.trim()) => {
-                self.values.insert(own.to_owned(), (value.trim().to_owned(), source.clone()));
+                let value = value.trim().to_owned();
+                let setting = Setting { key: own.to_owned(), definition, value, source: source.clone() };
+                self.values.insert(own.to_owned(), setting);
                 Some(own.to_owned())
             }
             Meaning::Key(definition) => {
@@ -208,9 +219,8 @@ impl Given {
             .iter()
             .map(|definition| (definition.name.to_owned(), definition, definition.default.to_owned()));
         let of_issuers = issuers::keys(self.values.keys().map(String::as_str));
-        let setting = |(key, definition, default)| {
-            let (value, source) = self.values.remove(&key).unwrap_or((default, Source::Default));
-            Setting { key, definition, value, source }
+        let setting = |(key, definition, value)| {
+            self.values.remove(&key).unwrap_or(Setting { key, definition, value, source: Source::Default })
         };
         let mut settings: Vec<Setting> = of_node.chain(of_issuers).map(setting).collect();
         settings.sort_by(|a, b| a.key.cmp(&b.key));

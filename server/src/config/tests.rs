@@ -8,8 +8,8 @@ fn env(pairs: &[(&str, &str)]) -> Vec<(String, String)> {
     pairs.iter().map(|(k, v)| ((*k).to_owned(), (*v).to_owned())).collect()
 }
 
-fn flags(pairs: &[(&'static str, &str, &str)]) -> Vec<(&'static str, String, String)> {
-    pairs.iter().map(|(f, k, v)| (*f, (*k).to_owned(), (*v).to_owned())).collect()
+fn flags(pairs: &[(&'static str, &str, &str)]) -> Vec<Flag> {
+    pairs.iter().map(|&(name, key, value)| Flag { name, key: key.to_owned(), value: value.to_owned() }).collect()
 }
 
 fn file(name: &str, text: &str) -> (tempfile::TempDir, PathBuf) {

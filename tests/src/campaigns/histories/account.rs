@@ -12,12 +12,19 @@ use crate::campaigns::failover::percentiles;
 /// The upper ends of the histogram's buckets in ms. One more bucket has the longer pauses.
 const BUCKETS: [u128; 6] = [100, 300, 1_000, 3_000, 10_000, 30_000];
 
+/// A fault, and the roles of the node that it has hit.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Situation {
+    pub(super) event: Event,
+    pub(super) was_leader: bool,
+    pub(super) was_controller: bool,
+}
+
 /// The result of a run.
 #[derive(Debug, Default)]
 pub struct Account {
-    /// The longest time without an acknowledgement, for each partition and round. The key says what has happened,
-    /// whether the node has led the partition, and whether it was the controller.
-    pub(super) pauses: BTreeMap<(Event, bool, bool), Vec<Duration>>,
+    /// The longest time without an acknowledgement, for each partition and round.
+    pub(super) pauses: BTreeMap<Situation, Vec<Duration>>,
     pub(super) skipped: Vec<Event>,
     pub(super) history: History,
     /// How often each reader has joined, or has got records on a new connection.
@@ -50,8 +57,8 @@ impl Account {
             )
         };
         let yes = |is: &bool| if *is { "yes" } else { "no" };
-        for ((event, led, controlled), pauses) in &self.pauses {
-            row(&format!("{event:?} | {} | {}", yes(led), yes(controlled)), pauses)?;
+        for (Situation { event, was_leader, was_controller }, pauses) in &self.pauses {
+            row(&format!("{event:?} | {} | {}", yes(was_leader), yes(was_controller)), pauses)?;
         }
         row("all | |", &Vec::from_iter(self.pauses.values().flatten().copied()))
     }

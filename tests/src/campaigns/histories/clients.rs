@@ -200,7 +200,7 @@ impl Clients {
             self.history()
                 .reads
                 .iter()
-                .filter(|(of, _)| of.0 == reader)
+                .filter(|((name, _), _)| *name == reader)
                 .map(|(_, reads)| reads.records.len())
                 .sum::<usize>()
         };

@@ -27,6 +27,7 @@ use anyhow::{anyhow, ensure};
 use serde_json::json;
 
 pub use self::account::Account;
+use self::account::Situation;
 use self::clients::{Clients, PARTITIONS, PRODUCER, READERS, TOPIC};
 pub use self::events::Event;
 use self::events::Scene;
@@ -162,7 +163,8 @@ fn suffer(scene: &mut Scene, plan: &Plan, mut events: Vec<Event>, account: &mut 
         let longest = |times: &Vec<Instant>| times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap_or_default();
         let pauses = scene.clients.acknowledged().each_ref().map(longest);
         for (pause, leader) in pauses.into_iter().zip(leaders) {
-            account.pauses.entry((event, leader == victim, controller == victim)).or_default().push(pause);
+            let situation = Situation { event, was_leader: leader == victim, was_controller: controller == victim };
+            account.pauses.entry(situation).or_default().push(pause);
         }
         let healed = Instant::now();
         catch_up(scene)?;

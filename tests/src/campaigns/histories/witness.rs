@@ -29,8 +29,14 @@ struct Facts {
     commits: BTreeMap<Instant, u64>,
     /// The headers `Authorization` of keys.
     revoked: BTreeMap<Instant, &'static str>,
-    /// A node that is away, and since when.
-    outage: Option<(u8, Instant)>,
+    outage: Option<Outage>,
+}
+
+/// A node that is away.
+#[derive(Debug, Clone, Copy, PartialEq)]
+struct Outage {
+    node: u8,
+    since: Instant,
 }
 
 /// The latest of the facts that an answer must include if it was asked for at `asked`.
@@ -63,7 +69,7 @@ impl Witness {
 
     /// Notes that a node is away from now on, or that it is about to return.
     pub(super) fn set_outage(&self, away: Option<u8>) {
-        self.facts.lock().outage = away.map(|node| (node, Instant::now()));
+        self.facts.lock().outage = away.map(|node| Outage { node, since: Instant::now() });
     }
 
     fn change(&self, random: &mut Random) {
@@ -137,10 +143,10 @@ impl Witness {
             let accepted = revoked.map(|key| get(at.with(key), "/v1/security/whoami"));
             self.judge(node, accepted.map(|caller| caller.map(|caller| format!("a revoked key is {caller}"))));
 
-            let outage = self.facts.lock().outage.filter(|(_, since)| since.elapsed() > SESSION_TIMEOUT);
+            let outage = self.facts.lock().outage.filter(|outage| outage.since.elapsed() > SESSION_TIMEOUT);
             let cluster = get(at, "/v1/cluster").filter(|_| outage.is_some() && self.facts.lock().outage == outage);
-            let is_wrong = cluster.zip(outage).map(|(cluster, (away, _))| {
-                cluster["health"]["status"] == "healthy" && cluster["nodes"][usize::from(away) - 1]["state"] == "online"
+            let is_wrong = cluster.zip(outage).map(|(cluster, Outage { node, .. })| {
+                cluster["health"]["status"] == "healthy" && cluster["nodes"][usize::from(node) - 1]["state"] == "online"
             });
             self.judge(
                 node,
