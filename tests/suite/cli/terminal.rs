@@ -5,7 +5,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::RecvTimeoutError;
 
 use rustix::process::{Pid, Signal, kill_process};
-use tidegate_tests::wait::{TIMEOUT, until};
+use tidegate_tests::wait::TIMEOUT;
 
 use super::records::Site;
 

@@ -92,5 +92,5 @@ fn outbox_events(admin: &Caller) -> usize {
 
 /// Waits until the audit outbox is empty. Until then, the node changes the metadata by itself.
 pub(crate) fn until_audit_is_written(admin: &Caller) {
-    wait::until("the audit outbox is empty", || outbox_events(admin) <= 0);
+    wait::until("the audit outbox is empty", || outbox_events(admin) == 0);
 }

@@ -80,10 +80,9 @@ impl Load {
     /// Waits until more changes and more records are acknowledged than now.
     pub fn progresses(&self, nodes: &Nodes) -> anyhow::Result<()> {
         let counts = || Some(self.told.lock()).map(|told| (told.epochs.len(), told.records.len())).unwrap_or_default();
-        let before = counts();
-        nodes
-            .until("the clients make progress", || Some(counts()).filter(|now| now.0 > before.0 && now.1 > before.1))
-            .map(|_| ())
+        let (changes, records) = counts();
+        let has_grown = |(changes_now, records_now)| changes_now > changes && records_now > records;
+        nodes.until("the clients make progress", || has_grown(counts()).then_some(()))
     }
 
     /// Ends the clients.
