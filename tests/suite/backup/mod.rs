@@ -9,18 +9,16 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_client::{Client, NewRecord, NewTopic, ProduceOptions};
 use tidegate_tests::http::{self, Answer, Request};
 use tidegate_tests::process::{self, Process};
 use tidegate_tests::proxy::{Faults, Proxy};
+use tidegate_tests::wait::until_async;
 use tidegate_types::batch::COPIED_OFFSETS_MAX;
 use tidegate_types::{Offset, StoredBatch};
-
-/// The longest wait for an event before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn run(node: &str, arguments: &[&str]) -> (Option<i32>, String, String) {
     process::run(&[&["backup"], arguments, &["--server", node, "-o", "json"]].concat()).unwrap()
@@ -119,11 +117,10 @@ async fn fill(node: &Process) {
         };
         produce(&client, "table", 0, &[NewRecord::new(value).key((n % 20).to_string())]).await;
     }
-    let begun = Instant::now();
-    while client.describe_topic("table").await.unwrap().partitions[0].size_bytes.unwrap() > 2 << 20 {
-        assert!(begun.elapsed() < PATIENCE, "the table was not compacted");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
+    until_async("the table is compacted", async || {
+        client.describe_topic("table").await.unwrap().partitions[0].size_bytes.unwrap() <= 2 << 20
+    })
+    .await;
 }
 
 /// The latest value of each key.
@@ -155,6 +152,19 @@ fn compare(node: &Process, other: &Process, least: u64) {
     let here = content(other, "table", 0, None);
     assert_eq!((here.0, here.1, table(&here.2)), (there.0, there.1, table(&there.2)));
     assert!(here.2.len() < 300, "{} of 400 records are left", here.2.len());
+}
+
+/// Checks that only the owner can read a backup, and that no temporary file is left.
+fn assert_private_and_finished(backup: &Path) {
+    for file in files(backup) {
+        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
+        assert_eq!(std::fs::metadata(file.parent().unwrap()).unwrap().permissions().mode() & 0o777, 0o700);
+        assert!(
+            !file.ends_with("progress.json") && file.extension().is_none_or(|extension| extension != "part"),
+            "{}",
+            file.display()
+        );
+    }
 }
 
 /// A backup that runs while records are written, and is continued by a second run, restores every record that existed
@@ -193,15 +203,7 @@ async fn backups_restore_all_records() {
     assert_eq!(first.len(), 4);
     assert!(sum(&second, "new_records") < sum(&first, "new_records"), "only what is new is copied: {second:?}");
     assert_eq!(std::fs::read(backup.join("orders-0/00000000000000000000.batches")).unwrap(), before);
-    for file in files(&backup) {
-        assert_eq!(std::fs::metadata(&file).unwrap().permissions().mode() & 0o777, 0o600, "{}", file.display());
-        assert_eq!(std::fs::metadata(file.parent().unwrap()).unwrap().permissions().mode() & 0o777, 0o700);
-        assert!(
-            !file.ends_with("progress.json") && file.extension().is_none_or(|extension| extension != "part"),
-            "{}",
-            file.display()
-        );
-    }
+    assert_private_and_finished(&backup);
     assert_eq!(run(&node.url(), &["verify", path]).0, Some(0));
 
     let data = folder.path().join("two");
@@ -238,11 +240,7 @@ async fn backups_restore_all_records() {
 
 /// Waits until `count` requests have passed the proxy.
 async fn requests(proxy: &Proxy, count: u64) {
-    let begun = Instant::now();
-    while proxy.counts().requests < count {
-        assert!(begun.elapsed() < PATIENCE, "{}", proxy.counts());
-        tokio::time::sleep(Duration::from_millis(1)).await;
-    }
+    until_async(&format!("the proxy has seen {count} requests"), async || proxy.counts().requests >= count).await;
 }
 
 /// If the node disappears during a backup, or a restore is killed, the same command continues and does not repeat

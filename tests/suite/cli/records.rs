@@ -2,17 +2,15 @@
 
 use std::io::{Read, Write};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
 
 use serde_json::json;
 use serde_json::value::RawValue;
 use tidegate_client::{Client, Fetch, Header, NewRecord, NewTopic, ProduceOptions, Record, Value, batch};
 use tidegate_tests::flights;
 use tidegate_tests::process::{Process, binary};
+use tidegate_tests::wait::{TIMEOUT, poll};
 use tidegate_types::Codec;
 
-/// The longest time for a command before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
 const TIME: i64 = 1_763_709_600_000;
 
 /// A node with a client and commands for it.
@@ -115,18 +113,11 @@ pub(crate) fn end(mut child: Child) -> Ran {
         let mut text = String::new();
         err.read_to_string(&mut text).map(|_| text).unwrap()
     });
-    let started = Instant::now();
-    let status = loop {
-        // The standard library cannot wait for a child with a timeout.
-        match child.try_wait().unwrap() {
-            Some(status) => break status,
-            None if started.elapsed() > PATIENCE => {
-                child.kill().unwrap();
-                break child.wait().unwrap();
-            }
-            None => std::thread::sleep(Duration::from_millis(5)),
-        }
-    };
+    // The standard library cannot wait for a child with a timeout.
+    let status = poll(TIMEOUT, || child.try_wait().unwrap()).unwrap_or_else(|| {
+        child.kill().unwrap();
+        child.wait().unwrap()
+    });
     Ran { code: status.code(), out: out.join().unwrap(), err: err.join().unwrap() }
 }
 
@@ -143,6 +134,8 @@ async fn every_input_format() {
     let object = r#"{"key":"k","value":{ "n":1234567890123456789012345 },"headers":[{"name":"h","value":"1"},{"name":"h"}],"timestamp":5,"offset":9}"#;
     let mut from_object = json(r#"{ "n":1234567890123456789012345 }"#).key("k").header("h", "1").timestamp(5);
     from_object.headers.push(Header { name: "h".to_owned(), value: None });
+    let from_csv =
+        json(r#"{"id":"1","unit":"C","at":"1970-01-01T00:00:05Z"}"#).key("1").header("unit", "C").timestamp(5_000);
     let cases: [(&[&str], Vec<u8>, Vec<NewRecord>); 12] = [
         (
             &[],
@@ -174,12 +167,7 @@ async fn every_input_format() {
         (
             &["-i", "csv", "--key-field", "id", "--header-field", "unit", "--timestamp-field", "at"],
             b"id,unit,at\n1,C,1970-01-01T00:00:05Z\n".to_vec(),
-            vec![
-                json(r#"{"id":"1","unit":"C","at":"1970-01-01T00:00:05Z"}"#)
-                    .key("1")
-                    .header("unit", "C")
-                    .timestamp(5_000),
-            ],
+            vec![from_csv],
         ),
         (
             &["-i", "csv", "--infer", "--delimiter", ";"],

@@ -5,14 +5,13 @@ use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
-use tidegate_tests::http::{self, Answer, Request};
+use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{Process, copy_directory};
 
-/// The longest wait for an event before a test fails.
-const PATIENCE: Duration = Duration::from_secs(60);
+use crate::topic::{create_topic, get};
 
 fn start(data: &Path) -> Process {
     Process::start_with(data, &["--set", "log.retention.check.interval.ms=50"]).unwrap()
@@ -27,8 +26,7 @@ fn create(node: &Process, config: &Value) {
         },
     );
     let body = json!({"name": "t", "partitions": 1, "config": config}).to_string();
-    let created = Request::json("/v1/topics", body).send(node.address()).unwrap();
-    assert_eq!(created.status, 201, "{}", created.text());
+    create_topic(node.address(), body);
 }
 
 /// Produces three records of about 100 KB in one request. The value of each contains its offset.
@@ -41,10 +39,6 @@ fn produce(node: &Process, first: u64, timestamp: Option<i64>) {
     let request = Request::json("/v1/topics/t/partitions/0/records", json!({"records": records}).to_string());
     let answer = request.send(node.address()).unwrap();
     assert_eq!((answer.status, &answer.json()["results"][0]["offset"]), (200, &json!(first)), "{}", answer.text());
-}
-
-fn get(node: &Process, what: &str) -> Answer {
-    http::get(node.address(), &format!("/v1/topics/t/partitions/0/{what}")).unwrap()
 }
 
 fn earliest(address: SocketAddr) -> u64 {
@@ -65,15 +59,6 @@ fn files(data: &Path) -> (Vec<u64>, u64) {
     }
     bases.sort_unstable();
     (bases, bytes)
-}
-
-/// Polls a condition for which there is no event.
-fn until(node: &Process, what: &str, is_so: impl Fn() -> bool) {
-    let begun = Instant::now();
-    while !is_so() {
-        assert!(begun.elapsed() < PATIENCE, "{what}; it said:\n{}", node.output());
-        std::thread::sleep(Duration::from_millis(2));
-    }
 }
 
 /// Checks that no reader gets records below `start`.
@@ -105,7 +90,7 @@ fn await_retention_check(node: &Process) {
             http::get(node.address(), "/v1/topics/gone/partitions/0/offsets").unwrap().json()["earliest_offset"]
                 .as_u64()
         };
-        until(node, "the other topic is emptied", || earliest() == Some(last + 1));
+        node.until("the other topic is emptied", || earliest() == Some(last + 1));
     }
 }
 
@@ -117,7 +102,7 @@ fn records_with_old_timestamps_stay() {
     let mut node = start(data.path());
     create(&node, &json!({"retention.ms": "86400000"}));
     let other = json!({"name": "gone", "partitions": 1, "config": {"retention.ms": "1"}}).to_string();
-    assert_eq!(Request::json("/v1/topics", other).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), other);
     for first in (0..12).step_by(3) {
         // A common mistake: a timestamp in seconds instead of milliseconds.
         produce(&node, first, Some(1_763_709));
@@ -163,7 +148,7 @@ fn old_segments_are_deleted() {
     };
     let answer = change("86400000");
     assert_eq!(answer.status, 200, "{}", answer.text());
-    until(&node, "the first segment goes", || earliest(node.address()) == 9 && files(data.path()).0 == [9, 18, 27]);
+    node.until("the first segment goes", || earliest(node.address()) == 9 && files(data.path()).0 == [9, 18, 27]);
     assert_gone(&node, 9);
     assert_eq!(get(&node, "records/9").status, 200);
     assert!(files(data.path()).1 < bytes * 4 / 5);
@@ -174,7 +159,7 @@ fn old_segments_are_deleted() {
 
     // This deletes the active segment as well, because every record is older than one millisecond.
     assert_eq!(change("1").status, 200);
-    until(&node, "all goes", || earliest(node.address()) == 30 && files(data.path()) == (vec![30], 0));
+    node.until("all goes", || earliest(node.address()) == 30 && files(data.path()) == (vec![30], 0));
     assert_gone(&node, 30);
     assert_eq!(change("-1").status, 200);
     produce(&node, 30, None);
@@ -246,7 +231,7 @@ fn readers_get_all_records_or_an_error() {
     assert!(ahead > 0 && lagging > 0 && resets > 0, "{ahead} and {lagging} records read, resets {resets} times");
     let size = || http::get(address, "/v1/topics/t").unwrap().json()["partitions"][0]["size_bytes"].as_u64().unwrap();
     // Segments have nine records. The last three segments and the three records after them hold three million bytes.
-    until(&node, "the disk has shrunk", || size() < 3_900_000 && files(data.path()).0[0] == earliest(node.address()));
+    node.until("the disk has shrunk", || size() < 3_900_000 && files(data.path()).0[0] == earliest(node.address()));
     let start = earliest(node.address());
     let kept = get(&node, &format!("records?offset={start}&max_bytes=67108864")).json();
     assert_eq!(kept["records"][0]["offset"], start);

@@ -1,15 +1,18 @@
 //! A disk whose syncs fail: a tracer makes every sync call of a real node return an I/O error, until the tracer is
 //! stopped.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use tidegate_tests::disk::ChangedSyncs;
 use tidegate_tests::http::{self, Request};
 use tidegate_tests::process::{self, Process};
+use tidegate_tests::wait::poll;
+
+use crate::topic::create_topic;
 
 /// A node tries again after one second, and then after half a minute.
-const PATIENCE: Duration = Duration::from_secs(120);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(120);
 
 fn produce(node: &Process, value: &str) -> (u16, Value) {
     let answer = Request::json("/v1/topics/t/records", json!({"records": [{"value": value}]}).to_string())
@@ -28,13 +31,7 @@ fn get(node: &Process, path: &str) -> Value {
 fn failed_syncs_are_reported_and_repaired() {
     let scratch = tempfile::tempdir().unwrap();
     let node = Process::start(scratch.path()).unwrap();
-    assert_eq!(
-        Request::json("/v1/topics", json!({"name": "t", "partitions": 1}).to_string())
-            .send(node.address())
-            .unwrap()
-            .status,
-        201
-    );
+    create_topic(node.address(), json!({"name": "t", "partitions": 1}));
     assert_eq!(produce(&node, "kept").0, 200);
     let Some(sickness) = ChangedSyncs::of(node.id(), "fdatasync", "error=EIO") else { return };
     assert_eq!(produce(&node, "in doubt").0, 504);
@@ -61,17 +58,13 @@ fn failed_syncs_are_reported_and_repaired() {
             "{verb:?}: {code:?} {said}"
         );
     }
-    let begun = Instant::now();
     let metrics = || http::get(node.address(), "/metrics").unwrap().text();
-    while !metrics().contains("tidegate_partitions{state=\"read-only\"} 1") {
-        assert!(begun.elapsed() < PATIENCE, "{}", metrics());
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    let counted = poll(RECOVERY_TIMEOUT, || metrics().find("tidegate_partitions{state=\"read-only\"} 1"));
+    assert!(counted.is_some(), "{}", metrics());
+
     drop(sickness);
-    while produce(&node, "next").0 != 200 {
-        assert!(begun.elapsed() < PATIENCE, "{}", node.output());
-        std::thread::sleep(Duration::from_millis(100));
-    }
+    let written = poll(RECOVERY_TIMEOUT, || (produce(&node, "next").0 == 200).then_some(()));
+    assert!(written.is_some(), "{}", node.output());
     assert_eq!(get(&node, "/v1/cluster")["health"], json!({"status": "healthy", "faults": [], "fault_count": 0}));
     node.kill().unwrap();
     let node = Process::start(scratch.path()).unwrap();

@@ -7,11 +7,13 @@ use std::time::{Duration, Instant};
 use tidegate_tests::http::{self, Request, connect, read_answer};
 use tidegate_tests::process::Process;
 
+use crate::topic::create_topic;
+
 /// The node's timeouts in ms; the defaults are 10 and 30 seconds.
 const HEAD_MS: u64 = 400;
 const BODY_MS: u64 = 400;
 /// Longer than these timeouts and shorter than the defaults, so that an ignored setting is noticed.
-const PATIENCE: Duration = Duration::from_secs(8);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 
 fn impatient_node(data: &std::path::Path) -> Process {
     let config = data.join("node.toml");
@@ -22,7 +24,7 @@ fn impatient_node(data: &std::path::Path) -> Process {
 
 /// Waits until the node closes the connection. Returns whether it did so in time.
 fn is_closed(stream: &mut TcpStream) -> bool {
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
     match stream.read_to_end(&mut Vec::new()) {
         Ok(_) => true,
         Err(error) => error.kind() == ErrorKind::ConnectionReset,
@@ -35,7 +37,7 @@ fn trickles_until_closed(address: SocketAddr, first: &[u8], drop: &[u8], pause: 
     stream.write_all(first).unwrap();
     stream.set_read_timeout(Some(pause)).unwrap();
     let start = Instant::now();
-    while start.elapsed() < PATIENCE {
+    while start.elapsed() < CLOSE_TIMEOUT {
         // The read serves as the pause, because it ends early when the node closes the connection.
         match stream.read(&mut [0; 1024]) {
             Ok(0) => return true,
@@ -79,7 +81,7 @@ fn slow_bodies_are_refused() {
     let data = tempfile::tempdir().unwrap();
     let node = impatient_node(data.path());
     let address = node.address();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(address).unwrap().status, 201);
+    create_topic(address, r#"{"name":"t"}"#);
     let body = r#"{"records":[{"value":1},"#;
     let request = Request::json("/v1/topics/t/records", body).length("33554432").bytes(address);
     // The stated lengths of these bodies are several times the node's memory limit.
@@ -89,7 +91,7 @@ fn slow_bodies_are_refused() {
             stream.write_all(&request).unwrap();
         }
         for stream in &mut streams {
-            stream.set_read_timeout(Some(PATIENCE)).unwrap();
+            stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
             let answer = read_answer(stream, false).unwrap();
             assert_eq!((answer.status, answer.code().as_str()), (408, "request-timeout"), "{}", answer.text());
             assert!(is_closed(stream), "the connection is closed with the answer");
@@ -111,7 +113,7 @@ fn refusals_reach_busy_senders() {
         std::thread::sleep(Duration::from_millis(700));
         stream.write_all(&[b' '; 1 << 16]).unwrap();
     }
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(CLOSE_TIMEOUT)).unwrap();
     let answer = read_answer(&mut stream, false).unwrap();
     assert_eq!((answer.status, answer.code().as_str()), (404, "topic-not-found"), "{}", answer.text());
 }
@@ -122,7 +124,7 @@ fn clients_that_do_not_read_block_no_others() {
     let data = tempfile::tempdir().unwrap();
     let node = Process::start(data.path()).unwrap();
     let address = node.address();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t"}"#).send(address).unwrap().status, 201);
+    create_topic(address, r#"{"name":"t"}"#);
     let text = "v".repeat(500_000);
     for _ in 0..20 {
         assert_eq!(

@@ -7,24 +7,25 @@ use std::time::Duration;
 
 use tidegate_tests::http::{self, Request, connect};
 use tidegate_tests::process::Process;
+use tidegate_tests::usage::memory_bytes;
+use tidegate_tests::wait::TIMEOUT;
 use tidegate_types::Limits;
+
+use crate::topic::create_topic;
 
 const READERS: usize = 40;
 const VALUE_BYTES: usize = 30 << 20;
 /// Memory outside the limit: batches that threads decompress before their size is known, and connections.
 const SLACK_BYTES: u64 = 192 << 20;
-const PATIENCE: Duration = Duration::from_secs(60);
 
 fn peak_bytes(node: &Process) -> u64 {
-    let status = std::fs::read_to_string(format!("/proc/{}/status", node.id())).unwrap();
-    let line = status.lines().find(|line| line.starts_with("VmHWM")).unwrap();
-    line.split_whitespace().nth(1).unwrap().parse::<u64>().unwrap() << 10
+    memory_bytes(node.id(), "VmHWM").unwrap()
 }
 
 /// Sends a request, reads the status, and stops reading.
 fn ask(address: SocketAddr, request: &Request) -> TcpStream {
     let mut stream = connect(address).unwrap();
-    stream.set_read_timeout(Some(PATIENCE)).unwrap();
+    stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     stream.write_all(&request.bytes(address)).unwrap();
     stream
 }
@@ -57,7 +58,7 @@ fn clients_that_do_not_read_cannot_fill_memory() {
     let node = Process::start_in(data.path(), &[], &[("MIMALLOC_PURGE_DELAY", "0")]).unwrap();
     let address = node.address();
     let topic = r#"{"name":"t","partitions":1,"config":{"max.message.bytes":"33554432","compression.type":"gzip"}}"#;
-    assert_eq!(Request::json("/v1/topics", topic).send(address).unwrap().status, 201);
+    create_topic(address, topic);
     for _ in 0..3 {
         let value =
             Request::new("POST", "/v1/topics/t/raw").header("content-type", "text/plain").body(vec![b'v'; VALUE_BYTES]);

@@ -29,6 +29,7 @@ const CRATES: [(&str, &[&str]); 9] = [
     ("client/cli", &["client", "types"]),
     ("server", &["api", "cluster", "storage", "cli", "client", "types"]),
     ("tests", &["server", "api", "cluster", "storage", "client", "types"]),
+    ("tests/benches", &["tests", "client", "types"]),
 ];
 
 /// External crates that a crate must not use.

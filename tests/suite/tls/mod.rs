@@ -14,7 +14,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 use tidegate_tests::http::{self, Request, connect, read_answer};
 use tidegate_tests::process::{self, Process};
+use tidegate_tests::wait::until;
 use tokio_tungstenite::tungstenite::{ClientRequestBuilder, Message, client};
+
+use crate::topic::create_topic;
 
 const HOST: &str = "127.0.0.1";
 const BATCHES: &str = "/v1/topics/t/partitions/0/batches?offset=0&max_bytes=67108864";
@@ -62,15 +65,6 @@ impl Site {
     }
 }
 
-/// Waits for a state that no event reports.
-fn until(what: &str, mut is_reached: impl FnMut() -> bool) {
-    let begun = std::time::Instant::now();
-    while !is_reached() {
-        assert!(begun.elapsed().as_secs() < 60, "waited in vain until {what}");
-        std::thread::sleep(std::time::Duration::from_millis(5));
-    }
-}
-
 /// Sends a GET and keeps the connection open.
 fn get(connection: &mut Connection, target: &str) -> http::Answer {
     connection.write_all(format!("GET {target} HTTP/1.1\r\nhost: {HOST}\r\n\r\n").as_bytes()).unwrap();
@@ -81,7 +75,7 @@ fn get(connection: &mut Connection, target: &str) -> http::Answer {
 /// `sendfile`.
 fn plain_batches(data: &Path) -> Vec<u8> {
     let node = Process::start(data).unwrap();
-    assert_eq!(Request::json("/v1/topics", r#"{"name":"t","partitions":1}"#).send(node.address()).unwrap().status, 201);
+    create_topic(node.address(), r#"{"name":"t","partitions":1}"#);
     for n in 0..20 {
         let value: Vec<u8> =
             (0..900_000).map(|i| u8::try_from((i * 7 + n * 13 + i / 251) % 255 + 1).unwrap()).collect();

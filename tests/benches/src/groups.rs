@@ -42,7 +42,7 @@ pub(crate) async fn run(idle: Option<String>) -> anyhow::Result<()> {
 
 fn kafka() -> anyhow::Result<()> {
     let (Ok(home), Ok(address)) = (std::env::var("KAFKA_HOME"), std::env::var("KAFKA")) else { return Ok(()) };
-    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/oracle/KafkaGroups.java");
+    let program = concat!(env!("CARGO_MANIFEST_DIR"), "/../oracle/KafkaGroups.java");
     let status =
         std::process::Command::new("java").args(["-cp", &format!("{home}/libs/*"), program, &address]).status()?;
     anyhow::ensure!(status.success(), "{program}: {status}");
@@ -77,8 +77,10 @@ async fn rebalance(client: &Client, run: &str) -> anyhow::Result<()> {
         let shares = shares.clone();
         let (stop, mut stopped) = oneshot::channel::<()>();
         tokio::spawn(async move {
-            while tokio::select! { polled = member.poll(Duration::from_secs(25)) => polled.is_ok(), _ = &mut stopped => false }
-            {
+            while tokio::select! {
+                polled = member.poll(Duration::from_secs(25)) => polled.is_ok(),
+                _ = &mut stopped => false,
+            } {
                 shares.send_modify(|shares| shares[number] = member.positions().len());
             }
             shares.send_modify(|shares| shares[number] = 0);
