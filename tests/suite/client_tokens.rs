@@ -54,7 +54,7 @@ fn code(error: &Error) -> (&str, bool) {
 impl Secured {
     pub(crate) async fn start() -> Self {
         let data = tempfile::tempdir().unwrap();
-        let node = Process::start_with(data.path(), &["--set", "auth.required=true"]).unwrap();
+        let node = Process::start_with(data.path(), &["--set", "auth.required=true", "--set", "limit.partitions=100"]).unwrap();
         let admin_key = std::fs::read_to_string(data.path().join("admin.token")).unwrap().trim().into();
         let admin = client_with(&node.url(), &admin_key);
         admin.create_topic("t", &NewTopic::default()).await.unwrap();
