@@ -23,11 +23,13 @@
 //! | [`producer_id`] | producer ids, epochs and sequences |
 //! | [`topic_config`], [`cluster_config`] | configs of topics, and their defaults in the cluster |
 //! | [`amount`] | config values with readable units |
+//! | [`acl`] | operations and the other terms of ACLs |
 //! | [`error_code`] | the error codes |
 //! | [`limits`] | all limits |
 //! | [`metric`] | all metrics |
 //! | [`suggest`] | "did you mean" |
 
+pub mod acl;
 pub mod amount;
 pub mod batch;
 pub mod cluster_config;

@@ -52,7 +52,7 @@ pub struct Scope {
 
 impl Scope {
     pub(super) fn all_operations(&self) -> Operations {
-        self.actions.iter().fold(Operations::NONE, |all, action| all | action.implied())
+        self.actions.iter().fold(Operations::NONE, |all, action| all | Operations::implied_by(*action))
     }
 
     pub(crate) fn operations(&self, resource: Resource<'_>) -> Operations {

@@ -1,95 +1,12 @@
 //! ACLs: which principal may do what.
 
-use std::fmt;
-
 use reqwest::Method;
 use serde::{Deserialize, Serialize};
+pub use tidegate_types::acl::{Operation, PatternType, Permission, ResourceType, Template as AclTemplate};
 
 use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::{Call, PAGE_ITEMS};
-
-/// What a principal does with a resource. The operations are Kafka's.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Operation {
-    /// Every operation.
-    All,
-    /// Read records, or be a member of a group.
-    Read,
-    /// Write records.
-    Write,
-    /// Create a topic.
-    Create,
-    /// Delete the resource or its records.
-    Delete,
-    /// Change the resource.
-    Alter,
-    /// See the resource.
-    Describe,
-    /// See its configs.
-    DescribeConfigs,
-    /// Change its configs.
-    AlterConfigs,
-}
-
-/// The kind of a resource.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum ResourceType {
-    /// A topic.
-    Topic,
-    /// A consumer group.
-    Group,
-    /// The cluster.
-    Cluster,
-}
-
-/// The effect of an ACL.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum Permission {
-    /// The operation is allowed, unless another ACL denies it.
-    Allow,
-    /// The operation is denied.
-    Deny,
-}
-
-/// How an ACL's name is compared.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum PatternType {
-    /// It is the whole name, or `*` for all names.
-    Literal,
-    /// It is the start of the name.
-    Prefixed,
-}
-
-/// The ACLs that a role needs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum AclTemplate {
-    /// Writes to topics.
-    Producer,
-    /// Reads topics, as a member of groups.
-    Consumer,
-    /// Reads topics without a group.
-    BrowserTail,
-    /// Operates the cluster.
-    Operator,
-}
-
-/// Writes the values of these types as the API does.
-macro_rules! display_as_serialized {
-    ($($name:ty),*) => {$(
-        impl fmt::Display for $name {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                self.serialize(f)
-            }
-        }
-    )*};
-}
-display_as_serialized!(Operation, ResourceType, Permission);
 
 /// Names of topics or groups.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
