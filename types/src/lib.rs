@@ -27,6 +27,7 @@
 //! | [`error_code`] | the error codes |
 //! | [`limits`] | all limits |
 //! | [`metric`] | all metrics |
+//! | [`json_pointer`] | escaping names in JSON pointers |
 //! | [`suggest`] | "did you mean" |
 
 pub mod acl;
@@ -38,6 +39,7 @@ pub mod error_code;
 pub mod event_time;
 pub mod group;
 pub mod id;
+pub mod json_pointer;
 pub mod limits;
 pub mod metric;
 pub mod name;

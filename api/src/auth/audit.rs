@@ -7,7 +7,7 @@ use serde::Serialize;
 use serde_json::Value;
 use tidegate_cluster::Gateway;
 use tidegate_cluster::security::{AuditKind, TokenId, TokenSecret};
-use tidegate_types::ErrorCode;
+use tidegate_types::{ErrorCode, json_pointer};
 
 use crate::error::ApiError;
 
@@ -53,7 +53,7 @@ impl AuditedBody {
         };
         let mut body = serde_json::from_slice::<Value>(json).map_err(unreadable)?;
         for (parent, field) in ignored.iter().filter_map(|pointer| pointer.rsplit_once('/')) {
-            let field = field.replace("~1", "/").replace("~0", "~");
+            let field = json_pointer::unescape(field);
             body.pointer_mut(parent).and_then(Value::as_object_mut).map(|object| object.remove(&field));
         }
         body.get_mut("password").into_iter().for_each(|field| *field = "(left out)".into());

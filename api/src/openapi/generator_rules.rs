@@ -4,6 +4,7 @@
 //! can fail.
 
 use serde_json::{Map, Value, json};
+use tidegate_types::json_pointer;
 
 use super::common::references_of;
 use super::{document, document_json};
@@ -33,9 +34,7 @@ fn objects(document: &Value) -> Vec<(String, &Map<String, Value>)> {
             Value::Object(fields) => {
                 found.push((at.clone(), fields));
                 let fields = fields.iter().filter(|(name, _)| !matches!(name.as_str(), "example" | "examples"));
-                open.extend(
-                    fields.map(|(name, value)| (format!("{at}/{}", name.replace('~', "~0").replace('/', "~1")), value)),
-                );
+                open.extend(fields.map(|(name, value)| (format!("{at}/{}", json_pointer::escape(name)), value)));
             }
             Value::Array(items) => {
                 open.extend(items.iter().enumerate().map(|(place, item)| (format!("{at}/{place}"), item)))

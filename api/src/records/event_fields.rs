@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use axum::http::HeaderMap;
 use tidegate_cluster::{NewRecord, RecordError, RecordField, RecordRule};
 use tidegate_types::record::Header;
-use tidegate_types::{Encoding, parse_event_time};
+use tidegate_types::{Encoding, json_pointer, parse_event_time};
 
 use super::json_scanner::{ScanError, Scanner};
 use super::kept_headers::KeptHeaders;
@@ -36,7 +36,7 @@ impl Pointer {
         if !steps.split('/').all(is_escaped) {
             return Err(ApiError::malformed_parameter(name, "in a JSON pointer, ~0 stands for ~ and ~1 for /"));
         }
-        let steps = steps.split('/').map(|step| step.replace("~1", "/").replace("~0", "~")).collect();
+        let steps = steps.split('/').map(json_pointer::unescape).collect();
         Ok(Self { text, steps })
     }
 }

@@ -12,6 +12,7 @@ use std::fmt;
 use serde::Deserialize;
 use serde::de::value::CowStrDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, EnumAccess, Error, MapAccess, SeqAccess, Visitor};
+use tidegate_types::json_pointer;
 use tidegate_types::suggest::nearest;
 
 /// At most this many ignored fields are listed.
@@ -55,8 +56,8 @@ impl FieldTracker {
         for segment in &self.path {
             pointer.push('/');
             match segment {
-                Segment::Field(name) => pointer.push_str(&escaped(name)),
-                Segment::Key(name) => pointer.push_str(&escaped(name)),
+                Segment::Field(name) => pointer.push_str(&json_pointer::escape(name)),
+                Segment::Key(name) => pointer.push_str(&json_pointer::escape(name)),
                 Segment::Index(index) => pointer.push_str(&index.to_string()),
             }
         }
@@ -74,11 +75,6 @@ impl FieldTracker {
         self.unknown = Some(Unknown { field: field.to_owned(), did_you_mean: nearest(field, fields.iter().copied()) });
         Err("unknown field")
     }
-}
-
-/// Escapes a name for a JSON pointer (RFC 6901).
-fn escaped(name: &str) -> Cow<'_, str> {
-    if name.contains(['~', '/']) { name.replace('~', "~0").replace('/', "~1").into() } else { name.into() }
 }
 
 /// A deserializer, visitor, seed or access that reports to a [`FieldTracker`].

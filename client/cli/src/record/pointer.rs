@@ -1,6 +1,7 @@
 //! Finds a field in a JSON value by its name or by a JSON pointer (RFC 6901).
 
 use serde_json::value::RawValue;
+use tidegate_types::json_pointer;
 
 use super::object::Fields;
 
@@ -9,9 +10,7 @@ use super::object::Fields;
 pub(super) fn find<'j>(json: &'j RawValue, name: &str) -> Option<&'j RawValue> {
     match name.strip_prefix('/') {
         None => field(json, name),
-        Some(path) => {
-            path.split('/').try_fold(json, |json, token| field(json, &token.replace("~1", "/").replace("~0", "~")))
-        }
+        Some(path) => path.split('/').try_fold(json, |json, token| field(json, &json_pointer::unescape(token))),
     }
 }
 

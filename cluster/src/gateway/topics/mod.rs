@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use tidegate_types::{NodeId, PartitionIndex, TopicId, TopicName, limits, topic_config};
+use tidegate_types::{NodeId, PartitionIndex, TopicId, TopicName, json_pointer, limits, topic_config};
 use uuid::Uuid;
 
 use super::Gateway;
@@ -294,8 +294,7 @@ pub(super) fn violation(pointer: &str, code: &'static str, detail: impl Into<Str
 
 /// A violation by the config `name` of the request.
 pub(super) fn config_violation(name: &str, detail: String) -> Error {
-    // RFC 6901.
-    let name = name.replace('~', "~0").replace('/', "~1");
+    let name = json_pointer::escape(name);
     violation(&format!("/config/{name}"), "invalid-config-value", detail)
 }
 
