@@ -85,7 +85,7 @@ pub use admin::description::{
 };
 pub use admin::group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
 pub use admin::members::{NodeVersions, UpgradePlan};
-pub use admin::moves::{Election, MovePlan, MovingPartition, PlannedMove, Reassignment};
+pub use admin::moves::{Election, MoveGoal, MovePlan, MovingPartition, PlannedMove, ProposedMove, Reassignment};
 pub use admin::topics::{NewTopic, TopicChange};
 pub use admin::{backup, cluster, description, group, security, topics};
 pub use auth::oauth::OAuthClient;

@@ -62,7 +62,7 @@ pub use config::{
 pub use cursor::{Gap, GapReason, InvalidCursor, LogPosition, ResumedCursor, TopicCursor};
 pub use error::Error;
 pub use faults::{Availability as PartitionAvailability, FAULTS_SHOWN, Fault, FaultKind, Health};
-pub use gateway::{BoundName, Usage};
+pub use gateway::{BoundName, MoveGoal, ProposedMove, Usage};
 pub use gateway::{
     ClusterDescription, EnsureOutcome, FetchRequest, Gateway, GroupLag, GroupMember, GroupOverview, GroupPoll,
     GroupStart, GroupStats, KeyRouting, MemberPosition, NewRecord, NewTopic, NodeDescription, NodeOverview,

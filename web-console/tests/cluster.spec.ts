@@ -2,7 +2,6 @@
 
 import { randomBytes } from 'node:crypto';
 import type { Page } from '@playwright/test';
-import { plan } from '../src/cluster/plan';
 import { button, choose, expect, field, rows, submit, test } from './fixtures';
 import { expectGoodLooks, LOOKS } from './looks';
 import { Nodes } from './nodes';
@@ -18,23 +17,6 @@ const leaders = (page: Page) => cells(page, 'Partitions', 3);
 const replicas = (page: Page) => cells(page, 'Partitions', 4).first().locator('.mantine-Badge-root');
 /** Records that a throttle of 1 KiB per second cannot copy during a test. */
 const megabytes = () => Array.from({ length: 12 }, () => randomBytes(600_000).toString('base64'));
-
-test('plans are those of the command line', () => {
-  // Each digit is a replica, and each letter the rack of the node at its place; `.` is a node without a rack, `-` one that is left out.
-  for (const [current, racks, raise, expected] of [
-    ['123 231 312', '...', 0, '123 231 312'],
-    ['1 1 1', '...', 3, '213 321 123'],
-    ['1 1 1 1', '..', 0, '2 2 1 1'],
-    ['12 23 31', '..-.', 0, '12 24 41'],
-    ['12 12', 'aab', 0, '13 23'],
-    ['12', '..', 3, undefined],
-  ] as const) {
-    const chosen = [...racks].flatMap((rack, index) => (rack === '-' ? [] : [[index + 1, rack === '.' ? undefined : rack] as const]));
-    const layout = current.split(' ').map((digits) => [...digits].map(Number));
-    const planned = plan(layout, new Map(chosen), raise)?.map((replicas) => replicas.join(''));
-    expect.soft(planned?.join(' '), current).toBe(expected);
-  }
-});
 
 test('a throttled move is seen running, and is cancelled', async ({ page }) => {
   await nodes.create('slow', [[1, 2]]);

@@ -77,7 +77,7 @@ const RULES: &[(Need, Option<AuditKind>, &str)] = &[
     (
         cluster(Operation::Describe),
         None,
-        "getMetrics getCluster getClusterStats getQuorum planUpgrade listReassignments getReassignment",
+        "getMetrics getCluster getClusterStats getQuorum planUpgrade planReassignment listReassignments getReassignment",
     ),
     (
         cluster(Operation::Describe),

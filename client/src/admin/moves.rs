@@ -8,6 +8,35 @@ use crate::client::Client;
 use crate::error::Error;
 use crate::transport::call::Call;
 
+/// What [`Client::plan_moves`] is to achieve.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
+pub struct MoveGoal {
+    /// The topics to spread; `None` for all that the caller may describe.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topics: Option<Vec<String>>,
+    /// The brokers that get the replicas; `None` for all that are online and not drained.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub nodes: Option<Vec<u64>>,
+    /// Partitions with fewer replicas get this number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub min_replication_factor: Option<u16>,
+}
+
+/// A move that a node proposes. Collect such moves into a [`MovePlan`] to begin them.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+pub struct ProposedMove {
+    /// The topic's name.
+    pub topic: String,
+    /// The partition.
+    pub partition: u32,
+    /// The replicas before the move.
+    pub from: Vec<u64>,
+    /// The replicas after it, the preferred leader first.
+    pub to: Vec<u64>,
+    /// The size of the leader's log; `None` if no leader answers.
+    pub size_bytes: Option<u64>,
+}
+
 /// The replicas that partitions are to have.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -17,6 +46,13 @@ pub struct MovePlan {
     /// The limit for copying, for each node that gets replicas.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub throttle_bytes_per_second: Option<u64>,
+}
+
+impl FromIterator<ProposedMove> for MovePlan {
+    fn from_iter<I: IntoIterator<Item = ProposedMove>>(moves: I) -> Self {
+        let planned = |ProposedMove { topic, partition, to, .. }| PlannedMove { topic, partition, replicas: to };
+        Self { partitions: moves.into_iter().map(planned).collect(), throttle_bytes_per_second: None }
+    }
 }
 
 /// The replicas that a partition is to have.
@@ -80,6 +116,15 @@ struct List<T> {
 }
 
 impl Client {
+    /// Returns the moves that spread topics over nodes and racks. The call changes nothing.
+    ///
+    /// # Errors
+    /// A problem `validation-failed` or `topic-not-found`; else as any call.
+    pub async fn plan_moves(&self, goal: &MoveGoal) -> Result<Vec<ProposedMove>, Error> {
+        let call = Call::new(Method::POST, ["reassignments", "plan"]).json(goal)?;
+        Ok(self.send(&call).await?.json::<List<_>>()?.items)
+    }
+
     /// Begins to move partitions.
     ///
     /// # Errors

@@ -15,6 +15,7 @@ use std::time::Duration;
 
 use tidegate_types::{PartitionIndex, Timestamp, TopicName};
 
+pub use self::cluster::move_plan::{MoveGoal, ProposedMove};
 pub use self::cluster::nodes::QuorumDescription;
 pub use self::cluster::replicas::{
     ElectionOutcome, NewMove, PartitionElection, PartitionName, ReassignmentDescription,

@@ -241,6 +241,11 @@ impl PartitionState {
         self.moving.as_ref().map_or(&self.replicas, |moving| &moving.origin)
     }
 
+    /// The replicas that the partition has when its move, if any, is complete.
+    pub(crate) fn target_replicas(&self) -> &[NodeId] {
+        self.moving.as_ref().map_or(&self.replicas, |moving| &moving.target)
+    }
+
     /// The number of in-sync replicas that an acknowledgement needs: `min.insync.replicas` or the majority, and at most
     /// all replicas.
     pub fn in_sync_min(&self, config: &TopicConfig) -> usize {

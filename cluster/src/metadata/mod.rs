@@ -15,6 +15,7 @@
 //! | [`election`] | the in-sync replicas and the leader of a partition |
 //! | [`evidence`] | what is known about the logs of replicas that have restarted |
 //! | [`placement`] | the nodes for new replicas |
+//! | `move_plan` | the moves that spread existing replicas |
 //! | [`image`], [`node`] | the metadata that brokers read |
 //! | `growth` | the earlier numbers of a topic's partitions |
 //! | [`history`] | removed tombstones, and the logs from which a topic was restored |
@@ -34,6 +35,7 @@ pub mod evidence;
 mod growth;
 pub mod history;
 pub mod image;
+pub(crate) mod move_plan;
 pub mod node;
 pub mod placement;
 pub mod producers;

@@ -46,7 +46,7 @@ impl<'a> Placement<'a> {
             limits: BTreeMap::new(),
         };
         for (of, _, partition) in image.partitions() {
-            let replicas = partition.moving.as_ref().map_or(&partition.replicas, |moving| &moving.target);
+            let replicas = partition.target_replicas();
             (0..replicas.len()).for_each(|place| placement.count(replicas, place, Some(of.id) == topic));
         }
         placement

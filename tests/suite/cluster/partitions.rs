@@ -48,6 +48,36 @@ fn is_removed(nodes: &Nodes, node: u8, partition: &str) {
         .unwrap();
 }
 
+/// Any node plans, and a plan changes nothing. A drained node gets replicas only if the request names it.
+#[test]
+fn moves_are_planned_by_any_node() {
+    let mut nodes = Nodes::running(3).unwrap();
+    topic_on(&nodes, &[1, 2]);
+    write(&nodes, 1, "t", &json!(1));
+    let plan =
+        |nodes: &Nodes, goal: Value| must(nodes, 3, "POST", "/v1/reassignments/plan", &goal)["partitions"].take();
+    assert_eq!(plan(&nodes, json!({"topics": ["t", "t"]})), json!([]));
+
+    must(&nodes, 3, "POST", "/v1/nodes/2/drain", &Value::Null);
+    let size = must(&nodes, 1, "GET", "/v1/topics/t", &Value::Null)["partitions"][0]["size_bytes"].take();
+    let expected = json!([{"topic": "t", "partition": 0, "from": [1, 2], "to": [1, 3], "size_bytes": size}]);
+    assert_eq!(plan(&nodes, json!({"topics": ["t"]})), expected);
+    assert_eq!(plan(&nodes, json!({"topics": ["t"], "nodes": [1, 2]})), json!([]));
+
+    let (code, table) = command(&nodes, 3, "partition move plan t --nodes 1,2,3 --raise 3");
+    assert_eq!(code, 0, "{table}");
+    assert_eq!(Vec::from_iter(table.split_whitespace()).join(" "), "TOPIC PARTITION FROM TO t 0 1,2 1,2,3");
+
+    // A move to a dead node does not end. The partition has three replicas meanwhile, but a plan counts two.
+    reassign(&nodes, "t", &[&[1, 3]], None);
+    has(&nodes, 3, Some(1), &[1, 3]);
+    nodes.kill(2).unwrap();
+    nodes.shows(3, "/v1/nodes/2", |node| node["state"] == "fenced").unwrap();
+    let path = reassign(&nodes, "t", &[&[1, 2]], None);
+    nodes.shows(3, &path, |moved| moved["state"] == "running").unwrap();
+    assert_eq!(plan(&nodes, json!({"topics": ["t"]})), expected);
+}
+
 /// A node that stops, is drained or is killed gives its partition to the first replica in sync, and gets it back on
 /// request or by itself.
 #[test]

@@ -70,7 +70,7 @@ impl Table {
             _ if id.ends_with("Producer") => others = vec!["allow read topic *".to_owned()],
             "beginRestore" => own.push(format!("allow delete topic {TOPIC}")),
             "alterTopic" => own.push(format!("allow alter_configs topic {TOPIC}")),
-            "deleteOffsets" => own.push(format!("allow describe topic {TOPIC}")),
+            "deleteOffsets" | "planReassignment" => own.push(format!("allow describe topic {TOPIC}")),
             _ if access == "read group" => own.push(format!("allow read topic {TOPIC}")),
             _ => {}
         }
@@ -164,6 +164,7 @@ impl Table {
             "electLeaders" => json!({"kind": "preferred"}),
             "addNode" | "replaceNode" => json!({"peer_address": "127.0.0.1:9"}),
             "createReassignment" => moves,
+            "planReassignment" => json!({"topics": [topic]}),
             "checkAcl" => json!({"principal": "User:a", "operation": "describe", "resource_type": "cluster"}),
             "setQuota" => json!({"principal": "User:a", "rate": {}}),
             "createTicket" => json!({"path": "/"}),

@@ -129,3 +129,17 @@ fn patterns_need_the_right_on_all_their_matches() {
         assert_eq!(if answer.status == 201 { 200 } else { answer.status }, expected, "{pattern}: {}", answer.text());
     }
 }
+
+/// A plan covers only the topics that the caller may describe, and does not tell whether others exist.
+#[test]
+fn plans_leave_out_hidden_topics() {
+    let node = node_with(&["hidden"], &[]);
+    let alice = node.admin.user("alice", &["allow describe cluster"]).unwrap();
+    let plan = |goal: Value| alice.call("POST", "/v1/reassignments/plan", &goal).unwrap().status;
+    assert_eq!(["hidden", "missing"].map(|topic| plan(json!({"topics": [topic]}))), [403, 403]);
+
+    // One node is too few for two replicas as soon as the plan covers a partition.
+    assert_eq!(plan(json!({"min_replication_factor": 2})), 200);
+    node.admin.alter("add", "alice", &["allow describe topic hidden"]).unwrap();
+    assert_eq!(plan(json!({"min_replication_factor": 2})), 422);
+}

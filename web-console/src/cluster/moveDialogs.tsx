@@ -2,8 +2,8 @@
 
 import { Alert, Checkbox, Group, NativeSelect, Text, TextInput } from '@mantine/core';
 import { useQuery } from '@tanstack/react-query';
-import { type ReactNode, useMemo, useState } from 'react';
-import { call, createReassignment, getTopic, listTopics, ONCE, type PartitionDetail, type TopicDetail, useChange } from '../api';
+import { type ReactNode, useState } from 'react';
+import { call, createReassignment, isProblem, ONCE, type PartitionDetail, planReassignment, type ProposedMove, type TopicDetail, useChange } from '../api';
 import { bytes, parseSize } from '../lib/format';
 import { t } from '../lib/text';
 import { toInteger, useDialog } from '../lib/url';
@@ -11,44 +11,38 @@ import { Amount, DataTable } from '../ui/DataTable';
 import { Dialog, notify } from '../ui/Dialog';
 import { Loaded } from '../ui/Failure';
 import { nodeLabel, useBrokers } from './nodes';
-import { plan } from './plan';
-
-type Row = PartitionDetail & { topic: string; after: number[] };
 
 const THROTTLE_MIN = 1_024;
 
 /** The operator chooses the nodes of one partition. */
 export function PartitionMoveDialog({ topic, partition }: { topic: string; partition: PartitionDetail }) {
   const [after, setAfter] = useState(partition.replicas);
+  const move = { topic, partition: partition.partition, from: partition.replicas, to: after, size_bytes: partition.size_bytes };
   return (
     <PlanDialog
       title={`${t('Move replicas')} · ${t('Partition {partition}', { partition: String(partition.partition) })}`}
-      planned={after.length ? [{ ...partition, topic, after }] : undefined}
+      planned={after.length ? [move] : undefined}
     >
       <NodeChoice nodes={after} onChange={setAfter} />
     </PlanDialog>
   );
 }
 
-/** The console spreads the replicas of a topic, or of all topics, over the chosen nodes. */
+/** The node plans how to spread the replicas of a topic, or of all topics, over the chosen nodes. */
 export function SpreadDialog({ topic }: { topic?: TopicDetail }) {
   const brokers = useBrokers();
   const [nodes, setNodes] = useState(brokers.filter((node) => node.state === 'online').map((node) => node.node_id));
   const [raise, setRaise] = useState('');
-  const all = useQuery({ ...ONCE, enabled: !topic, queryKey: ['all-topics'], queryFn: ({ signal }) => allTopics(signal) });
-  const planned = useMemo(() => {
-    const rows = (topic ? [topic] : (all.data ?? [])).flatMap(({ name, partitions }) => partitions.map((it) => ({ ...it, topic: name })));
-    const racks = new Map(brokers.filter((node) => nodes.includes(node.node_id)).map((node) => [node.node_id, node.rack]));
-    const current = rows.map((row) => row.replicas);
-    return plan(current, racks, Number(raise))?.map((after, index) => ({ ...rows[index]!, after }));
-  }, [topic, all.data, nodes, raise]);
+  const body = { topics: topic && [topic.name], nodes, min_replication_factor: toInteger(raise) };
+  const plan = useQuery({ ...ONCE, queryKey: ['move-plan', body], queryFn: ({ signal }) => call(planReassignment({ body, signal })) });
+  const needsNodes = isProblem(plan.error) && plan.error.errors?.some((it) => it.code === 'too-few-nodes');
   const counts = brokers.slice(1).map((_, index) => ({ value: String(index + 2), label: t('At least {n}', { n: index + 2 }) }));
   return (
     <PlanDialog
       title={`${t('Move replicas')} · ${topic?.name ?? t('All topics')}`}
-      planned={planned}
+      planned={needsNodes ? undefined : (plan.data?.partitions ?? [])}
       showsTopics={!topic}
-      instead={!topic && !all.data && <Loaded query={all}>{() => null}</Loaded>}
+      instead={!plan.data && !needsNodes && <Loaded query={plan}>{() => null}</Loaded>}
     >
       <NodeChoice nodes={nodes} onChange={setNodes} />
       <NativeSelect
@@ -59,17 +53,6 @@ export function SpreadDialog({ topic }: { topic?: TopicDetail }) {
       />
     </PlanDialog>
   );
-}
-
-async function allTopics(signal: AbortSignal) {
-  const topics: TopicDetail[] = [];
-  let page_token: string | undefined;
-  do {
-    const page = await call(listTopics({ query: { page_token }, signal }));
-    for (const { name } of page.items) topics.push(await call(getTopic({ path: { topic: name }, signal })));
-    page_token = page.next_page_token;
-  } while (page_token);
-  return topics;
 }
 
 function NodeChoice({ nodes, onChange }: { nodes: number[]; onChange: (nodes: number[]) => void }) {
@@ -88,7 +71,7 @@ function NodeChoice({ nodes, onChange }: { nodes: number[]; onChange: (nodes: nu
 type Props = {
   title: string;
   /** Undefined if too few nodes are chosen. */
-  planned?: Row[];
+  planned?: ProposedMove[];
   showsTopics?: boolean;
   /** What is shown while there is no plan yet. */
   instead?: ReactNode;
@@ -100,13 +83,13 @@ function PlanDialog({ title, planned, showsTopics, instead, children }: Props) {
   const [limit, setLimit] = useState('');
   const throttle = toInteger(limit) ?? parseSize(limit.replace(/\/s\s*$/, ''));
   const isThrottleValid = limit.trim() === '' || (throttle ?? 0) >= THROTTLE_MIN;
-  const rows = planned?.filter((row) => row.after.join() !== row.replicas.join()) ?? [];
-  const partitions = rows.map(({ topic, partition, after }) => ({ topic, partition, replicas: after }));
+  const rows = planned?.filter((row) => row.to.join() !== row.from.join()) ?? [];
+  const partitions = rows.map(({ topic, partition, to }) => ({ topic, partition, replicas: to }));
   const change = useChange(
     () => call(createReassignment({ body: { partitions, throttle_bytes_per_second: throttle } })),
     ({ reassignment_id: id }) => (notify(t('Move {id} has begun.', { id: String(id) })), close()),
   );
-  const copied = (row: Row) => row.size_bytes && row.size_bytes * row.after.filter((node) => !row.replicas.includes(node)).length;
+  const copied = (row: ProposedMove) => row.size_bytes && row.size_bytes * row.to.filter((node) => !row.from.includes(node)).length;
   return (
     <Dialog title={title} action={t('Apply')} change={change} isReady={rows.length > 0 && isThrottleValid}>
       {children}
@@ -119,7 +102,7 @@ function PlanDialog({ title, planned, showsTopics, instead, children }: Props) {
         onChange={({ target }) => setLimit(target.value)}
       />
       {!planned && <Alert color="yellow">{t('Choose more nodes. Each replica of a partition needs its own.')}</Alert>}
-      {rows.some((row) => row.after.length < row.replicas.length) && (
+      {rows.some((row) => row.to.length < row.from.length) && (
         <Alert color="yellow">{t('With fewer replicas, the partition survives fewer failures.')}</Alert>
       )}
       {instead || (planned && rows.length === 0 && <Text size="sm">{t('No replica would move.')}</Text>)}
@@ -134,8 +117,8 @@ function PlanDialog({ title, planned, showsTopics, instead, children }: Props) {
               title: t('Partition'),
               cell: (row) => <span className="name">{showsTopics ? `${row.topic}-${row.partition}` : row.partition}</span>,
             },
-            { title: t('Before'), cell: (row) => row.replicas.join(', ') },
-            { title: t('After'), cell: (row) => <b>{row.after.join(', ')}</b> },
+            { title: t('Before'), cell: (row) => row.from.join(', ') },
+            { title: t('After'), cell: (row) => <b>{row.to.join(', ')}</b> },
             { title: t('To copy'), isNumber: true, cell: (row) => <Amount value={copied(row)} format={bytes} /> },
           ]}
         />

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use axum::http::header::LOCATION;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
-use tidegate_cluster::{NewMove, PartitionName, PartitionState, ReassignmentDescription};
+use tidegate_cluster::{MoveGoal, NewMove, PartitionName, PartitionState, ReassignmentDescription};
 use tidegate_types::{NodeId, PartitionIndex, TopicPartition};
 use utoipa::ToSchema;
 use utoipa_axum::router::OpenApiRouter;
@@ -21,6 +21,7 @@ const THROTTLES: std::ops::RangeInclusive<u64> = 1_024..=9_007_199_254_740_991;
 pub(crate) fn router() -> OpenApiRouter<ApiState> {
     OpenApiRouter::new()
         .routes(routes!(create_reassignment, list_reassignments))
+        .routes(routes!(plan_reassignment))
         .routes(routes!(get_reassignment, cancel_reassignment))
 }
 
@@ -52,6 +53,42 @@ async fn create_reassignment(
     let begun = state.gateway()?.reassign(&partitions.into_iter().map(new_move).collect::<Vec<_>>(), throttle).await?;
     let location = [(LOCATION, format!("reassignments/{}", begun.id))];
     Ok((StatusCode::ACCEPTED, location, body.ignored, JsonBody(ReassignmentDetail::from(&begun))).into_response())
+}
+
+/// Plan a reassignment
+///
+/// Returns the moves that spread the replicas of topics over racks, then over nodes, and that spread their preferred
+/// leaders. Replicas of other topics do not count. The request changes nothing. To begin the moves, send each `to` as
+/// `replicas` to `POST /v1/reassignments`.
+///
+/// A problem `validation-failed` has the code `unknown-node`, `too-few-nodes`, `out-of-range` or `plan-too-large` in
+/// its `errors`. A plan places at most 300,000 replicas, and moves at most 10,000 partitions.
+#[utoipa::path(
+    post, path = "/v1/reassignments/plan", operation_id = "planReassignment", tag = "cluster",
+    request_body(content = ReassignmentGoal, content_type = "application/json"),
+    responses((status = 200, description = "The plan", body = ReassignmentPlan))
+)]
+async fn plan_reassignment(
+    state: ApiState,
+    _: Query<NoParameters>,
+    body: Json<ReassignmentGoal>,
+) -> Result<Response, ApiError> {
+    let ReassignmentGoal { topics, nodes, min_replication_factor } = body.value;
+    let goal = MoveGoal {
+        topics,
+        nodes: nodes.map(|nodes| nodes.into_iter().map(NodeId::new).collect()),
+        min_replication_factor: min_replication_factor.unwrap_or(1),
+    };
+
+    let moves = state.gateway()?.plan_moves(&goal).await?;
+    let partitions = moves.into_iter().map(|proposed| ProposedMove {
+        topic: proposed.partition.topic.to_string(),
+        partition: proposed.partition.partition.get(),
+        from: proposed.from,
+        to: proposed.to,
+        size_bytes: proposed.size_bytes,
+    });
+    Ok((body.ignored, JsonBody(ReassignmentPlan { partitions: partitions.collect() })).into_response())
 }
 
 /// List reassignments
@@ -118,6 +155,51 @@ pub(crate) struct WantedReplicas {
     partition: u32,
     /// The ids of the nodes, the preferred leader first.
     replicas: Vec<u32>,
+}
+
+/// What a plan is to achieve.
+#[derive(Debug, Deserialize, ToSchema)]
+#[schema(example = json!({"topics": ["flights"], "nodes": [1], "min_replication_factor": 1}))]
+pub(crate) struct ReassignmentGoal {
+    /// The topics to spread. Each needs the right `describe`. The default is all topics that the caller may describe,
+    /// internal ones included.
+    #[schema(nullable = false, min_items = 1, max_items = 10_000)]
+    topics: Option<Vec<String>>,
+    /// The ids of the brokers that get the replicas. The default is all brokers that are online and not drained.
+    #[schema(nullable = false, value_type = Option<Vec<u32>>)]
+    nodes: Option<Vec<u64>>,
+    /// Partitions with fewer replicas get this number. All others keep their number.
+    #[schema(nullable = false, minimum = 1, maximum = 65_535)]
+    min_replication_factor: Option<u16>,
+}
+
+/// The moves that achieve a goal.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"partitions": [{"topic": "flights", "partition": 0, "from": [1, 2], "to": [1, 3]}]}))]
+pub(crate) struct ReassignmentPlan {
+    /// The partitions whose replicas would change, if only in their order. Topics are ordered as in the request, or
+    /// else by name.
+    partitions: Vec<ProposedMove>,
+}
+
+/// A partition whose replicas a plan changes.
+#[derive(Debug, Serialize, ToSchema)]
+#[schema(example = json!({"topic": "flights", "partition": 0, "from": [1, 2], "to": [1, 3], "size_bytes": 1_048_576}))]
+pub(crate) struct ProposedMove {
+    /// The topic's name.
+    topic: String,
+    /// The partition, counted from 0.
+    partition: u32,
+    /// The replicas before the move. If the partition is being moved already, they are the target of that move.
+    #[schema(value_type = Vec<u32>)]
+    from: Vec<NodeId>,
+    /// The replicas after the move, the preferred leader first.
+    #[schema(value_type = Vec<u32>)]
+    to: Vec<NodeId>,
+    /// The size of the leader's log, which each new replica copies. Absent if no leader answers.
+    #[schema(nullable = false, maximum = 9_007_199_254_740_991_i64)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    size_bytes: Option<u64>,
 }
 
 /// A reassignment and its progress.

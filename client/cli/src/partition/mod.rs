@@ -1,18 +1,18 @@
 //! `partition list|elect|transfer` and `partition move plan|apply|status|cancel`.
 
-mod plan;
-
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap_complete::ArgValueCompleter;
 use serde::Serialize;
-use tidegate_client::{Client, MovePlan, NodeDescription, PartitionDescription, PlannedMove, Reassignment};
+use tidegate_client::{Client, MoveGoal, MovePlan, PartitionDescription, PlannedMove, Reassignment};
+use tidegate_types::ErrorCode;
 
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::syntax::topic_name;
 use crate::terminal::output::{Field, Look, Output, styled_table};
+use crate::terminal::screen::visible;
 
 /// The time between two looks at a move.
 const WAIT_INTERVAL: Duration = Duration::from_millis(200);
@@ -142,7 +142,12 @@ pub(crate) fn run(command: &PartitionCommand, session: &Session) -> Result<(), F
                 transfer(&client, topic, *partition, *node, output).await
             }
             PartitionCommand::Move(MoveCommand::Plan { topics, nodes, raise }) => {
-                show_plan(&client, topics, nodes, *raise, output).await
+                let goal = MoveGoal {
+                    topics: (!topics.is_empty()).then(|| topics.clone()),
+                    nodes: (!nodes.is_empty()).then(|| nodes.clone()),
+                    min_replication_factor: raise.filter(|replicas| *replicas > 0).map(u16::from),
+                };
+                show_plan(&client, &goal, output).await
             }
             PartitionCommand::Move(MoveCommand::Apply { file, throttle, wait }) => {
                 apply(&client, file, *throttle, *wait, session).await
@@ -202,44 +207,25 @@ async fn transfer(client: &Client, topic: &str, partition: u32, node: u64, outpu
     }
 }
 
-async fn show_plan(
-    client: &Client,
-    topics: &[String],
-    nodes: &[u64],
-    raise: Option<u8>,
-    output: &Output,
-) -> Result<(), Failure> {
-    let is_chosen =
-        |node: &NodeDescription| if nodes.is_empty() { node.state == "online" } else { nodes.contains(&node.node_id) };
-    let brokers = client.list_nodes().await?.into_iter().filter(|node| node.roles.iter().any(|role| role == "broker"));
-    let racks: plan::Racks = brokers.filter(is_chosen).map(|node| (node.node_id, node.rack)).collect();
-    if let Some(unknown) = nodes.iter().find(|node| !racks.contains_key(node)) {
-        return Err(Failure::Local(format!("there is no broker {unknown}")));
-    }
-    let listed = partitions(client, topics).await?;
-    let planned =
-        plan::plan(&Vec::from_iter(listed.iter().map(|it| it.of.replicas.clone())), &racks, raise.unwrap_or(0).into());
-    let planned =
-        planned.ok_or_else(|| Failure::Local(format!("a partition needs more nodes than {}", racks.len())))?;
-    let moves: Vec<_> = listed.iter().zip(planned).filter(|(it, replicas)| it.of.replicas != *replicas).collect();
-    let planned = |(it, to): &(&Listed, Vec<u64>)| PlannedMove {
-        topic: it.topic.clone(),
-        partition: it.of.partition,
-        replicas: to.clone(),
-    };
-    let rows = moves
-        .iter()
-        .map(|(it, to)| vec![it.topic.as_str().into(), Field::number(it.of.partition), ids(&it.of.replicas), ids(to)]);
-    output.result(
-        &MovePlan { partitions: moves.iter().map(planned).collect(), throttle_bytes_per_second: None },
-        |look| {
-            if moves.is_empty() {
-                "nothing to move".to_owned()
-            } else {
-                styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows)
-            }
-        },
-    )
+async fn show_plan(client: &Client, goal: &MoveGoal, output: &Output) -> Result<(), Failure> {
+    // The pointers of a violation name fields of a request that the user has not written.
+    let moves = client.plan_moves(goal).await.map_err(|error| match error.problem() {
+        Some(problem) if problem.known_code() == Some(ErrorCode::ValidationFailed) => {
+            Failure::Local(visible(problem.detail.as_bytes()))
+        }
+        _ => Failure::Client(error),
+    })?;
+
+    let plan: MovePlan = moves.iter().cloned().collect();
+    let rows =
+        moves.iter().map(|it| vec![it.topic.as_str().into(), Field::number(it.partition), ids(&it.from), ids(&it.to)]);
+    output.result(&plan, |look| {
+        if moves.is_empty() {
+            "nothing to move".to_owned()
+        } else {
+            styled_table(look, &["TOPIC", "PARTITION", "FROM", "TO"], rows)
+        }
+    })
 }
 
 async fn apply(

@@ -13,7 +13,7 @@ use crate::metadata::image::{MetadataImage, PartitionState, Reassignment};
 use crate::security::{Operation, Resource};
 
 /// The most partitions that a request can name. One entry of the metadata log has them all.
-const PARTITIONS_MAX: usize = 10_000;
+pub(super) const PARTITIONS_MAX: usize = 10_000;
 
 /// A partition as a request names it.
 #[derive(Debug, Clone, PartialEq, Eq)]

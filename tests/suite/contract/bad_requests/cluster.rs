@@ -7,6 +7,7 @@ use super::{Row, row};
 pub(super) fn rows() -> Vec<Row> {
     let moves = |partitions: &str| Request::json("/v1/reassignments", format!(r#"{{"partitions":[{partitions}]}}"#));
     let to = |replicas: &str| moves(&format!(r#"{{"topic":"t","partition":0,"replicas":[{replicas}]}}"#));
+    let plan = |body: &str| Request::json("/v1/reassignments/plan", body);
     let elect = |body: &str| Request::json("/v1/leader-elections", body);
     let first = r#"{"topic":"t","partition":0,"replicas":[1]}"#;
     let throttled =
@@ -20,6 +21,12 @@ pub(super) fn rows() -> Vec<Row> {
         row("a move to no node", to("2"), 422, "validation-failed"),
         row("a move to a node twice", to("1,1"), 422, "validation-failed"),
         row("a move that may copy nothing", throttled, 422, "validation-failed"),
+        row("a plan for an empty list", plan(r#"{"topics":[]}"#), 422, "validation-failed"),
+        row("a plan for no topic", plan(r#"{"topics":["none"]}"#), 404, "topic-not-found"),
+        row("a plan for no node", plan(r#"{"nodes":[1,2]}"#), 422, "validation-failed"),
+        row("a plan without nodes", plan(r#"{"nodes":[]}"#), 422, "validation-failed"),
+        row("a plan without replicas", plan(r#"{"min_replication_factor":0}"#), 422, "validation-failed"),
+        row("a plan with too many replicas", plan(r#"{"min_replication_factor":2}"#), 422, "validation-failed"),
         row("the progress of no move", Request::get("/v1/reassignments/1"), 404, "reassignment-not-found"),
         row("the end of no move", Request::new("DELETE", "/v1/reassignments/first"), 404, "reassignment-not-found"),
         row("an election of no kind", elect(r#"{"kind":"random"}"#), 400, "malformed-body"),

@@ -1,0 +1,124 @@
+//! Plans a reassignment for a caller: selects the partitions and the nodes, and limits the work.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use tidegate_types::{NodeId, TopicPartition};
+
+use super::replicas::PARTITIONS_MAX;
+use crate::error::Error;
+use crate::forward::Patience;
+use crate::gateway::Gateway;
+use crate::gateway::cpu::Work;
+use crate::gateway::topics::violation;
+use crate::metadata::image::{MetadataImage, Topic};
+use crate::metadata::move_plan::{self, Racks};
+use crate::security::{Operation, Resource};
+
+/// The most topics that a request can name.
+const TOPICS_MAX: usize = 10_000;
+/// The most replicas that one plan places. Each of them is tried on each node.
+const REPLICAS_MAX: usize = 300_000;
+
+/// What a plan is to achieve.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct MoveGoal {
+    /// The topics to spread; `None` for all that the caller may describe.
+    pub topics: Option<Vec<String>>,
+    /// The brokers that get the replicas; `None` for all that are online and not drained.
+    pub nodes: Option<Vec<NodeId>>,
+    /// Partitions with fewer replicas get this number.
+    pub min_replication_factor: u16,
+}
+
+/// A partition whose replicas a plan changes.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ProposedMove {
+    /// The partition.
+    pub partition: TopicPartition,
+    /// Its replicas, or the target of its move in progress.
+    pub from: Vec<NodeId>,
+    /// The planned replicas, the preferred leader first.
+    pub to: Vec<NodeId>,
+    /// The size of the leader's log; `None` if no leader answers.
+    pub size_bytes: Option<u64>,
+}
+
+impl Gateway {
+    /// Returns the moves that spread topics over nodes and racks. They fit into one reassignment. Nothing is changed.
+    ///
+    /// # Errors
+    /// [`Error::Access`], [`Error::TopicNotFound`] or [`Error::Invalid`].
+    pub async fn plan_moves(&self, goal: &MoveGoal) -> Result<Vec<ProposedMove>, Error> {
+        self.authorize(Operation::Describe, Resource::CLUSTER)?;
+        if goal.min_replication_factor == 0 {
+            return Err(violation("/min_replication_factor", "out-of-range", "a partition needs at least one replica"));
+        }
+        let image = self.metadata().image;
+        let racks = chosen_nodes(&image, goal.nodes.as_deref())?;
+        let topics = self.chosen_topics(&image, goal.topics.as_deref())?;
+
+        // A short request can take long, so it waits for a core as unpacking does.
+        let replicas_min = goal.min_replication_factor.into();
+        let mut moves = self.compute(Work::Unpacking, move || propose(&topics, &racks, replicas_min)).await??;
+
+        let partitions = moves.iter().map(|proposed| proposed.partition.clone()).collect();
+        let logs = self.broker.logs().describe(partitions, Patience::None).await;
+        for ProposedMove { partition, size_bytes, .. } in &mut moves {
+            *size_bytes = logs.of(&partition.topic, partition.partition).ok().map(|log| log.size_bytes);
+        }
+        Ok(moves)
+    }
+
+    fn chosen_topics(&self, image: &MetadataImage, names: Option<&[String]>) -> Result<Vec<Arc<Topic>>, Error> {
+        let Some(names) = names else {
+            return Ok(image.topics.values().filter(|topic| self.sees_topic(topic.name.as_str())).cloned().collect());
+        };
+        if !(1..=TOPICS_MAX).contains(&names.len()) {
+            return Err(violation("/topics", "out-of-range", format!("a request names 1 to {TOPICS_MAX} topics")));
+        }
+
+        let mut seen = BTreeSet::new();
+        names.iter().filter(|name| seen.insert(*name)).map(|name| self.topic(name)).collect()
+    }
+}
+
+fn chosen_nodes(image: &MetadataImage, ids: Option<&[NodeId]>) -> Result<Racks, Error> {
+    let brokers = image.brokers().filter(|node| ids.is_some() || node.is_available());
+    let brokers: Racks = brokers.map(|node| (node.node_id, node.rack.clone())).collect();
+    let Some(ids) = ids else { return Ok(brokers) };
+
+    let mut chosen = Racks::new();
+    for (place, id) in ids.iter().enumerate() {
+        let unknown = || violation(&format!("/nodes/{place}"), "unknown-node", format!("there is no broker {id}"));
+        chosen.insert(*id, brokers.get(id).ok_or_else(unknown)?.clone());
+    }
+    Ok(chosen)
+}
+
+/// Returns the moves without their sizes.
+fn propose(topics: &[Arc<Topic>], racks: &Racks, replicas_min: usize) -> Result<Vec<ProposedMove>, Error> {
+    let too_large = |what| violation("/topics", "plan-too-large", format!("{what}; name fewer topics"));
+    let too_few = || violation("/nodes", "too-few-nodes", format!("a partition needs more nodes than {}", racks.len()));
+
+    let current = topics.iter().flat_map(|topic| &topic.partitions).map(|state| state.target_replicas());
+    let placed: usize = current.clone().map(|replicas| replicas.len().max(replicas_min).min(racks.len())).sum();
+    if placed > REPLICAS_MAX {
+        return Err(too_large(format!("a plan places at most {REPLICAS_MAX} replicas")));
+    }
+
+    let current: Vec<_> = current.map(<[NodeId]>::to_vec).collect();
+    let planned = move_plan::plan(&current, racks, replicas_min).ok_or_else(too_few)?;
+
+    let names = topics.iter().flat_map(|topic| topic.partition_names());
+    let moves: Vec<_> = names
+        .zip(current)
+        .zip(planned)
+        .map(|((partition, from), to)| ProposedMove { partition, from, to, size_bytes: None })
+        .filter(|proposed| proposed.from != proposed.to)
+        .collect();
+    if moves.len() > PARTITIONS_MAX {
+        return Err(too_large(format!("a reassignment moves at most {PARTITIONS_MAX} partitions")));
+    }
+    Ok(moves)
+}
