@@ -2,7 +2,6 @@
 
 pub mod backup;
 pub mod cluster;
-mod copy;
 pub mod description;
 pub mod group;
 pub(crate) mod members;

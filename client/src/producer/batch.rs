@@ -238,3 +238,10 @@ impl Batch {
         (self.id, self.deliveries.start())
     }
 }
+
+/// A batch whose request has no response yet.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct InFlightBatch {
+    pub(super) send_order: u64,
+    pub(super) position: BatchPosition,
+}

@@ -39,12 +39,12 @@
 //! |---|---|
 //! | `config` | the configuration and its builder |
 //! | `accumulator`, `batch_results` | which batches are sent, and what happens after a response; pure, the time is an argument |
-//! | `partition_queue`, `in_flight` | the batches of one partition |
+//! | `partition_queue` | the batches of one partition |
 //! | `sequence`, `producer_id` | producer ids, epochs and sequences |
 //! | `batch` | one batch: its records, and its encoded bytes |
 //! | `intake` | accepting records |
 //! | `driver` | the task that sends requests |
-//! | `shared`, `state` | what clones and the task have in common |
+//! | `shared` | what clones and the task have in common |
 //! | `delivery`, `error`, `metrics` | results for callers |
 
 mod accumulator;
@@ -54,7 +54,6 @@ mod config;
 mod delivery;
 mod driver;
 mod error;
-mod in_flight;
 mod intake;
 mod metrics;
 #[cfg(test)]
@@ -63,7 +62,6 @@ mod partition_queue;
 mod producer_id;
 mod sequence;
 mod shared;
-mod state;
 #[cfg(test)]
 mod tests;
 
@@ -79,8 +77,7 @@ pub use delivery::Delivery;
 pub use error::ProducerError;
 pub use metrics::ProducerMetrics;
 
-use shared::Shared;
-use state::State;
+use shared::{Shared, State};
 
 use crate::client::Client;
 use crate::error::Error;

@@ -6,10 +6,9 @@ use std::time::Duration;
 
 use tidegate_types::SideEffects;
 
-use super::batch::{Batch, BatchPosition, OpenBatch};
+use super::batch::{Batch, BatchPosition, InFlightBatch, OpenBatch};
 use super::config::ProducerConfig;
 use super::error::ProducerError;
-use super::in_flight::InFlightBatch;
 use super::sequence::Sequence;
 use crate::error::Error;
 use crate::transport::backoff::backoff;

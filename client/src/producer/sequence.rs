@@ -29,8 +29,7 @@ use std::time::Duration;
 use tidegate_types::producer_id::sequences_behind;
 use tidegate_types::{ProducerStamp, SideEffects};
 
-use super::batch::{Batch, BatchPosition};
-use super::in_flight::InFlightBatch;
+use super::batch::{Batch, BatchPosition, InFlightBatch};
 use crate::identity::ProducerIdentity;
 
 /// The longest time without acknowledgements within an epoch. By default, partitions remember a producer for a day.

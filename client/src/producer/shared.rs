@@ -1,5 +1,7 @@
 //! What the clones of a producer and its task have in common.
 
+use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
@@ -7,9 +9,11 @@ use tidegate_types::time::SystemClock;
 use tokio::runtime::Handle as Runtime;
 use tokio::sync::Notify;
 
+use super::accumulator::Accumulator;
 use super::config::ProducerConfig;
-use super::state::State;
+use super::partition_queue::PartitionKey;
 use crate::client::Client;
+use crate::transport::routing::TopicRoute;
 
 #[derive(Debug)]
 pub(super) struct Shared {
@@ -55,5 +59,59 @@ impl Shared {
         }
         self.work.notify_one();
         self.space.notify_waiters();
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct State {
+    pub(super) accumulator: Accumulator,
+    pub(super) topics: HashMap<Arc<str>, Topic>,
+    /// Senders that wait for space. Later ones wait behind them even if there is space.
+    pub(super) waiting: usize,
+    pub(super) is_closed: bool,
+}
+
+/// A topic that records were sent to.
+#[derive(Debug)]
+pub(super) struct Topic {
+    pub(super) route: Arc<TopicRoute>,
+    pub(super) keys: Vec<Option<PartitionKey>>,
+    /// The partition of records without a key.
+    pub(super) sticky: u32,
+    pub(super) count: u64,
+    /// Its route is being refreshed.
+    pub(super) is_refreshing: bool,
+}
+
+impl State {
+    pub(super) fn new(config: &ProducerConfig) -> Self {
+        Self { accumulator: Accumulator::new(config.clone()), topics: HashMap::new(), waiting: 0, is_closed: false }
+    }
+
+    /// Removes the topic's route. The next record asks the servers again.
+    pub(super) fn forget(&mut self, topic: &str) {
+        self.topics.remove(topic);
+    }
+
+    pub(super) fn set_route(&mut self, route: Arc<TopicRoute>) {
+        let partitions = route.partitions();
+        let new = || Topic { route: Arc::clone(&route), keys: Vec::new(), sticky: 0, count: 0, is_refreshing: false };
+        let topic = self.topics.entry(Arc::clone(&route.name)).or_insert_with(new);
+        topic.keys.resize(partitions as usize, None);
+        topic.route = route;
+        topic.change_sticky();
+    }
+}
+
+impl Topic {
+    /// Chooses another partition for records without a key.
+    pub(super) fn change_sticky(&mut self) {
+        let partitions = self.route.partitions();
+        if partitions > 1 {
+            let step = fastrand::u32(1..partitions);
+            self.sticky = (self.sticky + step) % partitions;
+        } else {
+            self.sticky = 0;
+        }
     }
 }
