@@ -78,7 +78,6 @@ pub mod record;
 pub mod serializer;
 mod transport;
 
-pub use admin::cluster::Liveness;
 pub use admin::description::{
     ClusterDescription, ConfigEntry, Fault, GroupTopicPartition, Health, NodeDescription, PartitionDescription,
     TopicDescription, TopicSummary,
@@ -86,8 +85,9 @@ pub use admin::description::{
 pub use admin::group::{GroupDescription, GroupMember, GroupOffset, GroupPartition, GroupReset, GroupSummary};
 pub use admin::members::{NodeVersions, UpgradePlan};
 pub use admin::moves::{Election, MoveGoal, MovePlan, MovingPartition, PlannedMove, ProposedMove, Reassignment};
+pub use admin::node_status::Liveness;
 pub use admin::topics::{NewTopic, TopicChange};
-pub use admin::{backup, cluster, description, group, security, topics};
+pub use admin::{backup, description, group, node_status as cluster, security, topics};
 pub use auth::oauth::OAuthClient;
 pub use auth::secret::Secret;
 pub use auth::token_source::{Token, TokenSource};

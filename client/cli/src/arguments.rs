@@ -13,7 +13,7 @@ use tidegate_client::Secret;
 
 use crate::security::{acl, login, producer, quota, token, user};
 use crate::session::access::Access;
-use crate::session::contexts;
+use crate::session::contexts_file;
 use crate::session::{GivenAccess, Named, Session, Target};
 use crate::syntax::time::parse_positive_duration;
 use crate::terminal::output::{Format, Output};
@@ -91,7 +91,7 @@ struct Common {
     server: Option<String>,
     /// Use the server of this context (see `tidegate context`)
     #[arg(long, env = "TIDEGATE_CONTEXT", hide_env_values = true, global = true, value_name = "NAME",
-        add = ArgValueCompleter::new(contexts::complete))]
+        add = ArgValueCompleter::new(contexts_file::complete))]
     context: Option<String>,
     /// Token to send with each request; @FILE reads it from a file, @- from standard input
     #[arg(long, env = "TIDEGATE_TOKEN", hide_env_values = true, global = true, value_name = "TOKEN")]

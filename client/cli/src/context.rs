@@ -7,7 +7,7 @@ use tidegate_client::Client;
 use crate::failure::Failure;
 use crate::session::Session;
 use crate::session::access::Access;
-use crate::session::contexts::{self, Contexts, Destination};
+use crate::session::contexts_file::{self, Contexts, Destination};
 use crate::terminal::output::{Output, styled_table};
 
 /// The subcommands of `context`.
@@ -20,7 +20,7 @@ pub(crate) enum ContextCommand {
     #[command(after_help = "Examples:\n  tidegate context use staging")]
     Use {
         /// The context's name
-        #[arg(add = ArgValueCompleter::new(contexts::complete))]
+        #[arg(add = ArgValueCompleter::new(contexts_file::complete))]
         name: String,
     },
     /// Add a context or replace it. It also keeps --token, --http-header, --ca and --cert. The first one becomes the
@@ -45,7 +45,7 @@ pub(crate) enum ContextCommand {
     #[command(after_help = "Examples:\n  tidegate context rm staging\n  tidegate context rm staging production")]
     Rm {
         /// The contexts' names
-        #[arg(required = true, add = ArgValueCompleter::new(contexts::complete))]
+        #[arg(required = true, add = ArgValueCompleter::new(contexts_file::complete))]
         names: Vec<String>,
     },
     /// Show the server that commands use, and which setting chose it

@@ -9,7 +9,7 @@ use super::prompt;
 use super::words::{end_text, lifetime, listed, safe, scope_text};
 use crate::failure::Failure;
 use crate::session::Session;
-use crate::session::contexts::{Contexts, Login};
+use crate::session::contexts_file::{Contexts, Login};
 use crate::syntax::time::shown;
 
 /// The default lifetime of a login with a password: 12 hours.

@@ -2,7 +2,7 @@
 //! ends.
 
 pub(crate) mod access;
-pub(crate) mod contexts;
+pub(crate) mod contexts_file;
 
 use std::ffi::OsString;
 use std::future::Future;
@@ -13,7 +13,7 @@ use tidegate_client::tls::CLIENT_CERTIFICATE_REFUSED;
 use tidegate_client::{Client, ClientBuilder, Error, Problem};
 
 use self::access::Access;
-use self::contexts::{Contexts, Destination};
+use self::contexts_file::{Contexts, Destination};
 use crate::failure::advice;
 use crate::failure::{Failure, UNKNOWN_CALL, is_foreign};
 use crate::terminal::output::{Format, Output};
