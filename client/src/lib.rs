@@ -26,7 +26,8 @@
 //! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 //! let producer = client.producer().build()?;
 //! for n in 0..1_000_000 {
-//!     let _delivery = producer.send("numbers", NewRecord::text(n.to_string())).await?; // await it for the record's position
+//!     // Await the delivery for the record's position.
+//!     let _delivery = producer.send("numbers", NewRecord::text(n.to_string())).await?;
 //! }
 //! producer.close().await?;
 //! let mut consumer = client.consumer().topic("numbers").until(Until::Latest).build().await?;
@@ -40,26 +41,32 @@
 //! | module | subject |
 //! |---|---|
 //! | [`client`] | the client and its builder |
-//! | `transport`, `call`, `address` | connections; one request and its response; URLs |
-//! | [`transport::headers`], [`transport::tls`] | headers of all requests; certificates |
-//! | [`auth::token_source`], `password`, [`auth::oauth`] | tokens that are replaced before they end, and where they come from |
-//! | [`admin::security`], [`auth::secret`] | calls about tokens, users, ACLs and quotas; texts that logs do not show |
-//! | `routing` | the leaders of partitions |
 //! | [`error`] | errors and problem objects |
-//! | [`record`] | records and their values |
-//! | [`admin::topics`], [`admin::description`] | calls about topics and the cluster, and their responses |
-//! | [`admin::cluster`] | a node's readiness, version and clock |
-//! | [`produce`], `copy` | writing records: JSON, lines, stored batches |
+//! | [`record`], [`serializer`] | records and their values; typed keys and values |
+//! | [`produce`] | writing records: JSON, lines, stored batches |
 //! | [`fetch`] | reading records: JSON, stored batches, single values, offsets |
 //! | [`batch`] | encoding stored batches |
-//! | [`producer`] | batching, retries, acknowledgements |
-//! | [`identity`] | producer ids |
+//! | [`producer`], [`identity`] | batching, retries, acknowledgements; producer ids |
 //! | [`partitioner`] | the partition of records that do not name one |
 //! | [`consumer`] | reading partitions in order, with prefetch |
-//! | [`group_consumer`], [`admin::group`] | a member of a consumer group; groups from outside |
-//! | [`follower`], `socket` | following a topic; a WebSocket and its token |
-//! | [`admin::backup`] | what a backup saves besides records |
-//! | [`serializer`] | typed keys and values |
+//! | [`group_consumer`] | a member of a consumer group |
+//! | [`follower`] | following a topic over a WebSocket |
+//!
+//! The crate's root exports the public modules of three private folders:
+//!
+//! | folder | module | subject |
+//! |---|---|---|
+//! | `admin` | [`topics`], [`description`] | calls about topics and the cluster, and their responses |
+//! | | [`cluster`] (`node_status.rs`) | a node's readiness, version and clock |
+//! | | `members`, `moves` | changing the nodes; moving replicas and leaders |
+//! | | [`group`] | consumer groups and their offsets |
+//! | | [`security`] | tokens, users, ACLs and quotas |
+//! | | [`backup`] | what a backup saves besides records |
+//! | `auth` | [`token_source`], [`oauth`], `password` | tokens that are replaced before they end, and their sources |
+//! | | [`secret`] | texts that logs do not show |
+//! | `transport` | [`headers`], [`tls`] | headers of all requests; certificates |
+//! | | `call`, `address`, `socket` | one request and its response; URLs; a WebSocket and its token |
+//! | | `routing`, `backoff` | the leaders of partitions; pauses between retries |
 
 mod admin;
 mod auth;

@@ -1,4 +1,4 @@
-//! `context …`: gives names to servers, so that commands need no addresses.
+//! `context …`: gives names to servers, so that commands need no addresses. [`contexts_file`] stores them.
 
 use clap_complete::ArgValueCompleter;
 use serde_json::{Value, json};

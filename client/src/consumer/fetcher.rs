@@ -5,7 +5,7 @@
 //!   position known? ──no──> ask for offsets ──> Started
 //!      │                                           │
 //!      v                                           v
-//!   end reached? ──yes──> Finished      buffer space? ──> fetch from the position ──> Chunk ──> position = the response's next offset
+//!   end reached? ──yes──> Finished      buffer space? ──> fetch from the position ──> Chunk ──> advance the position
 //! ```
 //!
 //! If there are more partitions than requests, a fetcher at the end of its partition waits until [`super::end_offsets`]

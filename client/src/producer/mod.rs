@@ -5,8 +5,10 @@
 //! # use tidegate_client::{Client, NewRecord, ProducerError};
 //! # async fn example(client: Client) -> Result<(), Box<dyn std::error::Error>> {
 //! let producer = client.producer().build()?;
-//! let delivery = producer.send("hello", NewRecord::text("world").key("greeting")).await?; // waits for space in the buffer
-//! let position = delivery.await?;                                                         // waits for the acknowledgement
+//! // Waits for space in the buffer.
+//! let delivery = producer.send("hello", NewRecord::text("world").key("greeting")).await?;
+//! // Waits for the acknowledgement.
+//! let position = delivery.await?;
 //! println!("at {} of partition {}", position.offset, position.partition);
 //! producer.close().await?;
 //! # Ok(())
@@ -38,7 +40,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `config` | the configuration and its builder |
-//! | `accumulator`, `batch_results` | which batches are sent, and what happens after a response; pure, the time is an argument |
+//! | `accumulator`, `batch_results` | which batches are sent, and what follows a response; no I/O and no clock |
 //! | `partition_queue` | the batches of one partition |
 //! | `sequence`, `producer_id` | producer ids, epochs and sequences |
 //! | `batch` | one batch: its records, and its encoded bytes |

@@ -3,7 +3,8 @@
 //! ```text
 //!   epoch 0:  [0..4][5..9][10..14]  [15..19] …      a batch keeps its stamp over all attempts
 //!                     └ fails for good: its sequences are missing, so the partition accepts nothing behind them
-//!   epoch 1:              [0..4]    [5..9]   …      the batches behind it get new stamps when the old ones can no longer be written
+//!   epoch 1:              [0..4]    [5..9]   …      the batches behind it get new stamps
+//!                                                   when the old ones can no longer be written
 //! ```
 //!
 //! **A record never has two stamps that may both be written.** A batch gets a new stamp only if it was not written with

@@ -238,7 +238,12 @@ impl World {
 }
 
 fn responses() -> impl Strategy<Value = Response> {
-    prop_oneof![8 => Just(Response::Written), 3 => Just(Response::Lost), 3 => Just(Response::Dropped), 1 => Just(Response::Failed)]
+    prop_oneof![
+        8 => Just(Response::Written),
+        3 => Just(Response::Lost),
+        3 => Just(Response::Dropped),
+        1 => Just(Response::Failed),
+    ]
 }
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
@@ -270,7 +275,11 @@ proptest! {
 
     /// With one request in flight, the first copies of a partition's records are in order.
     #[test]
-    fn one_request_keeps_the_order(steps in steps(), refused in prop::collection::vec(0_u64..100, 0..3), records_max in 1_u32..12) {
+    fn one_request_keeps_the_order(
+        steps in steps(),
+        refused in prop::collection::vec(0_u64..100, 0..3),
+        records_max in 1_u32..12,
+    ) {
         let mut world = World::new(1, 20_000, refused, records_max);
         steps.into_iter().for_each(|step| world.step(step));
         world.finish();
@@ -329,14 +338,19 @@ proptest! {
     /// With `stop_at_failure` a partition has all records before the failed batch, none behind it, and all or none of
     /// that batch. The deliveries say so: first written, then uncertain, then failed records.
     #[test]
-    fn a_stop_leaves_a_prefix(steps in steps(), refused in prop::collection::vec(0_u64..100, 0..3), records_max in 1_u32..12) {
+    fn a_stop_leaves_a_prefix(
+        steps in steps(),
+        refused in prop::collection::vec(0_u64..100, 0..3),
+        records_max in 1_u32..12,
+    ) {
         let mut world = World::at_most_once(1, true, refused, records_max);
         steps.into_iter().for_each(|step| world.step(step));
         world.finish();
         world.check();
         for partition in 0..PARTITIONS {
             let log = &world.logs[partition as usize];
-            let here: Vec<u64> = world.deliveries.iter().filter(|(_, at, _)| *at == partition).map(|(value, ..)| *value).collect();
+            let here: Vec<u64> =
+                world.deliveries.iter().filter(|(_, at, _)| *at == partition).map(|(value, ..)| *value).collect();
             prop_assert_eq!(&log[..], &here[..log.len()]);
             let mut kinds = Vec::new();
             for (_, _, delivery) in world.deliveries.iter_mut().filter(|(_, at, _)| *at == partition) {
@@ -396,7 +410,8 @@ fn records_expire() {
         assert_eq!(world.now, Duration::from_millis(5_000));
         let result = World::result(world.deliveries[0].2.as_mut().unwrap());
         assert!(
-            matches!(&result, Err(ProducerError::Expired { side_effects, last: Some(_), .. }) if *side_effects == doubt),
+            matches!(&result, Err(ProducerError::Expired { side_effects, last: Some(_), .. })
+                if *side_effects == doubt),
             "{result:?}"
         );
     }

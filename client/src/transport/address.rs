@@ -171,8 +171,11 @@ mod tests {
             prop_assume!(check(&names).is_ok());
             let server = parse_server("http://127.0.0.1:1/base/").unwrap();
             let url = locate(&server, Some("v1"), &names);
-            let found: Vec<String> =
-                url.path_segments().unwrap().map(|segment| percent_decode_str(segment).decode_utf8().unwrap().into_owned()).collect();
+            let found: Vec<String> = url
+                .path_segments()
+                .unwrap()
+                .map(|segment| percent_decode_str(segment).decode_utf8().unwrap().into_owned())
+                .collect();
             prop_assert_eq!(&found[..2], &["base", "v1"]);
             prop_assert_eq!(&found[2..], &names[..]);
             prop_assert_eq!((url.query(), url.fragment(), url.host_str()), (None, None, Some("127.0.0.1")));

@@ -95,18 +95,7 @@ pub(super) async fn run(
         default_replicas: brokers(&cluster).min(3),
         failures: Vec::new(),
     };
-    match groups {
-        Ok(groups) => {
-            if !groups.without_offsets.is_empty() {
-                run.leave_out(format!(
-                    "the groups without offsets: {}",
-                    Vec::from_iter(groups.without_offsets).join(", ")
-                ));
-            }
-            run.groups = Some(groups.by_topic);
-        }
-        Err(failure) => run.fail("the latest offsets of groups", failure),
-    }
+    run.set_groups(groups);
     let sources = run.sources(&names).await?;
     check_cluster(&run.download.backup, &cluster.cluster_id, &sources, path)?;
     run.download.backup.cluster_id.clone_from(&cluster.cluster_id);
@@ -163,6 +152,22 @@ fn show(copied: &[TopicResult], output: &Output) -> Result<(), Failure> {
 }
 
 impl Run<'_> {
+    /// Keeps the offsets of groups, and reports those that are missing.
+    fn set_groups(&mut self, groups: Result<groups::Groups, Failure>) {
+        match groups {
+            Ok(groups) => {
+                if !groups.without_offsets.is_empty() {
+                    self.leave_out(format!(
+                        "the groups without offsets: {}",
+                        Vec::from_iter(groups.without_offsets).join(", ")
+                    ));
+                }
+                self.groups = Some(groups.by_topic);
+            }
+            Err(failure) => self.fail("the latest offsets of groups", failure),
+        }
+    }
+
     /// Warns of something that is missing. A restore names it again.
     fn leave_out(&mut self, what: String) {
         self.output.warning(&format!("not in the backup: {what}"));

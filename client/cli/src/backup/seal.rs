@@ -1,8 +1,10 @@
 //! The encryption of the accounts in a backup.
 //!
 //! ```text
-//!   version 1 (1 byte) │ salt (32) │ ChaCha20-Poly1305 of the content, with the bytes before it as associated data │ tag (16)
+//!   version 1 (1 byte) │ salt (32) │ ChaCha20-Poly1305 of the content │ tag (16)
 //! ```
+//!
+//! The version and the salt are the associated data.
 //!
 //! The cipher's key is PBKDF2-HMAC-SHA256 of the operator's key and the salt. Each file has a new salt, so the nonce
 //! can be 0.

@@ -249,10 +249,12 @@ mod tests {
         /// The elements are those that a JSON parser finds. Other text does not cause a panic.
         #[test]
         fn same_as_a_parser(texts in prop::collection::vec(any::<String>(), 0..5), buffer in 1_usize..9, noise in r#"[\[\]{},"\\ a1]{0,20}"#) {
-            let values: Vec<_> = texts.iter().map(|text| serde_json::json!({text.as_str(): [text, 1.5, null]})).collect();
+            let values: Vec<_> =
+                texts.iter().map(|text| serde_json::json!({text.as_str(): [text, 1.5, null]})).collect();
             let input = serde_json::to_string_pretty(&values).unwrap();
             let found = elements(&input, buffer, 10_000).unwrap();
-            let found: Vec<serde_json::Value> = found.iter().map(|(_, text)| serde_json::from_str(text).unwrap()).collect();
+            let found: Vec<serde_json::Value> =
+                found.iter().map(|(_, text)| serde_json::from_str(text).unwrap()).collect();
             prop_assert_eq!(found, values);
             if serde_json::from_str::<Vec<serde_json::Value>>(&noise).is_ok() {
                 prop_assert!(elements(&noise, buffer, 100).is_ok());

@@ -7,7 +7,8 @@
 //! | [`object`] | records as JSON objects on one line |
 //! | [`print`](mod@print) | output formats: template, JSON, YAML, table |
 //! | `unicode` | byte order marks and UTF-16 |
-//! | [`split`], [`scan`], [`array`](mod@array), `values`, [`row`], `row_input` | input: lines, template, JSON array, JSON values, CSV |
+//! | [`split`], [`scan`], [`array`](mod@array), `values` | input: lines, template, JSON array, JSON values |
+//! | [`row`], `row_input` | input: CSV |
 //! | `pointer` | fields of JSON values |
 //! | [`input`] | parsing input, and adding what the flags say |
 //! | [`feed`] | the thread that reads input |

@@ -5,8 +5,10 @@
 //! | `start`, `end` | the first stored record, the current end |
 //! | `12345` | an offset |
 //! | `-100` | 100 records before the end of each partition |
-//! | `@2026-11-21T07:00`, `@2026-11-21`, `@1700000000000` | the first record from this time on; see [`time`](crate::syntax::time) |
+//! | `@2026-11-21T07:00`, `@2026-11-21`, `@1700000000000` | the first record from this [time] on |
 //! | `1h`, `30m`, `2d`, `1h30m` | a duration before now |
+//!
+//! [time]: crate::syntax::time
 
 use std::fmt;
 use std::str::FromStr;

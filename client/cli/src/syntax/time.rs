@@ -4,7 +4,7 @@
 //! |---|---|
 //! | `2026-11-21`, `2026-11-21T07:00` | UTC |
 //! | `2026-11-21T07:00+01:00`, `2026-11-21T07:00Z` | with an offset from UTC |
-//! | `2026-11-21T07:00[Europe/Berlin]` | local time; an ambiguous time needs its offset, too, and a skipped one is refused |
+//! | `2026-11-21T07:00[Europe/Berlin]` | local time; an ambiguous time needs its offset; a skipped one is refused |
 //! | `1700000000000` | milliseconds since 1970 |
 
 use std::time::Duration;

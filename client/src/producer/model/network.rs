@@ -47,9 +47,17 @@ impl World<'_> {
         let out = millis(self.rng.u64(..40));
         let back = millis(self.rng.u64(..40));
         let message = Message { request, partition, stamp, values, response_delay: Some(back), is_garbled: false };
-        if !self.has_fault() {
-            return self.later(out, Event::Arrives(message));
+        if self.has_fault() {
+            self.disturb(message, out);
+        } else {
+            self.later(out, Event::Arrives(message));
         }
+    }
+
+    /// Loses, delays, copies or refuses a request that would arrive after `out`.
+    fn disturb(&mut self, message: Message, out: Duration) {
+        let request = message.request;
+        let responds = |result| Event::Responds(request, result);
         let soon = millis(self.rng.u64(..300));
         let late = millis(self.rng.u64(..4_000));
         let ghost = Message { response_delay: None, ..message.clone() };
