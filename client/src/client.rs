@@ -90,7 +90,8 @@ impl ClientBuilder {
     /// If a server refuses it, calls fail with the problem [`tls::CLIENT_CERTIFICATE_REFUSED`].
     #[must_use]
     pub fn certificate(mut self, chain: impl Into<Vec<u8>>, key: impl AsRef<[u8]>) -> Self {
-        self.certificates.own = Some((chain.into(), String::from_utf8_lossy(key.as_ref()).into_owned().into()));
+        let key = String::from_utf8_lossy(key.as_ref()).into_owned().into();
+        self.certificates.own = Some(OwnCertificate { chain: chain.into(), key });
         self
     }
 

@@ -25,9 +25,13 @@ pub(super) const BATCH_OVERHEAD: usize = 1 << 10;
 /// An open batch that cannot be sent accepts records for `delivery_timeout` divided by this.
 const OPEN_SHARE: u32 = 16;
 
-/// The position of a batch in its partition: the batch id, and the index of the first record within the original batch,
-/// before any split.
-pub(super) type BatchPosition = (u64, u32);
+/// The position of a batch in its partition. The fields are compared in their order.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BatchPosition {
+    pub(super) batch_id: u64,
+    /// The index of the first record within the original batch, before any split.
+    pub(super) first_record: u32,
+}
 
 /// The bytes that [`RecordSet::bytes`] will count for `record`. They are never less than it takes in a batch.
 pub(super) fn record_bytes(record: &NewRecord) -> usize {
@@ -235,7 +239,7 @@ impl Batch {
     }
 
     pub(super) fn position(&self) -> BatchPosition {
-        (self.id, self.deliveries.start())
+        BatchPosition { batch_id: self.id, first_record: self.deliveries.start() }
     }
 }
 

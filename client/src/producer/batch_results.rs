@@ -23,8 +23,8 @@ pub(super) enum BatchResult {
     Retry(Arc<Error>, SideEffects),
     /// Too large for the topic or the server. Its halves may be accepted.
     TooLarge(Arc<Error>),
-    /// Nothing was written, because the records at these indexes are invalid. Each has its own error.
-    Rejected(Vec<(u32, Arc<Error>)>, Arc<Error>),
+    /// Nothing was written, because these records are invalid.
+    Rejected(Vec<RefusedRecord>, Arc<Error>),
     /// Nothing was written, because the partition misses earlier sequences. Has the expected sequence, if the server
     /// names it.
     Gap(Option<i32>, Arc<Error>),
@@ -35,6 +35,14 @@ pub(super) enum BatchResult {
     UnknownId(Arc<Error>),
     /// A permanent error.
     Failed(Arc<Error>, SideEffects),
+}
+
+/// A record that the server has found invalid.
+#[derive(Debug, Clone)]
+pub(super) struct RefusedRecord {
+    /// Its index in the batch.
+    pub(super) index: u32,
+    pub(super) error: Arc<Error>,
 }
 
 impl Accumulator {
@@ -187,16 +195,16 @@ impl Accumulator {
     }
 
     /// Fails the refused records, and queues the others again.
-    fn reject(&mut self, key: PartitionKey, batch: Batch, mut refused: Vec<(u32, Arc<Error>)>, error: Arc<Error>) {
+    fn reject(&mut self, key: PartitionKey, batch: Batch, mut refused: Vec<RefusedRecord>, error: Arc<Error>) {
         let count = batch.deliveries.len();
-        refused.retain(|(index, _)| *index < count);
-        refused.sort_by_key(|(index, _)| *index);
-        refused.dedup_by_key(|(index, _)| *index);
+        refused.retain(|record| record.index < count);
+        refused.sort_by_key(|record| record.index);
+        refused.dedup_by_key(|record| record.index);
         if refused.is_empty() {
             self.fail(key, batch, error, SideEffects::None);
             return;
         }
-        let mut indexes: Vec<u32> = refused.iter().flat_map(|(index, _)| [*index, index + 1]).collect();
+        let mut indexes: Vec<u32> = refused.iter().flat_map(|record| [record.index, record.index + 1]).collect();
         indexes.retain(|at| (1..count).contains(at));
         indexes.dedup();
         self.split(key, batch, &indexes, &refused, error);
@@ -209,23 +217,23 @@ impl Accumulator {
         key: PartitionKey,
         batch: Batch,
         indexes: &[u32],
-        refused: &[(u32, Arc<Error>)],
+        refused: &[RefusedRecord],
         error: Arc<Error>,
     ) {
         let start = batch.deliveries.start();
         self.pending.remove(&batch.position());
         if indexes.is_empty() {
-            self.refuse(key, batch, refused.first().map_or(error, |(_, own)| Arc::clone(own)));
+            self.refuse(key, batch, refused.first().map_or(error, |record| Arc::clone(&record.error)));
             return;
         }
         match batch.split(indexes) {
             Ok(parts) => {
                 self.metrics.splits += 1;
                 for part in parts {
-                    let own = refused.binary_search_by_key(&(part.deliveries.start() - start), |(index, _)| *index);
+                    let own = refused.binary_search_by_key(&(part.deliveries.start() - start), |record| record.index);
                     match own {
                         Ok(own) if !self.queues[key.0].is_behind_stop(&part) => {
-                            self.refuse(key, part, Arc::clone(&refused[own].1))
+                            self.refuse(key, part, Arc::clone(&refused[own].error))
                         }
                         _ => self.requeue(key, part),
                     }

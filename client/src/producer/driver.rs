@@ -12,7 +12,7 @@ use tokio::time::Instant;
 
 use super::accumulator::Sending;
 use super::batch::{Batch, Body};
-use super::batch_results::BatchResult;
+use super::batch_results::{BatchResult, RefusedRecord};
 use super::partition_queue::PartitionKey;
 use super::shared::Shared;
 use crate::batch::MEDIA_TYPE;
@@ -222,7 +222,7 @@ fn batch_result(answer: Result<AppendedBatches, Error>, is_stamped: bool) -> Bat
 }
 
 /// The invalid records that the server lists, each with its own error.
-fn refused_records(problem: &Problem, code: ErrorCode) -> Vec<(u32, Arc<Error>)> {
+fn refused_records(problem: &Problem, code: ErrorCode) -> Vec<RefusedRecord> {
     let errors = problem.extras.get("errors").and_then(Value::as_array);
     let refused = errors.into_iter().flatten().take(REFUSED_MAX).filter_map(|error| {
         let index = error.get("index")?.as_u64()?.try_into().ok()?;
@@ -237,7 +237,7 @@ fn refused_records(problem: &Problem, code: ErrorCode) -> Vec<(u32, Arc<Error>)>
             side_effects: SideEffects::None.as_str().to_owned(),
             extras: std::iter::once(("errors".to_owned(), Value::from(vec![error.clone()]))).collect(),
         };
-        Some((index, Arc::new(Error::Problem(Box::new(own)))))
+        Some(RefusedRecord { index, error: Arc::new(Error::Problem(Box::new(own))) })
     });
     refused.collect()
 }
@@ -286,7 +286,7 @@ mod tests {
         let errors = json!([{"index": 7, "detail": "no"}, {"index": 3, "detail": "never"}, {}, {"index": -1}, {"index": 1_u64 << 32}, 5]);
         let rejected = batch_result(problem("record-rejected", 422, &json!({"errors": errors})));
         let BatchResult::Rejected(refused, _) = rejected else { panic!("{rejected:?}") };
-        let errors: Vec<_> = refused.iter().map(|(index, error)| (*index, error.to_string())).collect();
+        let errors: Vec<_> = refused.iter().map(|RefusedRecord { index, error }| (*index, error.to_string())).collect();
         assert_eq!(
             errors,
             [(7, "record 7: no (record-rejected)".to_owned()), (3, "record 3: never (record-rejected)".to_owned())]

@@ -176,6 +176,10 @@ mod tests {
     use super::*;
     use crate::record::NewRecord;
 
+    fn position_of(batch_id: u64, first_record: u32) -> BatchPosition {
+        BatchPosition { batch_id, first_record }
+    }
+
     fn started(epoch: i16) -> Sequence {
         let mut sequence = Sequence::default();
         sequence.begin(ProducerIdentity { producer_id: 9, epoch });
@@ -201,15 +205,17 @@ mod tests {
             sealed.iter().map(|batch| batch.stamp.map(|stamp| stamp.sequence)).collect::<Vec<_>>()
         };
         let waiting = || VecDeque::from([batch(2, Possible), batch(3, Certain), batch(4, Possible)]);
-        let in_flight = [InFlightBatch { send_order: 0, position: (2, 0) }];
+        let in_flight = [InFlightBatch { send_order: 0, position: position_of(2, 0) }];
         for failure in [Possible, Certain] {
             let mut sequence = started(0);
             let mut sealed = waiting();
             sequence.acknowledged(Duration::ZERO);
             assert!(sequence.may_send(sealed.front(), &in_flight));
-            sequence.failed((1, 0), failure);
+            sequence.failed(position_of(1, 0), failure);
             if failure == Possible {
-                assert!(sequence.may_send(sealed.front(), &[InFlightBatch { send_order: 9, position: (9, 0) }]));
+                assert!(
+                    sequence.may_send(sealed.front(), &[InFlightBatch { send_order: 9, position: position_of(9, 0) }])
+                );
                 assert!(!sequence.prepare(Duration::ZERO, &[], &mut sealed));
                 assert_eq!(stamps(&sealed), [Some(2), Some(3), Some(4)]);
                 sealed.pop_front();
@@ -244,7 +250,7 @@ mod tests {
             [Certain, Possible].map(|doubt| sequence.can_never_be_written(&batch(5, doubt), None)),
             [true, false]
         );
-        for position in [(4, 7), (6, 0)] {
+        for position in [position_of(4, 7), position_of(6, 0)] {
             sequence.refused(position);
             sequence.failed(position, Possible);
         }
@@ -266,9 +272,9 @@ mod tests {
                 .map(|expected| sequence.can_never_be_written(&batch(5, SideEffects::Possible), expected))
         };
         assert_eq!(can_never_be_written(&sequence), [true, true, false, false, false]);
-        sequence.failed((6, 0), SideEffects::Possible);
+        sequence.failed(position_of(6, 0), SideEffects::Possible);
         assert_eq!(can_never_be_written(&sequence), [true, true, false, false, false]);
-        sequence.failed((3, 0), SideEffects::Possible);
+        sequence.failed(position_of(3, 0), SideEffects::Possible);
         assert_eq!(can_never_be_written(&sequence), [false; 5]);
     }
 
@@ -279,14 +285,14 @@ mod tests {
         let mut sequence = started(i16::MAX - 1);
         let mut fail = || {
             sequence.acknowledged(Duration::ZERO);
-            sequence.failed((1, 0), SideEffects::Possible);
+            sequence.failed(position_of(1, 0), SideEffects::Possible);
             let lacks_id = sequence.prepare(Duration::ZERO, &[], &mut VecDeque::new());
             assert!(sequence.may_send(None, &[]));
             (lacks_id, sequence.retired_id())
         };
         assert_eq!([fail(), fail()], [(false, None), (true, Some(9))]);
         let mut fenced = started(0);
-        fenced.failed((1, 0), SideEffects::None);
+        fenced.failed(position_of(1, 0), SideEffects::None);
         fenced.lose_id();
         assert!(fenced.prepare(Duration::ZERO, &[], &mut VecDeque::new()));
         fenced.begin(ProducerIdentity { producer_id: 10, epoch: 0 });
@@ -304,7 +310,7 @@ mod tests {
             sequence.take(1).map(|stamp| (stamp.epoch, stamp.sequence))
         };
         assert_eq!(next(306, &[]), Some((0, 5)));
-        assert_eq!(next(308, &[InFlightBatch { send_order: 0, position: (1, 0) }]), Some((0, 6)));
+        assert_eq!(next(308, &[InFlightBatch { send_order: 0, position: position_of(1, 0) }]), Some((0, 6)));
         assert_eq!(next(308, &[]), Some((1, 0)));
     }
 }

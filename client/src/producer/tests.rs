@@ -10,7 +10,7 @@ use tidegate_types::{Codec, SideEffects, StoredBatches};
 
 use super::accumulator::{Accumulator, Sending};
 use super::batch::{Body, record_bytes};
-use super::batch_results::BatchResult;
+use super::batch_results::{BatchResult, RefusedRecord};
 use super::intake::Attempt;
 use super::*;
 use crate::produce::RecordPosition;
@@ -177,7 +177,10 @@ impl World {
             // The list may be unsorted and have duplicates and invalid indexes.
             _ if !refused.is_empty() => {
                 let listed = refused.iter().rev().chain(&[u32::MAX]).chain(&refused);
-                BatchResult::Rejected(listed.map(|index| (*index, error())).collect(), error())
+                BatchResult::Rejected(
+                    listed.map(|index| RefusedRecord { index: *index, error: error() }).collect(),
+                    error(),
+                )
             }
             Response::Written => {
                 log.extend(&written);

@@ -46,10 +46,16 @@ pub(crate) struct Call {
     pub(crate) version: Option<&'static str>,
     pub(crate) path: Vec<String>,
     pub(crate) query: Vec<(&'static str, String)>,
-    pub(crate) body: Option<(HeaderValue, Bytes)>,
+    pub(crate) body: Option<RequestBody>,
     pub(crate) timeout: Option<Duration>,
     pub(crate) bound: ResponseLimit,
     pub(crate) headers: Vec<(&'static str, String)>,
+}
+
+#[derive(Clone)]
+pub(crate) struct RequestBody {
+    pub(crate) content_type: HeaderValue,
+    pub(crate) bytes: Bytes,
 }
 
 impl Call {
@@ -85,7 +91,7 @@ impl Call {
     }
 
     pub(crate) fn body(mut self, content_type: &'static str, body: Bytes) -> Self {
-        self.body = Some((HeaderValue::from_static(content_type), body));
+        self.body = Some(RequestBody { content_type: HeaderValue::from_static(content_type), bytes: body });
         self
     }
 

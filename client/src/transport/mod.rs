@@ -47,10 +47,15 @@ pub(crate) struct Transport {
     /// failed.
     current: Arc<AtomicUsize>,
     timeout: Duration,
-    /// The highest `Metadata-Version` of a response, and when that has arrived. A node waits for this version before it
-    /// answers.
-    metadata_version: Arc<Mutex<Option<(u64, Instant)>>>,
+    /// The highest `Metadata-Version` of a response. A node waits for this version before it answers.
+    metadata_version: Arc<Mutex<Option<SeenVersion>>>,
     tokens: Option<TokenSource>,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct SeenVersion {
+    version: u64,
+    arrived: Instant,
 }
 
 /// Returns the settings of an HTTP client for `servers`.
@@ -227,7 +232,9 @@ impl Transport {
         let is_success = (200..300).contains(&status);
         if let Some(version) = headers.get(METADATA_VERSION).and_then(|value| value.to_str().ok()?.parse().ok()) {
             let mut known = self.metadata_version();
-            *known = known.filter(|(known, _)| *known > version).or(Some((version, Instant::now())));
+            *known = known
+                .filter(|known| known.version > version)
+                .or(Some(SeenVersion { version, arrived: Instant::now() }));
         }
         let limit = if is_success { call.bound } else { ResponseLimit::Bytes(ANSWER_BYTES) };
         let body = self.read_body(call, response, limit).await?;
@@ -306,10 +313,10 @@ impl Transport {
         if !call.query.is_empty() {
             request = request.query(&call.query);
         }
-        if let Some((content_type, body)) = &call.body {
-            request = request.header(CONTENT_TYPE, content_type).body(body.clone());
+        if let Some(body) = &call.body {
+            request = request.header(CONTENT_TYPE, &body.content_type).body(body.bytes.clone());
         }
-        if let Some((version, _)) = *self.metadata_version() {
+        if let Some(SeenVersion { version, .. }) = *self.metadata_version() {
             request = request.header(METADATA_VERSION, version);
         }
         for (name, value) in &call.headers {
@@ -324,9 +331,9 @@ impl Transport {
         Ok(request)
     }
 
-    fn metadata_version(&self) -> MutexGuard<'_, Option<(u64, Instant)>> {
+    fn metadata_version(&self) -> MutexGuard<'_, Option<SeenVersion>> {
         let mut known = self.metadata_version.lock();
-        known.take_if(|(_, since)| since.elapsed() > VERSION_AGE_MAX);
+        known.take_if(|known| known.arrived.elapsed() > VERSION_AGE_MAX);
         known
     }
 

@@ -46,10 +46,15 @@ pub(crate) struct Frame {
 pub(crate) struct Socket {
     stream: WebSocketStream<Upgraded>,
     opened: Instant,
-    /// The source, and the last of its tokens that the socket has seen.
-    token: Option<(TokenSource, Arc<Issued>)>,
+    token: Option<SocketToken>,
     /// The renewal that is due, after the node has announced the token's end.
     renewal: Option<Renewal>,
+}
+
+struct SocketToken {
+    source: TokenSource,
+    /// The last of the source's tokens that the socket has seen.
+    last: Arc<Issued>,
 }
 
 #[derive(Clone, Copy)]
@@ -85,7 +90,8 @@ impl Socket {
         call.headers.extend(headers.map(|(name, value)| (name, value.to_owned())));
         let (connection, token) = transport.upgrade(&call).await?;
         let stream = WebSocketStream::from_raw_socket(connection, Role::Client, None).await;
-        Ok(Self { stream, opened: Instant::now(), token: transport.tokens().cloned().zip(token), renewal: None })
+        let token = transport.tokens().cloned().zip(token).map(|(source, last)| SocketToken { source, last });
+        Ok(Self { stream, opened: Instant::now(), token, renewal: None })
     }
 
     pub(crate) async fn send(&mut self, frame: &Value) -> Result<(), Error> {
@@ -136,7 +142,7 @@ impl Socket {
 
     /// Sends a new token. If the source has none yet, it is asked again until `token_end`.
     async fn renew(&mut self, token_end: Instant) {
-        let Some((source, old)) = &mut self.token else { return };
+        let Some(SocketToken { source, last: old }) = &mut self.token else { return };
         if let Ok(Ok(new)) = tokio::time::timeout_at(token_end, source.newer_than(old)).await
             && std::mem::replace(old, new).secret != old.secret
         {

@@ -22,8 +22,14 @@ pub const CLIENT_CERTIFICATE_REFUSED: &str = "client-certificate-refused";
 pub(crate) struct Certificates {
     /// The authorities that are trusted instead of the system's.
     pub(crate) authorities: Option<Vec<u8>>,
-    /// The client's own chain, and its private key.
-    pub(crate) own: Option<(Vec<u8>, Secret)>,
+    pub(crate) own: Option<OwnCertificate>,
+}
+
+/// The client's own chain, and its private key.
+#[derive(Debug, Clone)]
+pub(crate) struct OwnCertificate {
+    pub(crate) chain: Vec<u8>,
+    pub(crate) key: Secret,
 }
 
 /// Returns the configuration of connections with HTTP/1.1. The system's authorities are read only if a server
@@ -43,7 +49,7 @@ pub(crate) fn config(needs_tls: bool, certificates: &Certificates) -> Result<Cli
     };
     let mut config = match &certificates.own {
         None => builder.with_no_client_auth(),
-        Some((chain, key)) => {
+        Some(OwnCertificate { chain, key }) => {
             let (chain, key) = parse_own(chain, key)?;
             builder.with_client_auth_cert(chain, key).map_err(|error| match error {
                 rustls::Error::InvalidCertificate(error) => {

@@ -5,6 +5,7 @@
 //! compared.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
@@ -19,8 +20,8 @@ const RANGES_MAX: usize = 100_000;
 pub(crate) struct Digest {
     records: u64,
     sum: u64,
-    /// `[start, end)`, sorted, not adjacent.
-    ranges: Vec<(u64, u64)>,
+    /// Sorted, not adjacent.
+    ranges: Vec<Range<u64>>,
 }
 
 /// The partition in a result.
@@ -58,20 +59,20 @@ impl Digest {
     /// Adds a range. Returns `false` if there are too many.
     fn cover(&mut self, start: u64, end: u64) -> bool {
         // The new range is usually the last one.
-        let at = self.ranges.partition_point(|(_, e)| *e < start);
-        let upto = at + self.ranges[at..].partition_point(|(s, _)| *s <= end);
+        let at = self.ranges.partition_point(|range| range.end < start);
+        let upto = at + self.ranges[at..].partition_point(|range| range.start <= end);
         if at == upto {
-            self.ranges.insert(at, (start, end));
+            self.ranges.insert(at, start..end);
         } else {
-            let joined = (start.min(self.ranges[at].0), end.max(self.ranges[upto - 1].1));
+            let joined = start.min(self.ranges[at].start)..end.max(self.ranges[upto - 1].end);
             self.ranges.splice(at..upto, [joined]);
         }
         self.ranges.len() <= RANGES_MAX
     }
 
     fn holds(&self, offset: u64) -> bool {
-        let at = self.ranges.partition_point(|(_, end)| *end <= offset);
-        self.ranges.get(at).is_some_and(|(start, _)| *start <= offset)
+        let at = self.ranges.partition_point(|range| range.end <= offset);
+        self.ranges.get(at).is_some_and(|range| range.start <= offset)
     }
 }
 
@@ -97,7 +98,7 @@ impl Digests {
     /// Returns each partition with the start of its first range and the end of the last.
     pub(crate) fn spans(&self) -> Vec<(u32, u64, u64)> {
         let span = |(partition, digest): (&u32, &Digest)| {
-            Some((*partition, digest.ranges.first()?.0, digest.ranges.last()?.1))
+            Some((*partition, digest.ranges.first()?.start, digest.ranges.last()?.end))
         };
         self.partitions.iter().filter_map(span).collect()
     }
@@ -125,7 +126,7 @@ impl Digests {
             partition: *partition,
             records: digest.records,
             hash: format!("{:016x}", digest.sum),
-            ranges: digest.ranges.clone(),
+            ranges: digest.ranges.iter().map(|range| (range.start, range.end)).collect(),
         };
         self.partitions.iter().map(show).collect()
     }
@@ -146,6 +147,7 @@ impl Digests {
             if !in_order || covered != Some(records) {
                 return Err(format!("partition {partition}: its ranges are not those of {records} records"));
             }
+            let ranges = ranges.into_iter().map(|(start, end)| start..end).collect();
             digests.partitions.insert(partition, Digest { records, sum, ranges });
         }
         Ok(digests)
@@ -209,7 +211,7 @@ mod tests {
             assert!(digest.cover(start, end));
         }
         assert!(digest.cover(2, 8));
-        assert_eq!(digest.ranges, [(0, 9)]);
+        assert_eq!(digest.ranges, [Range { start: 0, end: 9 }]);
     }
 
     /// Altered, missing, moved and exchanged records are found. Records that were not acknowledged do not matter.

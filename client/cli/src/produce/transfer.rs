@@ -40,7 +40,17 @@ const ABORT_TIMEOUT: Duration = Duration::from_secs(1);
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The line at which a record begins, and the result of its delivery.
-type DeliveryResult = (u64, Result<RecordPosition, ProducerError>);
+struct DeliveryResult {
+    line: u64,
+    result: Result<RecordPosition, ProducerError>,
+}
+
+/// The line at which a record begins, and its delivery.
+#[derive(Debug)]
+struct PendingDelivery {
+    line: u64,
+    delivery: Delivery,
+}
 
 /// How the position of each acknowledged record is written.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -58,7 +68,7 @@ pub(super) struct Transfer<'s> {
     format: PositionFormat,
     deliveries: DeliveryReport,
     /// In line order.
-    pending: VecDeque<(u64, Delivery)>,
+    pending: VecDeque<PendingDelivery>,
     /// The line feeds that were read.
     line_feeds: u64,
     /// The first line on which unsent records can begin; `None` if there are none.
@@ -164,7 +174,7 @@ impl<'s> Transfer<'s> {
                 }
             };
             match sent {
-                Ok(delivery) => self.pending.push_back((line, delivery)),
+                Ok(delivery) => self.pending.push_back(PendingDelivery { line, delivery }),
                 Err(error) => return Err(End::NotTaken(line, error)),
             }
         }
@@ -211,7 +221,7 @@ impl<'s> Transfer<'s> {
         }
         match end {
             End::NotTaken(line, error) => {
-                self.record((line, Err(error)));
+                self.record(DeliveryResult { line, result: Err(error) });
                 End::Failed
             }
             End::Complete if self.failed.is_some() => End::Failed,
@@ -237,14 +247,14 @@ impl<'s> Transfer<'s> {
         };
         let is_complete = tokio::time::timeout(ABORT_TIMEOUT, remaining).await.is_ok();
         if !is_complete {
-            self.pending.drain(..).for_each(|(line, _)| self.deliveries.failed(line, SideEffects::Possible));
+            self.pending.drain(..).for_each(|pending| self.deliveries.failed(pending.line, SideEffects::Possible));
         }
     }
 
     /// Counts a delivery, and those behind it that are complete, too.
     fn record(&mut self, delivered: DeliveryResult) {
         let mut next = Some(delivered);
-        while let Some((line, result)) = next {
+        while let Some(DeliveryResult { line, result }) = next {
             match result {
                 Ok(RecordPosition { partition, offset, timestamp }) => {
                     let offset = (offset != RecordPosition::NO_OFFSET).then_some(offset);
@@ -319,9 +329,9 @@ async fn until(at: Option<Instant>) {
 }
 
 /// Waits for the first pending delivery and removes it. Without one, it waits for ever.
-async fn first(pending: &mut VecDeque<(u64, Delivery)>) -> DeliveryResult {
-    let Some((line, delivery)) = pending.front_mut() else { return std::future::pending().await };
-    let result = (*line, delivery.await);
+async fn first(pending: &mut VecDeque<PendingDelivery>) -> DeliveryResult {
+    let Some(PendingDelivery { line, delivery }) = pending.front_mut() else { return std::future::pending().await };
+    let result = DeliveryResult { line: *line, result: delivery.await };
     pending.pop_front();
     result
 }

@@ -15,7 +15,7 @@ use tidegate_types::{Codec, ProducerStamp, SideEffects, StoredBatches};
 
 use super::accumulator::{Accumulator, Sending};
 use super::batch::{Body, record_bytes};
-use super::batch_results::BatchResult;
+use super::batch_results::{BatchResult, RefusedRecord};
 use super::*;
 use crate::error::Problem;
 use crate::identity::ProducerIdentity;

@@ -1,6 +1,6 @@
 //! The network: delays, losses and copies of requests and responses, and faults of the node.
 
-use super::partition::{HOLD_TIME, Message, ProducerEntry, Response};
+use super::partition::{HOLD_TIME, HeldRequest, Message, ProducerEntry, Response};
 use super::*;
 
 impl World<'_> {
@@ -153,13 +153,13 @@ impl World<'_> {
         loop {
             let held = std::mem::take(&mut self.partitions[place].held);
             let before = held.len();
-            for (until, message) in held {
+            for HeldRequest { until, message } in held {
                 if self.refused.contains(&message.request) {
                     continue;
                 }
                 match self.partitions[place].receive(self.now, &message, false) {
                     Some(response) => self.answer(&message, response),
-                    None => self.partitions[place].held.push((until, message)),
+                    None => self.partitions[place].held.push(HeldRequest { until, message }),
                 }
             }
             if self.partitions[place].held.len() == before {
@@ -191,7 +191,10 @@ impl World<'_> {
             Response::TooLarge => BatchResult::TooLarge(Arc::new(problem("record-too-large", 413))),
             Response::Rejected(refused) => {
                 let error = Arc::new(problem("record-rejected", 422));
-                BatchResult::Rejected(refused.into_iter().map(|index| (index, Arc::clone(&error))).collect(), error)
+                BatchResult::Rejected(
+                    refused.into_iter().map(|index| RefusedRecord { index, error: Arc::clone(&error) }).collect(),
+                    error,
+                )
             }
             Response::UnknownId => BatchResult::UnknownId(Arc::new(problem("unknown-producer-id", 422))),
             Response::Unknown => BatchResult::Retry(Arc::new(problem("write-timeout", 504)), SideEffects::Possible),

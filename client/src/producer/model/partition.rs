@@ -54,8 +54,7 @@ pub(super) struct ProducerEntry {
     /// The first accepted sequence of the epoch.
     pub(super) begins: i32,
     pub(super) next: i32,
-    /// Base sequence, records, base offset.
-    pub(super) last: VecDeque<(i32, usize, u64)>,
+    pub(super) last: VecDeque<WrittenBatch>,
     pub(super) active: Duration,
 }
 
@@ -65,14 +64,28 @@ impl ProducerEntry {
     }
 }
 
+#[derive(Debug, Clone)]
+pub(super) struct WrittenBatch {
+    stamp: ProducerStamp,
+    records: usize,
+    /// The offset of the first record.
+    base: u64,
+}
+
+#[derive(Debug)]
+pub(super) struct HeldRequest {
+    /// The time at which it is answered.
+    pub(super) until: Duration,
+    pub(super) message: Message,
+}
+
 #[derive(Debug, Default)]
 pub(super) struct Partition {
     pub(super) log: Vec<u64>,
-    /// The stamp, number of records and base offset of each batch.
-    pub(super) batches: Vec<(ProducerStamp, usize, u64)>,
+    pub(super) batches: Vec<WrittenBatch>,
     pub(super) producers: HashMap<i64, ProducerEntry>,
-    /// In order of arrival, with the time at which they are answered.
-    pub(super) held: Vec<(Duration, Message)>,
+    /// In order of arrival.
+    pub(super) held: Vec<HeldRequest>,
     pub(super) refused: HashSet<u64>,
     pub(super) records_max: usize,
     /// The first id assigned since the data was replaced.
@@ -113,8 +126,8 @@ impl Partition {
                 let same = known
                     .last
                     .iter()
-                    .find(|(sequence, count, _)| (*sequence, *count) == (stamp.sequence, values.len()));
-                return Some(Response::Duplicate(same.map(|(_, _, offset)| *offset)));
+                    .find(|batch| batch.stamp.sequence == stamp.sequence && batch.records == values.len());
+                return Some(Response::Duplicate(same.map(|batch| batch.base)));
             }
             _ => {}
         }
@@ -131,23 +144,23 @@ impl Partition {
         }
         known.next = sequence_after(stamp.sequence, u32::try_from(records).unwrap());
         known.active = now;
-        known.last.push_back((stamp.sequence, records, base));
+        known.last.push_back(WrittenBatch { stamp, records, base });
         if known.last.len() > REMEMBERED {
             known.last.pop_front();
         }
-        self.batches.push((stamp, records, base));
+        self.batches.push(WrittenBatch { stamp, records, base });
     }
 
     /// Loses its last batches, and rebuilds the producers from the others. Each producer keeps its first batch: without
     /// it, any batch in flight could start the producer again.
     pub(super) fn lose_end(&mut self, now: Duration, batches: usize) {
-        let firsts = self.producers.keys().filter_map(|id| self.batches.iter().position(|(stamp, ..)| stamp.id == *id));
+        let firsts = self.producers.keys().filter_map(|id| self.batches.iter().position(|batch| batch.stamp.id == *id));
         let kept = self.batches.len().saturating_sub(batches).max(firsts.max().map_or(0, |first| first + 1));
-        let end = self.batches.get(kept).map_or(self.log.len(), |(_, _, base)| usize::try_from(*base).unwrap());
+        let end = self.batches.get(kept).map_or(self.log.len(), |batch| usize::try_from(batch.base).unwrap());
         self.lost.extend(self.log.drain(end..).zip(end as u64..));
         self.held.clear();
         self.producers.clear();
-        for (stamp, records, base) in std::mem::take(&mut self.batches).into_iter().take(kept) {
+        for WrittenBatch { stamp, records, base } in std::mem::take(&mut self.batches).into_iter().take(kept) {
             self.note(now, stamp, records, base);
         }
     }
@@ -161,24 +174,25 @@ impl Partition {
     pub(super) fn hold(&mut self, now: Duration, message: Message) -> Option<(Message, Response)> {
         let stamp = message.stamp;
         let expected = self.producers.get(&stamp.id).map_or(0, |known| known.next);
-        let copy = self.held.iter().position(|(_, other)| other.stamp == stamp);
-        self.held.push((now + HOLD_TIME, message));
+        let copy = self.held.iter().position(|held| held.message.stamp == stamp);
+        self.held.push(HeldRequest { until: now + HOLD_TIME, message });
         if let Some(copy) = copy {
-            return Some((self.held.remove(copy).1, Response::Unknown));
+            return Some((self.held.remove(copy).message, Response::Unknown));
         }
-        let own = || (0..).zip(&self.held).filter(|(_, (_, other))| other.stamp.id == stamp.id);
-        let (last, _) = own().max_by_key(|(_, (_, other))| (other.stamp.epoch, other.stamp.sequence))?;
-        (own().count() > HELD_MAX).then(|| (self.held.remove(last).1, Response::Gap(expected)))
+        let own = || (0..).zip(&self.held).filter(|(_, held)| held.message.stamp.id == stamp.id);
+        let (last, _) = own().max_by_key(|(_, held)| (held.message.stamp.epoch, held.message.stamp.sequence))?;
+        (own().count() > HELD_MAX).then(|| (self.held.remove(last).message, Response::Gap(expected)))
     }
 
     /// Returns a request that was held long enough. For an unknown producer it is the one with the lowest sequence.
     pub(super) fn take_due(&mut self, now: Duration) -> Option<Message> {
         self.forget(now);
-        let due = self.held.iter().position(|(until, _)| *until <= now)?;
-        let ProducerStamp { id, epoch, .. } = self.held[due].1.stamp;
-        let same = (0..).zip(&self.held).filter(|(_, (_, other))| (other.stamp.id, other.stamp.epoch) == (id, epoch));
+        let due = self.held.iter().position(|held| held.until <= now)?;
+        let ProducerStamp { id, epoch, .. } = self.held[due].message.stamp;
+        let same =
+            (0..).zip(&self.held).filter(|(_, held)| (held.message.stamp.id, held.message.stamp.epoch) == (id, epoch));
         let first =
-            same.min_by_key(|(_, (_, other))| other.stamp.sequence).filter(|_| !self.producers.contains_key(&id));
-        Some(self.held.remove(first.map_or(due, |(at, _)| at)).1)
+            same.min_by_key(|(_, held)| held.message.stamp.sequence).filter(|_| !self.producers.contains_key(&id));
+        Some(self.held.remove(first.map_or(due, |(at, _)| at)).message)
     }
 }
