@@ -14,7 +14,7 @@ use tidegate_client::Secret;
 use crate::security::{acl, login, producer, quota, token, user};
 use crate::session::access::Access;
 use crate::session::contexts_file;
-use crate::session::{GivenAccess, Named, Session, Target};
+use crate::session::{GivenAccess, Named, ServerChoice, Session};
 use crate::syntax::time::parse_positive_duration;
 use crate::terminal::output::{Format, Output};
 use crate::{backup, bench, cluster, completion, consume, context, find, group, manual, node, produce, tail, topic};
@@ -266,24 +266,24 @@ fn without_empty_variables(command: clap::Command) -> clap::Command {
 }
 
 /// Flags win over the environment. Within each, a server wins over a context. Two flags contradict each other.
-fn target(common: &Common, matches: &ArgMatches) -> Result<Target, &'static str> {
+fn target(common: &Common, matches: &ArgMatches) -> Result<ServerChoice, &'static str> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     match (common.server.clone(), common.context.clone()) {
         (Some(_), Some(_)) if by_flag("server") && by_flag("context") => {
             Err("--server and --context cannot be used together")
         }
-        (_, Some(context)) if by_flag("context") => Ok(Target::Context(Named::by("--context", context))),
+        (_, Some(context)) if by_flag("context") => Ok(ServerChoice::Context(Named::by("--context", context))),
         (Some(url), _) => {
-            Ok(Target::Server(Named::by(if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" }, url)))
+            Ok(ServerChoice::Server(Named::by(if by_flag("server") { "--server" } else { "TIDEGATE_SERVER" }, url)))
         }
-        (None, Some(context)) => Ok(Target::Context(Named::by("TIDEGATE_CONTEXT", context))),
-        (None, None) => Ok(Target::Default),
+        (None, Some(context)) => Ok(ServerChoice::Context(Named::by("TIDEGATE_CONTEXT", context))),
+        (None, None) => Ok(ServerChoice::Default),
     }
 }
 
 /// Reads the headers and certificates that flags and variables name. Variables count only for the server that the
 /// environment names, if it names one.
-fn given_access(common: &Common, matches: &ArgMatches, target: &Target) -> Result<GivenAccess, String> {
+fn given_access(common: &Common, matches: &ArgMatches, target: &ServerChoice) -> Result<GivenAccess, String> {
     let by_flag = |id: &str| matches.value_source(id) == Some(ValueSource::CommandLine);
     let access = |headers: &[String], counts: &dyn Fn(&str) -> bool| {
         let token = common.token.as_ref().filter(|_| counts("token")).map(Secret::expose);

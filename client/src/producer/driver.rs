@@ -31,12 +31,12 @@ const REFUSED_MAX: usize = 1_000;
 /// The result of a request.
 #[derive(Debug)]
 enum Finished {
-    Produce(Box<Produced>),
+    Produce(Box<FinishedRequest>),
     ProducerId(Result<ProducerIdentity, Error>),
 }
 
 #[derive(Debug)]
-struct Produced {
+struct FinishedRequest {
     key: PartitionKey,
     topic: Arc<str>,
     batch: Batch,
@@ -48,7 +48,7 @@ struct Produced {
 
 /// Runs until the producer is closed and all its records are completed.
 pub(super) async fn drive(shared: Arc<Shared>) {
-    let _guard = CloseOnDrop(Arc::clone(&shared));
+    let _guard = CompleteOnDrop(Arc::clone(&shared));
     let mut requests: JoinSet<Finished> = JoinSet::new();
     loop {
         let now = shared.now();
@@ -84,7 +84,7 @@ pub(super) async fn drive(shared: Arc<Shared>) {
                     shared.lock().accumulator.producer_id_received(shared.now(), response, fastrand::f64());
                 }
                 Ok(Finished::Produce(produced)) => {
-                    let Produced { key, topic, mut batch, earlier, result, sent_bytes } = *produced;
+                    let FinishedRequest { key, topic, mut batch, earlier, result, sent_bytes } = *produced;
                     batch.deliveries.set_side_effects(earlier);
                     let mut state = shared.lock();
                     if is_unknown_partition(&result) {
@@ -110,9 +110,9 @@ async fn sleep_until(at: Option<Instant>) {
 }
 
 /// Completes all records and wakes all senders when the task ends, even after a panic.
-struct CloseOnDrop(Arc<Shared>);
+struct CompleteOnDrop(Arc<Shared>);
 
-impl Drop for CloseOnDrop {
+impl Drop for CompleteOnDrop {
     fn drop(&mut self) {
         {
             let mut state = self.0.lock();
@@ -124,7 +124,7 @@ impl Drop for CloseOnDrop {
 }
 
 impl Shared {
-    async fn request(&self, sending: Sending) -> Produced {
+    async fn request(&self, sending: Sending) -> FinishedRequest {
         let Sending { key, topic, partition, mut batch, timeout } = sending;
         let earlier = batch.deliveries.side_effects();
         let body = match encode(std::mem::replace(&mut batch.body, Body::empty()), self.config.codec, batch.stamp).await
@@ -132,7 +132,7 @@ impl Shared {
             Ok(body) => body,
             Err(reason) => {
                 let result = BatchResult::Failed(Arc::new(Error::Input(reason)), SideEffects::None);
-                return Produced { key, topic, batch, earlier, result, sent_bytes: 0 };
+                return FinishedRequest { key, topic, batch, earlier, result, sent_bytes: 0 };
             }
         };
         batch.body = Body::Encoded(body.clone());
@@ -154,7 +154,7 @@ impl Shared {
             self.client.router().forget(&topic);
         }
         let result = batch_result(appended, batch.stamp.is_some());
-        Produced { key, topic, batch, earlier, result, sent_bytes }
+        FinishedRequest { key, topic, batch, earlier, result, sent_bytes }
     }
 }
 

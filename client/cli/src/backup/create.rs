@@ -15,7 +15,7 @@ use tidegate_types::{Clock, ErrorCode};
 use super::accounts::{self, AccountOptions};
 use super::download::{Download, offsets};
 use super::folder::Folder;
-use super::manifest::{Access, Backup, GroupOffsets, PartitionBackup, TopicBackup, partition_name};
+use super::manifest::{Backup, GroupOffsets, Openness, PartitionBackup, TopicBackup, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::seal::Key;
 use super::selection::{brokers, matching};
@@ -237,17 +237,17 @@ impl Run<'_> {
         }
 
         let access = if !accounts::is_open(client, retry).await? {
-            Access::Closed
+            Openness::Closed
         } else if retry.call(async || client.list_users().await).await?.is_empty() {
-            Access::Open
+            Openness::Open
         } else {
-            Access::OpenWithAccounts
+            Openness::OpenWithAccounts
         };
-        if access == Access::Closed && !groups::sees_all(client).await {
+        if access == Openness::Closed && !groups::sees_all(client).await {
             self.leave_out("the groups that the caller may not describe".to_owned());
         }
         // Earlier runs may have saved the records of a cluster with accounts.
-        if access != Access::Open || self.download.backup.access.is_none() {
+        if access != Openness::Open || self.download.backup.access.is_none() {
             self.download.backup.access = Some(access);
         }
         Ok(())
@@ -260,7 +260,7 @@ impl Run<'_> {
                 Ok(export) => backup.accounts = Some(accounts::save(&export, key, folder, backup)?),
                 Err(failure) => self.fail("the latest accounts", failure),
             }
-        } else if backup.access != Some(Access::Open) && !options.without_accounts {
+        } else if backup.access != Some(Openness::Open) && !options.without_accounts {
             self.output
                 .warning("not in the backup: the present accounts; give --key-file, or --without-accounts to confirm");
         }

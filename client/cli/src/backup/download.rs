@@ -48,7 +48,7 @@ pub(super) struct Download<'r> {
 
 /// The partition that is read.
 #[derive(Clone, Copy)]
-struct Target<'t> {
+struct SourcePartition<'t> {
     topic: &'t str,
     partition: usize,
     /// The partition is copied completely; the old files stay until the new copy is complete.
@@ -168,7 +168,7 @@ impl<'r> Download<'r> {
         let mut added = Added::default();
         for (partition, described) in topic.partitions.iter().enumerate() {
             let (earliest, latest) = offsets(topic, described)?;
-            let target = Target { topic: &topic.name, partition, is_full_copy };
+            let target = SourcePartition { topic: &topic.name, partition, is_full_copy };
             let before = self.known(target);
             // An empty answer: compaction has removed these records, which is no damage.
             if before.end_offset == latest {
@@ -188,7 +188,7 @@ impl<'r> Download<'r> {
     }
 
     /// The partition's entry in the backup.
-    fn known(&self, target: Target<'_>) -> PartitionBackup {
+    fn known(&self, target: SourcePartition<'_>) -> PartitionBackup {
         self.backup
             .topics
             .get(target.topic)
@@ -197,7 +197,7 @@ impl<'r> Download<'r> {
             .unwrap_or_default()
     }
 
-    fn update(&mut self, target: Target<'_>, found: &PartitionBackup) {
+    fn update(&mut self, target: SourcePartition<'_>, found: &PartitionBackup) {
         if let Some(known) =
             self.backup.topics.get_mut(target.topic).and_then(|topic| topic.partitions.get_mut(target.partition))
         {
@@ -209,7 +209,7 @@ impl<'r> Download<'r> {
     /// replace a finished copy.
     async fn partition(
         &mut self,
-        target: Target<'_>,
+        target: SourcePartition<'_>,
         mut found: PartitionBackup,
         earliest: u64,
         latest: u64,
@@ -236,7 +236,7 @@ impl<'r> Download<'r> {
 
     /// Reads on up to the log's present end. While a compacted partition was read, compaction may have removed the
     /// latest record of a key, because a later one had been written behind `end`.
-    async fn catch_up(&mut self, target: Target<'_>, earliest: u64, mut end: u64) -> Result<(), Failure> {
+    async fn catch_up(&mut self, target: SourcePartition<'_>, earliest: u64, mut end: u64) -> Result<(), Failure> {
         let partition = u32::try_from(target.partition).unwrap_or(u32::MAX);
         loop {
             let client = &self.client;
@@ -256,7 +256,12 @@ impl<'r> Download<'r> {
         }
     }
 
-    fn finish_file(&mut self, target: Target<'_>, found: &mut PartitionBackup, writer: Writer) -> Result<(), Failure> {
+    fn finish_file(
+        &mut self,
+        target: SourcePartition<'_>,
+        found: &mut PartitionBackup,
+        writer: Writer,
+    ) -> Result<(), Failure> {
         let file = writer.finish()?;
         self.unsaved_bytes += file.bytes;
         found.end_offset = file.end_offset;
@@ -278,7 +283,7 @@ impl<'r> Download<'r> {
     /// Fetches batches from `next` on, and writes those below `latest`.
     async fn read_more(
         &mut self,
-        target: Target<'_>,
+        target: SourcePartition<'_>,
         found: &mut PartitionBackup,
         writer: &mut Option<Writer>,
         next: &mut u64,
@@ -333,7 +338,7 @@ impl<'r> Download<'r> {
 
     fn write(
         &mut self,
-        target: Target<'_>,
+        target: SourcePartition<'_>,
         found: &PartitionBackup,
         writer: &mut Option<Writer>,
         batch: &StoredBatch,

@@ -47,7 +47,7 @@ pub(super) struct Backup {
     pub(super) topics: BTreeMap<String, TopicBackup>,
     /// Whom the cluster has served; `None` in version 1.
     #[serde(default)]
-    pub(super) access: Option<Access>,
+    pub(super) access: Option<Openness>,
     /// The configs that are set on the cluster.
     #[serde(default)]
     pub(super) cluster_config: BTreeMap<String, String>,
@@ -62,7 +62,7 @@ pub(super) struct Backup {
 /// Whom a cluster has served.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Access {
+pub(super) enum Openness {
     /// Everybody. It had no accounts.
     Open,
     /// It had accounts, but the node of the backup needed no credential.

@@ -15,7 +15,7 @@ use tidegate_types::ErrorCode;
 use super::accounts::{self, AccountOptions};
 use super::folder::Folder;
 use super::groups::OffsetRestore;
-use super::manifest::{Access, Backup, partition_name};
+use super::manifest::{Backup, Openness, partition_name};
 use super::retry::{RetryLimit, unless};
 use super::selection::{brokers, matching};
 use super::upload::{Target, Upload};
@@ -157,9 +157,9 @@ impl Run<'_> {
     /// Refuses to give protected records to a node that serves everybody.
     async fn check_access(&self) -> Result<(), Failure> {
         let is_protected = match self.backup.access {
-            Some(Access::Closed) => true,
-            Some(Access::OpenWithAccounts) => !self.is_cluster(&self.backup.cluster_id),
-            Some(Access::Open) | None => false,
+            Some(Openness::Closed) => true,
+            Some(Openness::OpenWithAccounts) => !self.is_cluster(&self.backup.cluster_id),
+            Some(Openness::Open) | None => false,
         };
         if is_protected && accounts::is_open(self.client, self.retry).await? {
             let reason = "the backup is of a cluster with accounts, and this node needs no credentials";
@@ -173,7 +173,7 @@ impl Run<'_> {
     /// The accounts to restore.
     fn chosen_accounts(&self, options: &AccountOptions, is_whole: bool) -> Result<Option<AccountExport>, Failure> {
         let export = options.key()?.map(|key| accounts::open(self.folder, self.backup, &key)).transpose()?;
-        let had_accounts = self.backup.access.is_some_and(|access| access != Access::Open);
+        let had_accounts = self.backup.access.is_some_and(|access| access != Openness::Open);
         let origin = self.backup.accounts.as_ref().map_or(&self.backup.cluster_id, |file| &file.cluster_id);
 
         let reason = match export {

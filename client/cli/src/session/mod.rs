@@ -57,7 +57,7 @@ pub(crate) struct GivenAccess {
 
 /// How the arguments and the environment name the server.
 #[derive(Debug, Clone)]
-pub(crate) enum Target {
+pub(crate) enum ServerChoice {
     /// By its URL.
     Server(Named),
     /// By the name of a context.
@@ -66,7 +66,7 @@ pub(crate) enum Target {
     Default,
 }
 
-impl Target {
+impl ServerChoice {
     /// Whether a flag names another server than the environment does. Then the environment's token and certificates are
     /// not meant for it.
     pub(crate) fn is_foreign_to_environment(&self) -> bool {
@@ -92,7 +92,7 @@ fn variable(name: &str) -> Option<String> {
 pub struct Session {
     /// Where results and messages go.
     pub output: Output,
-    target: Target,
+    target: ServerChoice,
     given: GivenAccess,
     timeout: Option<Duration>,
 }
@@ -107,7 +107,7 @@ pub struct Server {
 }
 
 impl Session {
-    pub(crate) fn new(output: Output, target: Target, given: GivenAccess, timeout: Option<Duration>) -> Self {
+    pub(crate) fn new(output: Output, target: ServerChoice, given: GivenAccess, timeout: Option<Duration>) -> Self {
         Self { output, target, given, timeout }
     }
 
@@ -140,14 +140,14 @@ impl Session {
             Contexts::read().ok().and_then(|contexts| contexts.login_for(url)).unwrap_or_default().and(variables)
         };
         let (url, origin, access) = match &self.target {
-            Target::Server(named) => (named.value.clone(), named.source.to_owned(), login(&named.value)),
-            Target::Context(named) => {
+            ServerChoice::Server(named) => (named.value.clone(), named.source.to_owned(), login(&named.value)),
+            ServerChoice::Context(named) => {
                 let Destination { server, access } =
                     Contexts::read()?.destination(&named.value, &format!(" ({})", named.source))?;
                 let access = if named.is_flag() { variables.clone().and(&access) } else { access.and(variables) };
                 (server, format!("context {}, named by {}", named.value, named.source), access)
             }
-            Target::Default => match Contexts::read()?.current() {
+            ServerChoice::Default => match Contexts::read()?.current() {
                 Some((name, Destination { server, access })) => {
                     (server, format!("context {name}, which is the current"), access.and(variables))
                 }
@@ -160,9 +160,11 @@ impl Session {
     /// The name of the context that has the server to call.
     pub(crate) fn context_name(&self, contexts: &Contexts) -> Option<String> {
         let name = match &self.target {
-            Target::Server(named) => contexts.name_of(&named.value),
-            Target::Context(named) => Some(named.value.as_str()),
-            Target::Default => contexts.current().map(|(name, _)| name).or_else(|| contexts.name_of(SERVER_DEFAULT)),
+            ServerChoice::Server(named) => contexts.name_of(&named.value),
+            ServerChoice::Context(named) => Some(named.value.as_str()),
+            ServerChoice::Default => {
+                contexts.current().map(|(name, _)| name).or_else(|| contexts.name_of(SERVER_DEFAULT))
+            }
         };
         name.map(str::to_owned)
     }
@@ -175,8 +177,8 @@ impl Session {
     /// The server's URL, if a flag or a variable has it.
     pub(crate) fn named_server(&self) -> Option<String> {
         match &self.target {
-            Target::Server(named) => Some(named.value.clone()),
-            Target::Context(_) | Target::Default => None,
+            ServerChoice::Server(named) => Some(named.value.clone()),
+            ServerChoice::Context(_) | ServerChoice::Default => None,
         }
     }
 
@@ -190,14 +192,14 @@ impl Session {
             after.chain(attached).next()
         };
         let target = if let Some(url) = value("--server") {
-            Target::Server(Named::by("--server", url))
+            ServerChoice::Server(Named::by("--server", url))
         } else if let Some(name) = value("--context") {
-            Target::Context(Named::by("--context", name))
+            ServerChoice::Context(Named::by("--context", name))
         } else if let Some(url) = variable("TIDEGATE_SERVER") {
-            Target::Server(Named::by("TIDEGATE_SERVER", url))
+            ServerChoice::Server(Named::by("TIDEGATE_SERVER", url))
         } else {
             variable("TIDEGATE_CONTEXT")
-                .map_or(Target::Default, |name| Target::Context(Named::by("TIDEGATE_CONTEXT", name)))
+                .map_or(ServerChoice::Default, |name| ServerChoice::Context(Named::by("TIDEGATE_CONTEXT", name)))
         };
         let access = |[token, ca, cert, key]: [Option<String>; 4]| {
             // Standard input belongs to the shell.
@@ -341,7 +343,7 @@ impl Session {
 
     /// The flag or variable that has the credential.
     fn credential_source(&self) -> Option<&'static str> {
-        let is_hidden_by_context = matches!(&self.target, Target::Context(named) if named.is_flag());
+        let is_hidden_by_context = matches!(&self.target, ServerChoice::Context(named) if named.is_flag());
         let variable = (self.has_token_variable() && !is_hidden_by_context).then_some("TIDEGATE_TOKEN");
         self.given.flags.has_authorization().then_some("--token or --http-header").or(variable)
     }
